@@ -21,6 +21,7 @@ mod summary;
 mod targets;
 mod template;
 mod test_certificates;
+mod two_builds;
 mod unary;
 mod watch;
 mod workload;
@@ -46,7 +47,8 @@ fn main() -> Result<()> {
             pids: args.server_pid().into_iter().collect(),
         };
         let series = side_by_side::run_endpoint(&args, target)?;
-        return finish(&args, vec![format!("the server at {address}")], &series);
+        let about = about(&args, vec![format!("the server at {address}")]);
+        return finish(&args, &about, &report::table(&series), &series);
     }
     let programs = side_by_side::installed(&args)?;
     let servers = programs.iter().map(name).collect();
@@ -55,7 +57,13 @@ fn main() -> Result<()> {
         return show(&args, &about(&args, servers), &table);
     }
     let series = side_by_side::run(&args, &programs)?;
-    finish(&args, servers, &series)
+    let mut about = about(&args, servers);
+    about.compares_builds = matches!(&programs[..], [old, _] if old.is_kvorum());
+    let table = match about.compares_builds {
+        true => two_builds::table(&series),
+        false => report::table(&series),
+    };
+    finish(&args, &about, &table, &series)
 }
 
 fn name(installed: &ServerBinary) -> String {
@@ -63,11 +71,11 @@ fn name(installed: &ServerBinary) -> String {
 }
 
 /// Prints and writes everything, and fails when any call failed.
-fn finish(args: &Args, servers: Vec<String>, series: &[Series]) -> Result<()> {
+fn finish(args: &Args, about: &ReportHeader, table: &Table, series: &[Series]) -> Result<()> {
     if let Some(path) = &args.csv {
-        write(path, &report::csv(series, &servers))?;
+        write(path, &report::csv(series, &about.servers))?;
     }
-    show(args, &about(args, servers), &report::table(series))?;
+    show(args, about, table)?;
     let cells = series
         .iter()
         .flat_map(|series| series.cells.iter().flatten());
@@ -97,6 +105,7 @@ fn write(path: &Path, text: &str) -> Result<()> {
 fn about(args: &Args, servers: Vec<String>) -> ReportHeader {
     ReportHeader {
         servers,
+        compares_builds: false,
         members: args.members,
         is_secure: args.tls,
         command: command_line(),

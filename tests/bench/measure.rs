@@ -58,6 +58,8 @@ pub(crate) struct ServerCost {
     pub(crate) cpu_us: f64,
     pub(crate) written_bytes: f64,
     pub(crate) resident_mib: f64,
+    /// Resident memory without mapped files, such as the program.
+    pub(crate) anonymous_mib: f64,
 }
 
 /// A load with a tally.
@@ -96,7 +98,7 @@ impl Counters {
         Ok(Self {
             at: pool.now(),
             server,
-            client_cpu_us: process_stats::own_cpu_us(),
+            client_cpu_us: process_stats::cpu_us(Pid(std::process::id()))?,
         })
     }
 }
@@ -193,6 +195,7 @@ fn cell(
             cpu_us: (after.cpu_us - before.cpu_us) / operations,
             written_bytes: (after.written_bytes - before.written_bytes) as f64 / operations,
             resident_mib: memory.unwrap_or_default().resident_mib,
+            anonymous_mib: memory.unwrap_or_default().anonymous_mib,
         }),
         _ => None,
     };

@@ -1,9 +1,9 @@
-//! Resource usage of processes from `/proc` (CPU time, written bytes, memory), and disk usage of folders.
+//! Resource usage of processes (CPU time, written bytes, memory), and disk usage of folders.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result};
-use rustix::time::{ClockId, clock_gettime};
+use nix::time::ClockId;
 
 /// A process id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,13 +42,10 @@ pub(crate) struct Memory {
 
 impl Usage {
     pub(crate) fn of(pid: Pid) -> Result<Self> {
-        let stat = read(pid, "stat")?;
         let io = read(pid, "io")?;
-        let ticks = cpu_ticks(&stat).context("CPU times in /proc/PID/stat")?;
         let written_bytes = field(&io, "write_bytes:").context("write_bytes in /proc/PID/io")?;
-        let tick_us = 1e6 / rustix::param::clock_ticks_per_second() as f64;
         Ok(Self {
-            cpu_us: ticks as f64 * tick_us,
+            cpu_us: cpu_us(pid)?,
             written_bytes,
         })
     }
@@ -84,24 +81,18 @@ fn read(pid: Pid, file: &str) -> Result<String> {
     fs::read_to_string(&path).with_context(|| format!("read {path}"))
 }
 
-/// User and system time; the program's name before them may hold spaces and brackets.
-fn cpu_ticks(stat: &str) -> Option<u64> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_ascii_whitespace().skip(11);
-    let user: u64 = fields.next()?.parse().ok()?;
-    let system: u64 = fields.next()?.parse().ok()?;
-    Some(user + system)
+/// Returns the CPU time of a process in microseconds, from its clock: `/proc` counts in steps of 10 ms, which are
+/// several percent of a short row.
+pub(crate) fn cpu_us(pid: Pid) -> Result<f64> {
+    let clock = ClockId::pid_cpu_clock_id(nix::unistd::Pid::from_raw(pid.0.cast_signed()));
+    let spent = clock.and_then(ClockId::now);
+    let spent = spent.with_context(|| format!("read the CPU time of process {}", pid.0))?;
+    Ok(Duration::from(spent).as_secs_f64() * 1e6)
 }
 
 fn field(text: &str, name: &str) -> Option<u64> {
     let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
     rest.split_ascii_whitespace().next()?.parse().ok()
-}
-
-/// CPU time of this process in microseconds.
-pub(crate) fn own_cpu_us() -> f64 {
-    let spent = clock_gettime(ClockId::ProcessCPUTime);
-    spent.tv_sec as f64 * 1e6 + spent.tv_nsec as f64 / 1e3
 }
 
 /// Returns the disk usage of a folder in MiB, without holes in sparse files.
@@ -126,13 +117,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cpu_time_is_found_behind_any_program_name() {
-        let stat = "42 (a) b (c) S 1 42 42 0 -1 4194560 100 0 0 0 17 25 0 0 20 0 9 0 100";
-        assert_eq!(cpu_ticks(stat), Some(42));
-        assert_eq!(cpu_ticks("42 (cut"), None);
-    }
-
-    #[test]
     fn fields_are_read_by_name() {
         let io = "rchar: 1\nwchar: 2\nwrite_bytes: 4096\ncancelled_write_bytes: 7\n";
         assert_eq!(field(io, "write_bytes:"), Some(4096));
@@ -143,8 +127,7 @@ mod tests {
     #[test]
     fn this_process_can_be_read() {
         let pid = Pid(std::process::id());
-        Usage::of(pid).expect("own counters");
+        assert!(Usage::of(pid).expect("own counters").cpu_us > 0.0);
         assert!(Memory::of(pid).expect("own memory").resident_mib > 0.0);
-        assert!(own_cpu_us() > 0.0);
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::{
     side_by_side::Series,
     summary::{Better, LOST, Ratio, Summary},
-    targets,
+    targets, two_builds,
     workload::{Row, TargetMembers},
 };
 
@@ -17,6 +17,8 @@ const CLIENT_BOUND_CORES: f64 = 0.9;
 pub(crate) struct ReportHeader {
     /// One name with version per server; two of them are compared.
     pub(crate) servers: Vec<String>,
+    /// Both servers are kvorum.
+    pub(crate) compares_builds: bool,
     pub(crate) command: String,
     pub(crate) machine: String,
     /// Of each cluster.
@@ -131,7 +133,7 @@ pub(crate) fn table(series: &[Series]) -> Table {
     Table { lines }
 }
 
-fn name(row: Row) -> String {
+pub(crate) fn name(row: Row) -> String {
     let whom = match row.through {
         TargetMembers::Alone => "",
         TargetMembers::Leader => ", leader",
@@ -274,6 +276,10 @@ pub(crate) fn preamble(about: &ReportHeader) -> Vec<String> {
              should rest on it alone"
                 .to_owned(),
         );
+    }
+    if about.compares_builds {
+        lines.push(two_builds::LEGEND.to_owned());
+        return lines;
     }
     if about.servers.len() == 2 {
         lines.push("LOST: kvorum is behind etcd in this figure".to_owned());

@@ -94,6 +94,11 @@ impl ServerBinary {
         })
     }
 
+    /// Returns `true` for a kvorum, also in the place of etcd.
+    pub(crate) fn is_kvorum(&self) -> bool {
+        self.flags == ServerKind::Kvorum
+    }
+
     fn arguments(&self, seat: &MemberSlot) -> Vec<String> {
         let scheme = if seat.certified.is_some() {
             "https"

@@ -42,6 +42,7 @@ impl Summary {
                 cpu_us: over(|cost| cost.cpu_us),
                 written_bytes: over(|cost| cost.written_bytes),
                 resident_mib: over(|cost| cost.resident_mib),
+                anonymous_mib: over(|cost| cost.anonymous_mib),
             }
         });
         Self {

@@ -16,6 +16,7 @@ fn cell(per_second: f64, p99_us: f64, cpu_us: f64) -> Measurement {
             cpu_us,
             written_bytes: 1000.0,
             resident_mib: 100.0,
+            anonymous_mib: 90.0,
         }),
         ..Measurement::default()
     }
@@ -155,6 +156,7 @@ fn every_cell_becomes_a_csv_line() {
 fn a_comparison_with_the_oldest_etcd_is_told_to_be_weak() {
     let about = |etcd: &str| ReportHeader {
         servers: vec![etcd.to_owned(), "kvorum 0.1.0".to_owned()],
+        compares_builds: false,
         command: "cargo xtask bench".to_owned(),
         machine: "2 cores".to_owned(),
         members: 1,
