@@ -58,7 +58,7 @@ fn main() -> Result<()> {
     }
     let series = side_by_side::run(&args, &programs)?;
     let mut about = about(&args, servers);
-    about.compares_builds = matches!(&programs[..], [old, _] if old.is_kvorum());
+    about.compares_builds = side_by_side::are_builds(&programs);
     let table = match about.compares_builds {
         true => two_builds::table(&series),
         false => report::table(&series),

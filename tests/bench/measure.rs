@@ -21,6 +21,9 @@ use crate::{
 /// Most putters that share a connection.
 const PUTTERS_PER_CONNECTION: u32 = 16;
 
+/// Longest turn of one target among several. The speed of a shared machine changes within tenths of a second.
+const TURN: Duration = Duration::from_millis(50);
+
 /// Durations of the phases of a cell.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Durations {
@@ -92,92 +95,115 @@ struct Counters {
     client_cpu_us: f64,
 }
 
-impl Counters {
-    fn take(pool: &Pool, target: &Target) -> Result<Self> {
-        let server = Usage::of_all(&target.pids)?;
-        Ok(Self {
-            at: pool.now(),
-            server,
-            client_cpu_us: process_stats::cpu_us(Pid(std::process::id()))?,
-        })
-    }
-}
-
-/// Runs one cell.
+/// Runs one cell on each target. Several targets take short turns, so that all meet the same changes of the machine's speed.
+/// What one of them does in the background then counts for its own CPU time, but delays the calls of all.
 pub(crate) fn measure(
-    target: &Target,
+    targets: &[Target],
     row: Row,
     plan: RunOptions,
     putters: u32,
     spans: Durations,
-) -> Result<Measurement> {
-    let slots = spread(row.clients, row.connections);
-    match row.workload {
-        Workload::Watch => {
-            let connections = putters.div_ceil(PUTTERS_PER_CONNECTION);
-            let putters = spread(putters, connections);
-            let load = Watch::new(plan, &slots, &putters)?;
-            // The load itself starts the putters when the watches stand.
-            let pool = Pool::connect(&target.dials, &[&slots[..], &putters].concat())?;
-            run(pool, load, &slots, target, spans)
+) -> Result<Vec<Measurement>> {
+    let start = |target| Run::start(target, row, plan, putters);
+    let mut runs: Vec<Run> = targets.iter().map(start).collect::<Result<_>>()?;
+    take_turns(&mut runs, spans.warm_up)?;
+    let before = runs.iter_mut().map(|run| run.enter(Phase::Measure));
+    let before: Vec<Counters> = before.collect::<Result<_>>()?;
+    take_turns(&mut runs, spans.measured)?;
+    let after = runs.iter_mut().map(|run| run.enter(Phase::Drain));
+    let after: Vec<Counters> = after.collect::<Result<_>>()?;
+    let counters = before.iter().zip(&after);
+    let cells = runs.into_iter().zip(counters);
+    cells
+        .map(|(run, (before, after))| run.finish(before, after))
+        .collect()
+}
+
+/// Lets each load run for `span`.
+fn take_turns(runs: &mut [Run], span: Duration) -> Result<()> {
+    let turns = match runs.len() {
+        1 => 1,
+        _ => span.div_duration_f64(TURN).ceil() as u32,
+    };
+    for _ in 0..turns {
+        runs.iter_mut().try_for_each(|run| run.turn(span / turns))?;
+    }
+    Ok(())
+}
+
+/// Load on one target. Its clock stands still between its turns.
+struct Run<'a> {
+    target: &'a Target,
+    pool: Pool,
+    load: Box<dyn Counted>,
+    /// End of the last turn.
+    paused_at: Nanos,
+    client_cpu_us: f64,
+}
+
+impl<'a> Run<'a> {
+    fn start(target: &'a Target, row: Row, plan: RunOptions, putters: u32) -> Result<Self> {
+        let slots = spread(row.clients, row.connections);
+        let mut all_slots = slots.clone();
+        let mut load: Box<dyn Counted> = match row.workload {
+            Workload::Watch => {
+                // The load itself starts the putters when the watches stand.
+                let putters = spread(putters, putters.div_ceil(PUTTERS_PER_CONNECTION));
+                all_slots.extend(&putters);
+                Box::new(Watch::new(plan, &slots, &putters)?)
+            }
+            Workload::Lease => Box::new(Leases::new(plan.check, &slots)?),
+            _ => Box::new(Unary::new(plan, &slots)?),
+        };
+        let mut pool = Pool::connect(&target.dials, &all_slots)?;
+        begin_all(&mut pool, &mut *load, &slots)?;
+        Ok(Self {
+            target,
+            paused_at: pool.now(),
+            pool,
+            load,
+            client_cpu_us: 0.0,
+        })
+    }
+
+    fn turn(&mut self, span: Duration) -> Result<()> {
+        let own_cpu_us = || process_stats::cpu_us(Pid(std::process::id()));
+        let before = own_cpu_us()?;
+        self.pool.rewind(self.paused_at);
+        let deadline = self.paused_at.plus(span);
+        while self.paused_at < deadline {
+            self.paused_at = self.pool.turn(&mut *self.load, deadline)?;
         }
-        Workload::Lease => {
-            let load = Leases::new(plan.check, &slots)?;
-            run(
-                Pool::connect(&target.dials, &slots)?,
-                load,
-                &slots,
-                target,
-                spans,
-            )
+        self.client_cpu_us += own_cpu_us()? - before;
+        Ok(())
+    }
+
+    /// Begins a phase, and returns the counters of this moment.
+    fn enter(&mut self, phase: Phase) -> Result<Counters> {
+        self.load.tally().phase = phase;
+        Ok(Counters {
+            at: self.paused_at,
+            server: Usage::of_all(&self.target.pids)?,
+            client_cpu_us: self.client_cpu_us,
+        })
+    }
+
+    fn finish(mut self, before: &Counters, after: &Counters) -> Result<Measurement> {
+        let memory = Memory::of_all(&self.target.pids)?;
+        while self.load.tally().in_flight > 0 {
+            let deadline = self.pool.now().plus(Duration::from_secs(1));
+            self.pool.turn(&mut *self.load, deadline)?;
         }
-        _ => {
-            let load = Unary::new(plan, &slots)?;
-            run(
-                Pool::connect(&target.dials, &slots)?,
-                load,
-                &slots,
-                target,
-                spans,
-            )
-        }
+        Ok(cell(self.load.tally(), before, after, memory))
     }
 }
 
-fn begin_all(pool: &mut Pool, load: &mut impl LoadDriver, slots: &[u32]) -> Result<()> {
+fn begin_all(pool: &mut Pool, load: &mut dyn LoadDriver, slots: &[u32]) -> Result<()> {
     for (at, count) in (0..).zip(slots) {
         for slot in 0..*count {
             pool.begin(load, ConnectionId(at), SlotId(slot))?;
         }
     }
-    Ok(())
-}
-
-fn run(
-    mut pool: Pool,
-    mut load: impl Counted,
-    slots: &[u32],
-    target: &Target,
-    spans: Durations,
-) -> Result<Measurement> {
-    begin_all(&mut pool, &mut load, slots)?;
-    turn_until(&mut pool, &mut load, spans.warm_up)?;
-    load.tally().phase = Phase::Measure;
-    let before = Counters::take(&pool, target)?;
-    turn_until(&mut pool, &mut load, spans.measured)?;
-    let after = Counters::take(&pool, target)?;
-    load.tally().phase = Phase::Drain;
-    let memory = Memory::of_all(&target.pids)?;
-    while load.tally().in_flight > 0 {
-        let deadline = pool.now().plus(Duration::from_secs(1));
-        pool.turn(&mut load, deadline)?;
-    }
-    Ok(cell(load.tally(), &before, &after, memory))
-}
-
-fn turn_until(pool: &mut Pool, load: &mut impl LoadDriver, span: Duration) -> Result<()> {
-    let deadline = pool.now().plus(span);
-    while pool.turn(load, deadline)? < deadline {}
     Ok(())
 }
 

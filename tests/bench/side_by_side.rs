@@ -99,13 +99,14 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
         }
         let pids: Vec<_> = servers.iter().flat_map(Server::pids).collect();
         for series in &mut table {
-            for turn in 0..servers.len() {
-                // Whoever comes second is about 4 % slower, so they take turns. etcd begins.
-                let at = (turn + round as usize - 1) % servers.len();
-                let server = &mut servers[at];
+            // Whoever comes second is about 4 % slower, so they take turns. etcd begins.
+            let mut order: Vec<_> = servers.iter_mut().zip(&mut series.cells).collect();
+            order.rotate_left((round as usize - 1) % programs.len());
+            // etcd is busy for seconds after a load, so only two kvorums can take short turns.
+            let together = if are_builds(programs) { 2 } else { 1 };
+            for group in order.chunks_mut(together) {
                 wait_until_idle(&pids, REST_MAX);
-                let cell = measured(args, server, series.row, round)?;
-                series.cells[at].push(cell);
+                measure_group(args, group, series.row, round)?;
             }
         }
         drop(servers);
@@ -114,37 +115,45 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
     Ok(table)
 }
 
-fn measured(args: &Args, server: &mut Server, row: Row, round: u32) -> Result<Measurement> {
+/// Returns `true` if two builds of kvorum are compared.
+pub(crate) fn are_builds(programs: &[ServerBinary]) -> bool {
+    matches!(programs, [old, _] if old.is_kvorum())
+}
+
+/// Measures a row on these servers in short turns, and adds a cell to those of each.
+fn measure_group(
+    args: &Args,
+    group: &mut [(&mut Server, &mut Vec<Measurement>)],
+    row: Row,
+    round: u32,
+) -> Result<()> {
     // Leadership may have moved since the last row.
-    let cell = server
-        .target(row.through)
-        .and_then(|target| one(args, &target, row));
-    server.expect_alive()?;
-    let brand = server.installed.brand;
-    Ok(told(
-        &format!("round {round} of {}: {brand}", args.rounds),
-        row,
-        cell,
-    ))
+    let targets = group.iter().map(|(server, _)| server.target(row.through));
+    let cells = measured(args, &targets.collect::<Result<Vec<_>>>()?, row);
+    for ((server, all), cell) in group.iter_mut().zip(cells) {
+        server.expect_alive()?;
+        let brand = server.installed.brand;
+        let place = format!("round {round} of {}: {brand}", args.rounds);
+        all.push(told(&place, row, cell));
+    }
+    Ok(())
 }
 
-fn one(args: &Args, target: &Target, row: Row) -> Result<Measurement> {
-    measure::measure(
-        target,
-        row,
-        args.plan(row.workload),
-        args.putters,
-        args.spans(),
-    )
+/// Returns a cell for each target; with only an error if the row could not be measured.
+fn measured(args: &Args, targets: &[Target], row: Row) -> Vec<Measurement> {
+    let plan = args.plan(row.workload);
+    measure::measure(targets, row, plan, args.putters, args.spans()).unwrap_or_else(|error| {
+        let failed = Measurement {
+            errors: 1,
+            error_texts: vec![format!("{error:#}")],
+            ..Measurement::default()
+        };
+        vec![failed; targets.len()]
+    })
 }
 
-/// Prints progress; a cell that could not be measured becomes one with only an error.
-fn told(place: &str, row: Row, cell: Result<Measurement>) -> Measurement {
-    let cell = cell.unwrap_or_else(|error| Measurement {
-        errors: 1,
-        error_texts: vec![format!("{error:#}")],
-        ..Measurement::default()
-    });
+/// Prints progress.
+fn told(place: &str, row: Row, cell: Measurement) -> Measurement {
     let Row {
         workload, clients, ..
     } = row;
@@ -178,7 +187,8 @@ pub(crate) fn run_endpoint(args: &Args, target: Target) -> Result<Vec<Series>> {
         for round in 1..=args.rounds {
             wait_until_idle(&target.pids, REST_MAX);
             let place = format!("round {round} of {}", args.rounds);
-            cells.push(told(&place, row, one(args, &target, row)));
+            let measured = measured(args, std::slice::from_ref(&target), row);
+            cells.extend(measured.into_iter().map(|cell| told(&place, row, cell)));
         }
         table.push(Series {
             row,

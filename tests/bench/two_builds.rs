@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Explanation above the table.
-pub(crate) const LEGEND: &str = "Each figure is --kvorum / --etcd: the median of the rounds' ratios, and its 95 % \
+pub(crate) const LEGEND: &str = "The builds take turns of 50 ms. Each figure is --kvorum / --etcd: the median of the rounds' ratios, and its 95 % \
     confidence interval (none below 6 rounds). LOST: the whole interval misses the limit in the column's head. \
     ?: only the median does";
 

@@ -101,10 +101,15 @@ impl Pool {
         Nanos(self.born.elapsed().as_nanos() as u64)
     }
 
+    /// Sets the clock back, so that the time since `then` counts for no rate and no latency.
+    pub(crate) fn rewind(&mut self, then: Nanos) {
+        self.born += Duration::from_nanos(self.now().since(then));
+    }
+
     /// Offers a slot to the load.
     pub(crate) fn begin(
         &mut self,
-        load: &mut impl LoadDriver,
+        load: &mut dyn LoadDriver,
         at: ConnectionId,
         slot: SlotId,
     ) -> Result<()> {
@@ -115,7 +120,7 @@ impl Pool {
     }
 
     /// Waits for the server, at most until `deadline`, and lets the load take what came.
-    pub(crate) fn turn(&mut self, load: &mut impl LoadDriver, deadline: Nanos) -> Result<Nanos> {
+    pub(crate) fn turn(&mut self, load: &mut dyn LoadDriver, deadline: Nanos) -> Result<Nanos> {
         let now = self.now();
         let silence = self.last_heard.plus(SILENCE_MAX);
         ensure!(
@@ -144,7 +149,7 @@ impl Pool {
         Ok(self.now())
     }
 
-    fn serve(&mut self, load: &mut impl LoadDriver, at: ConnectionId) -> Result<()> {
+    fn serve(&mut self, load: &mut dyn LoadDriver, at: ConnectionId) -> Result<()> {
         let connection = &mut self.connections[at.index()];
         if connection.fill()? {
             let now = Nanos(self.born.elapsed().as_nanos() as u64);
