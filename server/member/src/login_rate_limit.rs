@@ -4,6 +4,9 @@
 //!
 //! Each member counts for itself, in memory, so that an attacker gains one bucket per member. Users cannot be locked
 //! out by others: only sources with wrong passwords are rejected, and logins of an attacked user are merely delayed.
+//!
+//! The crate `governor` does not fit: each of its checks uses up an attempt, also one with the right password, and it has no
+//! limit for the number of sources.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash, RandomState};

@@ -271,6 +271,8 @@ const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 /// Headers of a response with messages.
 pub(crate) fn response_head() -> Response<()> {
     let mut response = Response::new(());
+    // An empty map would grow to six headers, 600 bytes.
+    response.headers_mut().reserve(1);
     response.headers_mut().insert(CONTENT_TYPE, GRPC);
     response
 }

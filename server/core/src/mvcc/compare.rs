@@ -51,6 +51,10 @@ pub fn selected_ops(txn: &pb::TxnRequest, succeeded: bool) -> &[pb::RequestOp] {
 
 fn evaluate_compare(store: &MvccStore, compare: &pb::Compare) -> Result<bool, BackendError> {
     let interval = Interval::new(&compare.key, &compare.range_end);
+    if let Interval::Key(key) = interval {
+        // A range would search for both of its ends.
+        return evaluate_key(store, compare, store.latest(key));
+    }
     let mut any = false;
     if let Some(bounds) = interval.bounds() {
         for (_, index) in store.index.range::<[u8], _>(bounds) {

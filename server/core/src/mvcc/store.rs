@@ -274,10 +274,11 @@ impl MvccStore {
         lease: i64,
     ) -> Option<LatestVersion> {
         let revision = write.next();
-        if !self.index.contains_key(key) {
-            self.index.insert(key.into(), KeyIndex::default());
-        }
-        let entry = self.index.get_mut(key)?;
+        // Not `entry` alone, which would copy a key that exists.
+        let entry = match self.index.get_mut(key) {
+            Some(entry) => entry,
+            None => self.index.entry(key.into()).or_default(),
+        };
         let before = entry.latest();
         let after = entry.put(revision, lease);
         let key_value = KeyValueRef {

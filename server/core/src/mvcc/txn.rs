@@ -103,26 +103,29 @@ impl<'a> WriteTxn<'a> {
     }
 
     fn run_put(&mut self, r: &pb::PutRequest) -> Result<pb::PutResponse, BackendError> {
-        self.run_ops.ranges += u64::from(r.prev_kv || r.ignore_value || r.ignore_lease);
-        let before = self.store.latest(&r.key);
+        let reads = r.prev_kv || r.ignore_value || r.ignore_lease;
+        self.run_ops.ranges += u64::from(reads);
+        // The search for the key is the largest part of a put, so most search only once.
+        let before = reads.then(|| self.store.latest(&r.key)).flatten();
         let old = match before {
             Some(l) if r.prev_kv || r.ignore_value => decode(self.store.load_newest(l.revision)?),
             _ => None,
         };
         let value = match &old {
-            Some(kv) if r.ignore_value => kv.value.clone(),
-            _ => r.value.clone(),
+            Some(kv) if r.ignore_value => &kv.value,
+            _ => &r.value,
         };
         let lease = if r.ignore_lease {
             before.map_or(0, |l| l.lease)
         } else {
             r.lease
         };
-        self.store
-            .put(&mut self.revision_writes, &r.key, &value, lease);
+        let replaced = self
+            .store
+            .put(&mut self.revision_writes, &r.key, value, lease);
         self.run_ops.puts += 1;
         self.run_ops.put_bytes += (r.key.len() + value.len()) as u64;
-        let old_lease = before.map_or(0, |l| l.lease);
+        let old_lease = replaced.map_or(0, |l| l.lease);
         if old_lease != lease {
             self.lessor.detach(LeaseId(old_lease), &r.key);
             self.lessor.attach(LeaseId(lease), &r.key);
