@@ -171,3 +171,51 @@ async fn a_disk_full_of_keys_is_emptied_through_the_api() {
         until_async(async || rpc.call(put("small", "")).await).await;
     }
 }
+
+/// The removals of a compaction must not be on the disk before the deletes that it covers.
+#[tokio::test]
+async fn a_compaction_that_waited_for_space_survives_a_crash() {
+    let dir = TestDir::new("late-compaction");
+    let Some((member, disk)) = start_on_small_disk(&dir) else {
+        return;
+    };
+    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    let compact = |revision| pb::CompactionRequest {
+        revision,
+        physical: true,
+    };
+    for key in ["a", "b"] {
+        rpc.call(put(key, "v")).await.expect("there is room");
+    }
+    rpc.call(compact(2)).await.expect("both keys are flushed");
+    let filler = fill(&disk);
+    member.wait_log(|line| line.contains("the state is not flushed"));
+    for key in ["a", "b"] {
+        rpc.call(delete(key)).await.expect("deletes go on");
+    }
+    let free_some_space = async {
+        let old = pb::RangeRequest {
+            revision: 4,
+            ..get("b")
+        };
+        until_async(async || rpc.call(old.clone()).await.err().ok_or("not compacted")).await;
+        // Enough for a flush, but not for puts: removals are synced at once then.
+        let file = File::options().write(true).open(&filler).expect("filler");
+        let bytes = file.metadata().expect("its size").len();
+        file.set_len(bytes - (30 << 20)).expect("it shrinks");
+    };
+    let (compacted, ()) = tokio::join!(rpc.call(compact(5)), free_some_space);
+    compacted.expect("compactions go on");
+
+    // The small disk ends with its member, so the next one starts from a copy.
+    member.signal("STOP");
+    let options = ServerOptions::new(&dir);
+    let mut copy = Command::new("cp");
+    copy.arg("-aT")
+        .args([&disk.join("member"), &options.data_dir]);
+    assert!(copy.status().expect("cp runs").success());
+    let restarted = options.start();
+    let rpc = Rpc::connect(&restarted.url()).await.expect("connects");
+    let found = rpc.call(get("a")).await.expect("range");
+    assert_eq!(found.header.expect("header").revision, 5);
+}

@@ -15,6 +15,21 @@ pub struct Record {
     pub kv: Bytes,
 }
 
+/// Returns the disk space that a record with so many bytes of key-value pair takes at most in the state store, bytes.
+///
+/// Small records share pages, which are at least half full. A large one gets a power of two, and may leave the page before it
+/// nearly empty.
+#[must_use]
+pub const fn stored_bytes_max(kv_bytes: usize) -> usize {
+    const PAGE_BYTES: usize = 4096;
+    /// Revision, checksum, offsets, and the entry in the parent page.
+    const HEADER_BYTES: usize = 32;
+    match kv_bytes + HEADER_BYTES {
+        small if small <= PAGE_BYTES / 2 => 2 * small,
+        large => large.next_power_of_two() + PAGE_BYTES,
+    }
+}
+
 /// Kind of a [`BackendError`]. Decides what a member does next: data that is corrupt here may be intact on its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackendErrorKind {

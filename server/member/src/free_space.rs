@@ -6,15 +6,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kvorum_core::backend::stored_bytes_max;
 use kvorum_storage::DataDir;
 
 use crate::defrag::reusable_bytes;
 use crate::handle::MemberHandle;
 use crate::member_state::MemberState;
 
-/// Disk space that a flush needs in addition to four times its records, bytes: for pages that redb copies or adds, and for
-/// those of removals, of which it keeps up to 16 MiB in memory.
+/// Disk space that a flush needs in addition to its records, bytes: for pages that redb copies, and for those of removals, of
+/// which it keeps up to 16 MiB in memory.
 const FLUSH_BYTES: u64 = 20 << 20;
+/// Size of the tombstone for which each key has space, bytes. Longer keys must be deleted in several steps.
+const TOMBSTONE_BYTES: usize = 96;
 /// Maximum of the space that puts leave free, bytes.
 const RESERVE_BYTES_MAX: u64 = 64 << 20;
 /// Share of the file system that they leave free on small disks.
@@ -32,9 +35,11 @@ pub(crate) struct DiskSpace {
     free: u64,
     /// Free in the state file. Fragmented, so only half of it counts.
     reusable: u64,
-    /// Records to flush.
-    unflushed: u64,
-    /// What puts leave free, for flushes, deletes and compactions.
+    /// Needed by the next flush.
+    flush: u64,
+    /// Needed to delete all keys.
+    tombstones: u64,
+    /// What puts leave free besides, for the log and for compactions.
     reserve: u64,
 }
 
@@ -43,46 +48,64 @@ impl DiskSpace {
     pub(crate) fn of(shared: &MemberState) -> Self {
         let path = &shared.options.data_dir;
         let total = DataDir::file_system_bytes(path).unwrap_or(u64::MAX);
+        let free = DataDir::free_bytes(path).unwrap_or(u64::MAX);
+        let reusable = reusable_bytes(shared);
+        let store = shared.store.read();
         Self {
-            free: DataDir::free_bytes(path).unwrap_or(u64::MAX),
-            reusable: reusable_bytes(shared),
-            unflushed: shared.store.read().bytes_since_flush() as u64,
+            free,
+            reusable,
+            flush: FLUSH_BYTES + store.flush_bytes_max() as u64,
+            tombstones: store.key_count() * stored_bytes_max(TOMBSTONE_BYTES) as u64,
             reserve: (total / RESERVE_SHARE).min(RESERVE_BYTES_MAX),
         }
     }
 
-    /// Returns what the next flush needs, in the state file or in the file system.
-    fn needed(&self) -> u64 {
-        FLUSH_BYTES + 4 * self.unflushed
-    }
-
-    /// Returns what must be in the file system, as the free parts of the state file may be too small for large records.
-    fn needed_outside(&self) -> u64 {
-        FLUSH_BYTES + 2 * self.unflushed
-    }
-
-    fn usable(&self) -> u64 {
-        self.free.saturating_add(self.reusable / 2)
-    }
-
     /// Returns `true` if a flush fits. redb fails permanently at the first write that does not, so no such write is
-    /// attempted: unflushed data stays in the log.
+    /// attempted: unflushed data stays in the log. The free parts of the state file may be too small, and do not count.
     pub(crate) fn fits_flush(&self) -> bool {
-        self.free >= self.needed_outside() && self.usable() >= self.needed()
+        self.free >= self.flush
     }
 
-    /// Returns `true` if puts leave the reserve free, also beside a new file of this size. Deletes and compactions may have
-    /// used some of it, which comes back as free space of the state file.
-    pub(crate) fn fits_puts(&self, file_bytes: u64) -> bool {
-        self.free >= self.needed_outside() + self.reserve / 4 + file_bytes
-            && self.usable() >= self.needed() + self.reserve + file_bytes
+    /// Returns the space that is left for puts, bytes. Deletes and compactions may have used some of the reserve, which comes
+    /// back as free space of the state file.
+    pub(crate) fn for_puts(&self) -> u64 {
+        let in_file = (self.reusable / 2).min(self.reserve / 4 * 3);
+        self.free
+            .saturating_sub(self.flush + self.tombstones + self.reserve - in_file)
+    }
+
+    /// Returns `true` if a new file of this size leaves the whole reserve to puts.
+    pub(crate) fn fits_file(&self, bytes: u64) -> bool {
+        self.for_puts() >= bytes + self.reserve
     }
 
     /// Returns `true` if puts are accepted again. They need more space than before, so that they are not accepted and
     /// rejected in turns.
     pub(crate) fn fits_puts_again(&self) -> bool {
-        self.fits_puts(0) && self.usable() >= self.needed() + 2 * self.reserve
+        let for_puts = self.for_puts();
+        for_puts > 0 && for_puts.saturating_add(self.reusable / 2) >= self.reserve
     }
+}
+
+/// Records a new measurement for `admit`.
+pub(crate) fn tell_space(shared: &MemberState, space: &DiskSpace) {
+    let published = &shared.published;
+    published
+        .put_bytes_max
+        .store(space.for_puts(), Ordering::Relaxed);
+    published.admitted_bytes.store(0, Ordering::Relaxed);
+}
+
+/// Counts a write of this size against the space for puts, and returns `false` if none is left. The disk is measured only
+/// between flushes, during which fast clients could use up the reserve.
+pub(crate) fn admit(shared: &MemberState, bytes: usize) -> bool {
+    let published = &shared.published;
+    let needed = (bytes + stored_bytes_max(bytes)) as u64;
+    let admitted = published
+        .admitted_bytes
+        .fetch_add(needed, Ordering::Relaxed);
+    let fits = admitted < published.put_bytes_max.load(Ordering::Relaxed);
+    fits && !published.disk_full.load(Ordering::SeqCst)
 }
 
 /// Quota warning, logged once until the store has become smaller.
@@ -162,22 +185,24 @@ mod tests {
     #[test]
     fn a_disk_full_of_keys_can_be_emptied() {
         let mut disk = DiskSpace {
-            free: 170 * MIB,
+            free: 300 * MIB,
             reusable: 0,
-            unflushed: 10 * MIB,
+            flush: FLUSH_BYTES + 10 * MIB,
+            tombstones: 100 * MIB,
             reserve: 64 * MIB,
         };
-        assert!(disk.fits_puts(0) && !disk.fits_puts(64 * MIB));
-        disk.free = 120 * MIB;
-        assert!(!disk.fits_puts(0) && disk.fits_flush());
+        assert!(disk.for_puts() > 0 && !disk.fits_file(64 * MIB));
+        disk.free = 194 * MIB;
+        assert!(disk.for_puts() == 0 && disk.fits_flush());
         // The flush alone does not bring puts back, as they would be rejected again soon.
-        (disk.free, disk.unflushed) = (110 * MIB, 0);
-        assert!(!disk.fits_puts_again());
-        // Keys were deleted and compacted, which makes the state file no smaller.
-        (disk.free, disk.reusable) = (60 * MIB, 500 * MIB);
-        assert!(disk.fits_puts_again());
-        disk.unflushed = 10 * MIB;
-        assert!(disk.fits_puts(0));
+        (disk.free, disk.flush) = (189 * MIB, FLUSH_BYTES);
+        assert!(disk.for_puts() > 0 && !disk.fits_puts_again());
+        // All keys are deleted at once.
+        (disk.flush, disk.tombstones) = (FLUSH_BYTES + disk.tombstones, 0);
+        assert!(disk.fits_flush());
+        // A compaction makes the state file no smaller, and other files cannot use its space.
+        (disk.free, disk.flush, disk.reusable) = (60 * MIB, FLUSH_BYTES, 500 * MIB);
+        assert!(disk.fits_puts_again() && !disk.fits_file(16 * MIB));
     }
 
     #[test]

@@ -94,6 +94,9 @@ pub(crate) struct PublishedStatus {
     pub(crate) nospace: AtomicBool,
     /// The disk has no space for writes.
     pub(crate) disk_full: AtomicBool,
+    /// Space for puts when the disk was last measured, and what the puts since then may need of it, bytes.
+    pub(crate) put_bytes_max: AtomicU64,
+    pub(crate) admitted_bytes: AtomicU64,
     /// Passes of the replica thread, for a watchdog.
     pub(crate) replica_passes: AtomicU64,
     /// Start of the log write in progress, milliseconds; 0 for none.

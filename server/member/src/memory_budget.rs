@@ -174,7 +174,7 @@ pub struct MemoryReservation {
 
 impl MemoryReservation {
     /// Also reserves everything in the budget of one client, which must be smaller than the shared one: so the client waits
-    /// for itself, and leaves some memory to others.
+    /// for itself, and leaves some memory to others. The patience of each budget counts by itself.
     #[must_use]
     pub fn within(mut self, client: &Arc<MemoryBudget>) -> Self {
         self.of_client = Some(Box::new(client.reserve()));
@@ -215,10 +215,17 @@ impl MemoryReservation {
         has_grown
     }
 
+    /// Returns `true` if the share of its client is used up. It must leave the rest of the shared budget to others then, and
+    /// can only go beyond it.
+    fn exceeds_share(&self) -> bool {
+        let of_client = self.of_client.as_deref();
+        of_client.is_some_and(|client| client.beyond.is_some())
+    }
+
     fn try_grow_shared(&mut self, bytes: usize) -> bool {
         let wanted = self.budget.units(self.bytes + bytes);
         if self.beyond.is_none() && wanted > self.units {
-            if !self.budget.take(wanted - self.units) {
+            if self.exceeds_share() || !self.budget.take(wanted - self.units) {
                 return false;
             }
             self.units = wanted;
@@ -267,10 +274,11 @@ impl MemoryReservation {
         let missing = u32::try_from(wanted - self.units).unwrap_or(u32::MAX);
         let begun = Instant::now();
         let deadline = begun + budget.patience.saturating_sub(self.waited);
+        let may_take = !self.exceeds_share();
         let room = async {
             tokio::select! {
                 biased;
-                permit = budget.room.acquire_many(missing) => {
+                permit = budget.room.acquire_many(missing), if may_take => {
                     // Cannot fail, as the semaphore is never closed.
                     permit.map(tokio::sync::SemaphorePermit::forget).ok();
                     None
@@ -365,7 +373,7 @@ mod tests {
             .await
             .expect("one may exceed its share");
         assert_eq!(waits.grow(MIB).await, Err(Error::MemoryLimit));
-        assert!(budget.reserve().within(&clients[1]).try_grow(MIB / 2));
+        assert!(budget.reserve().within(&clients[1]).try_grow(MIB));
         drop((held, beyond));
         assert!(waits.try_grow(3 * MIB));
         waits.shrink(3 * MIB);

@@ -1,7 +1,6 @@
 //! Write requests: validated, proposed, and answered once applied.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use kvorum_core::alarm;
@@ -15,6 +14,7 @@ use pb::alarm_request::AlarmAction;
 use prost::Message;
 
 use crate::client_origin::ClientOrigin;
+use crate::free_space;
 use crate::handle::MemberHandle;
 use crate::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::replica_channel::{ReplicaRequest, ReplicaResponse};
@@ -90,7 +90,7 @@ impl MemberHandle {
     /// of the client.
     ///
     /// # Errors
-    /// Returns the errors of `txn`, and an error if there is no memory for the response of a read-only transaction.
+    /// Returns the errors of `txn`, and an error if there is no memory for the response.
     pub async fn txn_answer(
         &self,
         caller: &AuthInfo,
@@ -104,16 +104,26 @@ impl MemberHandle {
         let op = Op::Txn(request);
         self.check_quota(caller, &op).await?;
         let response = expect_reply!(self, self.propose(caller, op).await?, Txn)?;
-        let hold = self.hold_applied(response.encoded_len()).await;
+        let hold = self.hold_applied(response.encoded_len(), client).await?;
         Ok((response, hold))
     }
 
-    /// Reserves memory for the encoded response to a write. As the write is applied, it is answered even if no memory
-    /// becomes available in time.
-    pub async fn hold_applied(&self, response_bytes: usize) -> MemoryReservation {
-        let mut hold = self.shared.budget.reserve();
-        let _refused = hold.grow(2 * response_bytes).await;
-        hold
+    /// Reserves memory for the encoded response to a write. `client` is the budget of the client.
+    ///
+    /// # Errors
+    /// Returns `Timeout` if no memory becomes available in time: clients know that such a write may be applied, and do not
+    /// repeat it.
+    pub async fn hold_applied(
+        &self,
+        response_bytes: usize,
+        client: Option<&Arc<MemoryBudget>>,
+    ) -> Result<MemoryReservation, Error> {
+        let (mut hold, bytes) = (self.shared.budget.reserve(), 2 * response_bytes);
+        if let Some(client) = client.filter(|client| bytes > client.free_bytes()) {
+            hold = hold.within(client);
+        }
+        hold.grow(bytes).await.map_err(|_| Error::Timeout)?;
+        Ok(hold)
     }
 
     /// Compacts the history. A `physical` compaction is answered once this member has removed the old records.
@@ -283,7 +293,7 @@ impl MemberHandle {
             Op::Txn(r) => alarm::txn_cost(r),
             _ => alarm::lease_cost(),
         };
-        if cost > 0 && self.shared.published.disk_full.load(Ordering::SeqCst) {
+        if cost > 0 && !free_space::admit(&self.shared, usize::try_from(cost).unwrap_or(0)) {
             return Err(Error::NoSpace);
         }
         let size = self.shared.store.read().size().total();

@@ -43,6 +43,9 @@ pub(crate) struct StoreThread {
     flushed: Index,
     snapshots_sent: u64,
     compacting: Option<(CompactionCursor, Instant)>,
+    /// Compaction that is applied and waits for a flush. Removals must not reach the disk before it: after a crash, the log
+    /// would be replayed on a state that lacks keys.
+    unflushed_compaction: Option<i64>,
     /// Compaction that is flushed and waits for the one in progress.
     decided: Option<i64>,
     /// The disk has no space for a flush.
@@ -65,6 +68,8 @@ impl StoreThread {
         dir: Arc<Mutex<DataDir>>,
         history: FileWriter,
     ) -> Self {
+        // Puts may arrive before the first turn.
+        free_space::tell_space(&shared, &DiskSpace::of(&shared));
         Self {
             scrubbing: ScrubScheduler::new(shared.options.scrub_interval),
             shrinking: DefragScheduler::new(),
@@ -74,6 +79,7 @@ impl StoreThread {
             flushed,
             snapshots_sent: 0,
             compacting: None,
+            unflushed_compaction: None,
             decided: None,
             full: false,
             refuses_puts: false,
@@ -136,6 +142,7 @@ impl StoreThread {
                 }
                 StoreInput::Install(staged) => {
                     self.compacting = None;
+                    self.unflushed_compaction = None;
                     self.decided = None;
                     self.flushed = crate::snapshot_install::install(&self.shared, *staged)?;
                 }
@@ -170,28 +177,27 @@ impl StoreThread {
         let decided = published.compaction.swap(0, Ordering::SeqCst);
         if decided > 0 {
             published.is_compacting.store(true, Ordering::SeqCst);
+            self.unflushed_compaction = Some(decided);
         }
-        if flush || decided > 0 {
-            self.flush()?;
-        }
-        if decided > 0 {
-            self.decided = Some(decided);
+        if (flush || self.unflushed_compaction.is_some()) && self.flush()? {
+            self.decided = self.unflushed_compaction.take().or(self.decided);
         }
         let space = self.check_space();
         self.recycle(&space)?;
         self.refuses_puts = match self.refuses_puts {
-            false => !space.fits_puts(0),
+            false => space.for_puts() == 0,
             true => !space.fits_puts_again(),
         };
         free_space::tell_disk_full(&self.shared, self.refuses_puts || self.log_full);
         self.scrubbing.turn(&self.shared)?;
-        // Removals need disk space, and a compaction starts with a flush.
+        // Removals need disk space.
         if self.full {
             self.shrinking.give_up();
             return Ok(());
         }
         self.compact()?;
-        let is_compacting = self.compacting.is_some() || self.decided.is_some();
+        let is_compacting =
+            self.compacting.is_some() || self.decided.or(self.unflushed_compaction).is_some();
         let published = &self.shared.published;
         published
             .is_compacting
@@ -208,7 +214,7 @@ impl StoreThread {
             self.log_full = false;
             return Ok(());
         }
-        let may_grow = space.fits_puts(self.shared.options.log_segment_bytes);
+        let may_grow = space.fits_file(self.shared.options.log_segment_bytes);
         match self.recycler.run(may_grow) {
             Err(e) if !e.is_out_of_space() => return Err(e),
             made => self.log_full = made.is_err(),
@@ -219,6 +225,7 @@ impl StoreThread {
     /// Checks if the disk has space for a flush, and logs a change.
     fn check_space(&mut self) -> DiskSpace {
         let space = DiskSpace::of(&self.shared);
+        free_space::tell_space(&self.shared, &space);
         let full = !space.fits_flush();
         if self.full && !full {
             tracing::info!("the disk has space again: flushing the state");
@@ -232,13 +239,14 @@ impl StoreThread {
         space
     }
 
-    fn flush(&mut self) -> Result<(), StorageError> {
+    /// Writes everything that is applied to the state store. Returns `false` if the disk has no space for that.
+    fn flush(&mut self) -> Result<bool, StorageError> {
         self.check_space();
         if self.full {
-            return Ok(());
+            return Ok(false);
         }
         let Some(plan) = self.shared.store.write().begin_flush(self.flushed) else {
-            return Ok(());
+            return Ok(true);
         };
         let begin = Instant::now();
         let pages = RecordPages {
@@ -255,7 +263,7 @@ impl StoreThread {
         self.shared.log.push(LogInput::Release(self.flushed));
         self.shared
             .tell_replica(ReplicaInput::Flushed(self.flushed));
-        Ok(())
+        Ok(true)
     }
 
     /// Executes one step of a compaction. It starts after a flush that contains its command and all records that it

@@ -261,10 +261,13 @@ pub(crate) async fn range(
 pub(crate) async fn delete_range(
     handle: &MemberHandle,
     auth_info: &AuthInfo,
+    limiter: &ClientLimiter,
     message: Bytes,
 ) -> Result<EncodedResponse, Status> {
     let response = handle.delete_range(auth_info, decode(message)?).await?;
-    let reservation = handle.hold_applied(response.encoded_len()).await;
+    let reservation = handle
+        .hold_applied(response.encoded_len(), Some(&limiter.responding))
+        .await?;
     encode_with_reservation(response, reservation)
 }
 

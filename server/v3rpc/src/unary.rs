@@ -255,7 +255,10 @@ async fn call(
             return Box::pin(response_writer::range(handle, auth_info, limiter, message)).await;
         }
         Unary::DeleteRange => {
-            return Box::pin(response_writer::delete_range(handle, auth_info, message)).await;
+            return Box::pin(response_writer::delete_range(
+                handle, auth_info, limiter, message,
+            ))
+            .await;
         }
         Unary::Txn => {
             return Box::pin(response_writer::txn(handle, auth_info, limiter, message)).await;

@@ -81,6 +81,12 @@ impl MvccStore {
         self.recent.bytes_since_flush()
     }
 
+    /// Returns the disk space that the records of the next flush need at most, bytes.
+    #[must_use]
+    pub fn flush_bytes_max(&self) -> usize {
+        self.recent.flush_bytes_max()
+    }
+
     /// Returns the number of bytes in memory above the budget, which must wait for a flush.
     #[must_use]
     pub fn unflushed_bytes(&self) -> usize {

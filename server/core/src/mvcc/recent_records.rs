@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use crate::backend::Record;
+use crate::backend::{Record, stored_bytes_max};
 use crate::types::Revision;
 
 /// Memory per record besides the encoded pair, bytes: the slot and a part of the buffer header.
@@ -18,6 +18,8 @@ pub struct RecentRecords {
     bytes: usize,
     /// Bytes added since the last flush began.
     bytes_since_flush: usize,
+    /// Disk space that these need at most, bytes.
+    flush_bytes_max: usize,
     flushed_revision: Revision,
     budget_bytes: usize,
 }
@@ -30,6 +32,7 @@ impl RecentRecords {
             records: VecDeque::new(),
             bytes: 0,
             bytes_since_flush: 0,
+            flush_bytes_max: 0,
             flushed_revision: flushed,
             budget_bytes,
         }
@@ -39,6 +42,7 @@ impl RecentRecords {
     pub fn push(&mut self, record: Record) {
         self.bytes += record.kv.len() + SLOT_BYTES;
         self.bytes_since_flush += record.kv.len() + SLOT_BYTES;
+        self.flush_bytes_max += stored_bytes_max(record.kv.len());
         self.records.push_back(record);
     }
 
@@ -131,9 +135,16 @@ impl RecentRecords {
         self.bytes_since_flush
     }
 
+    /// Returns the disk space that the records since the last call of `begin_flush` need at most, bytes.
+    #[must_use]
+    pub fn flush_bytes_max(&self) -> usize {
+        self.flush_bytes_max
+    }
+
     /// Marks the start of a flush of all current records.
     pub fn begin_flush(&mut self) {
         self.bytes_since_flush = 0;
+        self.flush_bytes_max = 0;
     }
 
     /// Returns the memory budget, bytes.

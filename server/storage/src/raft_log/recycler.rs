@@ -42,7 +42,7 @@ struct RecyclerState {
 
 #[derive(Debug)]
 struct SegmentPool {
-    /// False while the disk is nearly full. New files are small then, as flushes need the rest.
+    /// False while the disk is nearly full. New files are small and made late then, as flushes need the rest.
     may_grow: bool,
     ready: Option<SegmentId>,
     spares: VecDeque<u64>,
@@ -74,7 +74,7 @@ impl SegmentRecycler {
     }
 
     /// Recycles released segments and creates the next segment if necessary, from a new file only if `may_grow` is set:
-    /// otherwise the disk counts as full. Returns `true` if there was anything to do.
+    /// otherwise the log gets small ones when it needs them. Returns `true` if there was anything to do.
     ///
     /// # Errors
     /// Returns an error if the disk fails. No data is lost; after a full disk the call can be retried.
@@ -82,15 +82,7 @@ impl SegmentRecycler {
         let mut pool = lock(&self.0.pool);
         pool.may_grow = may_grow;
         let mut any_work = self.recycle_retired(&mut pool)?;
-        if pool.ready.is_none() {
-            if !may_grow && pool.spares.is_empty() {
-                let full = io::ErrorKind::StorageFull.into();
-                return Err(StorageError::io(
-                    self.0.disk.path(""),
-                    "add a file to",
-                    full,
-                ));
-            }
+        if pool.ready.is_none() && (may_grow || !pool.spares.is_empty()) {
             pool.ready = Some(self.create_segment(&mut pool, self.0.segment_bytes)?);
             any_work = true;
         }

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kvorum_core::backend::{FlushMetadata, MetadataWrite, Record, RecordReader, RecoveredState};
+use kvorum_core::backend::{
+    FlushMetadata, MetadataWrite, Record, RecordReader, RecoveredState, stored_bytes_max,
+};
 use kvorum_core::types::{Index, LeaseId, Revision, Term};
 use redb::{Builder, TableDefinition};
 
@@ -548,4 +550,37 @@ fn a_store_on_disk_survives_being_dropped() {
     let (store, restored) = StateStore::open(disk(), StateStoreOptions::default()).expect("reopen");
     assert_eq!(restored.applied, Index(44));
     assert_eq!(all(&store).len(), 4998);
+}
+
+/// A member starts a flush only if this estimate fits on the disk, as redb does not survive a write that fails.
+#[test]
+fn records_of_any_sizes_take_no_more_space_than_estimated() {
+    let mixes: [&[usize]; 9] = [
+        &[10],
+        &[100],
+        &[1350],
+        &[2016],
+        &[2017],
+        &[10, 4100],
+        &[10, 2016, 2060],
+        &[700, 1400, 2000, 30],
+        &[10, 66_000],
+    ];
+    for sizes in mixes {
+        let (store, _) = open(&MemDisk::new()).expect("open");
+        let allocated = || {
+            let txn = store.begin_write(redb::Durability::None).expect("begin");
+            let stats = txn.stats().expect("stats");
+            stats.allocated_pages() as usize * stats.page_size()
+        };
+        let count = (4 << 20) / (sizes.iter().sum::<usize>() + 32) * sizes.len();
+        let sizes_in_turn = sizes.iter().copied().cycle().take(count);
+        let estimate: usize = sizes_in_turn.clone().map(stored_bytes_max).sum();
+        let before = allocated();
+        let records = (2..).zip(sizes_in_turn);
+        let records = records.map(|(main, len)| record(main, 0, len));
+        store.flush(records, &mark(1)).expect("flush");
+        let taken = allocated() - before;
+        assert!(taken <= estimate, "{sizes:?}: {taken} of {estimate}");
+    }
 }
