@@ -98,7 +98,13 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
             servers.push(server);
         }
         let pids: Vec<_> = servers.iter().flat_map(Server::pids).collect();
-        for series in &mut table {
+        let mut rows: Vec<_> = table.iter_mut().collect();
+        if are_builds(programs) {
+            // Rare work, such as a new log file, comes after a fixed amount of data. It must not always meet the same row.
+            let shift = (round as usize - 1) % rows.len().max(1);
+            rows.rotate_left(shift);
+        }
+        for series in rows {
             // Whoever comes second is about 4 % slower, so they take turns. etcd begins.
             let mut order: Vec<_> = servers.iter_mut().zip(&mut series.cells).collect();
             order.rotate_left((round as usize - 1) % programs.len());

@@ -12,6 +12,23 @@ pub struct KeyRevision {
     pub tombstone: bool,
 }
 
+/// `KeyRevision` in 16 bytes instead of 24, as there is one for each retained change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct OlderChange {
+    main: i64,
+    sub: u32,
+    tombstone: bool,
+}
+
+impl OlderChange {
+    const fn revision(&self) -> Revision {
+        Revision {
+            main: self.main,
+            sub: self.sub,
+        }
+    }
+}
+
 /// All retained changes of one key. The newest is stored inline, with the metadata that compares and keys-only reads
 /// need, so that most keys take one tree slot and no allocation besides the key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +41,7 @@ pub struct KeyIndex {
         clippy::box_collection,
         reason = "8 bytes instead of 24 in each of millions of slots"
     )]
-    older: Option<Box<Vec<KeyRevision>>>,
+    older: Option<Box<Vec<OlderChange>>>,
 }
 
 /// Metadata of the newest version of a live key.
@@ -73,8 +90,9 @@ impl KeyIndex {
 
     fn archive_newest(&mut self) {
         if self.newest.main != 0 {
-            let change = KeyRevision {
-                revision: self.newest,
+            let change = OlderChange {
+                main: self.newest.main,
+                sub: self.newest.sub,
                 tombstone: self.version == 0,
             };
             self.older.get_or_insert_default().push(change);
@@ -109,9 +127,9 @@ impl KeyIndex {
             return (self.version != 0).then_some(self.newest);
         }
         let older = self.older.as_ref()?;
-        let after = older.partition_point(|c| c.revision.main <= at);
+        let after = older.partition_point(|c| c.main <= at);
         let seen = older.get(after.checked_sub(1)?)?;
-        (!seen.tombstone).then_some(seen.revision)
+        (!seen.tombstone).then_some(seen.revision())
     }
 
     /// Returns all retained changes, oldest first.
@@ -120,10 +138,12 @@ impl KeyIndex {
             revision: self.newest,
             tombstone: self.version == 0,
         };
-        self.older
-            .iter()
-            .flat_map(|v| v.iter().copied())
-            .chain(std::iter::once(newest))
+        let older = self.older.iter().flat_map(|older| older.iter());
+        let older = older.map(|change| KeyRevision {
+            revision: change.revision(),
+            tombstone: change.tombstone,
+        });
+        older.chain(std::iter::once(newest))
     }
 
     /// Returns the number of retained changes.
@@ -136,7 +156,7 @@ impl KeyIndex {
     #[must_use]
     pub fn change_revision(&self, place: usize) -> Revision {
         let older = self.older.as_ref().and_then(|older| older.get(place));
-        older.map_or(self.newest, |change| change.revision)
+        older.map_or(self.newest, OlderChange::revision)
     }
 
     /// Removes the changes that are not needed for reads and watches from `at` on, and appends them to `removed`.
@@ -147,7 +167,7 @@ impl KeyIndex {
     pub fn compact(&mut self, at: i64, removed: &mut Vec<Revision>) -> bool {
         let unneeded = self.unneeded_older(at);
         if let Some(older) = &mut self.older {
-            removed.extend(older.drain(..unneeded).map(|c| c.revision));
+            removed.extend(older.drain(..unneeded).map(|c| c.revision()));
             if older.is_empty() {
                 self.older = None;
             } else if older.capacity() > 2 * older.len() {
@@ -173,10 +193,8 @@ impl KeyIndex {
     fn unneeded_older(&self, at: i64) -> usize {
         let Some(older) = &self.older else { return 0 };
         let newest_is_at = self.newest.main <= at;
-        let above = older.partition_point(|c| c.revision.main < at);
-        let covered = older
-            .get(above)
-            .map_or(newest_is_at, |c| c.revision.main <= at);
+        let above = older.partition_point(|c| c.main < at);
+        let covered = older.get(above).map_or(newest_is_at, |c| c.main <= at);
         let visible = above.checked_sub(1).and_then(|i| older.get(i));
         above - usize::from(!covered && visible.is_some_and(|c| !c.tombstone))
     }
