@@ -15,8 +15,8 @@ const WORTH_BYTES: u64 = 64 << 20;
 /// log.
 const STEP_BYTES: usize = 512 << 10;
 const STEP_PAUSE: Duration = Duration::from_millis(20);
-/// Disk space that must stay free beside the copy, bytes: more than the 20 MiB that a flush needs.
-const RESERVE_BYTES: u64 = 24 << 20;
+/// Disk space that must stay free beside the copy, bytes.
+const RESERVE_BYTES: u64 = 16 << 20;
 /// Pause after a failed copy.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 

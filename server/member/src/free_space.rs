@@ -16,6 +16,8 @@ use crate::member_state::MemberState;
 /// Disk space that a flush needs in addition to its records, bytes: for pages that redb copies, and for those of removals, of
 /// which it keeps up to 16 MiB in memory.
 const FLUSH_BYTES: u64 = 20 << 20;
+/// Space that puts leave to the log, bytes: two of the small files that it makes on a nearly full disk.
+const LOG_BYTES: u64 = 8 << 20;
 /// Size of the tombstone for which each key has space, bytes. Longer keys must be deleted in several steps.
 const TOMBSTONE_BYTES: usize = 96;
 /// Maximum of the space that puts leave free, bytes.
@@ -39,7 +41,7 @@ pub(crate) struct DiskSpace {
     flush: u64,
     /// Needed to delete all keys.
     tombstones: u64,
-    /// What puts leave free besides, for the log and for compactions.
+    /// What puts leave free besides, for compactions and for writes that are on their way.
     reserve: u64,
 }
 
@@ -70,8 +72,14 @@ impl DiskSpace {
     /// back as free space of the state file.
     pub(crate) fn for_puts(&self) -> u64 {
         let in_file = (self.reusable / 2).min(self.reserve / 4 * 3);
-        self.free
-            .saturating_sub(self.flush + self.tombstones + self.reserve - in_file)
+        let kept = self.flush + self.tombstones + LOG_BYTES + self.reserve - in_file;
+        self.free.saturating_sub(kept)
+    }
+
+    /// Returns `true` if a flush should not wait for its time: its records take up much of the space for puts, and may well fit
+    /// into the state file.
+    pub(crate) fn needs_flush(&self) -> bool {
+        self.for_puts() / 4 < self.flush - FLUSH_BYTES
     }
 
     /// Returns `true` if a new file of this size leaves the whole reserve to puts.
@@ -192,10 +200,10 @@ mod tests {
             reserve: 64 * MIB,
         };
         assert!(disk.for_puts() > 0 && !disk.fits_file(64 * MIB));
-        disk.free = 194 * MIB;
+        disk.free = 202 * MIB;
         assert!(disk.for_puts() == 0 && disk.fits_flush());
         // The flush alone does not bring puts back, as they would be rejected again soon.
-        (disk.free, disk.flush) = (189 * MIB, FLUSH_BYTES);
+        (disk.free, disk.flush) = (197 * MIB, FLUSH_BYTES);
         assert!(disk.for_puts() > 0 && !disk.fits_puts_again());
         // All keys are deleted at once.
         (disk.flush, disk.tombstones) = (FLUSH_BYTES + disk.tombstones, 0);

@@ -173,16 +173,18 @@ impl StoreThread {
     }
 
     fn turn(&mut self, flush: bool) -> Result<(), StorageError> {
+        let mut space = self.check_space();
         let published = &self.shared.published;
         let decided = published.compaction.swap(0, Ordering::SeqCst);
         if decided > 0 {
             published.is_compacting.store(true, Ordering::SeqCst);
             self.unflushed_compaction = Some(decided);
         }
-        if (flush || self.unflushed_compaction.is_some()) && self.flush()? {
+        let is_due = flush || self.unflushed_compaction.is_some() || space.needs_flush();
+        if is_due && self.flush()? {
             self.decided = self.unflushed_compaction.take().or(self.decided);
+            space = self.check_space();
         }
-        let space = self.check_space();
         self.recycle(&space)?;
         self.refuses_puts = match self.refuses_puts {
             false => space.for_puts() == 0,
