@@ -194,11 +194,8 @@ async fn a_compaction_that_waited_for_space_survives_a_crash() {
         rpc.call(delete(key)).await.expect("deletes go on");
     }
     let free_some_space = async {
-        let old = pb::RangeRequest {
-            revision: 4,
-            ..get("b")
-        };
-        until_async(async || rpc.call(old.clone()).await.err().ok_or("not compacted")).await;
+        let waits = || member.log().contains("a compaction waits for disk space");
+        until_async(async || waits().then_some(()).ok_or("no such line")).await;
         // Enough for a flush, but not for puts: removals are synced at once then.
         let file = File::options().write(true).open(&filler).expect("filler");
         let bytes = file.metadata().expect("its size").len();

@@ -22,11 +22,13 @@ pub struct Record {
 #[must_use]
 pub const fn stored_bytes_max(kv_bytes: usize) -> usize {
     const PAGE_BYTES: usize = 4096;
-    /// Revision, checksum, offsets, and the entry in the parent page.
+    /// Revision, checksum and offsets.
     const HEADER_BYTES: usize = 32;
+    /// Entries of two pages in the pages above them.
+    const PARENT_BYTES: usize = 256;
     match kv_bytes + HEADER_BYTES {
         small if small <= PAGE_BYTES / 2 => 2 * small,
-        large => large.next_power_of_two() + PAGE_BYTES,
+        large => large.next_power_of_two() + PAGE_BYTES + PARENT_BYTES,
     }
 }
 

@@ -6,8 +6,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kvorum_core::Error;
 use kvorum_core::backend::stored_bytes_max;
 use kvorum_storage::DataDir;
+use tokio::time::{Instant, timeout_at};
 
 use crate::defrag::reusable_bytes;
 use crate::handle::MemberHandle;
@@ -102,18 +104,31 @@ pub(crate) fn tell_space(shared: &MemberState, space: &DiskSpace) {
         .put_bytes_max
         .store(space.for_puts(), Ordering::Relaxed);
     published.admitted_bytes.store(0, Ordering::Relaxed);
+    published.disk_measured.notify_waiters();
 }
 
-/// Counts a write of this size against the space for puts, and returns `false` if none is left. The disk is measured only
-/// between flushes, during which fast clients could use up the reserve.
-pub(crate) fn admit(shared: &MemberState, bytes: usize) -> bool {
+/// Counts a write of this size against the space for puts. If earlier ones may have used that up, it waits for the next
+/// measurement: there is none during a flush, and fast clients could use up the reserve meanwhile.
+///
+/// # Errors
+/// Returns `NoSpace` while the disk is nearly full, and `Timeout` if it is not measured in time.
+pub(crate) async fn admit(shared: &MemberState, bytes: usize) -> Result<(), Error> {
     let published = &shared.published;
     let needed = (bytes + stored_bytes_max(bytes)) as u64;
-    let admitted = published
-        .admitted_bytes
-        .fetch_add(needed, Ordering::Relaxed);
-    let fits = admitted < published.put_bytes_max.load(Ordering::Relaxed);
-    fits && !published.disk_full.load(Ordering::SeqCst)
+    let mut deadline = None;
+    while !published.disk_full.load(Ordering::SeqCst) {
+        let admitted = published
+            .admitted_bytes
+            .fetch_add(needed, Ordering::Relaxed);
+        if admitted < published.put_bytes_max.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let until = *deadline.get_or_insert(Instant::now() + shared.options.request_timeout());
+        // Boxed, as few calls wait, and all would have room for it.
+        let measured = Box::pin(timeout_at(until, published.disk_measured.notified()));
+        measured.await.map_err(|_| Error::Timeout)?;
+    }
+    Err(Error::NoSpace)
 }
 
 /// Quota warning, logged once until the store has become smaller.

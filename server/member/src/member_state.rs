@@ -16,7 +16,7 @@ use kvorum_core::{Index, MemberId, StateMachine, Term};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{StagedDatabase, StateStore, StoredMember};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use crate::authenticator::Authenticator;
 use crate::batch_queue::BatchQueue;
@@ -97,6 +97,8 @@ pub(crate) struct PublishedStatus {
     /// Space for puts when the disk was last measured, and what the puts since then may need of it, bytes.
     pub(crate) put_bytes_max: AtomicU64,
     pub(crate) admitted_bytes: AtomicU64,
+    /// Wakes the puts that wait for the next measurement.
+    pub(crate) disk_measured: Notify,
     /// Passes of the replica thread, for a watchdog.
     pub(crate) replica_passes: AtomicU64,
     /// Start of the log write in progress, milliseconds; 0 for none.

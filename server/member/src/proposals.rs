@@ -293,8 +293,8 @@ impl MemberHandle {
             Op::Txn(r) => alarm::txn_cost(r),
             _ => alarm::lease_cost(),
         };
-        if cost > 0 && !free_space::admit(&self.shared, usize::try_from(cost).unwrap_or(0)) {
-            return Err(Error::NoSpace);
+        if let Ok(bytes @ 1..) = usize::try_from(cost) {
+            free_space::admit(&self.shared, bytes).await?;
         }
         let size = self.shared.store.read().size().total();
         if cost == 0 || size.saturating_add(cost) < self.shared.options.quota_bytes() {

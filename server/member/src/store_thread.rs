@@ -184,6 +184,11 @@ impl StoreThread {
         if is_due && self.flush()? {
             self.decided = self.unflushed_compaction.take().or(self.decided);
             space = self.check_space();
+        } else if decided > 0 {
+            tracing::warn!(
+                compact_revision = decided,
+                "a compaction waits for disk space"
+            );
         }
         self.recycle(&space)?;
         self.refuses_puts = match self.refuses_puts {

@@ -581,6 +581,8 @@ fn records_of_any_sizes_take_no_more_space_than_estimated() {
         let records = records.map(|(main, len)| record(main, 0, len));
         store.flush(records, &mark(1)).expect("flush");
         let taken = allocated() - before;
-        assert!(taken <= estimate, "{sizes:?}: {taken} of {estimate}");
+        // Each flush also takes a few pages for the lists of tables, which members count apart.
+        let allowed = estimate + (64 << 10);
+        assert!(taken <= allowed, "{sizes:?}: {taken} of {allowed}");
     }
 }
