@@ -74,7 +74,7 @@ pub(super) fn command() -> Command {
         with_endpoint_flags(command.arg(serial.clone()).arg(user.clone()))
     };
     Command::new("cert")
-        .about("Create, list and revoke certificates")
+        .about("Certificates for clients and members")
         .subcommand_required(true)
         .subcommand(with_endpoint_flags(made(client)))
         .subcommand(with_endpoint_flags(made(renew)))

@@ -112,10 +112,21 @@ impl AcmeManager {
             let due_unix = self.status.borrow().next_attempt_unix_s;
             match u64::try_from(due_unix.saturating_sub(now_unix())) {
                 Ok(left_s) if left_s > 0 => {
+                    self.warn_without_certificate(left_s);
                     tokio::time::sleep(Duration::from_secs(left_s).min(SLEEP_MAX)).await;
                 }
                 _ => self.attempt().await,
             }
+        }
+    }
+
+    fn warn_without_certificate(&self, next_order_in_s: u64) {
+        let not_after_unix = self.status.borrow().not_after_unix_s;
+        if not_after_unix.is_none_or(|not_after_unix| not_after_unix < now_unix()) {
+            tracing::warn!(
+                next_order_in_s,
+                "the console has no valid public certificate: browsers get the cluster's own"
+            );
         }
     }
 
