@@ -232,10 +232,9 @@ async fn no_request_is_served_after_the_revocation_is_applied() {
         let rpc = cluster.rpc(Some(&badge)).await;
         rpc.call(put()).await.expect("served");
         cluster.deny_badge(&badge).await;
-        let refused = rpc.call(put()).await.expect_err("revoked");
-        // The connection may have ended by then.
-        let told = refused.message().contains("was revoked");
-        assert!(told || refused.code() != Code::Ok, "{round}: {refused}");
+        // Any error will do, as the connection may have ended by then.
+        let answer = rpc.call(put()).await;
+        assert!(answer.is_err(), "round {round}: {answer:?}");
     }
 }
 

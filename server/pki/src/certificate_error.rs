@@ -71,13 +71,13 @@ pub enum CertificateError {
     Revoked(Serial),
     /// A member issued the certificate with this serial number for itself and was then removed from the cluster.
     #[error(
-        "the certificate {0} was made by a member for itself, and that member was removed from the cluster: show \
-             pki/admin.* of one that is left, or a certificate made by `kvorum cert client`"
+        "the certificate {0} was issued by a member that has been removed from the cluster: use pki/admin.* of \
+             a current member, or a certificate created by `kvorum cert client`"
     )]
     IssuerRemoved(Serial),
     /// All certificates of this user were revoked.
     #[error(
-        "the certificates of user {0:?} were revoked: `kvorum cert unrevoke --user NAME` takes that back"
+        "every certificate of user {0:?} was revoked: `kvorum cert unrevoke --user NAME` takes that back"
     )]
     UserRevoked(String),
     /// The certificate belongs to this cluster, but not to a member. Contains its description.

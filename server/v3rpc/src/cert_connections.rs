@@ -60,7 +60,7 @@ impl CertConnections {
         let client = authenticator.identify(chain)?;
         self.close_revoked();
         if let Some(reason) = client.denied(&self.ca_state.borrow().borrow()) {
-            return Err(reason.to_owned());
+            return Err(reason.to_string());
         }
         let certificate = Rc::new(ClientCertificate::from_cluster_ca(client));
         let mut certificates = self.certificates.borrow_mut();

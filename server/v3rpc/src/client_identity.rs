@@ -43,12 +43,9 @@ impl ClientCertificate {
     }
 
     /// Ends the connection if its certificate is of the cluster CA and there is a reason to reject it.
-    pub(crate) fn revoke_if<R: AsRef<str>>(
-        &self,
-        reason: impl FnOnce(&VerifiedClient) -> Option<R>,
-    ) {
+    pub(crate) fn revoke_if<R: ToString>(&self, reason: impl FnOnce(&VerifiedClient) -> Option<R>) {
         if let Some(reason) = self.of_cluster.as_ref().and_then(reason) {
-            self.revoke(reason.as_ref());
+            self.revoke(&reason.to_string());
         }
     }
 

@@ -50,6 +50,16 @@ fn says(member: &Member, part: &str) {
     member.server.wait_log(|line| line.contains(part));
 }
 
+/// Waits until the member has renewed its certificates, and its listeners present them.
+fn renews(member: &Member) {
+    says(member, "renewed certificates of this member");
+    until(|| {
+        let output = member.tool(&["ca", "status"]);
+        let is_served = output.status.success() && text(&output).contains("trust domain ");
+        is_served.then_some(()).ok_or(text(&output))
+    });
+}
+
 #[test]
 fn a_lone_member_renews_its_certificate_however_long_it_was_off() {
     let dir = TestDir::new("long-off");
@@ -57,9 +67,7 @@ fn a_lone_member_renews_its_certificate_however_long_it_was_off() {
     with_known_authority(&place, |_| over(39 * DAY_S));
     let member = place.start();
     says(&member, "this member's certificate has expired");
-    says(&member, "renewed certificates of this member");
-    let status = member.told(&["ca", "status"]);
-    assert!(status.contains("trust domain "), "{status}");
+    renews(&member);
 }
 
 #[test]
@@ -69,8 +77,7 @@ fn a_certificate_from_the_future_is_told_and_replaced() {
     with_known_authority(&place, |_| Validity::from_now(now() + 2 * HOUR_S, DAY_S));
     let member = place.start();
     says(&member, "is not valid yet");
-    says(&member, "renewed certificates of this member");
-    member.told(&["ca", "status"]);
+    renews(&member);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::ca::{CaError, CaState};
-use kvorum_pki::{CertificateIdentity, CertificatePurpose, TrustStore};
+use kvorum_pki::{CertificateError, CertificateIdentity, CertificatePurpose, TrustStore};
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
 
@@ -38,24 +38,21 @@ impl VerifiedClient {
         })
     }
 
-    /// Returns the reason if the replicated state has revoked this client. Known earlier than by
-    /// [`ClientCertAuthenticator`].
+    /// Returns the reason if the replicated state has revoked this client. [`ClientCertAuthenticator`] gives the same reason
+    /// a moment later, and either may be asked first.
     #[must_use]
-    pub fn denied(&self, replicated: &CaState) -> Option<&'static str> {
-        let serial = self.identity.serial.as_bytes();
-        if replicated.is_issued_by_removed_member(serial) {
-            return Some(
-                "the certificate of this connection was issued by a member that has been removed from the cluster: use \
-                 pki/admin.* of a current member, or a certificate created by `kvorum cert client`",
-            );
+    pub fn denied(&self, replicated: &CaState) -> Option<CertificateError> {
+        let serial = &self.identity.serial;
+        if replicated.is_issued_by_removed_member(serial.as_bytes()) {
+            return Some(CertificateError::IssuerRemoved(serial.clone()));
         }
-        if replicated.is_serial_revoked(serial) {
-            return Some("the certificate of this connection was revoked");
+        if replicated.is_serial_revoked(serial.as_bytes()) {
+            return Some(CertificateError::Revoked(serial.clone()));
         }
-        let is_revoked = self
+        let user = self
             .user()
-            .is_some_and(|user| replicated.is_user_revoked(user));
-        is_revoked.then_some("the user of this connection was revoked")
+            .filter(|user| replicated.is_user_revoked(user))?;
+        Some(CertificateError::UserRevoked(user.to_owned()))
     }
 
     /// Returns the reason if the certificate, or one above it, has expired.

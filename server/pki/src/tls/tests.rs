@@ -208,7 +208,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
     trust_store.revoked_users.insert("alice".to_owned());
     let (server, _) = refused(trust_store, &alice).await;
     assert!(
-        server.contains("certificates of user \"alice\" were revoked"),
+        server.contains("every certificate of user \"alice\" was revoked"),
         "{server}"
     );
     let (server, _) = refused(ours.trust_store(), &bundle(&theirs, &user("alice"))).await;
