@@ -19,7 +19,7 @@ const VALUE_BYTES: usize = 20_000;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// A member whose data directory is a small disk of its own, and where that disk is seen from outside.
-fn start_on_small_disk(dir: &TestDir) -> Option<(Server, PathBuf)> {
+fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Server, PathBuf)> {
     let able = Command::new("unshare").args(["-rm", "true"]).status();
     if !able.is_ok_and(|status| status.success()) {
         println!("SKIP full disk: this machine lets nobody mount a file system of their own");
@@ -28,7 +28,7 @@ fn start_on_small_disk(dir: &TestDir) -> Option<(Server, PathBuf)> {
     let mount = dir.path().join("disk");
     fs::create_dir_all(&mount).expect("a directory");
     let script = format!(
-        "mount -t tmpfs -o size={DISK_BYTES} tmpfs '{}' && exec \"$@\"",
+        "mount -t tmpfs -o size={size} tmpfs '{}' && exec \"$@\"",
         mount.display()
     );
     let words = ["unshare", "-rm", "sh", "-c", &script, "sh"];
@@ -55,6 +55,14 @@ fn fill(disk: &Path) -> PathBuf {
     path
 }
 
+/// A compaction that is answered when it is on the disk, with all before it.
+fn compact(revision: i64) -> pb::CompactionRequest {
+    pb::CompactionRequest {
+        revision,
+        physical: true,
+    }
+}
+
 fn value() -> String {
     "v".repeat(VALUE_BYTES)
 }
@@ -75,7 +83,7 @@ async fn write_until_refused(rpc: &Rpc, mut number: usize) -> (usize, Status) {
 #[tokio::test]
 async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
     let dir = TestDir::new("full-disk");
-    let Some((member, disk)) = start_on_small_disk(&dir) else {
+    let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
@@ -90,6 +98,10 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
         .expect("grant");
     let mut written = 100;
     for round in 0..3 {
+        // A flush whose space is taken while it runs ends the member, so none may be due.
+        let header = rpc.call(put("flushed", "")).await.expect("room").header;
+        let flush = compact(header.expect("header").revision);
+        rpc.call(flush).await.expect("compacted");
         let filler = fill(&disk);
         let (next, status) = write_until_refused(&rpc, written).await;
         assert_eq!(
@@ -108,11 +120,11 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
         assert_eq!(found.count, i64::try_from(next).expect("small") - round);
         let gone = rpc.call(delete(&format!("k/{round:06}"))).await;
         let header = gone.expect("deletes go on").header.expect("header");
-        let compact = pb::CompactionRequest {
-            revision: header.revision,
+        let later = pb::CompactionRequest {
             physical: false,
+            ..compact(header.revision)
         };
-        rpc.call(compact).await.expect("compactions are decided");
+        rpc.call(later).await.expect("compactions are decided");
         if round == 0 {
             let revoke = pb::LeaseRevokeRequest { id: lease.id };
             rpc.call(revoke).await.expect("leases are revoked");
@@ -142,48 +154,67 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
 #[tokio::test]
 async fn a_disk_full_of_keys_is_emptied_through_the_api() {
     let dir = TestDir::new("full-of-keys");
-    let Some((member, _disk)) = start_on_small_disk(&dir) else {
+    let Some((member, _disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
-    let large = "v".repeat(25 * VALUE_BYTES);
     for round in 0..2 {
-        let mut written = 0;
-        let refused = until_async(async || {
-            match rpc.call(put(&format!("k/{written:06}"), &large)).await {
-                Ok(_) => written += 1,
-                Err(status) => return Ok(status),
-            }
-            Err("every write is taken")
-        });
-        assert_eq!(refused.await.message(), NO_SPACE, "{}", member.log());
+        let written = fill_and_empty(&rpc).await;
         assert!(written > 50, "round {round}: {written} values");
-        let all = pb::DeleteRangeRequest {
-            range_end: b"k0".to_vec().into(),
-            ..delete("k/")
-        };
-        let gone = rpc.call(all).await.expect("deletes go on");
-        let compact = pb::CompactionRequest {
-            revision: gone.header.expect("header").revision,
-            physical: true,
-        };
-        rpc.call(compact).await.expect("compactions go on");
-        until_async(async || rpc.call(put("small", "")).await).await;
     }
+}
+
+/// The space that is always kept free is nearly half of this disk. Puts may be refused until the state file has shrunk.
+#[tokio::test]
+async fn a_tiny_disk_can_be_filled_again_and_again() {
+    let dir = TestDir::new("tiny-disk");
+    let Some((member, _disk)) = start_on_small_disk(&dir, "64m") else {
+        return;
+    };
+    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    for _ in 0..4 {
+        for number in 0..10 {
+            let request = large_put(&format!("k/first/{number}"));
+            until_async(async || rpc.call(request.clone()).await).await;
+        }
+        fill_and_empty(&rpc).await;
+    }
+}
+
+fn large_put(key: &str) -> pb::PutRequest {
+    put(key, &"v".repeat(25 * VALUE_BYTES))
+}
+
+/// Writes large values until one is refused, deletes all, and waits until puts work again. Returns the number of values.
+async fn fill_and_empty(rpc: &Rpc) -> usize {
+    let mut written = 0;
+    let refused = until_async(async || {
+        match rpc.call(large_put(&format!("k/{written:06}"))).await {
+            Ok(_) => written += 1,
+            Err(status) => return Ok(status),
+        }
+        Err("every write is taken")
+    });
+    assert_eq!(refused.await.message(), NO_SPACE);
+    let all = pb::DeleteRangeRequest {
+        range_end: b"k0".to_vec().into(),
+        ..delete("k/")
+    };
+    let gone = rpc.call(all).await.expect("deletes go on");
+    let compacted = rpc.call(compact(gone.header.expect("header").revision));
+    compacted.await.expect("compactions go on");
+    until_async(async || rpc.call(put("small", "")).await).await;
+    written
 }
 
 /// The removals of a compaction must not be on the disk before the deletes that it covers.
 #[tokio::test]
 async fn a_compaction_that_waited_for_space_survives_a_crash() {
     let dir = TestDir::new("late-compaction");
-    let Some((member, disk)) = start_on_small_disk(&dir) else {
+    let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
-    let compact = |revision| pb::CompactionRequest {
-        revision,
-        physical: true,
-    };
     for key in ["a", "b"] {
         rpc.call(put(key, "v")).await.expect("there is room");
     }

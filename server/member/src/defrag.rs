@@ -1,22 +1,26 @@
 //! Online defragmentation: rewrites the state file when most of it is free, as after a large compaction.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use kvorum_storage::{DataDir, DefragStep, Defragmenter, StorageError};
+use kvorum_storage::{DefragStep, Defragmenter, StorageError};
 
 use crate::disk_report;
+use crate::free_space::DiskSpace;
 use crate::member_state::MemberState;
 
 /// Interval between checks of the file size.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 /// Smallest gain that is worth a copy, bytes.
 const WORTH_BYTES: u64 = 64 << 20;
+/// The same while the disk is too full for puts, which any gain may bring back.
+const WORTH_BYTES_WHEN_FULL: u64 = 8 << 20;
+/// Disk space that must stay free beside the copy then, bytes.
+const RESERVE_BYTES: u64 = 16 << 20;
 /// Bytes copied per step. With the pause after each step this is at most 25 MB/s, which does not delay writes of the
 /// log.
 const STEP_BYTES: usize = 512 << 10;
 const STEP_PAUSE: Duration = Duration::from_millis(20);
-/// Disk space that must stay free beside the copy, bytes.
-const RESERVE_BYTES: u64 = 16 << 20;
 /// Pause after a failed copy.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -25,9 +29,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 pub(crate) struct DefragScheduler {
     copy: Option<(Defragmenter, Instant)>,
     look_at: Instant,
-    /// File size after the last copy. Another copy needs the file to have grown since, in case the data in use is
-    /// underestimated.
-    settled_bytes: u64,
+    /// Gain that seemed to be left after the last copy, because the data in use was underestimated. Does not count again.
+    false_gain_bytes: u64,
 }
 
 impl DefragScheduler {
@@ -35,7 +38,7 @@ impl DefragScheduler {
         Self {
             copy: None,
             look_at: Instant::now(),
-            settled_bytes: 0,
+            false_gain_bytes: 0,
         }
     }
 
@@ -44,8 +47,14 @@ impl DefragScheduler {
         self.copy.as_ref().map(|_| STEP_PAUSE)
     }
 
-    /// Cancels the copy to free its disk space.
-    pub(crate) fn give_up(&mut self) {
+    /// Cancels a copy in progress to free its disk space.
+    pub(crate) fn cancel(&mut self) {
+        if self.copy.is_some() {
+            self.give_up();
+        }
+    }
+
+    fn give_up(&mut self) {
         self.copy = None;
         self.look_at = Instant::now() + RETRY_INTERVAL;
     }
@@ -64,7 +73,7 @@ impl DefragScheduler {
             Ok((DefragStep::Superseded, _)) => self.copy = None,
             Ok((DefragStep::Done { before, after }, took)) => {
                 self.copy = None;
-                self.settled_bytes = after;
+                self.false_gain_bytes = after.saturating_sub(needed_bytes(shared).1);
                 let meters = &shared.meters.disk;
                 meters.defrag.observe(took.as_secs_f64());
                 tracing::info!(
@@ -91,12 +100,13 @@ impl DefragScheduler {
         let (in_use, needed) = needed_bytes(shared);
         let file = shared.state.file_bytes()?;
         let gain = file.saturating_sub(needed);
-        let grown = file.saturating_sub(self.settled_bytes);
-        if gain < WORTH_BYTES.max(file / 2) || grown < WORTH_BYTES {
-            return Ok(());
-        }
-        let free = DataDir::free_bytes(&shared.options.data_dir);
-        if free.is_some_and(|free| free < needed + RESERVE_BYTES) {
+        let space = DiskSpace::of(shared);
+        // The copy must not be the reason for which puts are rejected.
+        let (worth, fits) = match shared.published.disk_full.load(Ordering::SeqCst) {
+            false => (WORTH_BYTES.max(file / 2), space.fits_file(needed)),
+            true => (WORTH_BYTES_WHEN_FULL, space.free >= needed + RESERVE_BYTES),
+        };
+        if !fits || gain < self.false_gain_bytes + worth {
             return Ok(());
         }
         match Defragmenter::new(shared.state.clone()) {
@@ -104,7 +114,7 @@ impl DefragScheduler {
                 tracing::info!(
                     file_bytes = file,
                     in_use_bytes = in_use,
-                    "most of the state file is free: defragmenting it"
+                    "much of the state file is free: defragmenting it"
                 );
                 self.copy = Some((copy, Instant::now()));
             }

@@ -36,7 +36,7 @@ const FORGET_PERCENT: i64 = 75;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSpace {
     /// Free in the file system.
-    free: u64,
+    pub(crate) free: u64,
     /// Free in the state file. Fragmented, so only half of it counts.
     reusable: u64,
     /// Needed by the next flush.

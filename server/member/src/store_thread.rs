@@ -190,7 +190,9 @@ impl StoreThread {
                 "a compaction waits for disk space"
             );
         }
-        self.recycle(&space)?;
+        if self.recycle(&space)? {
+            space = self.check_space();
+        }
         self.refuses_puts = match self.refuses_puts {
             false => space.for_puts() == 0,
             true => !space.fits_puts_again(),
@@ -199,7 +201,7 @@ impl StoreThread {
         self.scrubbing.turn(&self.shared)?;
         // Removals need disk space.
         if self.full {
-            self.shrinking.give_up();
+            self.shrinking.cancel();
             return Ok(());
         }
         self.compact()?;
@@ -215,18 +217,23 @@ impl StoreThread {
         Ok(())
     }
 
-    /// Preallocates the next log segment. A full disk is no error here: the log reports it when it cannot continue.
-    fn recycle(&mut self, space: &DiskSpace) -> Result<(), StorageError> {
-        if !crate::log_thread::needs_next(&self.shared) {
-            self.log_full = false;
-            return Ok(());
-        }
+    /// Preallocates the next log segment, and removes released ones. Returns `true` if files have changed. A full disk is no
+    /// error here: the log reports it when it cannot continue.
+    fn recycle(&mut self, space: &DiskSpace) -> Result<bool, StorageError> {
+        let needs_next = crate::log_thread::needs_next(&self.shared);
         let may_grow = space.fits_file(self.shared.options.log_segment_bytes);
-        match self.recycler.run(may_grow) {
-            Err(e) if !e.is_out_of_space() => return Err(e),
-            made => self.log_full = made.is_err(),
+        self.log_full = false;
+        // A nearly full disk cannot wait for the log to grow: without the space of released segments, it may never do so.
+        if may_grow && !needs_next {
+            return Ok(false);
         }
-        Ok(())
+        match self.recycler.run(may_grow) {
+            Err(e) if e.is_out_of_space() => {
+                self.log_full = needs_next;
+                Ok(false)
+            }
+            result => result,
+        }
     }
 
     /// Checks if the disk has space for a flush, and logs a change.
