@@ -177,7 +177,9 @@ impl ServerOptions {
         self
     }
 
-    fn command(&self) -> Command {
+    /// Returns the command line of `kvorum SUBCOMMAND` with these settings.
+    #[must_use]
+    pub fn command(&self, subcommand: &str) -> Command {
         let binary = kvorum_bin();
         let mut command = match self.wrapper.split_first() {
             Some((program, arguments)) => {
@@ -189,7 +191,7 @@ impl ServerOptions {
         };
         let client = format!("http://127.0.0.1:{}", self.client_port);
         command
-            .args(["serve", "--name", "default", "--log-format", "json"])
+            .args([subcommand, "--name", "default", "--log-format", "json"])
             .arg("--data-dir")
             .arg(&self.data_dir)
             .args(["--listen-client-urls", &client])
@@ -207,7 +209,7 @@ impl ServerOptions {
     /// If it does not become ready; the message holds its log.
     #[must_use]
     pub fn start(&self) -> Server {
-        let mut server = Server::spawn(self.command(), "kvorum");
+        let mut server = Server::spawn(self.command("serve"), "kvorum");
         let line = server.wait_ready();
         let ready: Value = serde_json::from_str(&line).expect("every log line is JSON");
         let url = ready["client_urls"][0]
@@ -226,7 +228,7 @@ impl ServerOptions {
     /// If it cannot be started, or neither serves nor ends within a minute.
     #[must_use]
     pub fn start_and_stop(&self) -> (ExitStatus, String) {
-        let mut server = Server::spawn(self.command(), "kvorum");
+        let mut server = Server::spawn(self.command("serve"), "kvorum");
         let status = if server.wait_ready_or_end() {
             server.terminate()
         } else {
@@ -241,7 +243,7 @@ impl ServerOptions {
     /// If it cannot be started, or still runs after a minute.
     #[must_use]
     pub fn start_refused(&self) -> (ExitStatus, String) {
-        let mut server = Server::spawn(self.command(), "kvorum");
+        let mut server = Server::spawn(self.command("serve"), "kvorum");
         let status = server.wait_exit();
         (status, server.log())
     }

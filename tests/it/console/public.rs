@@ -171,6 +171,12 @@ fn the_console_gets_a_public_certificate_for_that_name_only() {
     drop(pebble);
     let again = options.start();
     assert_eq!(shown(&address(&again), NAME).expect("answers"), public);
+
+    let report = options.command("doctor").output().expect("it runs");
+    let report = String::from_utf8_lossy(&report.stdout);
+    let public = report.lines().filter(|l| l.contains("/acme/certificate-"));
+    let verdicts: Vec<_> = public.map(|line| line.split(' ').next()).collect();
+    assert_eq!(verdicts, [Some("PASS")], "{report}");
 }
 
 /// The head of an answer to a browser that believes the public name.
@@ -200,6 +206,7 @@ fn a_ca_that_is_not_there_keeps_nothing_from_starting() {
     assert_eq!(shown(&address(&server), NAME).expect("answers"), own_leaf);
     let line = server.wait_log(|line| line.contains("could not renew its public certificate"));
     assert!(line.contains(&format!("127.0.0.1:{nobody}")), "{line}");
+    server.wait_log(|line| line.contains("has no valid public certificate"));
     // What nobody outside vouches for is not insisted on.
     let head = strict_transport(&address(&server));
     assert!(head.starts_with("http/1.1 200"), "{head}");

@@ -51,6 +51,24 @@ pub struct AcmeOptions {
     pub retry_delay_s: i64,
 }
 
+impl AcmeOptions {
+    /// Returns the file in which the certificate is stored with its key, once there is one.
+    #[must_use]
+    pub fn certificate_path(&self) -> PathBuf {
+        AcmeStore::new(&self.clone().normalized()).certificate_path()
+    }
+
+    /// Makes names that differ only in case and order equal, so that they share a certificate.
+    fn normalized(mut self) -> Self {
+        for name in &mut self.names {
+            name.make_ascii_lowercase();
+        }
+        self.names.sort();
+        self.names.dedup();
+        self
+    }
+}
+
 /// Obtains and renews the certificate.
 pub struct AcmeManager {
     options: AcmeOptions,
@@ -63,17 +81,13 @@ impl AcmeManager {
     /// Loads what an earlier run stored. `own` has the certificate for all other names, and while there is no public
     /// one. If a file cannot be read, the status contains the error.
     #[must_use]
-    pub fn new(mut options: AcmeOptions, own: ReloadableTls) -> Self {
+    pub fn new(options: AcmeOptions, own: ReloadableTls) -> Self {
         let mut status = PublicCertificateStatus {
             names: options.names.clone(),
             directory_url: options.directory_url.clone(),
             ..PublicCertificateStatus::default()
         };
-        for name in &mut options.names {
-            name.make_ascii_lowercase();
-        }
-        options.names.sort();
-        options.names.dedup();
+        let options = options.normalized();
         let store = AcmeStore::new(&options);
         let (next_unix, failures) = store.read_next_order().unwrap_or_default();
         // The clock may have been wrong when the file was written.

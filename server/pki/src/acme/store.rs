@@ -41,11 +41,15 @@ impl AcmeStore {
         }
     }
 
+    pub(super) fn certificate_path(&self) -> PathBuf {
+        self.dir.join(&self.certificate)
+    }
+
     pub(super) fn read_certificate(&self) -> Result<Option<KeyPairChain>, String> {
         let text = secret_files::read_secret(&self.dir, &self.certificate)
             .map_err(|error| error.to_string())?;
         let parsed = text.map(|text| KeyPairChain::from_pem(&text)).transpose();
-        parsed.map_err(|error| format!("{}: {error}", self.dir.join(&self.certificate).display()))
+        parsed.map_err(|error| format!("{}: {error}", self.certificate_path().display()))
     }
 
     /// Returns the time before which nothing may be ordered, and the number of failed orders.

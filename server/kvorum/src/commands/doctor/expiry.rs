@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::{Validity, certificates_from_pem};
 use rustls::pki_types::CertificateDer;
 
@@ -15,6 +16,12 @@ use crate::data_dir_files::PKI;
 
 /// Certificates that a member issues itself, each checked only if in use.
 const OWN: [&str; 4] = ["ca.pem", "node.pem", "console.pem", "admin.pem"];
+
+/// What to do about a certificate that ends, by who renews it.
+const OWN_ADVICE: &str = "a running member renews it while it is connected to the others: its log has the reason for the failure";
+const PUBLIC_ADVICE: &str =
+    "a running member renews it at the public CA: its log has the reason for the failure";
+const OPERATOR_ADVICE: &str = "replace it";
 
 /// Checks all certificates that the member uses with these settings.
 pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
@@ -27,13 +34,20 @@ pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
     let named = named.flatten();
     // Clients and peers may be served with the same files.
     let all: BTreeSet<PathBuf> = own.chain(named).collect();
-    let lines = all
-        .iter()
-        .flat_map(|path| file(path, path.starts_with(&pki), now_unix_s));
-    lines.collect()
+    let lines = all.iter().flat_map(|path| match path.starts_with(&pki) {
+        true => file(path, OWN_ADVICE, now_unix_s),
+        false => file(path, OPERATOR_ADVICE, now_unix_s),
+    });
+    let public = settings.console_acme.iter();
+    let public = public.map(AcmeOptions::certificate_path);
+    // Only the first in the file: the rest of the chain is the public CA's to renew.
+    let public = public
+        .filter(|path| path.exists())
+        .filter_map(|path| file(&path, PUBLIC_ADVICE, now_unix_s).into_iter().next());
+    lines.chain(public).collect()
 }
 
-fn file(path: &Path, is_own: bool, now_unix_s: i64) -> Vec<Finding> {
+fn file(path: &Path, advice: &str, now_unix_s: i64) -> Vec<Finding> {
     let place = path.display().to_string();
     let read = fs::read(path).map_err(|error| error.to_string());
     let read = read.and_then(|pem| certificates_from_pem(&pem).map_err(|error| error.to_string()));
@@ -52,24 +66,18 @@ fn file(path: &Path, is_own: bool, now_unix_s: i64) -> Vec<Finding> {
                 0 => place.clone(),
                 more => format!("{place}, number {}", more + 1),
             },
-            verdict: judge(certificate, is_own, now_unix_s),
+            verdict: judge(certificate, advice, now_unix_s),
         });
     lines.collect()
 }
 
 fn judge(
     certificate: &CertificateDer<'_>,
-    is_own: bool,
+    advice: &str,
     now_unix_s: i64,
 ) -> Result<String, String> {
     let validity = Validity::from_certificate(certificate).map_err(|error| error.to_string())?;
     let until = time::format_utc(validity.not_after_unix);
-    let help = match is_own {
-        true => {
-            "a running member renews it while it is connected to the others: its log has the reason for the failure"
-        }
-        false => "replace it",
-    };
     if now_unix_s < validity.not_before_unix {
         let from = time::format_utc(validity.not_before_unix);
         return Err(format!(
@@ -77,11 +85,11 @@ fn judge(
         ));
     }
     if now_unix_s > validity.not_after_unix {
-        return Err(format!("expired {until}: {help}"));
+        return Err(format!("expired {until}: {advice}"));
     }
     match validity.is_renewal_overdue(now_unix_s) {
         true => Err(format!(
-            "expires {until}, less than a sixth of its lifetime is left: {help}"
+            "expires {until}, less than a sixth of its lifetime is left: {advice}"
         )),
         false => Ok(format!("until {until}")),
     }
