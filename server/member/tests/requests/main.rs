@@ -2,6 +2,7 @@
 
 mod auth;
 mod key_search;
+mod large_responses;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
