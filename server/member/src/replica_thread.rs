@@ -164,11 +164,9 @@ impl ReplicaThread {
             ),
             PeerEvent::SnapshotSent { to, ok } => self.replica.report_snapshot(to, ok),
             PeerEvent::Removed { by } => {
-                self.replica.on_told_removal(by);
+                self.replica.on_told_removal(by, &mut self.out);
                 let by = format!("{:x}", by.0);
                 tracing::debug!(by, "a peer says that this member was removed");
-                // Handled after the responses are sent, as one may be for the removal itself.
-                self.out.removed = true;
             }
         }
     }

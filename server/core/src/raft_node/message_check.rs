@@ -57,7 +57,6 @@ pub(super) fn message_type(value: i32) -> Result<MessageType, MessageError> {
         T::MsgSnapshot,
         T::MsgHeartbeat,
         T::MsgHeartbeatResponse,
-        T::MsgTransferLeader,
         T::MsgTimeoutNow,
         T::MsgReadIndex,
         T::MsgReadIndexResp,
@@ -85,13 +84,9 @@ pub(super) fn check(
             m.from, m.to, raft.id
         )));
     }
-    // A forwarded read has no term.
-    let has_no_term = matches!(
-        kind,
-        MessageType::MsgReadIndex | MessageType::MsgTransferLeader
-    );
-    if m.term == 0 && !has_no_term {
-        return Err(malformed("a message without a term"));
+    // Only a forwarded read has no term. Raft panics when it forwards one that has.
+    if (m.term == 0) != (kind == MessageType::MsgReadIndex) {
+        return Err(malformed(format!("{kind:?} with the term {}", m.term)));
     }
     let numbers = [
         m.term,

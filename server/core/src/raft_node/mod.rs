@@ -417,7 +417,6 @@ fn promises_durability(message: &Message) -> bool {
             | MessageType::MsgRequestPreVoteResponse
             | MessageType::MsgReadIndex
             | MessageType::MsgReadIndexResp
-            | MessageType::MsgTransferLeader
     )
 }
 

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 
 use kvorum_proto::kvorumpb::{
-    Command, ForwardedRequest, ForwardedRequests, ProposalId, TimeToLiveRequest, forwarded_request,
+    Command, ForwardedRequest, ForwardedRequests, MemberOp, ProposalId, TimeToLiveRequest,
+    forwarded_request, member_op,
 };
 use prost::Message as _;
 
 use crate::auth::AuthInfo;
-use crate::types::{LeaseId, RequestId};
+use crate::types::{LeaseId, MemberId, RequestId};
 
 /// Size at which a message with forwarded requests is closed, bytes.
 const MESSAGE_BYTES: usize = 512 << 10;
@@ -179,6 +180,16 @@ impl PendingRequests {
     pub(super) fn complete_change(&mut self, id: RequestId) {
         let is_it = |o: &InFlightRequest| matches!(&o.pending, PendingRequest::Change(c) if c.request_id == id.0);
         self.in_flight.retain(|_, o| !is_it(o));
+    }
+
+    /// Removes the changes that do nothing but remove this member, and returns their ids.
+    pub(super) fn complete_removals(&mut self, member: MemberId) -> Vec<RequestId> {
+        let removal = [MemberOp {
+            op: Some(member_op::Op::Remove(member.0)),
+        }];
+        let is_it = |_: &u64, o: &mut InFlightRequest| matches!(&o.pending, PendingRequest::Change(c) if c.ops == removal);
+        let removals = self.in_flight.extract_if(.., is_it);
+        removals.map(|(_, o)| o.pending.id()).collect()
     }
 
     /// Schedules all requests again after a change of the leader, except those that must not be repeated.

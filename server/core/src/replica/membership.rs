@@ -111,6 +111,20 @@ impl Replica {
         self.membership.versions.remove(&peer);
     }
 
+    /// Records that a peer has said that this member was removed. The leader may never send it the commit of that change, so
+    /// clients that have asked this member for it are answered now.
+    pub fn on_told_removal(&mut self, by: MemberId, out: &mut ReplicaOutput) {
+        self.node.on_told_removal(by);
+        out.removed = true;
+        let own = self.id();
+        let mut members = self.state_machine.members().list();
+        members.retain(|member| member.id != own.0);
+        for id in self.pending_requests.complete_removals(own) {
+            let removed = Ok(CommandResult::Members(members.clone()));
+            out.responses.push((id, ReplicaResponse::Applied(removed)));
+        }
+    }
+
     /// Records that a peer has sent a message.
     pub(super) fn on_peer_message(&mut self, from: MemberId, now_ms: u64) {
         self.membership.connectivity.record_message(from, now_ms);

@@ -317,11 +317,6 @@ impl Replica {
         self.node.report_unreachable(peer);
     }
 
-    /// Records that a peer has said that this member was removed.
-    pub fn on_told_removal(&mut self, by: MemberId) {
-        self.node.on_told_removal(by);
-    }
-
     /// Records the end of a snapshot transfer; `complete` if the peer has received all of it.
     pub fn report_snapshot(&mut self, to: MemberId, complete: bool) {
         self.node.report_snapshot(to, complete);

@@ -279,6 +279,27 @@ fn a_member_is_replaced_in_one_change() {
 }
 
 #[test]
+fn a_follower_that_only_hears_of_its_removal_answers_the_request_for_it() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let leader = cluster.elect();
+    let follower = cluster.other_than(leader);
+    cluster.ticks(60);
+    cluster.isolate(follower);
+    let removal = |id| MemberOp {
+        op: Some(member_op::Op::Remove(id)),
+    };
+    let [own, other] =
+        [follower, leader].map(|id| cluster.change(follower, change(vec![removal(id)])));
+    cluster.tell_removal(follower, MemberId(leader));
+    let answer = cluster.answer(follower, own);
+    let Some(ReplicaResponse::Applied(Ok(CommandResult::Members(left)))) = answer else {
+        panic!("{answer:?}");
+    };
+    assert!(left.len() == 2 && left.iter().all(|m| m.id != follower));
+    assert!(cluster.answer(follower, other).is_none());
+}
+
+#[test]
 fn a_removed_leader_replicates_its_removal() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();

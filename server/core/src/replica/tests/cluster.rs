@@ -11,6 +11,7 @@ use crate::auth::AuthInfo;
 use crate::backend::{BackendError, MetadataWrite, Record, RecordReader, RecoveredState};
 use crate::membership::ClusterMembership;
 use crate::mvcc::MvccStore;
+use crate::raft_node::MessageError;
 use crate::raft_node::{RaftNodeOptions, RaftStart, encode_conf_state};
 use crate::replica::{
     LeaderElection, MembershipOptions, OutgoingMessage, Replica, ReplicaOptions, ReplicaOutput,
@@ -231,10 +232,26 @@ impl Cluster {
 
     /// Delivers a message that no member has sent.
     pub(super) fn receive(&mut self, to: u64, from: MemberId, message: PeerMessage) {
+        self.try_receive(to, from, message).expect("well formed");
+    }
+
+    /// Like `receive`, for a message that may be rejected.
+    pub(super) fn try_receive(
+        &mut self,
+        to: u64,
+        from: MemberId,
+        message: PeerMessage,
+    ) -> Result<(), MessageError> {
         let m = self.members.get_mut(&to).expect("it is a member");
-        m.replica
-            .receive(from, message, self.now_ms, &mut m.out)
-            .expect("well formed");
+        m.replica.receive(from, message, self.now_ms, &mut m.out)?;
+        self.run_until_idle();
+        Ok(())
+    }
+
+    /// Lets a peer tell a member that it was removed.
+    pub(super) fn tell_removal(&mut self, id: u64, by: MemberId) {
+        let m = self.members.get_mut(&id).expect("it is a member");
+        m.replica.on_told_removal(by, &mut m.out);
         self.run_until_idle();
     }
 

@@ -1,13 +1,15 @@
-//! Requests of a peer that can connect but is no member.
+//! Messages of a peer that can connect but is no member, or does not keep to the protocol.
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    Command, ForwardedRequest, ForwardedRequests, MemberChange, MemberOp, command::Op,
-    forwarded_request, member_op, peer_message::Body,
+    Command, ForwardedRequest, ForwardedRequests, MemberChange, MemberOp, RaftEntry, RaftMessage,
+    command::Op, forwarded_request, member_op, peer_message::Body,
 };
+use raft::eraftpb::MessageType;
 
 use super::super::peer_messages::message;
 use super::cluster::Cluster;
+use crate::raft_node::MessageError;
 use crate::types::MemberId;
 
 fn forwarded_put() -> Body {
@@ -61,4 +63,32 @@ fn requests_of_non_members_are_ignored() {
     cluster.receive(leader, other, message(forwarded_put()));
     cluster.ticks(5);
     assert_eq!(cluster.revision(leader), before, "it was removed");
+}
+
+/// A follower would pass these on to the leader, and raft panics if they have a term then.
+#[test]
+fn requests_for_the_leader_with_a_term_are_rejected() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let leader = cluster.elect();
+    let follower = cluster.other_than(leader);
+    let term = cluster.elections(leader)[0].term.0;
+    for kind in [MessageType::MsgReadIndex, MessageType::MsgTransferLeader] {
+        let context = RaftEntry {
+            data: "context".into(),
+            ..RaftEntry::default()
+        };
+        let request = message(Body::Raft(RaftMessage {
+            kind: kind as i32,
+            to: follower,
+            from: leader,
+            term,
+            entries: vec![context],
+            ..RaftMessage::default()
+        }));
+        let received = cluster.try_receive(follower, MemberId(leader), request);
+        assert!(
+            matches!(received, Err(MessageError::Malformed(_))),
+            "{kind:?}"
+        );
+    }
 }
