@@ -55,6 +55,12 @@ fn fill(disk: &Path) -> PathBuf {
     path
 }
 
+fn give_back(filler: &Path, bytes: u64) {
+    let file = File::options().write(true).open(filler).expect("filler");
+    let size = file.metadata().expect("its size").len();
+    file.set_len(size - bytes).expect("it shrinks");
+}
+
 /// A compaction that is answered when it is on the disk, with all before it.
 fn compact(revision: i64) -> pb::CompactionRequest {
     pb::CompactionRequest {
@@ -181,6 +187,28 @@ async fn a_tiny_disk_can_be_filled_again_and_again() {
     }
 }
 
+/// The free space in the state file is less than a member usually defragments for, and is all that there is.
+#[tokio::test]
+async fn the_state_file_gives_its_free_space_to_a_full_disk() {
+    let dir = TestDir::new("shrinking-state");
+    let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
+        return;
+    };
+    let rpc = Rpc::connect(&member.url()).await.expect("connects");
+    for number in 0..100 {
+        let request = large_put(&format!("k/first/{number}"));
+        rpc.call(request).await.expect("there is room");
+    }
+    rpc.call(compact(101)).await.expect("all is flushed");
+    // Written last, so that the file cannot simply be cut off.
+    rpc.call(large_put("kept")).await.expect("there is room");
+    rpc.call(compact(102)).await.expect("all is flushed");
+    let filler = fill(&disk);
+    member.wait_log(|line| line.contains("the state is not flushed"));
+    give_back(&filler, 28 << 20);
+    fill_and_empty(&rpc).await;
+}
+
 fn large_put(key: &str) -> pb::PutRequest {
     put(key, &"v".repeat(25 * VALUE_BYTES))
 }
@@ -228,9 +256,7 @@ async fn a_compaction_that_waited_for_space_survives_a_crash() {
         let waits = || member.log().contains("a compaction waits for disk space");
         until_async(async || waits().then_some(()).ok_or("no such line")).await;
         // Enough for a flush, but not for puts: removals are synced at once then.
-        let file = File::options().write(true).open(&filler).expect("filler");
-        let bytes = file.metadata().expect("its size").len();
-        file.set_len(bytes - (30 << 20)).expect("it shrinks");
+        give_back(&filler, 30 << 20);
     };
     let (compacted, ()) = tokio::join!(rpc.call(compact(5)), free_some_space);
     compacted.expect("compactions go on");

@@ -1,12 +1,12 @@
-//! Online defragmentation: rewrites the state file when most of it is free, as after a large compaction.
+//! Online defragmentation: rewrites the state file when most of it is free, as after a large compaction, or when the disk
+//! is full and some of it is.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kvorum_storage::{DefragStep, Defragmenter, StorageError};
 
-use crate::disk_report;
-use crate::free_space::DiskSpace;
+use crate::free_space::{DiskSpace, needed_bytes, stored_bytes};
 use crate::member_state::MemberState;
 
 /// Interval between checks of the file size.
@@ -15,8 +15,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 const WORTH_BYTES: u64 = 64 << 20;
 /// The same while the disk is too full for puts, which any gain may bring back.
 const WORTH_BYTES_WHEN_FULL: u64 = 8 << 20;
-/// Disk space that must stay free beside the copy then, bytes.
-const RESERVE_BYTES: u64 = 16 << 20;
+/// Size of a state file without data, bytes.
+const EMPTY_FILE_BYTES: u64 = 2 << 20;
 /// Bytes copied per step. With the pause after each step this is at most 25 MB/s, which does not delay writes of the
 /// log.
 const STEP_BYTES: usize = 512 << 10;
@@ -31,6 +31,8 @@ pub(crate) struct DefragScheduler {
     look_at: Instant,
     /// Gain that seemed to be left after the last copy, because the data in use was underestimated. Does not count again.
     false_gain_bytes: u64,
+    /// Expected size of the copy when it began. What is deleted while it runs may still be in it.
+    expected_bytes: u64,
 }
 
 impl DefragScheduler {
@@ -39,6 +41,7 @@ impl DefragScheduler {
             copy: None,
             look_at: Instant::now(),
             false_gain_bytes: 0,
+            expected_bytes: 0,
         }
     }
 
@@ -50,6 +53,9 @@ impl DefragScheduler {
     /// Cancels a copy in progress to free its disk space.
     pub(crate) fn cancel(&mut self) {
         if self.copy.is_some() {
+            tracing::warn!(
+                "the disk has no space to defragment the state file; trying again later"
+            );
             self.give_up();
         }
     }
@@ -66,14 +72,18 @@ impl DefragScheduler {
     pub(crate) fn turn(&mut self, shared: &MemberState) -> Result<(), StorageError> {
         let stepped = match &mut self.copy {
             Some((copy, begun)) => copy.step(STEP_BYTES).map(|step| (step, begun.elapsed())),
-            None => return self.look(shared),
+            None => {
+                self.look(shared);
+                return Ok(());
+            }
         };
         match stepped {
             Ok((DefragStep::More, _)) => {}
             Ok((DefragStep::Superseded, _)) => self.copy = None,
             Ok((DefragStep::Done { before, after }, took)) => {
                 self.copy = None;
-                self.false_gain_bytes = after.saturating_sub(needed_bytes(shared).1);
+                let expected = self.expected_bytes.max(needed_bytes(shared).1);
+                self.false_gain_bytes = stored_bytes(shared).saturating_sub(expected);
                 let meters = &shared.meters.disk;
                 meters.defrag.observe(took.as_secs_f64());
                 tracing::info!(
@@ -92,22 +102,26 @@ impl DefragScheduler {
         Ok(())
     }
 
-    fn look(&mut self, shared: &MemberState) -> Result<(), StorageError> {
+    fn look(&mut self, shared: &MemberState) {
         if Instant::now() < self.look_at {
-            return Ok(());
+            return;
         }
         self.look_at = Instant::now() + LOOK_INTERVAL;
         let (in_use, needed) = needed_bytes(shared);
-        let file = shared.state.file_bytes()?;
+        let file = stored_bytes(shared);
         let gain = file.saturating_sub(needed);
         let space = DiskSpace::of(shared);
-        // The copy must not be the reason for which puts are rejected.
         let (worth, fits) = match shared.published.disk_full.load(Ordering::SeqCst) {
+            // The copy must not be the reason for which puts are rejected,
             false => (WORTH_BYTES.max(file / 2), space.fits_file(needed)),
-            true => (WORTH_BYTES_WHEN_FULL, space.free >= needed + RESERVE_BYTES),
+            // nor take the space of a flush. redb may round each value up to twice its size.
+            true => (
+                WORTH_BYTES_WHEN_FULL,
+                space.fits_flush_beside(2 * in_use + EMPTY_FILE_BYTES),
+            ),
         };
         if !fits || gain < self.false_gain_bytes + worth {
-            return Ok(());
+            return;
         }
         match Defragmenter::new(shared.state.clone()) {
             Ok(copy) => {
@@ -116,6 +130,7 @@ impl DefragScheduler {
                     in_use_bytes = in_use,
                     "much of the state file is free: defragmenting it"
                 );
+                self.expected_bytes = needed;
                 self.copy = Some((copy, Instant::now()));
             }
             Err(error) => {
@@ -123,19 +138,5 @@ impl DefragScheduler {
                 self.give_up();
             }
         }
-        Ok(())
     }
-}
-
-/// Returns the size of the data in use, and of a file that contains only this, bytes.
-fn needed_bytes(shared: &MemberState) -> (u64, u64) {
-    let in_use = u64::try_from(shared.store.read().size().in_use()).unwrap_or(0);
-    (in_use, in_use + in_use / 4 + (8 << 20))
-}
-
-/// Returns about how much of the state file is free and can be used again, bytes.
-pub(crate) fn reusable_bytes(shared: &MemberState) -> u64 {
-    // redb makes the file longer than its content, and the file system stores only what was written.
-    let stored = disk_report::file_bytes(&shared.options.data_dir.join("state.redb"));
-    stored.saturating_sub(needed_bytes(shared).1)
 }

@@ -11,7 +11,7 @@ use kvorum_core::backend::stored_bytes_max;
 use kvorum_storage::DataDir;
 use tokio::time::{Instant, timeout_at};
 
-use crate::defrag::reusable_bytes;
+use crate::disk_report;
 use crate::handle::MemberHandle;
 use crate::member_state::MemberState;
 
@@ -36,7 +36,7 @@ const FORGET_PERCENT: i64 = 75;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSpace {
     /// Free in the file system.
-    pub(crate) free: u64,
+    free: u64,
     /// Free in the state file. Fragmented, so only half of it counts.
     reusable: u64,
     /// Needed by the next flush.
@@ -67,7 +67,12 @@ impl DiskSpace {
     /// Returns `true` if a flush fits. redb fails permanently at the first write that does not, so no such write is
     /// attempted: unflushed data stays in the log. The free parts of the state file may be too small, and do not count.
     pub(crate) fn fits_flush(&self) -> bool {
-        self.free >= self.flush
+        self.fits_flush_beside(0)
+    }
+
+    /// Returns `true` if a flush fits beside a new file of this size.
+    pub(crate) fn fits_flush_beside(&self, bytes: u64) -> bool {
+        self.free >= self.flush + bytes
     }
 
     /// Returns the space that is left for puts, bytes. Deletes and compactions may have used some of the reserve, which comes
@@ -95,6 +100,23 @@ impl DiskSpace {
         let for_puts = self.for_puts();
         for_puts > 0 && for_puts.saturating_add(self.reusable / 2) >= self.reserve
     }
+}
+
+/// Returns the size of the data in use, and of a file that contains only this, bytes.
+pub(crate) fn needed_bytes(shared: &MemberState) -> (u64, u64) {
+    let in_use = u64::try_from(shared.store.read().size().in_use()).unwrap_or(0);
+    (in_use, in_use + in_use / 4 + (8 << 20))
+}
+
+/// Returns about how much of the state file is free and can be used again, bytes.
+fn reusable_bytes(shared: &MemberState) -> u64 {
+    stored_bytes(shared).saturating_sub(needed_bytes(shared).1)
+}
+
+/// Returns the disk space of the state file, bytes. redb makes the file longer than its content, and the file system stores
+/// only what was written.
+pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
+    disk_report::file_bytes(&shared.options.data_dir.join("state.redb"))
 }
 
 /// Records a new measurement for `admit`.

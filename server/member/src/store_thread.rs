@@ -223,7 +223,8 @@ impl StoreThread {
         let needs_next = crate::log_thread::needs_next(&self.shared);
         let may_grow = space.fits_file(self.shared.options.log_segment_bytes);
         self.log_full = false;
-        // A nearly full disk cannot wait for the log to grow: without the space of released segments, it may never do so.
+        // Released segments can wait until the log needs a next one, except on a nearly full disk: it rejects puts, so
+        // that this may never happen.
         if may_grow && !needs_next {
             return Ok(false);
         }
