@@ -87,7 +87,7 @@ pub(crate) fn describe(
         Reason::Removed => "the member has been permanently removed from the cluster".into(),
         Reason::Protocol => format!(
             "the peer speaks another version of the protocol: it ({SERVER_VERSION}) speaks {PROTOCOL_MIN} to \
-             {PROTOCOL}, this member ({}) {} to {}; update the older one",
+             {PROTOCOL}, this member ({:.64}) {} to {}; update the older one",
             hello.server_version, hello.protocol_min, hello.protocol
         ),
         Reason::Self_ => format!(

@@ -1,16 +1,18 @@
 //! Connections from other members and joining machines: few at a time before their call, and each only for a while.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, StreamExt as _};
+use hyper::body::Incoming;
 use hyper::server::conn::http2;
+use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use hyper_util::service::TowerToHyperService;
 use kvorum_core::MemberId;
 use kvorum_pki::tls::PeerAlpn;
 use kvorum_proto::kvorumpb::{
@@ -27,6 +29,7 @@ use tokio_util::io::InspectReader;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Response, Status, Streaming};
+use tower::ServiceExt as _;
 
 use super::connection::{BoxedPeerIo, MESSAGE_BYTES_MAX, describe};
 use super::generated::peer_transport_server::{PeerTransport, PeerTransportServer};
@@ -36,13 +39,18 @@ use super::outbound::{PINGS, ping_ticks};
 use super::tls::{PresentedCertificate, wait_revoked};
 use super::transport_state::TransportState;
 use super::{PeerEvent, rpc, snapshot};
+use crate::connection_info::address_prefix;
 
-/// Maximum number of connections without an accepted call.
+/// Maximum number of connections of strangers: those without an accepted call, and those of joining machines.
 const PENDING_MAX: usize = 64;
-/// Maximum number of calls of one kind from one member, without message streams, and from all joining machines.
+/// Maximum number of calls of one kind from one member, without message streams.
 const CALLS_MAX: usize = 8;
 /// Longest message of a joining machine.
 const JOIN_BYTES_MAX: usize = 64 << 10;
+/// Longest request. tonic reads it before its handshake is checked, so any stranger can make a member allocate this much.
+const REQUEST_BYTES_MAX: usize = 1 << 20;
+/// Longest text of a stranger in the log.
+const LOGGED_BYTES_MAX: usize = 256;
 /// Silence after which a connection without a message stream is closed.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Unread bytes of a connection, and longest HTTP/2 frame. Each frame is written by itself, so that a batch of messages
@@ -57,9 +65,17 @@ type AcceptedCall = (MemberId, CallKind);
 
 struct InboundConnection {
     number: u64,
+    /// Address of the other side, or its IPv6 network.
+    source: IpAddr,
     /// `None` until a call was accepted.
     call: Option<AcceptedCall>,
     task: AbortHandle,
+}
+
+impl InboundConnection {
+    fn is_stranger(&self) -> bool {
+        self.call.is_none_or(|(_, kind)| kind == CallKind::Join)
+    }
 }
 
 /// Open connections, oldest first.
@@ -72,18 +88,29 @@ pub(crate) struct InboundConnections {
 }
 
 impl InboundConnections {
-    /// Adds a connection. If too many have no call yet, the oldest of them is closed: members make theirs at once.
-    fn open(&mut self, serve: impl FnOnce(u64) -> AbortHandle) {
+    /// Adds a connection. If there are too many of strangers, the address with the most loses its oldest one: members make
+    /// their call at once, and a flood from elsewhere does not interrupt them.
+    fn open(&mut self, from: IpAddr, serve: impl FnOnce(u64) -> AbortHandle) {
         self.open.retain(|other| !other.task.is_finished());
-        let is_pending = |other: &&InboundConnection| other.call.is_none();
-        if self.open.iter().filter(is_pending).count() >= PENDING_MAX
-            && let Some(oldest) = self.open.iter().position(|other| is_pending(&other))
+        let strangers = self.open.iter().enumerate();
+        let strangers = strangers.filter(|(_, other)| other.is_stranger());
+        let mut counts = BTreeMap::<IpAddr, usize>::new();
+        for (_, other) in strangers.clone() {
+            *counts.entry(other.source).or_default() += 1;
+        }
+        if counts.values().sum::<usize>() >= PENDING_MAX
+            && let Some((index, _)) =
+                strangers.min_by_key(|(_, other)| Reverse(counts.get(&other.source)))
         {
-            self.open.remove(oldest).task.abort();
+            self.open.remove(index).task.abort();
         }
         self.opened += 1;
-        let (number, call, task) = (self.opened, None, serve(self.opened));
-        self.open.push(InboundConnection { number, call, task });
+        self.open.push(InboundConnection {
+            number: self.opened,
+            source: address_prefix(from),
+            call: None,
+            task: serve(self.opened),
+        });
     }
 
     /// Accepts the call of a connection. A message stream replaces the member's previous one.
@@ -93,6 +120,8 @@ impl InboundConnections {
         let others = others.filter(|other| !other.task.is_finished());
         match call.1 {
             CallKind::Control | CallKind::Append => others.for_each(|other| other.task.abort()),
+            // Limited as strangers: if the last one were refused, anybody could keep all machines out.
+            CallKind::Join => {}
             _ if others.count() >= CALLS_MAX => return Err(Reason::Busy),
             _ => {}
         }
@@ -128,7 +157,7 @@ pub(crate) async fn accept(state: Arc<TransportState>, listener: TcpListener, is
             Ok((TcpStream::from_std(socket.into_std()?)?, remote))
         });
         match accepted {
-            Ok((socket, remote)) => state.inbound.lock().open(|number| {
+            Ok((socket, remote)) => state.inbound.lock().open(remote.ip(), |number| {
                 let service = PeerService {
                     state: state.clone(),
                     number,
@@ -193,17 +222,24 @@ impl PeerService {
         let (accepted, call) = oneshot::channel();
         *self.accepted.lock() = Some(accepted);
         let certificate = self.certificate.clone();
-        let bytes_max = match self.joins {
-            true => JOIN_BYTES_MAX,
-            false => MESSAGE_BYTES_MAX,
-        };
-        let service = PeerTransportServer::new(self).max_decoding_message_size(bytes_max);
+        let (joins, server) = (self.joins, PeerTransportServer::new(self));
+        let service = service_fn(move |request: http::Request<Incoming>| {
+            let bytes_max = match request.uri().path().rsplit('/').next() {
+                _ if joins => JOIN_BYTES_MAX,
+                Some("Control" | "Append" | "Snapshot") => MESSAGE_BYTES_MAX,
+                _ => REQUEST_BYTES_MAX,
+            };
+            server
+                .clone()
+                .max_decoding_message_size(bytes_max)
+                .oneshot(request)
+        });
         let http = http2::Builder::new(TokioExecutor::new())
             .max_concurrent_streams(1)
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)
-            .serve_connection(TokioIo::new(io), TowerToHyperService::new(service));
+            .serve_connection(TokioIo::new(io), service);
         let mut http = pin!(http);
         let (from, kind) = tokio::select! {
             ended = &mut http => return ended.map_err(|error| describe(&error)),
@@ -283,9 +319,10 @@ impl PeerService {
         }
         checked.map_err(|reason| {
             let text = handshake::describe(reason, &hello, identity);
-            let (from, urls) = (format!("{:x}", hello.from), &hello.peer_urls);
+            let (from, urls) = (format!("{:x}", hello.from), hello.peer_urls.join(","));
             if reason != Reason::Starting && self.state.should_log(format!("{from} {text}")) {
-                tracing::warn!(from, ?urls, ?reason, "refused a peer, and told it: {text}");
+                let urls = &urls[..urls.floor_char_boundary(LOGGED_BYTES_MAX)];
+                tracing::warn!(from, urls, ?reason, "refused a peer, and told it: {text}");
             }
             let mut status = Status::permission_denied(text);
             let reason = MetadataValue::from(reason as i32);
@@ -412,7 +449,8 @@ impl PeerTransport for PeerService {
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
         let accepted = self.accept((MemberId(0), CallKind::Join));
-        accepted.map_err(|_| Status::unavailable("too many join at a time"))?;
+        accepted
+            .map_err(|_| Status::permission_denied("this connection cannot be used to join"))?;
         let response = rpc::answer_join(&self.state, request.into_inner(), self.remote);
         response.await.map(Response::new)
     }
@@ -431,8 +469,13 @@ mod tests {
 
     impl Registry {
         fn open(&mut self) -> u64 {
+            self.open_from(1)
+        }
+
+        fn open_from(&mut self, host: u8) -> u64 {
             let task = tokio::spawn(std::future::pending());
-            self.inbound.open(|_| task.abort_handle());
+            self.inbound
+                .open([192, 0, 2, host].into(), |_| task.abort_handle());
             self.tasks.push(task);
             self.tasks.len() as u64
         }
@@ -482,13 +525,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_crowd_without_calls_closes_its_oldest() {
+    async fn a_crowd_of_strangers_closes_its_own_oldest() {
         let mut registry = Registry::default();
         registry.call(1, CallKind::Append).expect("accepted");
-        for _ in 0..PENDING_MAX + 2 {
+        registry.open_from(2);
+        for _ in 0..PENDING_MAX / 2 {
+            registry.call(0, CallKind::Join).expect("accepted");
             registry.open();
         }
-        assert_eq!(registry.closed().await, [1, 2]);
+        registry.call(0, CallKind::Join).expect("there is room");
+        assert_eq!(registry.closed().await, [2, 3]);
     }
 
     #[test]

@@ -236,6 +236,11 @@ impl Peers {
         let _set = self.state.joins.set(joins);
     }
 
+    /// Returns `true` if this complaint about a stranger is new, and the log has not had too many.
+    pub(crate) fn should_log(&self, complaint: String) -> bool {
+        self.state.should_log(complaint)
+    }
+
     /// Sends a message, or drops it and reports the peer as unreachable. Never blocks.
     pub fn send(&self, to: MemberId, channel: PeerChannel, message: PeerMessage) {
         let peer = self.state.peers.read().get(&to).cloned();

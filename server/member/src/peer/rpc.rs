@@ -107,13 +107,17 @@ pub(crate) async fn answer_join(
     let joins = state.joins.get();
     let joins = joins.ok_or_else(|| Status::unavailable("the member is still starting"))?;
     let (answer, answered) = oneshot::channel();
-    // Dropping the request rejects it if the channel is full.
-    drop(joins.try_send(JoinAsk {
+    let ask = JoinAsk {
         request,
         from,
         answer,
-    }));
-    let answered = timeout(ANSWER, answered).await.ok().and_then(Result::ok);
+    };
+    // Waits for its turn: the connections of joining machines are limited.
+    let answered = async {
+        joins.send(ask).await.ok()?;
+        answered.await.ok()
+    };
+    let answered = timeout(ANSWER, answered).await.ok().flatten();
     answered.ok_or_else(|| Status::unavailable("the member took too long"))
 }
 

@@ -31,6 +31,8 @@ const LEARNED_MAX: usize = 16;
 const SENDING_MAX: usize = 2;
 /// Number of complaints that are remembered, so that each is logged once.
 const COMPLAINTS_MAX: usize = 64;
+/// Time in which at most that many are logged: strangers can make up any number of different ones.
+const COMPLAINTS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Position of this member in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -124,7 +126,8 @@ pub(crate) struct TransportState {
     /// A reference for each open message stream.
     pub(crate) streams: Arc<()>,
     pub(crate) is_stopping: AtomicBool,
-    complaints: Mutex<BTreeSet<String>>,
+    /// Logged complaints, and the time of the first.
+    complaints: Mutex<(BTreeSet<String>, Option<Instant>)>,
 }
 
 impl TransportState {
@@ -272,13 +275,26 @@ impl TransportState {
         }
     }
 
-    /// Returns `true` the first time that something is complained about. A full memory is cleared.
+    /// Returns `true` the first time that something is complained about, unless there were too many others just before.
     pub(crate) fn should_log(&self, complaint: String) -> bool {
-        let mut complaints = self.complaints.lock();
-        if complaints.len() >= COMPLAINTS_MAX {
-            complaints.clear();
+        let (logged, since) = &mut *self.complaints.lock();
+        if logged.len() >= COMPLAINTS_MAX {
+            if since
+                .take_if(|at| at.elapsed() >= COMPLAINTS_INTERVAL)
+                .is_none()
+            {
+                return false;
+            }
+            logged.clear();
         }
-        complaints.insert(complaint)
+        since.get_or_insert_with(Instant::now);
+        let is_new = logged.insert(complaint);
+        if logged.len() == COMPLAINTS_MAX {
+            tracing::warn!(
+                "many connections to the peer port were rejected: for up to a minute, no more are logged"
+            );
+        }
+        is_new
     }
 }
 

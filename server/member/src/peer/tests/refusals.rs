@@ -8,8 +8,8 @@ use futures_util::stream;
 use kvorum_core::MemberId;
 use kvorum_core::replica::PeerChannel;
 use kvorum_proto::kvorumpb::{
-    HandshakeRejection as Reason, HandshakeRequest, PeerMembersRequest, PeerRequest,
-    peer_request::Ask, peer_response::Told,
+    HandshakeRejection as Reason, HandshakeRequest, PeerMembersRequest, PeerReplaceRequest,
+    PeerRequest, peer_request::Ask, peer_response::Told,
 };
 use prost::Message as _;
 use tokio::net::TcpStream;
@@ -165,6 +165,33 @@ fn somebody_without_a_cluster_may_ask_who_the_members_are() {
     let none = nobody.ask(&[], PeerRequest::default(), Duration::from_millis(1));
     assert!(matches!(none, Err(AskError::Unreachable(_))));
     nobody.set_members(&[], &BTreeSet::new());
+}
+
+#[test]
+fn strangers_can_fill_neither_memory_nor_log() {
+    let (one, two) = (
+        TestMemberConfig::of(1).live(),
+        TestMemberConfig::of(2).live(),
+    );
+    let large = PeerReplaceRequest {
+        name: "n".repeat(2 << 20),
+        ..PeerReplaceRequest::default()
+    };
+    let ask = Some(Ask::Replace(large));
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let asked = runtime.expect("a runtime").block_on(async {
+        let socket = TcpStream::connect(one.address).await.expect("listening");
+        let (mut client, _connection) = start_http(Box::new(socket)).await.expect("HTTP/2");
+        client.request(PeerRequest { ask }).await
+    });
+    assert_eq!(
+        asked.expect_err("too large").code(),
+        tonic::Code::OutOfRange
+    );
+    let logged = (0..1000).filter(|number| two.peers.should_log(number.to_string()));
+    assert_eq!(logged.count(), 64);
 }
 
 #[test]
