@@ -9,7 +9,7 @@ use kvorum_api::BackupReport;
 use kvorum_member::ca::CertificateManager;
 use kvorum_member::peer::Peers;
 use kvorum_member::{BootstrapError, Member, MemberHandle, MemberOptions, StartError};
-use kvorum_v3rpc::{ClientServer, ServerOptions};
+use kvorum_v3rpc::{ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -93,10 +93,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         .into_iter()
         .map(|bound| bound.with(tls.as_ref()))
         .collect();
-    let handles: Result<Vec<_>, _> = (0..settings.io_threads).map(|_| member.handle()).collect();
-    let handles = handles.map_err(|error| system_error("an I/O thread", &error))?;
-    let clients = ClientServer::start(clients, handles, options)
-        .map_err(|error| system_error("a thread", &error))?;
+    let clients = start_clients(&member, clients, options, &settings, &urls)?;
     runtime.block_on(async {
         let traces = start_traces(&settings)?;
         let refused = |error| system_error("signal handlers", &error);
@@ -126,6 +123,22 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         }
         exit
     })
+}
+
+/// Starts serving clients, with one handle for each I/O thread.
+fn start_clients(
+    member: &Member,
+    clients: Vec<Listener>,
+    options: ServerOptions,
+    settings: &Config,
+    urls: &AdvertisedUrls,
+) -> Result<ClientServer, EarlyExit> {
+    let handles: Result<Vec<_>, _> = (0..settings.io_threads).map(|_| member.handle()).collect();
+    let handles = handles.map_err(|error| system_error("an I/O thread", &error))?;
+    if let Some((endpoints, handle)) = EndpointsFile::new(settings, urls).zip(handles.first()) {
+        endpoints.create(handle);
+    }
+    ClientServer::start(clients, handles, options).map_err(|error| system_error("a thread", &error))
 }
 
 fn start_traces(settings: &Config) -> Result<Option<Traces>, EarlyExit> {

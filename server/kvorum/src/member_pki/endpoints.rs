@@ -38,6 +38,14 @@ impl EndpointsFile {
         })
     }
 
+    /// Writes the file at the first start, before `/readyz` can tell a script to go on. An older one is kept until the member is
+    /// ready, as it may know more members.
+    pub(crate) fn create(mut self, handle: &MemberHandle) {
+        if !self.dir.join(ENDPOINTS).exists() {
+            self.update(handle);
+        }
+    }
+
     /// Writes the file if the members' URLs have changed: those of this member first, as they need no network.
     pub(crate) fn update(&mut self, handle: &MemberHandle) {
         let own_id = handle.identity().member_id.0;

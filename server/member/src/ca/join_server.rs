@@ -81,7 +81,13 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
         }
         Err(error) => {
             let (reason, text) = (reason(&error), error.to_string());
-            tracing::warn!(%remote, token = id, reason = text, "rejected a join request");
+            // Anybody can send requests without a valid token, as many as they like.
+            let has_secret =
+                token.is_some_and(|token| check_secret(token, &ask.request.secret).is_ok());
+            let complaint = format!("{} {id} {text}", remote.ip());
+            if has_secret || handle.shared.peers.should_log(complaint) {
+                tracing::warn!(%remote, token = id, reason = text, "rejected a join request");
+            }
             // Two machines know the secret, so the token may have been stolen.
             let event = (reason == JoinErrorCode::TokenUsed).then(|| {
                 let detail = describe_second_use(token.map_or(0, |token| token.member_id));
@@ -137,7 +143,7 @@ async fn join(
     let id = Sha256::new_with_prefix(b"kvorum member ").chain_update(key_sha256);
     let id = MemberId(first_eight(&id.finalize()).max(1));
     if matches!(token.role(), TokenRole::Voter | TokenRole::Learner) {
-        check_name(&handle.members(), &request.name, id)?;
+        check_name(&handle.members(), token, &request.name, id)?;
     }
     let redeem = Op::TokenRedeem(TokenRedeem {
         id: request.token_id.clone(),
@@ -147,6 +153,7 @@ async fn join(
     let CommandResult::TokenRedeemed(token) = handle.trust_change(redeem).await? else {
         return Err(Error::Stopped.into());
     };
+    check_not_revoked(&handle.ca_state(), &token)?;
     match token.role() {
         role @ (TokenRole::Voter | TokenRole::Learner) => {
             let votes = role == TokenRole::Voter;
@@ -218,15 +225,45 @@ fn check_role(
     Err(rejected(JoinErrorCode::TokenRole, text))
 }
 
-/// Rejects a name that another member has, before the token is redeemed.
-fn check_name(members: &[pb::Member], name: &str, own: MemberId) -> Result<(), CaRequestError> {
+/// Returns `issued_by` of the client certificates for this token.
+fn issuer_name(token: &JoinToken) -> String {
+    format!("token {}", token.id)
+}
+
+/// Rejects the repeated request of a client whose certificate was revoked: its key would get a new one.
+fn check_not_revoked(trust: &CaState, token: &JoinToken) -> Result<(), CaRequestError> {
+    let issuer = issuer_name(token);
+    let mut issued = trust
+        .certificates
+        .values()
+        .filter(|c| c.issued_by == issuer);
+    match issued.any(|certificate| trust.is_serial_revoked(&certificate.serial)) {
+        true => Err(rejected(
+            JoinErrorCode::TokenUnknown,
+            "the certificate for this token was revoked: create another token with `kvorum token create`".into(),
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Rejects a name that another member has, before the token is redeemed. A name in the token goes before the wanted one.
+fn check_name(
+    members: &[pb::Member],
+    token: &JoinToken,
+    wanted: &str,
+    own: MemberId,
+) -> Result<(), CaRequestError> {
+    let (name, remedy) = match token.name.as_str() {
+        "" => (wanted, "repeat this command with another --name"),
+        name => (name, "create a token with another --name"),
+    };
     let mut members = members.iter();
     match members.find(|m| !name.is_empty() && m.name == name && m.id != own.0) {
         Some(owner) => Err(rejected(
             JoinErrorCode::Member,
             format!(
                 "the name {name:?} belongs to member {:x} already: if that one is gone, run `kvorum member remove {:x}` on \
-                 another member first, or else repeat this command with another --name; the token stays valid",
+                 another member first, or else {remedy}; the token stays valid",
                 owner.id, owner.id
             ),
         )),
@@ -332,7 +369,7 @@ async fn sign(
         let entry = CertificateEntry {
             kind: kind.into(),
             subject: token.name.clone(),
-            issued_by: format!("token {}", token.id),
+            issued_by: issuer_name(token),
             ..CertificateEntry::default()
         };
         let life_s = seconds(keys.lives.client);

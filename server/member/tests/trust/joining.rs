@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use kvorum_member::ca::{CaChange, JoinError};
 use kvorum_member::peer::send_join_request;
-use kvorum_pki::{JoinToken, KeyPair, csr};
+use kvorum_pki::{JoinToken, KeyPair, Serial, csr};
 use kvorum_proto::kvorumpb::{
-    AuditEvent, JoinErrorCode, JoinRequest, TokenRole, join_response::Result as Answer,
+    AuditEvent, JoinErrorCode, JoinRequest, TokenCreateRequest, TokenRole,
+    join_response::Result as Answer, revocation::Subject,
 };
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -264,6 +265,43 @@ async fn an_answer_that_was_lost_comes_again_for_the_same_request() {
         JoinErrorCode::TokenUsed
     );
     assert_eq!(founder.handle().members().len(), 2);
+}
+
+#[tokio::test]
+async fn a_used_token_does_not_undo_a_revocation() {
+    let founder = TestMachine::found("a", LIFE).await;
+    let token = founder.token(TokenRole::Client, 0).await;
+    let asked = JoinRequest {
+        role: TokenRole::Client.into(),
+        name: String::new(),
+        ..request(&token, &fresh_csr(), String::new())
+    };
+    let Answer::Granted(granted) = exchange(knock(&token, founder.port).await, &asked).await else {
+        panic!("the token is new");
+    };
+    let serial = Serial::from_certificate(&granted.chain_der[0][..].into());
+    let serial = Subject::Serial(serial.expect("a certificate").as_bytes().to_vec().into());
+    let revoked = founder.handle().change_ca("test", CaChange::Revoke(serial));
+    revoked.await.expect("revoked");
+    let again = exchange(knock(&token, founder.port).await, &asked).await;
+    assert_eq!(reason(again), JoinErrorCode::TokenUnknown);
+}
+
+#[tokio::test]
+async fn a_token_does_not_give_away_the_name_of_a_member() {
+    let founder = TestMachine::found("a", LIFE).await;
+    let named = CaChange::CreateToken(TokenCreateRequest {
+        role: TokenRole::Voter.into(),
+        name: "a".into(),
+        ..TokenCreateRequest::default()
+    });
+    let made = founder.handle().change_ca("test", named).await;
+    let token = JoinToken::parse(&made.expect("allowed").expect("a token").token);
+    let joined = TestMachine::new("b", LIFE)
+        .join(&token.expect("well formed"))
+        .await;
+    let refused = joined.expect_err("the name is taken").to_string();
+    assert!(refused.contains("a token with another --name"), "{refused}");
 }
 
 #[tokio::test]
