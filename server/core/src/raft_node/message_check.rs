@@ -1,6 +1,8 @@
 //! Validation of messages from peers. The raft library trusts its peers and panics on invalid messages.
 
-use kvorum_proto::kvorumpb::RaftMessage;
+use std::collections::BTreeSet;
+
+use kvorum_proto::kvorumpb::{ConfState, RaftMessage};
 use raft::eraftpb::MessageType;
 use raft::{RawNode, StateRole};
 
@@ -193,16 +195,45 @@ fn check_snapshot(m: &RaftMessage) -> Result<(), MessageError> {
     let Some(metadata) = &m.snapshot else {
         return Err(malformed("a snapshot without metadata"));
     };
-    let voters = metadata.conf_state.as_ref().map_or(0, |c| c.voters.len());
     if metadata.index == 0
         || metadata.index > NUMBER_MAX
         || metadata.term == 0
         || metadata.term > m.term
-        || voters == 0
+        || !metadata
+            .conf_state
+            .as_ref()
+            .is_some_and(is_valid_configuration)
     {
-        return Err(malformed("a snapshot without index, term or voters"));
+        return Err(malformed("a snapshot without index, term or valid members"));
     }
     Ok(())
+}
+
+/// Returns `true` if Raft can restore this configuration. The rules are those of its `confchange` module.
+fn is_valid_configuration(conf: &ConfState) -> bool {
+    let lists = [
+        &conf.voters,
+        &conf.voters_outgoing,
+        &conf.learners,
+        &conf.learners_next,
+    ];
+    let sets = lists.map(|ids| {
+        ids.iter()
+            .copied()
+            .filter(|id| *id != 0)
+            .collect::<BTreeSet<_>>()
+    });
+    let [voters, outgoing, learners, learners_next] = &sets;
+    lists
+        .iter()
+        .zip(&sets)
+        .all(|(list, set)| list.len() == set.len())
+        && !voters.is_empty()
+        && learners.is_disjoint(voters)
+        && learners.is_disjoint(outgoing)
+        && learners_next.is_subset(outgoing)
+        && learners_next.is_disjoint(voters)
+        && !(conf.auto_leave && outgoing.is_empty())
 }
 
 fn check_read(m: &RaftMessage) -> Result<(), MessageError> {
@@ -223,4 +254,42 @@ fn check_response(raw: &RawNode<MemStorage>, m: &RaftMessage) -> Result<(), Mess
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::eraftpb;
+    use raft::storage::MemStorage;
+
+    use super::*;
+
+    /// All configurations of two ids, and of the invalid id 0.
+    #[test]
+    fn raft_restores_the_valid_configurations() {
+        let lists: [&[u64]; 6] = [&[], &[1], &[2], &[1, 2], &[1, 1], &[0]];
+        let mut valid = 0;
+        for number in 0..2 * 6_usize.pow(4) {
+            let list = |digit| lists[number / 2 / 6_usize.pow(digit) % 6].to_vec();
+            let conf = ConfState {
+                voters: list(0),
+                voters_outgoing: list(1),
+                learners: list(2),
+                learners_next: list(3),
+                auto_leave: number % 2 == 1,
+            };
+            if !is_valid_configuration(&conf) {
+                continue;
+            }
+            let mut state = eraftpb::ConfState::from((conf.voters, conf.learners));
+            state.voters_outgoing = conf.voters_outgoing;
+            state.learners_next = conf.learners_next;
+            state.auto_leave = conf.auto_leave;
+            let storage = MemStorage::new_with_conf_state(state);
+            let logger = slog::Logger::root(slog::Discard, slog::o!());
+            RawNode::new(&raft::Config::new(1), storage, &logger).expect("it is restored");
+            valid += 1;
+        }
+        // 5 simple ones, and 15 joint ones with and without `auto_leave`.
+        assert_eq!(valid, 35);
+    }
 }
