@@ -82,10 +82,11 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     let (io, certificate) = connecting
         .unwrap_or_else(|_| Err("no answer in time".into()))
         .map_err(|reason| Status::unavailable(format!("{url}: {reason}")))?;
-    if let (Some(to), Some(certificate)) = (to, &certificate)
-        && certificate.member != to
+    let certified = certificate.as_ref().and_then(|presented| presented.member);
+    if let (Some(to), Some(other)) = (to, certified)
+        && other != to
     {
-        let (to, other) = (to.0, certificate.member.0);
+        let (to, other) = (to.0, other.0);
         let text = format!("{url}: {other:x} answers where {to:x} was expected");
         return Err(Status::unavailable(text));
     }

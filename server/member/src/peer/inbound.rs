@@ -289,12 +289,17 @@ impl PeerService {
         accepted.send(call).map_err(|_| Reason::Busy)
     }
 
+    /// Returns the member that a certificate of the cluster's own CA names.
+    fn certified_member(&self) -> Option<MemberId> {
+        self.certificate.as_ref()?.member
+    }
+
     /// Checks the handshake of a call, and returns the sender; `None` for a machine without a cluster.
     fn check(&self, metadata: &MetadataMap, kind: CallKind) -> Result<Option<MemberId>, Status> {
         let hello = metadata.get_bin("kvorum-handshake-bin");
         let hello = hello.and_then(|hello| HandshakeRequest::decode(hello.to_bytes().ok()?).ok());
         let hello = hello.unwrap_or_default();
-        let certified = self.certificate.as_ref().map(|presented| presented.member);
+        let certified = self.certified_member();
         let (identity, removed) = (self.state.identity(), self.state.removed.read().clone());
         let checked = handshake::check(&hello, kind, identity, &removed).and_then(|from| {
             // A removed member that does not say who it is gets no more than one that does.
@@ -442,7 +447,7 @@ impl PeerTransport for PeerService {
         request: Request<PeerRequest>,
     ) -> Result<Response<PeerResponse>, Status> {
         let from = self.check(request.metadata(), CallKind::Request)?;
-        let certified = from.is_some() && self.certificate.is_some();
+        let certified = from.is_some() && self.certified_member().is_some();
         let response = rpc::answer(&self.state, from, certified, request.into_inner());
         Ok(Response::new(response.await))
     }

@@ -1,6 +1,6 @@
 //! TLS between members: both sides present a certificate of the same CA, the cluster's own or the operator's.
 //!
-//! Certificates of the cluster's own CA change while connections are open. Message streams then move to new connections,
+//! Certificates change while connections are open. Message streams then move to new connections,
 //! and a connection whose certificate is no longer accepted is closed.
 
 use std::collections::BTreeMap;
@@ -58,12 +58,15 @@ pub(crate) type NewestCertificates = BTreeMap<MemberId, Vec<u8>>;
 type AcceptedStream = server::TlsStream<TcpStream>;
 type ConfigChanges = watch::Receiver<Option<Arc<PeerTlsConfig>>>;
 
-/// Certificate of the cluster's own CA that a peer has presented.
+/// Certificate that a peer has presented.
 #[derive(Clone)]
 pub(crate) struct PresentedCertificate {
-    pub(crate) member: MemberId,
+    /// Member that it names; `None` with the operator's CA.
+    pub(crate) member: Option<MemberId>,
     chain: Arc<[CertificateDer<'static>]>,
-    not_after_unix_s: i64,
+    presented_unix_s: i64,
+    /// Time at which its connections end; `None` with the operator's CA, whose certificates nobody may be there to renew.
+    not_after_unix_s: Option<i64>,
     /// Configurations since the connection was opened.
     changes: ConfigChanges,
 }
@@ -137,7 +140,7 @@ impl PeerTls {
         let stream = stream.map_err(|error| describe_io_error(&error))?;
         let certificate = match protocol {
             PeerAlpn::Join => None,
-            _ => config.present(stream.get_ref().1.peer_certificates(), changes)?,
+            _ => Some(config.present(stream.get_ref().1.peer_certificates(), changes)?),
         };
         Ok((stream, protocol, certificate))
     }
@@ -155,7 +158,7 @@ impl PeerTls {
         let stream = TlsConnector::from(config.client.clone()).connect(name, socket);
         let stream = stream.await.map_err(|error| describe_dial_error(&error))?;
         let certificate = config.present(stream.get_ref().1.peer_certificates(), changes)?;
-        Ok((stream, certificate))
+        Ok((stream, Some(certificate)))
     }
 }
 
@@ -167,11 +170,12 @@ pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> St
     let mut changes = presented.changes.clone();
     loop {
         let config = changes.borrow_and_update().clone();
-        let identified = config.map(|config| config.identify(&presented.chain));
+        let identified = config.map(|config| config.check_again(presented));
         if let Some(Err(reason)) = identified {
             return format!("its certificate is no longer accepted: {reason}");
         }
-        let left_s = u64::try_from(presented.not_after_unix_s - unix_s()).unwrap_or(0) + 1;
+        let left_s = |end_s| u64::try_from(end_s - unix_s()).unwrap_or(0) + 1;
+        let left_s = presented.not_after_unix_s.map_or(u64::MAX, left_s);
         let recheck = Duration::from_secs(left_s).min(RECHECK_MAX);
         // Both results lead to the next verification.
         let _ = timeout(recheck, changes.changed()).await;
@@ -205,21 +209,32 @@ impl PeerTlsConfig {
         }
     }
 
+    /// Checks the certificate of an open connection, which TLS has verified with an earlier configuration.
+    fn check_again(&self, presented: &PresentedCertificate) -> Result<(), String> {
+        match &self.trusted {
+            TrustedPeers::Names(options)
+                if !options.trusts(&presented.chain, presented.presented_unix_s) =>
+            {
+                Err("it is no peer certificate of a CA in peer-trusted-ca-file".into())
+            }
+            _ => self.identify(&presented.chain).map(drop),
+        }
+    }
+
     fn present(
         &self,
         chain: Option<&[CertificateDer<'static>]>,
         changes: ConfigChanges,
-    ) -> Result<Option<PresentedCertificate>, String> {
+    ) -> Result<PresentedCertificate, String> {
         let chain = chain.unwrap_or_default();
-        let identified = self.identify(chain)?;
-        Ok(
-            identified.map(|(member, not_after_unix_s)| PresentedCertificate {
-                member,
-                chain: chain.into(),
-                not_after_unix_s,
-                changes,
-            }),
-        )
+        let (member, not_after_unix_s) = self.identify(chain)?.unzip();
+        Ok(PresentedCertificate {
+            member,
+            chain: chain.into(),
+            presented_unix_s: unix_s(),
+            not_after_unix_s,
+            changes,
+        })
     }
 }
 

@@ -187,6 +187,13 @@ impl PeerTlsOptions {
         Ok(PeerTlsConfigs::new(server, client))
     }
 
+    /// Returns `true` if the CA of these options has signed a peer's chain, which was valid at this time, seconds since 1970.
+    #[must_use]
+    pub fn trusts(&self, chain: &[CertificateDer<'_>], at_unix: i64) -> bool {
+        let ca = TrustedCa::from_pem(&self.trusted_ca_pem);
+        ca.is_ok_and(|ca| verify(&*ca.verifier, chain, at_unix).is_ok())
+    }
+
     /// Returns `true` if a verified certificate has one of the allowed names.
     #[must_use]
     pub fn is_allowed(&self, leaf: &CertificateDer<'_>) -> bool {

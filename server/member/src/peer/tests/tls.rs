@@ -108,6 +108,22 @@ fn allowed_names_keep_out_the_rest_of_the_authority() {
     assert!(is_kept_out(&elsewhere, &named));
 }
 
+/// That is how the operator shuts out a stolen key. The peer itself has no reason to connect again.
+#[test]
+fn an_open_connection_ends_when_its_authority_is_no_longer_trusted() {
+    let authority = Authority::new();
+    let mut files = authority.good();
+    let tls = PeerTls::new(&files).expect("usable files");
+    let mut config = TestMemberConfig::of(2);
+    config.tls = Some(tls.clone());
+    let (one, two) = (member(1, &authority.good()), config.live());
+    one.knows(&[(2, two.url())]);
+    one.wait_connected(2);
+    files.trusted_ca_pem = Authority::new().good().trusted_ca_pem;
+    tls.replace(&PeerTls::new(&files).expect("usable files"));
+    eventually("the connection ends", || !one.is_connected(2));
+}
+
 /// The cluster's own CA.
 struct ClusterCa {
     domain: TrustDomain,
