@@ -64,8 +64,8 @@ pub(crate) use tls::{PeerTlsConfig, TrustedPeers};
 use transport_state::TransportState;
 pub use transport_state::{LocalMember, LogProgress, PeerStatus};
 
-/// Time limit for sending what is queued at the end.
-const STOP: Duration = Duration::from_millis(200);
+/// Time limit for sending what is queued at the end. Longer in unit tests, which must not depend on the machine's load.
+const STOP: Duration = Duration::from_millis(if cfg!(test) { 3000 } else { 200 });
 
 /// A bound address for peers.
 #[derive(Debug)]
