@@ -59,9 +59,10 @@ fn main() -> Result<()> {
     let series = side_by_side::run(&args, &programs)?;
     let mut about = about(&args, servers);
     about.compares_builds = side_by_side::are_builds(&programs);
-    let table = match about.compares_builds {
-        true => two_builds::table(&series),
-        false => report::table(&series),
+    let table = if about.compares_builds {
+        two_builds::table(&series)
+    } else {
+        report::table(&series)
     };
     finish(&args, &about, &table, &series)
 }

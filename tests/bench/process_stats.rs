@@ -101,9 +101,10 @@ pub(crate) fn disk_mib(folder: &Path) -> Result<f64> {
         let mut sum = 0;
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
-            sum += match entry.file_type()?.is_dir() {
-                true => blocks(&entry.path())?,
-                false => entry.metadata()?.blocks(),
+            sum += if entry.file_type()?.is_dir() {
+                blocks(&entry.path())?
+            } else {
+                entry.metadata()?.blocks()
             };
         }
         Ok(sum)

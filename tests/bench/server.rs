@@ -77,9 +77,10 @@ impl ServerBinary {
         let is_kvorum = text.starts_with("kvorum");
         Ok(Self {
             brand,
-            flags: match is_kvorum {
-                true => ServerKind::Kvorum,
-                false => ServerKind::Etcd,
+            flags: if is_kvorum {
+                ServerKind::Kvorum
+            } else {
+                ServerKind::Etcd
             },
             program,
             version,

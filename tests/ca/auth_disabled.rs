@@ -35,12 +35,13 @@ fn is_for_administrators(method: &Method) -> bool {
 /// Returns `true` if the access rule rejects the call. The message is empty, so admitted calls fail for other reasons.
 async fn is_refused(rpc: &Rpc, method: &Method) -> bool {
     let asked = rpc.first(method, Raw::default(), MetadataMap::new());
-    let answer: Result<Raw, Status> = match is_for_administrators(method) {
-        true => asked.await,
-        false => match tokio::time::timeout(WAITS, asked).await {
+    let answer: Result<Raw, Status> = if is_for_administrators(method) {
+        asked.await
+    } else {
+        match tokio::time::timeout(WAITS, asked).await {
             Ok(answer) => answer,
             Err(_) => return false,
-        },
+        }
     };
     match answer {
         Err(status) if status.message().starts_with("kvorum: only administrators") => {

@@ -124,9 +124,10 @@ async fn everything_ends(by_user: bool) {
     wait_for_queue(&bob_rpc, 2).await;
 
     let begin = Instant::now();
-    match by_user {
-        true => cluster.deny_user("ann").await,
-        false => cluster.deny_badge(&ann).await,
+    if by_user {
+        cluster.deny_user("ann").await
+    } else {
+        cluster.deny_badge(&ann).await
     }
     bob_rpc.call(put()).await.expect("bob goes on");
     let refused = |status: Status| {

@@ -78,12 +78,15 @@ impl Renewals {
     /// It does not end.
     pub(crate) async fn wait_gone(&self, pair: &ServerPair, lease: i64) -> Result<(), String> {
         for side in pair.sides() {
-            within_async(PATIENCE, async || match remaining(side, lease).await? {
-                true => Err(format!(
-                    "lease {lease} of 1 s still lives ({})",
-                    side.version
-                )),
-                false => Ok(()),
+            within_async(PATIENCE, async || {
+                if remaining(side, lease).await? {
+                    Err(format!(
+                        "lease {lease} of 1 s still lives ({})",
+                        side.version
+                    ))
+                } else {
+                    Ok(())
+                }
             })
             .await?;
         }

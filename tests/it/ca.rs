@@ -150,9 +150,12 @@ impl Member {
     /// Waits until the authority that this member has made is its cluster's. It serves clients a moment before that;
     /// then it lets machines join, and its files stay as they are.
     pub(crate) fn founded(&self) {
-        until(|| match self.pki("founding").exists() {
-            true => Err("no authority begins"),
-            false => Ok(()),
+        until(|| {
+            if self.pki("founding").exists() {
+                Err("no authority begins")
+            } else {
+                Ok(())
+            }
         });
     }
 

@@ -233,9 +233,10 @@ impl Shell {
         };
         let is_log = |line: &&str| line.starts_with("{\"level\"");
         let lines = stderr.lines().filter(|line| !is_log(line));
-        let errors: Vec<&str> = match self.is_strict {
-            true => lines.take_while(|line| !line.is_empty()).collect(),
-            false => lines.filter(|line| line.starts_with("Error: ")).collect(),
+        let errors: Vec<&str> = if self.is_strict {
+            lines.take_while(|line| !line.is_empty()).collect()
+        } else {
+            lines.filter(|line| line.starts_with("Error: ")).collect()
         };
         let code = output.status.code().unwrap_or(-1);
         let printed = format!("{code} {}{}", stdout, errors.join("\n"));

@@ -330,10 +330,7 @@ const CANCELED: &str = "grpc_server_handled_total{grpc_code=\"Canceled\",grpc_me
 async fn scrape_until(address: &str, arrived: impl Fn(&str) -> bool) -> String {
     until_async(async || {
         let text = fetch(address, "/metrics");
-        match arrived(&text) {
-            true => Ok(text),
-            false => Err(text),
-        }
+        if arrived(&text) { Ok(text) } else { Err(text) }
     })
     .await
 }

@@ -76,9 +76,10 @@ async fn a_data_directory_of_level_1_opens_and_keeps_its_level_until_finalized()
     let level = SupportedLevels::THIS_BUILD.max;
     let status = until(|| {
         let status = text(&tool(&options.data_dir, &["status"]));
-        match status.contains(&format!("Feature level 1; rises to {level} in")) {
-            true => Ok(status),
-            false => Err(status),
+        if status.contains(&format!("Feature level 1; rises to {level} in")) {
+            Ok(status)
+        } else {
+            Err(status)
         }
     });
     assert!(status.contains(env!("CARGO_PKG_VERSION")), "{status}");

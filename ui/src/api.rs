@@ -317,10 +317,7 @@ pub(crate) fn subscribe(live: RwSignal<LiveState>) {
     Effect::new(move || {
         let is_hidden = hidden.get();
         live.update(|live| live.await_next(is_hidden, now_ms()));
-        match is_hidden {
-            true => close(),
-            false => open(live),
-        }
+        if is_hidden { close() } else { open(live) }
     });
     let refresh = move || {
         if hidden.get_untracked() {

@@ -95,9 +95,10 @@ fn Shell() -> impl IntoView {
     let is_root = use_auth().is_root();
     let page = move || {
         let path = path.get();
-        match page_list::find(&path).is_some_and(|it| it.for_root) && !is_root.get() {
-            true => view! { <ForRoot/> }.into_any(),
-            false => page(&path),
+        if page_list::find(&path).is_some_and(|it| it.for_root) && !is_root.get() {
+            view! { <ForRoot/> }.into_any()
+        } else {
+            page(&path)
         }
     };
     // The router changes the address bar only once it hears that the page is shown.

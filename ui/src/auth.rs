@@ -167,13 +167,14 @@ impl AuthContext {
     /// Returns the error of a request that reads the keys under a prefix, or one key, if the server would refuse it. What
     /// is known here needs no request, which the browser would report as an error.
     pub(crate) fn check_read(self, prefix: &[u8]) -> Result<(), ApiError> {
-        match self.may_list(prefix) {
-            true => Ok(()),
-            false => Err(ApiError {
+        if self.may_list(prefix) {
+            Ok(())
+        } else {
+            Err(ApiError {
                 code: Some(ErrorCode::Forbidden),
                 message: "your roles do not allow you to read these keys".to_owned(),
                 request_id: None,
-            }),
+            })
         }
     }
 

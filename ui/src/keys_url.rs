@@ -197,9 +197,10 @@ impl KeysUrl {
 
     /// Returns the page that begins with the first key from `key` on. The prefix may be left out.
     pub(crate) fn jump_to_key(&self, key: &[u8]) -> Self {
-        let mut key = match key.starts_with(&self.prefix) {
-            true => key.to_vec(),
-            false => [&self.prefix, key].concat(),
+        let mut key = if key.starts_with(&self.prefix) {
+            key.to_vec()
+        } else {
+            [&self.prefix, key].concat()
         };
         let name = key.get(self.prefix.len()..).unwrap_or_default();
         // A folder is shown whole, not from the middle.

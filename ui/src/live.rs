@@ -80,9 +80,10 @@ impl LiveState {
     pub(crate) fn await_next(&mut self, is_hidden: bool, now_ms: u64) {
         if !self.is_outdated(now_ms) {
             self.current_until_ms = now_ms
-                + match is_hidden {
-                    true => STALE_HIDDEN_AFTER_MS,
-                    false => STALE_AFTER_MS,
+                + if is_hidden {
+                    STALE_HIDDEN_AFTER_MS
+                } else {
+                    STALE_AFTER_MS
                 };
         }
     }

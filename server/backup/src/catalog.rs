@@ -163,13 +163,13 @@ impl Catalog {
     pub fn first_missing(&self, after: i64) -> Option<i64> {
         let begin = self.snapshots.first()?.revision.max(after) + 1;
         // They are sorted by their first revision.
-        let next = self
-            .changes
-            .iter()
-            .fold(begin, |next, it| match it.first <= next {
-                true => next.max(it.last + 1),
-                false => next,
-            });
+        let next = self.changes.iter().fold(begin, |next, it| {
+            if it.first <= next {
+                next.max(it.last + 1)
+            } else {
+                next
+            }
+        });
         Some(next)
     }
 

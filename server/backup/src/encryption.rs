@@ -186,9 +186,10 @@ impl Encryptor {
     pub fn update(&mut self, content: &[u8]) -> Result<Bytes, EncryptionError> {
         let chunks = self.chunks.pass(content, CHUNK_BYTES, Chunks::seal)?;
         let begin = std::mem::take(&mut self.header);
-        Ok(match begin.is_empty() {
-            true => chunks,
-            false => [&begin[..], &chunks].concat().into(),
+        Ok(if begin.is_empty() {
+            chunks
+        } else {
+            [&begin[..], &chunks].concat().into()
         })
     }
 

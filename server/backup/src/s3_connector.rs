@@ -111,9 +111,10 @@ fn roots() -> Result<RootCertStore, S3ConnectError> {
             .map_err(|error| invalid(error.to_string()))?
             .map_err(|error| invalid(error.to_string()))?;
     }
-    match roots.is_empty() {
-        true => Err(invalid("it has no certificate in PEM format".to_owned())),
-        false => Ok(roots),
+    if roots.is_empty() {
+        Err(invalid("it has no certificate in PEM format".to_owned()))
+    } else {
+        Ok(roots)
     }
 }
 

@@ -123,9 +123,10 @@ impl MemberAction {
 pub fn describe_addition(members: &[MemberStatus]) -> String {
     let now = Quorum::of(members);
     let after = with_vote_of(now, &MemberStatus::default());
-    let advice = match after.voters.is_multiple_of(2) {
-        true => " An odd number of voters tolerates more: add another one soon.",
-        false => "",
+    let advice = if after.voters.is_multiple_of(2) {
+        " An odd number of voters tolerates more: add another one soon."
+    } else {
+        ""
     };
     format!(
         "{}. The new member has no vote until it has caught up; then there are {} voters and {}.{advice}",

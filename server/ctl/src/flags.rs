@@ -111,9 +111,10 @@ pub(crate) fn like_etcdctl(command: Command) -> Command {
         .mut_args(|arg| {
             let variable = variable(arg.get_id().as_str());
             let is_set = env::var_os(&variable).is_some_and(|value| !value.is_empty());
-            let arg = match arg.is_global_set() && is_set {
-                true => arg.env(variable).hide_env(true),
-                false => arg,
+            let arg = if arg.is_global_set() && is_set {
+                arg.env(variable).hide_env(true)
+            } else {
+                arg
             };
             let is_on = arg.get_default_values() == ["true"];
             match arg.get_action() {

@@ -109,9 +109,10 @@ impl Session {
     /// Returns the endpoint with the options for connections.
     fn with_options(&self, endpoint: Endpoint) -> Endpoint {
         let flags = &self.flags;
-        let address = match flags.insecure_transport || endpoint.address.contains("://") {
-            true => endpoint.address,
-            false => format!("https://{}", endpoint.address),
+        let address = if flags.insecure_transport || endpoint.address.contains("://") {
+            endpoint.address
+        } else {
+            format!("https://{}", endpoint.address)
         };
         Endpoint {
             address,
@@ -288,13 +289,14 @@ impl Client {
     /// Returns an error if the request exceeds the limit.
     pub(crate) fn check_size(&self, request: &impl Message) -> Result<(), Failure> {
         let (bytes, max) = (request.encoded_len(), self.request_bytes_max);
-        match bytes <= max {
-            true => Ok(()),
-            false => Err(Failure::error(describe_status(
+        if bytes <= max {
+            Ok(())
+        } else {
+            Err(Failure::error(describe_status(
                 &Status::resource_exhausted(format!(
                     "trying to send message larger than max ({bytes} vs. {max})"
                 )),
-            ))),
+            )))
         }
     }
 

@@ -238,10 +238,11 @@ async fn check_different(source: &Client, target: &Client) -> Result<(), Failure
         // A restored member can have the ids of the original.
         Result::<_, Interruption>::Ok((member, status.raft_term, status.raft_index))
     };
-    match state(source).await? == state(target).await? {
-        true => Err(Failure::bad_args(
+    if state(source).await? == state(target).await? {
+        Err(Failure::bad_args(
             "both are the same cluster: give the one that runs here with --endpoints",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }

@@ -379,9 +379,10 @@ impl BackupTask {
         let opening = async {
             let open = move || {
                 let target = BackupTarget::open(&place)?;
-                let folder = match is_known {
-                    true => target.cluster(&name),
-                    false => target.create_cluster(&name)?,
+                let folder = if is_known {
+                    target.cluster(&name)
+                } else {
+                    target.create_cluster(&name)?
                 };
                 folder.remove_partial_files();
                 Ok::<_, TargetError>(folder)

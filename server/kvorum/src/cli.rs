@@ -80,9 +80,10 @@ pub(crate) fn parse() -> CliCommand {
         {
             Some((_, tool)) => CliCommand::Subcommand(tool, matches.clone()),
             None => {
-                let first_start = match matches.get_flag(EXISTING) {
-                    true => FirstStart::Refused,
-                    false => FirstStart::Founds,
+                let first_start = if matches.get_flag(EXISTING) {
+                    FirstStart::Refused
+                } else {
+                    FirstStart::Founds
                 };
                 CliCommand::Start(flags(matches), first_start)
             }

@@ -35,13 +35,13 @@ pub(crate) fn with_flags(command: Command) -> Command {
             .help(help)
             .hide_short_help(is_rare)
             .hide_long_help(is_rare);
-        match key.is_bool() {
+        if key.is_bool() {
             // A switch without `=value` is true, as in etcd, whatever argument follows.
-            true => arg
-                .num_args(0..=1)
+            arg.num_args(0..=1)
                 .require_equals(true)
-                .default_missing_value("true"),
-            false => arg.allow_hyphen_values(true),
+                .default_missing_value("true")
+        } else {
+            arg.allow_hyphen_values(true)
         }
     });
     let help_all = Arg::new(HELP_ALL)

@@ -143,9 +143,10 @@ fn reachable(url: &str, names: &[String]) -> String {
     let host = names.iter().find(is_of_others);
     let host = host.map_or("localhost", String::as_str);
     let port = address.port();
-    match host.contains(':') {
-        true => format!("{scheme}://[{host}]:{port}"),
-        false => format!("{scheme}://{host}:{port}"),
+    if host.contains(':') {
+        format!("{scheme}://[{host}]:{port}")
+    } else {
+        format!("{scheme}://{host}:{port}")
     }
 }
 

@@ -218,9 +218,10 @@ fn bind_one(
     address: SocketAddr,
 ) -> Result<(TcpListener, SocketAddr), BindError> {
     let bound = || -> std::io::Result<_> {
-        let socket = match address.ip().is_unspecified() {
-            true => bind_dual_stack(address)?,
-            false => TcpListener::bind(address)?,
+        let socket = if address.ip().is_unspecified() {
+            bind_dual_stack(address)?
+        } else {
+            TcpListener::bind(address)?
         };
         // This also enlarges the backlog of 128 connections set by the standard library.
         listen(&socket, BACKLOG)?;

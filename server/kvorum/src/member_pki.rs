@@ -31,12 +31,13 @@ pub(crate) use names::of as names_of;
 /// Returns the advertised peer URLs, as far as the settings define them.
 pub(crate) fn peer_urls(settings: &Config) -> Vec<String> {
     let bound = || settings.listen.peers.iter();
-    match settings.peers.advertise.is_empty() {
-        true => bound()
+    if settings.peers.advertise.is_empty() {
+        bound()
             .filter(|url| url.address.port() != 0 && !url.address.ip().is_unspecified())
             .map(ToString::to_string)
-            .collect(),
-        false => settings.peers.advertise.clone(),
+            .collect()
+    } else {
+        settings.peers.advertise.clone()
     }
 }
 

@@ -181,9 +181,10 @@ fn server_options(
         client_streams_max: settings.limits.max_client_streams,
         access: settings.access.clone(),
         certificate_users: settings.certificate_users,
-        client_authenticator: match settings.trust.clients {
-            true => certificates.map(|own| own.listeners.authenticator.clone()),
-            false => None,
+        client_authenticator: if settings.trust.clients {
+            certificates.map(|own| own.listeners.authenticator.clone())
+        } else {
+            None
         },
         election_timeout: settings.timing.election_timeout,
         ping_interval_min: settings.timing.grpc_keepalive_min_time,
@@ -329,9 +330,10 @@ fn start_backups(
 
 /// Returns the peer URLs of this member if only an administrator can put them into the member list.
 fn fixed_peer_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
-    match urls.peers.is_empty() || settings.peers.is_announced {
-        true => Vec::new(),
-        false => member_pki::advertised(settings, urls),
+    if urls.peers.is_empty() || settings.peers.is_announced {
+        Vec::new()
+    } else {
+        member_pki::advertised(settings, urls)
     }
 }
 
@@ -417,12 +419,13 @@ impl RunningServer<'_> {
         announce(urls);
         // etcd's texts, for which scripts wait.
         for address in urls.clients.iter().filter(|_| settings.etcd.is_some()) {
-            match address.starts_with("https:") || address.starts_with("unixs:") {
-                true => info!(address, "serving client traffic securely"),
-                false => info!(
+            if address.starts_with("https:") || address.starts_with("unixs:") {
+                info!(address, "serving client traffic securely")
+            } else {
+                info!(
                     address,
                     "serving client traffic insecurely; this is strongly discouraged!"
-                ),
+                )
             }
         }
         let invitation = self.console.take_invitation();

@@ -47,9 +47,10 @@ pub(crate) fn next_steps(
     let mut text = String::new();
     let mut step = |title: &str, line: &str| text.push_str(&format!("\n{title}\n  {line}\n"));
     let program = program();
-    let data_dir = match settings.data_dir == Path::new(DATA_DIR_DEFAULT) {
-        true => String::new(),
-        false => format!(" --data-dir {}", shell_quote(&absolute(&settings.data_dir))),
+    let data_dir = if settings.data_dir == Path::new(DATA_DIR_DEFAULT) {
+        String::new()
+    } else {
+        format!(" --data-dir {}", shell_quote(&absolute(&settings.data_dir)))
     };
     if let Some(console) = &urls.console {
         match link {
@@ -82,15 +83,16 @@ pub(crate) fn next_steps(
         "See how the cluster is:",
         &format!("{program} status{data_dir}"),
     );
-    match urls.peers.is_empty() {
-        false => step(
-            "Add a machine. This prints the line to run there:",
-            &format!("{program} token create{data_dir}"),
-        ),
-        true => text.push_str(
+    if urls.peers.is_empty() {
+        text.push_str(
             "\nThis member serves this machine only. To add others, stop it and start it with --advertise and the address of \
              this machine.\n",
-        ),
+        )
+    } else {
+        step(
+            "Add a machine. This prints the line to run there:",
+            &format!("{program} token create{data_dir}"),
+        )
     }
     text
 }
@@ -101,14 +103,15 @@ fn etcdctl(settings: &Config, urls: &AdvertisedUrls, command: &str) -> String {
     let pki = settings.data_dir.join(PKI);
     let file = |name: &str| shell_quote(&absolute(&pki.join(name)));
     // A new member gets the administrator's files in its first second.
-    let tls = match endpoints.starts_with("https://") && settings.tls_files.is_none() {
-        true => format!(
+    let tls = if endpoints.starts_with("https://") && settings.tls_files.is_none() {
+        format!(
             " --cacert={} --cert={} --key={}",
             file(secret_files::CA_PEM),
             file(secret_files::ADMIN_CRT),
             file(secret_files::ADMIN_KEY)
-        ),
-        false => String::new(),
+        )
+    } else {
+        String::new()
     };
     format!("ETCDCTL_API=3 etcdctl --endpoints={endpoints}{tls} {command}")
 }
@@ -121,9 +124,10 @@ fn tunnel(console: &str, host: Option<&str>) -> Option<String> {
         return None;
     }
     // The link must lead to the same address there.
-    let near = match address.ip() == Ipv4Addr::LOCALHOST {
-        true => address.port().to_string(),
-        false => address.to_string(),
+    let near = if address.ip() == Ipv4Addr::LOCALHOST {
+        address.port().to_string()
+    } else {
+        address.to_string()
     };
     let user = env::var("USER").unwrap_or_else(|_| "root".to_owned());
     Some(format!(

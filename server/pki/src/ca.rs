@@ -145,9 +145,10 @@ impl IssuingCa {
         validity: Validity,
     ) -> Result<CertificateChain, PkiError> {
         let usages = subject.usages();
-        let validity = match usages.contains(&ExtendedKeyUsagePurpose::ServerAuth) {
-            true => validity.intersect(Validity::from_certificate(&self.certificate)?),
-            false => validity,
+        let validity = if usages.contains(&ExtendedKeyUsagePurpose::ServerAuth) {
+            validity.intersect(Validity::from_certificate(&self.certificate)?)
+        } else {
+            validity
         };
         let mut name = DistinguishedName::new();
         name.push(DnType::CommonName, subject.common_name(domain));
@@ -225,9 +226,10 @@ fn params(
 }
 
 fn check_pair(certificate: &CertificateDer<'_>, key: &KeyPair) -> Result<(), PkiError> {
-    match parsed(certificate)?.is_ca() {
-        true => key.check_certificate(certificate),
-        false => Err(PkiError::NotCa),
+    if parsed(certificate)?.is_ca() {
+        key.check_certificate(certificate)
+    } else {
+        Err(PkiError::NotCa)
     }
 }
 

@@ -127,9 +127,10 @@ impl JoinToken {
         };
         // Includes the checksum.
         let is_same = *token.to_text() == *joined;
-        match is_same && token.addresses.iter().all(|address| is_address(address)) {
-            true => Ok(token),
-            false => Err(JoinTokenParseError::Typo),
+        if is_same && token.addresses.iter().all(|address| is_address(address)) {
+            Ok(token)
+        } else {
+            Err(JoinTokenParseError::Typo)
         }
     }
 

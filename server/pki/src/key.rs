@@ -64,9 +64,10 @@ impl KeyPair {
         &self,
         certificate: &CertificateDer<'_>,
     ) -> Result<(), PkiError> {
-        match parsed(certificate)?.public_key().raw == self.0.subject_public_key_info() {
-            true => Ok(()),
-            false => Err(PkiError::KeyMismatch),
+        if parsed(certificate)?.public_key().raw == self.0.subject_public_key_info() {
+            Ok(())
+        } else {
+            Err(PkiError::KeyMismatch)
         }
     }
 }

@@ -254,11 +254,12 @@ fn open(path: &Path, kind: FileType, wanted: &str) -> Result<Option<File>, Secre
         Err(error) => return Err(failed(path)(error)),
     };
     let stat = rustix::fs::fstat(&handle).map_err(failed(path))?;
-    match FileType::from_raw_mode(stat.st_mode) == kind {
-        true => Ok(Some(handle.into())),
-        false => Err(refused(format!(
+    if FileType::from_raw_mode(stat.st_mode) == kind {
+        Ok(Some(handle.into()))
+    } else {
+        Err(refused(format!(
             "{shown} is not a {wanted}: move it away, mv {quoted} {quoted}.old"
-        ))),
+        )))
     }
 }
 

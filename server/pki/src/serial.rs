@@ -62,12 +62,13 @@ impl FromStr for Serial {
         }
         let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes());
         let serial = Self::from_bytes(&bytes.unwrap_or_default());
-        match (1..=BYTES_MAX).contains(&serial.0.len()) {
-            true => Ok(serial),
-            false => Err(PkiError::InvalidText {
+        if (1..=BYTES_MAX).contains(&serial.0.len()) {
+            Ok(serial)
+        } else {
+            Err(PkiError::InvalidText {
                 text: text.to_owned(),
                 expected: "a serial number: up to 40 hex digits",
-            }),
+            })
         }
     }
 }

@@ -69,12 +69,13 @@ impl TrustStore {
         now_unix: i64,
     ) -> Result<CertificateIdentity, CertificateError> {
         let identity = self.verify_chain(chain, CertificatePurpose::Client)?;
-        match now_unix > identity.not_after_unix {
-            true => Err(CertificateError::Expired {
+        if now_unix > identity.not_after_unix {
+            Err(CertificateError::Expired {
                 time: unix_time(now_unix),
                 not_after: unix_time(identity.not_after_unix),
-            }),
-            false => Ok(identity),
+            })
+        } else {
+            Ok(identity)
         }
     }
 
@@ -138,12 +139,13 @@ impl TrustStore {
         };
         let is_revoked = |path: &VerifiedPath<'_>| {
             let mut authorities = path.intermediate_certificates();
-            match authorities.any(|c| {
+            if authorities.any(|c| {
                 self.revoked_serials
                     .contains(&Serial::from_bytes(c.serial()))
             }) {
-                true => Err(webpki::Error::CertRevoked),
-                false => Ok(()),
+                Err(webpki::Error::CertRevoked)
+            } else {
+                Ok(())
             }
         };
         let leaf = EndEntityCert::try_from(leaf).map_err(failed)?;

@@ -139,9 +139,10 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
 
 impl From<StorageError> for BackendError {
     fn from(error: StorageError) -> Self {
-        match error.is_damage() {
-            true => Self::corrupt(error.to_string()),
-            false => Self::io(error.to_string()),
+        if error.is_damage() {
+            Self::corrupt(error.to_string())
+        } else {
+            Self::io(error.to_string())
         }
     }
 }

@@ -59,9 +59,10 @@ pub(crate) async fn respond(
 }
 
 fn version(cx: &IoContext) -> Response<Bytes> {
-    let (cluster, storage) = match cx.handle.is_capable() {
-        true => (CLUSTER_VERSION, STORAGE_VERSION),
-        false => ("not_decided", "unknown"),
+    let (cluster, storage) = if cx.handle.is_capable() {
+        (CLUSTER_VERSION, STORAGE_VERSION)
+    } else {
+        ("not_decided", "unknown")
     };
     let body = format!(
         r#"{{"etcdserver":"{SERVER_VERSION}","etcdcluster":"{cluster}","storage":"{storage}"}}"#

@@ -187,9 +187,10 @@ impl RequestDuration {
     }
 
     pub(crate) fn observe(&self, is_success: bool, duration: Duration) {
-        let (series, success) = match is_success {
-            true => (&self.succeeded, "true"),
-            false => (&self.failed, "false"),
+        let (series, success) = if is_success {
+            (&self.succeeded, "true")
+        } else {
+            (&self.failed, "false")
         };
         let series = series.get_or_init(|| {
             self.family

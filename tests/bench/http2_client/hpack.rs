@@ -132,12 +132,13 @@ impl Reader<'_> {
             bail!("string of {length} bytes runs past its header block");
         };
         self.rest = rest;
-        let bytes = match coded {
-            false => text.to_vec(),
-            true => match huffman::decode(text) {
+        let bytes = if coded {
+            match huffman::decode(text) {
                 Some(bytes) => bytes,
                 None => bail!("invalid Huffman code in a header"),
-            },
+            }
+        } else {
+            text.to_vec()
         };
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }

@@ -278,9 +278,10 @@ const PASSWORD: &str = "canary-password-of-mallory";
 async fn cve_2021_28235_and_issues_20942_and_21993_no_secret_is_ever_shown() {
     for jwt in [false, true] {
         let name = format!("secrets-{jwt}");
-        let (mut member, _secret) = match jwt {
-            true => with_secret(&name, b"canary-of-the-key"),
-            false => (AuthTestServer::start(&name, &[]), TestDir::new(&name)),
+        let (mut member, _secret) = if jwt {
+            with_secret(&name, b"canary-of-the-key")
+        } else {
+            (AuthTestServer::start(&name, &[]), TestDir::new(&name))
         };
         let rpc = member.certified("").await;
         switch_on(&rpc).await;

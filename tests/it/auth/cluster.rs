@@ -70,9 +70,10 @@ async fn restarts(cluster: &mut Cluster) {
     let rpc = cluster.rpc(0).await;
     let token = log_in(&rpc, "user").await;
     for kill in [false, true] {
-        match kill {
-            true => cluster.kill(2),
-            false => cluster.stop(2),
+        if kill {
+            cluster.kill(2)
+        } else {
+            cluster.stop(2)
         }
         let meanwhile = with_token(&log_in(&rpc, "user").await);
         rpc.with(&meanwhile, put("k", "meanwhile"))

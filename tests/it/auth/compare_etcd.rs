@@ -122,9 +122,10 @@ impl Story {
     /// depends on how etcd's tree of permissions happens to be built.
     fn span(&mut self) -> (Bytes, Bytes) {
         let (key, end) = (self.key(), self.end());
-        match names_keys(&key, &end) {
-            true => (key, end),
-            false => (key, Bytes::new()),
+        if names_keys(&key, &end) {
+            (key, end)
+        } else {
+            (key, Bytes::new())
         }
     }
 

@@ -211,9 +211,10 @@ fn seen(answer: &str, method: &Method) -> AccessOutcome {
     if let Some(reason) = answer["result"]["cancel_reason"].as_str() {
         return watch_verdict(reason, method);
     }
-    let error = match answer["error"].is_object() {
-        true => &answer["error"],
-        false => &answer,
+    let error = if answer["error"].is_object() {
+        &answer["error"]
+    } else {
+        &answer
     };
     let code = error["grpc_code"].as_i64().or(error["code"].as_i64());
     match (code, error["message"].as_str()) {

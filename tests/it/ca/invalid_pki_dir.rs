@@ -65,9 +65,10 @@ fn a_first_start_that_was_cut_short_begins_anew() {
     }
     for name in ["log", "state.redb", "member.json"] {
         let path = place.data_dir.join(name);
-        match path.is_dir() {
-            true => fs::remove_dir_all(path).expect("is ours"),
-            false => fs::remove_file(path).expect("is ours"),
+        if path.is_dir() {
+            fs::remove_dir_all(path).expect("is ours")
+        } else {
+            fs::remove_file(path).expect("is ours")
         }
     }
     let member = place.start();

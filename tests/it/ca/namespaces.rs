@@ -65,9 +65,10 @@ fn is_whole(network: &Network, etcdctl: &Path, pki: &Path) -> Result<(), String>
     }
     let list = ask(&["member", "list", "-w", "json"]);
     let health = ask(&["endpoint", "health"]);
-    match voters(&list) == MACHINES && health.status.success() {
-        true => Ok(()),
-        false => Err(text(&list) + &text(&health)),
+    if voters(&list) == MACHINES && health.status.success() {
+        Ok(())
+    } else {
+        Err(text(&list) + &text(&health))
     }
 }
 

@@ -114,9 +114,10 @@ async fn refused(at: SocketAddr, files: &Files) {
 async fn status_with(member: &Member, part: &str) -> String {
     until_async(async || {
         let told = text(&member.tool(&["ca", "status"]));
-        match told.contains(part) {
-            true => Ok(told),
-            false => Err(told),
+        if told.contains(part) {
+            Ok(told)
+        } else {
+            Err(told)
         }
     })
     .await
@@ -218,9 +219,12 @@ async fn what_a_removed_member_made_for_itself_is_worth_nothing() {
         refused(address(member), &copy).await;
     }
     for (at, what) in [(console, SIGN_IN), (figures, FIGURES)] {
-        until_async(async || match is_served(at, &copy, what).await {
-            true => Err(what),
-            false => Ok(()),
+        until_async(async || {
+            if is_served(at, &copy, what).await {
+                Err(what)
+            } else {
+                Ok(())
+            }
         })
         .await;
         assert!(is_served(at, &good, what).await, "another member's: {what}");

@@ -160,9 +160,10 @@ async fn open_everything(three: &TestCluster, files: &Files, config: &Arc<Client
             let mut http = Http::open(at, config).expect("accepted");
             let head = http.read().expect("served");
             assert!(head.starts_with("HTTP/1.1 200"), "{head}");
-            match idles {
-                true => open.idle.push(idles_until_the_end(http)),
-                false => open.busy.push(reads_until_the_end(http)),
+            if idles {
+                open.idle.push(idles_until_the_end(http))
+            } else {
+                open.busy.push(reads_until_the_end(http))
             }
         }
     }

@@ -185,9 +185,10 @@ fn one_console_shows_the_settings_and_logs_of_all_members() {
     let mut browser = members[0].sign_up();
     let settings = until(|| {
         let settings = browser.get("/admin/v1/settings").body;
-        match (0..3).all(|place| settings[place]["report"].is_array()) {
-            true => Ok(settings),
-            false => Err(settings),
+        if (0..3).all(|place| settings[place]["report"].is_array()) {
+            Ok(settings)
+        } else {
+            Err(settings)
         }
     });
     let find = |place: usize, name: &str| {

@@ -24,9 +24,10 @@ fn sign_up(browser: &mut Browser, code: String) {
 async fn wait_alarms(browser: &mut Browser, count: usize) -> Value {
     until_async(async || {
         let alarms = browser.get("/admin/v1/overview").body["alarms"].clone();
-        match alarms.as_array().expect("a list").len() == count {
-            true => Ok(alarms),
-            false => Err(alarms),
+        if alarms.as_array().expect("a list").len() == count {
+            Ok(alarms)
+        } else {
+            Err(alarms)
         }
     })
     .await

@@ -156,9 +156,10 @@ fn send(browser: &mut Browser, [method, target, body]: &[String; 3], writes: boo
     if FIGURES.iter().any(is_of) {
         told = HIDDEN.iter().any(|it| answer.text.contains(it)).into();
     }
-    match told.is_null() {
-        true => format!("{} {}", answer.status, answer.text),
-        false => format!("{} {told}", answer.status),
+    if told.is_null() {
+        format!("{} {}", answer.status, answer.text)
+    } else {
+        format!("{} {told}", answer.status)
     }
 }
 

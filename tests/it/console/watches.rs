@@ -45,9 +45,10 @@ async fn next(stream: &mut Duplex<pb::WatchRequest>) -> pb::WatchResponse {
 async fn wait_until_late(browser: &mut Browser) -> Value {
     until_async(async || {
         let member = browser.get("/admin/v1/watches").body[0].clone();
-        match member["report"]["clients"][0]["late"] == 1 {
-            true => Ok(member),
-            false => Err(member),
+        if member["report"]["clients"][0]["late"] == 1 {
+            Ok(member)
+        } else {
+            Err(member)
         }
     })
     .await

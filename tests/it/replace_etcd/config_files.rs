@@ -134,9 +134,10 @@ fn files_of_installers_start_this_program_unchanged() {
         let (ca, cert, key) = (file("ca.crt"), file("client.crt"), file("client.key"));
         let with_tls = ["--cacert", &ca, "--cert", &cert, "--key", &key];
         let is_tls = text.contains("client-cert-auth");
-        let (scheme, flags) = match is_tls {
-            true => ("https", &with_tls[..]),
-            false => ("http", &[][..]),
+        let (scheme, flags) = if is_tls {
+            ("https", &with_tls[..])
+        } else {
+            ("http", &[][..])
         };
         let url = format!("{scheme}://{}", server.address());
         let ctl = |words: &[&str]| run(&[&["ctl", "--endpoints", &url], flags, words].concat());

@@ -244,8 +244,9 @@ impl Site {
 
 /// Returns the standard output of a command, or all of its output if it has failed.
 pub(super) fn succeeded(output: &Output) -> Result<String, String> {
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(text(output)),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(text(output))
     }
 }

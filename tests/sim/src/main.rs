@@ -224,10 +224,13 @@ impl Totals {
 
 fn main() -> ExitCode {
     match Options::parse(std::env::args().skip(1)) {
-        Ok(options) => match run_all(options) {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::FAILURE,
-        },
+        Ok(options) => {
+            if run_all(options) {
+                ExitCode::SUCCESS
+            } else {
+                ExitCode::FAILURE
+            }
+        }
         Err(error) => {
             eprintln!("kvorum-sim: {error:#}");
             ExitCode::from(2)

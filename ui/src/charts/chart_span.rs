@@ -108,9 +108,10 @@ pub(crate) fn replace_parameters(
         .iter()
         .filter_map(|(name, value)| Some(format!("{name}={}", keys_url::escape((*value)?))));
     let query: Vec<String> = kept.chain(new).collect();
-    match query.is_empty() {
-        true => path.to_owned(),
-        false => format!("{path}?{}", query.join("&")),
+    if query.is_empty() {
+        path.to_owned()
+    } else {
+        format!("{path}?{}", query.join("&"))
     }
 }
 

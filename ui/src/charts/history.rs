@@ -188,9 +188,10 @@ async fn request(span: ChartSpan, known: Option<SpanHistory>) -> Result<SpanHist
 
 /// Returns the name of a member, or its id if it has not started yet.
 pub(crate) fn member_name<T>(report: &MemberReport<T>) -> String {
-    match report.member_name.is_empty() {
-        true => format!("member {}", report.member_id),
-        false => report.member_name.clone(),
+    if report.member_name.is_empty() {
+        format!("member {}", report.member_id)
+    } else {
+        report.member_name.clone()
     }
 }
 

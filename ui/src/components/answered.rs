@@ -43,9 +43,12 @@ pub(crate) fn Answered(
         Some(failure) => view! { <ErrorView failure again newest=""/> }.into_any(),
         None => view! { <Skeleton lines/> }.into_any(),
     };
-    let body = move || match is_there.get() {
-        true => children(),
-        false => absent.into_any(),
+    let body = move || {
+        if is_there.get() {
+            children()
+        } else {
+            absent.into_any()
+        }
     };
     view! { {outdated} {body} }.into_any()
 }

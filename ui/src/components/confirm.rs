@@ -162,16 +162,15 @@ fn Question(
             }
         });
     };
-    let command = match asked.command.is_empty() {
-        true => {
-            view! { <p class="quiet small ask-same">"No command of etcdctl does the same."</p> }
-                .into_any()
-        }
-        false => view! {
+    let command = if asked.command.is_empty() {
+        view! { <p class="quiet small ask-same">"No command of etcdctl does the same."</p> }
+            .into_any()
+    } else {
+        view! {
             <p class="quiet small ask-same">"The same in a shell:"</p>
             <CommandLine text=asked.command/>
         }
-        .into_any(),
+        .into_any()
     };
     let field = asked.typed.map(|(_, hint)| {
         view! {

@@ -89,9 +89,12 @@ fn card(table: Signal<Option<DataTable>>, asking: ConfirmContext) -> AnyView {
         Memo::new(move |_| table.with(|it| it.as_ref().map(read).unwrap_or_default()))
     };
     let title = with(|it| it.title.clone());
-    let empty = with(|it| match it.rows.is_empty() {
-        true => it.empty.clone(),
-        false => String::new(),
+    let empty = with(|it| {
+        if it.rows.is_empty() {
+            it.empty.clone()
+        } else {
+            String::new()
+        }
     });
     let remarks = Memo::new(move |_| {
         table.with(|it| it.as_ref().map_or_else(Vec::new, |it| it.remarks.clone()))

@@ -40,18 +40,19 @@ pub(crate) fn LeasesPage() -> impl IntoView {
     let is_locks = Memo::new(move |_| parameter("view") == "locks");
     let id = Memo::new(move |_| parameter("id"));
     let (again, asking) = (RwSignal::new(0), ConfirmContext::provide());
-    let body = move || match is_locks.get() {
-        true => {
+    let body = move || {
+        if is_locks.get() {
             let question = Memo::new(|_| String::new());
             view! { <DataTables question ask=lock_tables::ask refresh_ms=LOCKS_MS again asking/> }
                 .into_any()
+        } else {
+            view! {
+                <div class="toolbar"><IdBox id/></div>
+                <DataTables question=id ask=lease_table::ask refresh_ms=LEASES_MS again asking/>
+                <GrantForm again/>
+            }
+            .into_any()
         }
-        false => view! {
-            <div class="toolbar"><IdBox id/></div>
-            <DataTables question=id ask=lease_table::ask refresh_ms=LEASES_MS again asking/>
-            <GrantForm again/>
-        }
-        .into_any(),
     };
     view! {
         <div class="page leases">

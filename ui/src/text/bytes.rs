@@ -64,9 +64,10 @@ fn escape(text: String, hides: fn(char) -> bool) -> String {
     }
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        match hides(c) {
-            true => escape_into(c, &mut shown),
-            false => shown.push(c),
+        if hides(c) {
+            escape_into(c, &mut shown)
+        } else {
+            shown.push(c)
         }
     }
     shown

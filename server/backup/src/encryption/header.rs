@@ -87,9 +87,10 @@ impl<'a> Header<'a> {
             }
             covered += line.len();
         }
-        match file.len() > BYTES_MAX {
-            true => Err(EncryptionError::Unknown),
-            false => Ok(None),
+        if file.len() > BYTES_MAX {
+            Err(EncryptionError::Unknown)
+        } else {
+            Ok(None)
         }
     }
 

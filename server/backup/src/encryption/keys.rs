@@ -119,9 +119,10 @@ impl PrivateKey {
             Ok(Self(StaticSecret::from(*key)))
         });
         let keys: Vec<Self> = keys.collect::<Result<_, _>>()?;
-        match keys.is_empty() {
-            true => Err(KeyError::NoPrivate),
-            false => Ok(keys),
+        if keys.is_empty() {
+            Err(KeyError::NoPrivate)
+        } else {
+            Ok(keys)
         }
     }
 }

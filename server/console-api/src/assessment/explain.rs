@@ -67,9 +67,10 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         .filter_map(|(left_s, event)| Some((left_s?, event)))
         .min();
     let Some((left_s, event)) = first else {
-        let text = match disk.is_growth_unknown {
-            true => "Growth is not known yet: that takes ten minutes of records.",
-            false => "No growth is recorded that would fill it.",
+        let text = if disk.is_growth_unknown {
+            "Growth is not known yet: that takes ten minutes of records."
+        } else {
+            "No growth is recorded that would fill it."
         };
         return (Severity::Good, text.to_owned());
     };

@@ -80,9 +80,10 @@ pub fn quota_used(overview: &Overview) -> Option<f64> {
 /// Returns the name of a member, or its id if it has not started yet.
 #[must_use]
 pub fn member_label(member: &MemberStatus) -> String {
-    match member.name.is_empty() {
-        true => format!("member {}", member.id),
-        false => member.name.clone(),
+    if member.name.is_empty() {
+        format!("member {}", member.id)
+    } else {
+        member.name.clone()
     }
 }
 

@@ -109,17 +109,18 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
 
 fn advise_deletion(is_compaction_enough: bool, newest_bytes: u64) -> Advice {
     let newest = format::bytes(newest_bytes);
-    let (benefit, text) = match is_compaction_enough {
-        true => (
+    let (benefit, text) = if is_compaction_enough {
+        (
             Benefit::Useless,
             format!("Not needed: the newest values take only about {newest}."),
-        ),
-        false => (
+        )
+    } else {
+        (
             Benefit::Enough,
             format!(
                 "The newest values alone take about {newest}. Deleted keys give their room back with the next compaction."
             ),
-        ),
+        )
     };
     Advice::new(Remedy::DeleteKeys, benefit, text)
 }

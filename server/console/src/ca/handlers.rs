@@ -92,12 +92,13 @@ pub(crate) async fn rotate(
             "confirm must be the trust domain of this cluster, so that no other cluster's root is replaced by mistake",
         ));
     }
-    let wanted = match wish.force {
-        true => CaChange::ForceRotation {
+    let wanted = if wish.force {
+        CaChange::ForceRotation {
             without_members: true,
             end_grace: true,
-        },
-        false => CaChange::Rotate { grace_s: 0 },
+        }
+    } else {
+        CaChange::Rotate { grace_s: 0 }
     };
     change(asked, wanted).await
 }

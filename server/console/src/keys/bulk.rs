@@ -497,9 +497,10 @@ impl Batch {
     ) -> Result<(), StoreError> {
         self.value_bytes += change.value.as_ref().map_or(0, Vec::len);
         self.changes.push(change);
-        match self.changes.len() >= BATCH_KEYS || self.value_bytes >= BATCH_BYTES {
-            true => self.apply(store, permit).await,
-            false => Ok(()),
+        if self.changes.len() >= BATCH_KEYS || self.value_bytes >= BATCH_BYTES {
+            self.apply(store, permit).await
+        } else {
+            Ok(())
         }
     }
 

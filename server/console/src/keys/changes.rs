@@ -84,15 +84,16 @@ pub(crate) fn bytes(name: &str, given: &ByteString) -> Result<Vec<u8>, ApiError>
 }
 
 fn seen(revision: i64, least: i64) -> Result<i64, ApiError> {
-    match revision >= least {
-        true => Ok(revision),
-        false => Err(ApiError::invalid(format!(
+    if revision >= least {
+        Ok(revision)
+    } else {
+        Err(ApiError::invalid(format!(
             "seen_revision is {revision}; it must be the mod_revision that was read{}",
             if least == 0 {
                 ", or 0 for a new key"
             } else {
                 ""
             }
-        ))),
+        )))
     }
 }

@@ -184,10 +184,13 @@ impl Lines {
         loop {
             let line = match self.buffered_line() {
                 Some(line) => line,
-                None if self.receive().await? => match permit.may_go_on()? {
-                    true => continue,
-                    false => return Ok(None),
-                },
+                None if self.receive().await? => {
+                    if permit.may_go_on()? {
+                        continue;
+                    } else {
+                        return Ok(None);
+                    }
+                }
                 None if self.buffer.is_empty() => return Ok(None),
                 None => std::mem::take(&mut self.buffer),
             };
@@ -213,13 +216,14 @@ impl Lines {
                 "line {number} is not {{\"key\": …, \"value\": …}} with base64"
             )));
         };
-        match parsed.0.starts_with(&self.prefix) {
-            true => Ok(parsed),
-            false => Err(StoreError::Invalid(format!(
+        if parsed.0.starts_with(&self.prefix) {
+            Ok(parsed)
+        } else {
+            Err(StoreError::Invalid(format!(
                 "line {number} has the key {}, which is not under {}; import the file at all keys",
                 readable(&parsed.0),
                 readable(&self.prefix)
-            ))),
+            )))
         }
     }
 

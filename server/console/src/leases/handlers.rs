@@ -226,9 +226,10 @@ fn name_keys(keys: &[Vec<u8>]) -> String {
     if keys.len() > RECORDED_KEYS {
         let _ = write!(text, " and {} more", keys.len() - RECORDED_KEYS);
     }
-    match keys.is_empty() {
-        true => text,
-        false => format!("with the keys {text}"),
+    if keys.is_empty() {
+        text
+    } else {
+        format!("with the keys {text}")
     }
 }
 

@@ -58,9 +58,10 @@ fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
                 user: user.session.user.clone(),
                 is_root: user.is_root,
                 has_password: known.is_some_and(|user| !user.password.is_empty()),
-                readable: match user.is_root {
-                    true => Vec::new(),
-                    false => readable(&users, known),
+                readable: if user.is_root {
+                    Vec::new()
+                } else {
+                    readable(&users, known)
                 },
                 ends_unix_ms: user.session.ends_unix_ms(),
             }
@@ -84,9 +85,12 @@ fn readable(users: &AuthStore, user: Option<&User>) -> Vec<ByteString> {
                 || is_everything(it))
     };
     let listed = permissions.flatten().filter(is_listed);
-    let prefixes = listed.map(|it| match is_everything(&it) {
-        true => ByteString::new(b""),
-        false => ByteString::new(&it.key),
+    let prefixes = listed.map(|it| {
+        if is_everything(&it) {
+            ByteString::new(b"")
+        } else {
+            ByteString::new(&it.key)
+        }
     });
     prefixes.collect()
 }

@@ -87,9 +87,10 @@ pub(crate) async fn clear_alarm(
     Posted(alarm): Posted<Alarm>,
 ) -> Result<Response, ApiError> {
     to_the_end(async move {
-        let obstacle = match alarm.kind == AlarmType::Nospace.as_str_name() {
-            true => find_alarm_obstacle(&disks(&console).await),
-            false => None,
+        let obstacle = if alarm.kind == AlarmType::Nospace.as_str_name() {
+            find_alarm_obstacle(&disks(&console).await)
+        } else {
+            None
         };
         let obstacle = obstacle.map(|reason| ApiError::new(ErrorCode::Conflict, reason));
         clear(&console, &caller, &peer, &alarm, obstacle).await
@@ -120,9 +121,10 @@ async fn clear_once_solved(console: Arc<ConsoleState>, caller: Caller, peer: Con
             return;
         }
         let mut answered = disks.iter().filter_map(MemberReport::report);
-        let timeout = match answered.any(|disk| disk.is_compacting) {
-            true => REMOVAL_TIMEOUT,
-            false => BEGIN_TIMEOUT,
+        let timeout = if answered.any(|disk| disk.is_compacting) {
+            REMOVAL_TIMEOUT
+        } else {
+            BEGIN_TIMEOUT
         };
         if begun.elapsed() > timeout {
             return;

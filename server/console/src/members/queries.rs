@@ -310,9 +310,10 @@ impl MemberQueries for ClusterQueries {
 
     fn ask(&self, member: MemberId, query: MemberQuery) -> BoxFuture<'_, QueryResult> {
         Box::pin(async move {
-            match member == self.handle.identity().member_id {
-                true => answer(&self.handle, &self.program, query).await,
-                false => self.ask_peer(member, &query).await,
+            if member == self.handle.identity().member_id {
+                answer(&self.handle, &self.program, query).await
+            } else {
+                self.ask_peer(member, &query).await
             }
         })
     }

@@ -102,9 +102,10 @@ impl MemberStoreAccess {
         let status = |member: pb::Member| {
             let peer = peers.iter().find(|peer| peer.id.0 == member.id);
             let silent = peer.filter(|peer| !peer.is_connected);
-            let build = match member.id == own {
-                true => Some(kvorum_member::own_build()),
-                false => peer.and_then(|peer| peer.build.clone()),
+            let build = if member.id == own {
+                Some(kvorum_member::own_build())
+            } else {
+                peer.and_then(|peer| peer.build.clone())
             };
             MemberStatus {
                 version: build
@@ -119,9 +120,10 @@ impl MemberStoreAccess {
                 },
                 is_self: member.id == own,
                 silent_since_unix_ms: silent.map(|peer| self.unix_ms_at(peer.since)),
-                behind: match member.id == own {
-                    true => Some(0),
-                    false => peer.and_then(|peer| peer.behind),
+                behind: if member.id == own {
+                    Some(0)
+                } else {
+                    peer.and_then(|peer| peer.behind)
                 },
                 name: member.name,
                 client_urls: member.client_ur_ls,
@@ -294,9 +296,10 @@ impl StoreAccess for MemberStoreAccess {
                 reply = self.handle.txn(&self.current(by), unguarded).await;
             }
             let reply = reply.map_err(refusal)?;
-            match reply.succeeded {
-                true => Ok(reply.header.map_or(0, |header| header.revision)),
-                false => Err(StoreError::Conflict),
+            if reply.succeeded {
+                Ok(reply.header.map_or(0, |header| header.revision))
+            } else {
+                Err(StoreError::Conflict)
             }
         })
     }

@@ -149,9 +149,10 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
         .iter()
         .filter(|rule| rule.access != RouteAccess::Public)
     {
-        let answer = match rule.method.is_safe() {
-            true => browser.get(rule.path).await,
-            false => browser.post(rule.path, json!({})).await,
+        let answer = if rule.method.is_safe() {
+            browser.get(rule.path).await
+        } else {
+            browser.post(rule.path, json!({})).await
         };
         assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{}", rule.path);
         refused(&answer, ErrorCode::SignInRequired, "sign in");
@@ -175,9 +176,10 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
     browser.sign_in("bob", PASSWORD).await;
     let for_root = |rule: &&RouteRule| rule.access == RouteAccess::Root;
     for rule in RULES.iter().filter(for_root) {
-        let answer = match rule.method.is_safe() {
-            true => browser.get(rule.path).await,
-            false => browser.post(rule.path, json!({})).await,
+        let answer = if rule.method.is_safe() {
+            browser.get(rule.path).await
+        } else {
+            browser.post(rule.path, json!({})).await
         };
         refused(&answer, ErrorCode::Forbidden, "role root");
     }

@@ -252,9 +252,10 @@ async fn an_import_ends_on_request_and_with_its_session() {
         };
         let (answer, ()) = tokio::join!(import_body(&author, Some(9), body), ending);
         let change: BulkChange = answer.json();
-        let end = match is_signing_out {
-            true => (BulkChangeState::Failed, "the session has ended"),
-            false => (BulkChangeState::Stopped, ""),
+        let end = if is_signing_out {
+            (BulkChangeState::Failed, "the session has ended")
+        } else {
+            (BulkChangeState::Stopped, "")
         };
         assert_eq!((change.state, change.error.as_str()), end);
         assert_eq!(change.created, 0);

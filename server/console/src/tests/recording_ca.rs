@@ -82,9 +82,10 @@ async fn an_administrator_moves_the_authority_and_each_move_is_an_event() {
     assert_eq!(told.public, None);
     for (path, body) in changes() {
         let answer = browser.post(path, body).await;
-        let expected = match path.ends_with("/allow") {
-            true => StatusCode::UNPROCESSABLE_ENTITY,
-            false => StatusCode::OK,
+        let expected = if path.ends_with("/allow") {
+            StatusCode::UNPROCESSABLE_ENTITY
+        } else {
+            StatusCode::OK
         };
         assert_eq!(answer.status, expected, "{path}");
         let shown = String::from_utf8_lossy(&answer.body).contains(TOKEN);

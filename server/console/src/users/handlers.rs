@@ -117,12 +117,13 @@ async fn make(gate: &Gate, caller: &Caller, change: UserChange) -> Result<(), Ap
 /// Returns an error for a user that was added without a password: the store keeps it that way, and says nothing.
 fn check_can_have_password(store: &AuthStore, name: &str) -> Result<(), ApiError> {
     let options = store.user(name).and_then(|user| user.options.as_ref());
-    match options.is_some_and(|options| options.no_password) {
-        true => Err(ApiError::new(
+    if options.is_some_and(|options| options.no_password) {
+        Err(ApiError::new(
             ErrorCode::Conflict,
             "this user was added without a password and never gets one: delete it, and add it again with one",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

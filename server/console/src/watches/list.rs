@@ -46,9 +46,10 @@ pub(crate) async fn cancel(
             id: wish.id.clone(),
         };
         let mut members = console.members.members().into_iter();
-        let canceled = match members.any(|it| it.id == member) {
-            true => ask_one(&*console.members, member, query).await,
-            false => Ok(None),
+        let canceled = if members.any(|it| it.id == member) {
+            ask_one(&*console.members, member, query).await
+        } else {
+            Ok(None)
         };
         let canceled: Result<String, ApiError> = match canceled {
             Ok(Some(watch)) => Ok(watch),

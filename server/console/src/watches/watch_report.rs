@@ -50,9 +50,10 @@ fn describe(watch: &ClientWatch) -> String {
     };
     let client = &watch.client;
     let address = client.address_text();
-    match client.user.is_empty() {
-        true => format!("{range}, watched by {address}"),
-        false => format!("{range}, watched by {} at {address}", client.user),
+    if client.user.is_empty() {
+        format!("{range}, watched by {address}")
+    } else {
+        format!("{range}, watched by {} at {address}", client.user)
     }
 }
 

@@ -232,11 +232,12 @@ impl ImportQuery {
 /// # Errors
 /// Returns an error if it is empty, which no key is.
 pub(crate) fn not_empty(key: Vec<u8>) -> Result<Vec<u8>, ApiError> {
-    match key.is_empty() {
-        true => Err(ApiError::unprocessable(
+    if key.is_empty() {
+        Err(ApiError::unprocessable(
             "key is empty; a key has at least one byte",
-        )),
-        false => Ok(key),
+        ))
+    } else {
+        Ok(key)
     }
 }
 
@@ -264,11 +265,12 @@ fn text_or_base64(
 /// Returns the start of a page; empty for the first one.
 fn cursor(coded: Option<String>, prefix: &[u8]) -> Result<Vec<u8>, ApiError> {
     let from = coded.map_or(Ok(Vec::new()), |coded| bytes("cursor", &coded))?;
-    match from.is_empty() || from.starts_with(prefix) {
-        true => Ok(from),
-        false => Err(ApiError::unprocessable(
+    if from.is_empty() || from.starts_with(prefix) {
+        Ok(from)
+    } else {
+        Err(ApiError::unprocessable(
             "cursor belongs to another prefix; start at the first page",
-        )),
+        ))
     }
 }
 

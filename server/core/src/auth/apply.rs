@@ -141,9 +141,10 @@ impl AuthStore {
             return Ok(ValidatedAuthChange::default());
         }
         let root = self.user(ROOT_USER).ok_or(Error::RootUserNotExist)?;
-        match root.roles.iter().any(|role| role == ROOT_ROLE) {
-            true => Ok(AuthMutation::Enable(true).into()),
-            false => Err(Error::RootRoleNotExist),
+        if root.roles.iter().any(|role| role == ROOT_ROLE) {
+            Ok(AuthMutation::Enable(true).into())
+        } else {
+            Err(Error::RootRoleNotExist)
         }
     }
 
@@ -164,9 +165,10 @@ impl AuthStore {
         if self.user(&r.name).is_some() {
             return Err(Error::UserExists);
         }
-        let password = match r.no_password {
-            true => Bytes::new(),
-            false => r.password_hash.clone(),
+        let password = if r.no_password {
+            Bytes::new()
+        } else {
+            r.password_hash.clone()
         };
         let user = User {
             name: r.name.clone().into(),
@@ -192,9 +194,10 @@ impl AuthStore {
 
     fn plan_password(&self, r: &kvorumpb::UserPassword) -> Result<ValidatedAuthChange, Error> {
         let user = self.known_user(&r.name)?;
-        let password = match has_no_password(user) {
-            true => Bytes::new(),
-            false => r.password_hash.clone(),
+        let password = if has_no_password(user) {
+            Bytes::new()
+        } else {
+            r.password_hash.clone()
         };
         let user = User {
             password,
@@ -284,9 +287,10 @@ impl AuthStore {
         let before = role.key_permission.len();
         let same = |p: &Permission| p.key == r.key && p.range_end == r.range_end;
         role.key_permission.retain(|p| !same(p));
-        match role.key_permission.len() == before {
-            true => Err(Error::PermissionNotGranted),
-            false => Ok(AuthMutation::PutRole(role).into()),
+        if role.key_permission.len() == before {
+            Err(Error::PermissionNotGranted)
+        } else {
+            Ok(AuthMutation::PutRole(role).into())
         }
     }
 

@@ -48,13 +48,14 @@ impl AuthInfo {
     }
 
     fn new(name: Arc<str>, auth_revision: u64, by_console: bool) -> Self {
-        match name.is_empty() {
-            true => Self::anonymous(),
-            false => Self(AuthInfoKind::User(UserInfo {
+        if name.is_empty() {
+            Self::anonymous()
+        } else {
+            Self(AuthInfoKind::User(UserInfo {
                 name,
                 auth_revision,
                 by_console,
-            })),
+            }))
         }
     }
 

@@ -168,9 +168,10 @@ impl AuthStore {
     /// Returns an error if the user does not exist or has no password.
     pub fn password_hash(&self, name: &str) -> Result<&Bytes, Error> {
         let user = self.user(name).ok_or(Error::AuthFailed)?;
-        match has_no_password(user) {
-            true => Err(Error::NoPasswordUser),
-            false => Ok(&user.password),
+        if has_no_password(user) {
+            Err(Error::NoPasswordUser)
+        } else {
+            Ok(&user.password)
         }
     }
 

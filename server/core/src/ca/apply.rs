@@ -82,9 +82,10 @@ impl CaState {
 
     /// Rejects a change of roots, issuer or rotation that was made for another version than the current one.
     pub(super) fn check_version(&self, after: u64) -> Result<(), CaError> {
-        match after == self.metadata.authority {
-            true => Ok(()),
-            false => Err(CaError::VersionMismatch),
+        if after == self.metadata.authority {
+            Ok(())
+        } else {
+            Err(CaError::VersionMismatch)
         }
     }
 

@@ -39,9 +39,10 @@ impl CaState {
     pub fn due_purge(&self, settled_unix_s: i64) -> Option<(PurgeExpired, i64)> {
         let is_crowded = |rows: usize| rows > ROWS_MAX / 2;
         let keep_revocations = !is_crowded(self.revoked_serials.len());
-        let unix_s = match is_crowded(self.certificates.len()) {
-            true => settled_unix_s,
-            false => settled_unix_s.saturating_sub(RENEWAL_GRACE_S),
+        let unix_s = if is_crowded(self.certificates.len()) {
+            settled_unix_s
+        } else {
+            settled_unix_s.saturating_sub(RENEWAL_GRACE_S)
         };
 
         let is_old = |expired, retention_s| is_old(expired, retention_s, unix_s);

@@ -57,9 +57,10 @@ impl CaState {
         let issuer = self.issuer().filter(|i| i.root == rotation.new_root);
         let Some(issuer) = issuer else {
             let pending = pending(&|status| status.bundle >= self.bundle_version());
-            return match pending.is_empty() {
-                true => progress(RotationStage::SwitchIssuer, pending),
-                false => progress(RotationStage::DistributeRoot, pending),
+            return if pending.is_empty() {
+                progress(RotationStage::SwitchIssuer, pending)
+            } else {
+                progress(RotationStage::DistributeRoot, pending)
             };
         };
         let pending = pending(&|status| status.root == rotation.new_root);
@@ -79,9 +80,10 @@ impl CaState {
         };
         let users: BTreeSet<&String> = users.map(|certificate| &certificate.subject).collect();
         let is_over = rotation.end_grace || now_unix_s >= grace_until_unix_s;
-        let stage = match is_over || old_certificates.is_empty() {
-            true => RotationStage::RemoveOldRoot,
-            false => RotationStage::ClientGracePeriod,
+        let stage = if is_over || old_certificates.is_empty() {
+            RotationStage::RemoveOldRoot
+        } else {
+            RotationStage::ClientGracePeriod
         };
         RotateCaResponse {
             old_users: users.into_iter().cloned().collect(),

@@ -62,9 +62,10 @@ impl LoginThrottle {
     #[must_use]
     pub fn get(&self, subject: &str, now_ms: i64) -> FailedLogins {
         let stored = self.0.get(subject).copied().unwrap_or_default();
-        match stored.last_unix_ms.abs_diff(now_ms) > RETENTION_MS {
-            true => FailedLogins::default(),
-            false => stored,
+        if stored.last_unix_ms.abs_diff(now_ms) > RETENTION_MS {
+            FailedLogins::default()
+        } else {
+            stored
         }
     }
 

@@ -98,9 +98,10 @@ impl ConsoleTxn<'_> {
     pub(super) fn push_event(&mut self, event: AuditEvent) {
         let user = self.auth.user(&event.who);
         let is_user = user.is_some_and(|user| user.roles.iter().all(|role| role != ROOT_ROLE));
-        let kind = match self.rules >= 2 && is_user {
-            true => EventKind::User,
-            false => EventKind::Administration,
+        let kind = if self.rules >= 2 && is_user {
+            EventKind::User
+        } else {
+            EventKind::Administration
         };
         self.push(kind, event);
     }

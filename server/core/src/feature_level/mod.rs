@@ -162,9 +162,10 @@ impl FeatureLevelState {
 
         let row = MetadataWrite::MetaPut(META_FEATURE_LEVEL.into(), update.encode_to_vec().into());
         // During the waiting period a member may return to a build that predates this row, so it is not in the digest.
-        match new.level > self.level {
-            true => store.add_metadata_write(row),
-            false => store.add_local_metadata_write(row),
+        if new.level > self.level {
+            store.add_metadata_write(row)
+        } else {
+            store.add_local_metadata_write(row)
         }
         *self = new;
     }

@@ -251,9 +251,10 @@ impl ClusterMembership {
     fn check_urls(&self, id: MemberId, urls: &[String]) -> Result<(), Error> {
         let others = self.iter().filter(|m| m.id != id.0);
         let mut used_urls = others.flat_map(|m| &m.peer_ur_ls);
-        match used_urls.any(|url| urls.contains(url)) {
-            true => Err(Error::PeerUrlExists),
-            false => Ok(()),
+        if used_urls.any(|url| urls.contains(url)) {
+            Err(Error::PeerUrlExists)
+        } else {
+            Ok(())
         }
     }
 

@@ -131,9 +131,10 @@ impl ReconfigContext {
             return Ok(());
         }
         let (rest, started) = count_started(members, Some(id));
-        match started < quorum(rest) {
-            true => Err(Error::NotEnoughStarted),
-            false => Ok(()),
+        if started < quorum(rest) {
+            Err(Error::NotEnoughStarted)
+        } else {
+            Ok(())
         }
     }
 

@@ -94,9 +94,10 @@ impl std::fmt::Display for PeerUrl {
         }
         let scheme = if self.is_https { "https" } else { "http" };
         let (host, port) = (&self.host, self.port);
-        match host.contains(':') {
-            true => write!(f, "{scheme}://[{host}]:{port}"),
-            false => write!(f, "{scheme}://{host}:{port}"),
+        if host.contains(':') {
+            write!(f, "{scheme}://[{host}]:{port}")
+        } else {
+            write!(f, "{scheme}://{host}:{port}")
         }
     }
 }

@@ -82,9 +82,10 @@ impl OutlineScan {
                 && live.key.starts_with(prefix)
             {
                 *visited += 1;
-                return match *visited > GROUP_KEYS {
-                    true => ScanStep::SkipPrefix(prefix.len()),
-                    false => ScanStep::NextKey,
+                return if *visited > GROUP_KEYS {
+                    ScanStep::SkipPrefix(prefix.len())
+                } else {
+                    ScanStep::NextKey
                 };
             }
             let prefix_len = common_prefix_len(live.key, self.prefix_len, &self.delimiter);

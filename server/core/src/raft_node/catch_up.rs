@@ -107,9 +107,10 @@ impl RaftNode {
             return;
         }
         let backlog_bytes = self.raw.store().bytes_after(message.index);
-        let limit = match backlog_bytes > INFLIGHT_FULL_MESSAGES_MAX * MESSAGE_BYTES_MAX {
-            true => INFLIGHT_FULL_MESSAGES_MAX,
-            false => INFLIGHT_MESSAGES_MAX,
+        let limit = if backlog_bytes > INFLIGHT_FULL_MESSAGES_MAX * MESSAGE_BYTES_MAX {
+            INFLIGHT_FULL_MESSAGES_MAX
+        } else {
+            INFLIGHT_MESSAGES_MAX
         };
         self.raw.raft.adjust_max_inflight_msgs(message.from, limit);
     }

@@ -241,9 +241,12 @@ impl PendingRequests {
         let repeatable = self.in_flight.extract_if(.., |_, o| {
             o.since_ms <= before_ms && (!o.was_sent || is_lease(o))
         });
-        let error = |(_, o): (u64, InFlightRequest)| match is_lease(&o) {
-            true => (o.pending.id(), Error::NoLeader),
-            false => (o.pending.id(), Error::NotExecuted),
+        let error = |(_, o): (u64, InFlightRequest)| {
+            if is_lease(&o) {
+                (o.pending.id(), Error::NoLeader)
+            } else {
+                (o.pending.id(), Error::NotExecuted)
+            }
         };
         repeatable.map(error).collect()
     }

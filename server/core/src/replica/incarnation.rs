@@ -58,9 +58,10 @@ impl Replica {
         from: MemberId,
         expected: u64,
     ) -> Result<(), MessageError> {
-        match has_lost_data(expected, self.own_incarnation(), self.node.is_empty()) {
-            true => Err(MessageError::OwnDataLost { by: from.0 }),
-            false => Ok(()),
+        if has_lost_data(expected, self.own_incarnation(), self.node.is_empty()) {
+            Err(MessageError::OwnDataLost { by: from.0 })
+        } else {
+            Ok(())
         }
     }
 }

@@ -326,9 +326,12 @@ impl Replica {
     pub(super) fn update_cluster_version(&mut self, now_ms: u64) {
         self.membership.version_at_ms = now_ms + VERSION_INTERVAL_MS;
         let (m, own) = (&self.membership, self.id());
-        let version_of = |id: MemberId| match id == own {
-            true => Some(m.options.version.as_str()),
-            false => m.build(id).map(|build| build.version.as_str()),
+        let version_of = |id: MemberId| {
+            if id == own {
+                Some(m.options.version.as_str())
+            } else {
+                m.build(id).map(|build| build.version.as_str())
+            }
         };
         let all = self.node.progress();
         let others = all.iter().map(|p| version_of(p.id));

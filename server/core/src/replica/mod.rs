@@ -445,9 +445,10 @@ impl Replica {
 
     fn can_begin_reads(&self) -> bool {
         // Raft drops a read on a leader that has not committed an entry of its own term.
-        let has_leader = match self.leadership.is_leader {
-            true => self.node.has_committed_in_term(),
-            false => self.leadership.leader != 0,
+        let has_leader = if self.leadership.is_leader {
+            self.node.has_committed_in_term()
+        } else {
+            self.leadership.leader != 0
         };
         has_leader && !self.node.is_sole_voter() && self.reads.can_begin_round()
     }

@@ -137,9 +137,10 @@ impl HistoryReader for MvccStore {
                 let page = read_whole_revisions(from, to.min(flushed), limit, |a, b, n| {
                     records.scan(a, b, n)
                 })?;
-                match page.has_gap(from, MvccStore::compacted(self)) {
-                    true => Err(missing_history(from, page.complete_to)),
-                    false => Ok(page),
+                if page.has_gap(from, MvccStore::compacted(self)) {
+                    Err(missing_history(from, page.complete_to))
+                } else {
+                    Ok(page)
                 }
             }
         }

@@ -95,9 +95,10 @@ impl BufferUsage {
     }
 
     fn stream_bytes_max(&self) -> usize {
-        match self.bytes > self.bytes_max {
-            true => REDUCED_BYTES_MAX,
-            false => BUFFERED_BYTES_MAX,
+        if self.bytes > self.bytes_max {
+            REDUCED_BYTES_MAX
+        } else {
+            BUFFERED_BYTES_MAX
         }
     }
 }

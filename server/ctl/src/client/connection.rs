@@ -234,9 +234,10 @@ impl Endpoint {
     pub(crate) async fn get(&self, path: &str) -> Result<String, String> {
         let (secure, authority) = self.authority();
         let stream = self.dial().await?;
-        let stream: Box<dyn PageStream> = match secure {
-            true => Box::new(self.secure(authority, stream, b"http/1.1").await?),
-            false => Box::new(stream),
+        let stream: Box<dyn PageStream> = if secure {
+            Box::new(self.secure(authority, stream, b"http/1.1").await?)
+        } else {
+            Box::new(stream)
         };
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
@@ -267,9 +268,10 @@ impl Endpoint {
 
         let (secure, authority) = self.authority();
         let stream = self.dial().await?;
-        match secure {
-            true => Connection::new(self.secure(authority, stream, b"h2").await?, self).await,
-            false => Connection::new(stream, self).await,
+        if secure {
+            Connection::new(self.secure(authority, stream, b"h2").await?, self).await
+        } else {
+            Connection::new(stream, self).await
         }
     }
 

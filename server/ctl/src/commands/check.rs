@@ -132,19 +132,20 @@ impl Load {
             limit: 1,
             ..Default::default()
         };
-        match client
+        if client
             .call(client.kv().range(request))
             .await?
             .kvs
             .is_empty()
         {
-            true => Ok(prefix),
-            false => Err(Failure::new(
+            Ok(prefix)
+        } else {
+            Err(Failure::new(
                 INVALID_INPUT,
                 format!(
                     "prefix \"{prefix}\" has keys. Delete with 'etcdctl del --prefix {prefix}' first"
                 ),
-            )),
+            ))
         }
     }
 
@@ -163,9 +164,10 @@ impl Load {
             };
             client.wait(client.kv().compact(request)).await?;
         }
-        match self.auto_defrag {
-            true => defragment(session, false).await,
-            false => Ok(()),
+        if self.auto_defrag {
+            defragment(session, false).await
+        } else {
+            Ok(())
         }
     }
 }
@@ -252,9 +254,10 @@ fn judge(writes: &Writes, took: f64, rate: f64) -> Result<(), Failure> {
             if *passed { "PASS" } else { "FAIL" }
         ))?;
     }
-    match lines.iter().all(|(passed, _)| *passed) {
-        true => print("PASS\n"),
-        false => Err(Failure::error("the cluster is too slow for this load")),
+    if lines.iter().all(|(passed, _)| *passed) {
+        print("PASS\n")
+    } else {
+        Err(Failure::error("the cluster is too slow for this load"))
     }
 }
 

@@ -133,9 +133,10 @@ async fn health(session: &Session, endpoints: &[Endpoint]) -> Result<(), Failure
     }
     let is_healthy = all.iter().all(|health| health.error.is_none());
     show_health(session.printer, &all)?;
-    match is_healthy {
-        true => Ok(()),
-        false => Err(Failure::error("unhealthy cluster")),
+    if is_healthy {
+        Ok(())
+    } else {
+        Err(Failure::error("unhealthy cluster"))
     }
 }
 

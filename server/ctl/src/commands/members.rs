@@ -166,9 +166,10 @@ async fn add(
 
 fn simple_add(added: &MemberAddResponse, name: &str, peer_urls: &str) -> String {
     let new = added.member.clone().unwrap_or_default();
-    let what = match new.is_learner {
-        true => "added as learner to",
-        false => "added to",
+    let what = if new.is_learner {
+        "added as learner to"
+    } else {
+        "added to"
     };
     let urls = added.members.iter().flat_map(|member| {
         let name = if member.id == new.id {

@@ -153,9 +153,10 @@ fn parse_request(line: &str) -> Result<RequestOp, Failure> {
 }
 
 fn simple(printer: Printer, answer: &TxnResponse) -> Vec<u8> {
-    let mut out = match answer.succeeded {
-        true => b"SUCCESS\n".to_vec(),
-        false => b"FAILURE\n".to_vec(),
+    let mut out = if answer.succeeded {
+        b"SUCCESS\n".to_vec()
+    } else {
+        b"FAILURE\n".to_vec()
     };
     for response in &answer.responses {
         out.push(b'\n');

@@ -194,9 +194,10 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     if password.is_empty() {
         return Err(Failure::bad_args("empty password"));
     }
-    match ask_password(&format!("Type password of {name} again for confirmation: "))? == password {
-        true => Ok(password),
-        false => Err(Failure::bad_args("given passwords are different")),
+    if ask_password(&format!("Type password of {name} again for confirmation: "))? == password {
+        Ok(password)
+    } else {
+        Err(Failure::bad_args("given passwords are different"))
     }
 }
 

@@ -137,9 +137,10 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
         total = total.checked_add(part).ok_or_else(invalid)?;
         rest = tail;
     }
-    match text.is_empty() {
-        true => Err(invalid()),
-        false => Ok(total),
+    if text.is_empty() {
+        Err(invalid())
+    } else {
+        Ok(total)
     }
 }
 
@@ -156,9 +157,10 @@ pub(crate) fn format_bytes(bytes: i64) -> String {
         unit = next;
     }
     let value = (value * 10.0 + 0.5).floor() / 10.0;
-    match value < 10.0 && unit != "B" {
-        true => format!("{value:.1} {unit}"),
-        false => format!("{value:.0} {unit}"),
+    if value < 10.0 && unit != "B" {
+        format!("{value:.1} {unit}")
+    } else {
+        format!("{value:.0} {unit}")
     }
 }
 

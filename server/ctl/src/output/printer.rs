@@ -98,13 +98,14 @@ impl Printer {
 
     /// Appends a line with these bytes.
     pub(crate) fn line(self, bytes: &[u8], out: &mut Vec<u8>) {
-        match self.hex {
-            true => out.extend(
+        if self.hex {
+            out.extend(
                 bytes
                     .iter()
                     .flat_map(|byte| format!("\\x{byte:02x}").into_bytes()),
-            ),
-            false => out.extend(bytes),
+            )
+        } else {
+            out.extend(bytes)
         }
         out.push(b'\n');
     }
@@ -140,17 +141,19 @@ impl Fields {
 
     /// Appends the id of a member or cluster.
     pub(crate) fn id(self, name: &str, id: u64) -> Self {
-        match self.hex {
-            true => self.line(name, format_args!("{id:x}")),
-            false => self.line(name, id),
+        if self.hex {
+            self.line(name, format_args!("{id:x}"))
+        } else {
+            self.line(name, id)
         }
     }
 
     /// Appends the id of a lease.
     pub(crate) fn lease(self, name: &str, id: i64) -> Self {
-        match self.hex {
-            true => self.line(name, format_args!("{id:016x}")),
-            false => self.line(name, id),
+        if self.hex {
+            self.line(name, format_args!("{id:016x}"))
+        } else {
+            self.line(name, id)
         }
     }
 

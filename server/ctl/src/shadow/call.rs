@@ -35,9 +35,10 @@ impl Interruption {
                 Code::Unavailable | Code::DeadlineExceeded | Code::Unauthenticated
             )
             || (status.code() == Code::InvalidArgument && status.message() == OLD_TOKEN);
-        match is_lost {
-            true => Self::Connection(text),
-            false => Self::Failed(Failure::error(text)),
+        if is_lost {
+            Self::Connection(text)
+        } else {
+            Self::Failed(Failure::error(text))
         }
     }
 }

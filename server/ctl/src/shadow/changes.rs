@@ -71,9 +71,10 @@ impl Changes {
             return Err(Interruption::Compacted);
         }
         if response.canceled {
-            return Err(match response.cancel_reason.ends_with(OLD_TOKEN) {
-                true => Interruption::Connection(response.cancel_reason),
-                false => Failure::error(response.cancel_reason).into(),
+            return Err(if response.cancel_reason.ends_with(OLD_TOKEN) {
+                Interruption::Connection(response.cancel_reason)
+            } else {
+                Failure::error(response.cancel_reason).into()
             });
         }
         self.events.extend(response.events);

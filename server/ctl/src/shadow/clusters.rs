@@ -86,17 +86,19 @@ pub(super) struct Clusters<'a> {
 impl Clusters<'_> {
     /// Connects to the cluster that clients write to.
     pub(super) async fn source(&self) -> Result<Client, Failure> {
-        match self.is_other_source {
-            true => self.other(&self.others).await,
-            false => self.session.connect().await,
+        if self.is_other_source {
+            self.other(&self.others).await
+        } else {
+            self.session.connect().await
         }
     }
 
     /// Connects to the copy. What the source has taken is not too large for this client.
     pub(super) async fn target(&self) -> Result<Client, Failure> {
-        let client = match self.is_other_source {
-            true => self.session.connect().await,
-            false => self.other(&self.others).await,
+        let client = if self.is_other_source {
+            self.session.connect().await
+        } else {
+            self.other(&self.others).await
         };
         client.map(Client::with_requests_of_any_size)
     }
@@ -112,9 +114,10 @@ impl Clusters<'_> {
         let request = MemberListRequest { linearizable: true };
         let mut voters = call(target.cluster().member_list(request)).await?.members;
         voters.retain(|member| !member.is_learner);
-        let given = match self.is_other_source {
-            true => self.session.endpoints()?,
-            false => self.others.clone(),
+        let given = if self.is_other_source {
+            self.session.endpoints()?
+        } else {
+            self.others.clone()
         };
         let options = given.first().cloned().unwrap_or_default();
         let addresses = voters.iter().flat_map(|member| member.client_ur_ls.clone());
@@ -144,9 +147,10 @@ impl Clusters<'_> {
 
     /// Connects to one member of the copy, and returns its id.
     async fn target_member(&self, endpoint: &Endpoint) -> Result<(u64, Client), Failure> {
-        let client = match self.is_other_source {
-            true => self.session.connect_to(endpoint).await?,
-            false => self.other(from_ref(endpoint)).await?,
+        let client = if self.is_other_source {
+            self.session.connect_to(endpoint).await?
+        } else {
+            self.other(from_ref(endpoint)).await?
         };
         let status = call(client.maintenance().status(StatusRequest {})).await?;
         Ok((status.header.map_or(0, |header| header.member_id), client))
@@ -155,10 +159,7 @@ impl Clusters<'_> {
     /// Returns how many transactions the target may get at once. kvorum handles those of a connection in their order. etcd
     /// mixes them up.
     pub(super) const fn transactions_at_once(&self) -> usize {
-        match self.is_other_source {
-            true => 256,
-            false => 1,
-        }
+        if self.is_other_source { 256 } else { 1 }
     }
 
     async fn other(&self, endpoints: &[Endpoint]) -> Result<Client, Failure> {

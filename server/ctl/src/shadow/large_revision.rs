@@ -88,9 +88,10 @@ async fn range_length(deletions: &[Event], target: &Client) -> Result<usize, Int
             ..Default::default()
         };
         let found = call(target.kv().range(request)).await?.count;
-        match usize::try_from(found) == Ok(length) {
-            true => known = length,
-            false => limit = length - 1,
+        if usize::try_from(found) == Ok(length) {
+            known = length
+        } else {
+            limit = length - 1
         }
     }
     Ok(known)

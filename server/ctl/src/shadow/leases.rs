@@ -93,13 +93,14 @@ impl Leases {
         let check = async |id| {
             let theirs = time_to_live(source, id, false).await?.granted_ttl;
             let ours = time_to_live(target, id, false).await?.granted_ttl;
-            match theirs <= 0 || theirs == ours || (theirs..=SHORTEST_TTL_MAX_S).contains(&ours) {
-                true => Ok(()),
-                false => Err(Failure::error(format!(
+            if theirs <= 0 || theirs == ours || (theirs..=SHORTEST_TTL_MAX_S).contains(&ours) {
+                Ok(())
+            } else {
+                Err(Failure::error(format!(
                     "lease {id:x} lasts {theirs} s in the source and {ours} s in the target, as it was revoked and granted \
                      again. Revoke it in the source, and let its owner take another id"
                 ))
-                .into()),
+                .into())
             }
         };
         let ids: Vec<_> = self.0.iter().copied().collect();

@@ -56,14 +56,15 @@ pub(super) fn transaction(operations: impl IntoIterator<Item = Request>) -> TxnR
 /// Returns the operation that makes a change.
 pub(super) fn change(event: &Event) -> Request {
     let kv = event.kv.clone().unwrap_or_default();
-    match is_deletion(event) {
-        true => delete(kv.key, Bytes::new()),
-        false => Request::RequestPut(PutRequest {
+    if is_deletion(event) {
+        delete(kv.key, Bytes::new())
+    } else {
+        Request::RequestPut(PutRequest {
             key: kv.key,
             value: kv.value,
             lease: kv.lease,
             ..Default::default()
-        }),
+        })
     }
 }
 

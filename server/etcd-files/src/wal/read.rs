@@ -50,9 +50,10 @@ impl WalReader {
             let (record_bytes, padding_bytes) = frame_size(length);
             let frame = rest.get(..record_bytes.saturating_add(padding_bytes));
             let Some((frame, record)) = frame.zip(rest.get(..record_bytes)) else {
-                return match is_last {
-                    true => Ok(()),
-                    false => Err(corrupt("the file ends inside a record".into())),
+                return if is_last {
+                    Ok(())
+                } else {
+                    Err(corrupt("the file ends inside a record".into()))
                 };
             };
 

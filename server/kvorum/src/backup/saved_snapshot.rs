@@ -135,13 +135,14 @@ async fn prove(
     let hashing = tokio::task::spawn_blocking(move || snapshot_hash(copy.path(), &store));
     let hash = hashing.await.map_err(|error| error.to_string())?;
     let hash = hash.map_err(|error| format!("it cannot be read back: {error}"))?;
-    match hash == store.hash {
-        true => Ok(()),
-        false => Err(format!(
+    if hash == store.hash {
+        Ok(())
+    } else {
+        Err(format!(
             "{} has the hash {hash:08x}, and the store had {:08x} at revision {}: it was deleted",
             folder.shown(file),
             store.hash,
             store.revision
-        )),
+        ))
     }
 }

@@ -276,9 +276,10 @@ async fn write_and_save(
             }
             8 => {
                 // The setting was changed, and another member continues.
-                rig.public_keys = match rig.public_keys.is_empty() {
-                    true => vec![rig.key.public_key()],
-                    false => Vec::new(),
+                rig.public_keys = if rig.public_keys.is_empty() {
+                    vec![rig.key.public_key()]
+                } else {
+                    Vec::new()
                 };
                 rig.take_over().await;
             }

@@ -156,9 +156,10 @@ async fn rotate(matches: &ArgMatches) -> Result<String, String> {
     if end_grace {
         rotation_status::may_end_grace(status(matches).await?.stage())?;
     }
-    let action = match without_members || end_grace {
-        true => RotateAction::Force,
-        false => RotateAction::Start,
+    let action = if without_members || end_grace {
+        RotateAction::Force
+    } else {
+        RotateAction::Start
     };
     let request = RotateCaRequest {
         action: action.into(),

@@ -311,9 +311,10 @@ async fn revoke(matches: &ArgMatches, call_path: &str) -> Result<String, String>
         subject: Some(subject),
     };
     let _: RevokeCertificateResponse = call(matches, call_path, &request).await?;
-    let outcome = match call_path == REVOKE {
-        true => "is revoked on all members",
-        false => "is accepted again",
+    let outcome = if call_path == REVOKE {
+        "is revoked on all members"
+    } else {
+        "is accepted again"
     };
     Ok(format!("{what} {outcome}\n"))
 }

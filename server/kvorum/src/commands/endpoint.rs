@@ -71,9 +71,10 @@ pub(super) async fn call<A: Message + Default + 'static>(
         return Err("--endpoints: give the URL of a running member".into());
     }
     let unreachable = unreachable.join("; ");
-    match text_of(matches, "endpoints").is_empty() {
-        true => Err(format!("{unreachable}{}", nobody_here(&data_dir(matches)))),
-        false => Err(unreachable),
+    if text_of(matches, "endpoints").is_empty() {
+        Err(format!("{unreachable}{}", nobody_here(&data_dir(matches))))
+    } else {
+        Err(unreachable)
     }
 }
 
@@ -133,12 +134,11 @@ pub(super) fn find_endpoints(given: &GivenAccess) -> Result<Vec<Endpoint>, Strin
             .any(|url| url.starts_with("https://"))
         && given.data_dir.is_none();
     let data_dir = data_dir_or_default(given.data_dir.as_ref());
-    let local = match has_files || is_plain {
-        true => None,
-        false => {
-            named_is_there(given.data_dir.as_deref())?;
-            LocalMemberFiles::of(&data_dir.join(PKI))?
-        }
+    let local = if has_files || is_plain {
+        None
+    } else {
+        named_is_there(given.data_dir.as_deref())?;
+        LocalMemberFiles::of(&data_dir.join(PKI))?
     };
     let addresses = match &local {
         _ if !given.endpoints.is_empty() => given.endpoints.clone(),

@@ -81,9 +81,10 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
         return enrolled(matches, out_dir, "", &[]);
     }
     let flags = cli_flags::flags(matches);
-    match service::is_ours() && service::is_meant(&flags) {
-        true => with_token(matches, |token| report(join_service(flags, token))),
-        false => of_member(matches, join),
+    if service::is_ours() && service::is_meant(&flags) {
+        with_token(matches, |token| report(join_service(flags, token)))
+    } else {
+        of_member(matches, join)
     }
 }
 
@@ -202,9 +203,10 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String, String> {
             joined.member_id.0
         )
     })?;
-    let role = match stays_learner {
-        true => "copies all data and does not vote, as its token was for a learner",
-        false => "votes",
+    let role = if stays_learner {
+        "copies all data and does not vote, as its token was for a learner"
+    } else {
+        "votes"
     };
     Ok(format!(
         "This machine is member {:?} of the cluster and {role}. The cluster has {} members.\n\n\

@@ -248,9 +248,10 @@ fn urls(matches: &ArgMatches) -> Vec<String> {
 
 /// Formats a member like etcdctl.
 fn line(member: &Member) -> String {
-    let state = match member.name.is_empty() {
-        true => "unstarted",
-        false => "started",
+    let state = if member.name.is_empty() {
+        "unstarted"
+    } else {
+        "started"
     };
     format!(
         "{:x}, {state}, {}, {}, {}, {}\n",

@@ -177,17 +177,19 @@ fn told(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> St
         .filter(|id| !compared.contains(id))
         .map(String::as_str)
         .collect();
-    let unknown = match unknown.is_empty() {
-        true => String::new(),
-        false => format!(
+    let unknown = if unknown.is_empty() {
+        String::new()
+    } else {
+        format!(
             "not compared with: {}; writes that only these members had are lost\n",
             unknown.join(", ")
-        ),
+        )
     };
     let dir = data_dir.display();
-    let start = match data_dir == Path::new(DATA_DIR_DEFAULT) && service::is_installed() {
-        true => "sudo systemctl start kvorum".to_owned(),
-        false => format!("kvorum --data-dir {dir}"),
+    let start = if data_dir == Path::new(DATA_DIR_DEFAULT) && service::is_installed() {
+        "sudo systemctl start kvorum".to_owned()
+    } else {
+        format!("kvorum --data-dir {dir}")
     };
     format!(
         "member {:x} is the only one of the new cluster {:x} now (before: {:x})\n\

@@ -263,16 +263,18 @@ fn peer_flags(peer_urls: &[String]) -> String {
         _ => url.clone(),
     };
     let bound: Vec<String> = peer_urls.iter().map(bound).collect();
-    let told = match bound == peer_urls {
-        true => String::new(),
-        false => format!(
+    let told = if bound == peer_urls {
+        String::new()
+    } else {
+        format!(
             " --initial-advertise-peer-urls {}",
             word(&peer_urls.join(","))
-        ),
+        )
     };
-    let plain = match peer_urls.iter().any(|url| url.starts_with("http://")) {
-        true => " --peer-allow-plain",
-        false => "",
+    let plain = if peer_urls.iter().any(|url| url.starts_with("http://")) {
+        " --peer-allow-plain"
+    } else {
+        ""
     };
     format!(
         " --listen-peer-urls {}{told}{plain}",

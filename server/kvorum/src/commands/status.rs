@@ -30,12 +30,13 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
         Ok(report) => report,
         Err(error) => return failed(&service::failure().unwrap_or_else(|| error.to_string())),
     };
-    let text = match matches.get_flag(JSON) {
-        true => match serde_json::to_string_pretty(&report) {
+    let text = if matches.get_flag(JSON) {
+        match serde_json::to_string_pretty(&report) {
             Ok(text) => text + "\n",
             Err(error) => return failed(&error),
-        },
-        false => describe(&report),
+        }
+    } else {
+        describe(&report)
     };
     match (print(&text), report.health.severity) {
         (ProcessExit::Stopped, Severity::Warning | Severity::Critical) => ProcessExit::CheckFailed,

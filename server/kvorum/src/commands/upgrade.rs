@@ -34,10 +34,9 @@ async fn finalize(matches: &ArgMatches) -> Result<String, String> {
         format!("failed to raise the feature level: {error}\nAll members must be connected; `kvorum status` lists them.")
     })?;
 
-    Ok(match level > previous_level {
-        true => format!("Raised the feature level from {previous_level} to {level}.\n"),
-        false => {
-            format!("The feature level is already {level}, the highest that all members support.\n")
-        }
+    Ok(if level > previous_level {
+        format!("Raised the feature level from {previous_level} to {level}.\n")
+    } else {
+        format!("The feature level is already {level}, the highest that all members support.\n")
     })
 }

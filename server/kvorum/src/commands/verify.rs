@@ -22,9 +22,10 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
     match verify(&path_of(matches, "data-dir")) {
         Ok(report) => {
             print(&report.to_string());
-            match report.is_clean() {
-                true => ProcessExit::Stopped,
-                false => ProcessExit::CommandFailed,
+            if report.is_clean() {
+                ProcessExit::Stopped
+            } else {
+                ProcessExit::CommandFailed
             }
         }
         Err(error) => {

@@ -44,13 +44,15 @@ pub(super) fn read(
     };
     let interval = life(options::BACKUP_INTERVAL);
     let retention = life(options::BACKUP_RETENTION);
-    let member = match reader.is_set(options::BACKUP_MEMBER) {
-        true => Some(reader.name(options::BACKUP_MEMBER)?),
-        false => None,
+    let member = if reader.is_set(options::BACKUP_MEMBER) {
+        Some(reader.name(options::BACKUP_MEMBER)?)
+    } else {
+        None
     };
-    let public_keys = match reader.is_set(options::BACKUP_PUBLIC_KEYS) {
-        true => reader.read(options::BACKUP_PUBLIC_KEYS, public_keys),
-        false => Some(Vec::new()),
+    let public_keys = if reader.is_set(options::BACKUP_PUBLIC_KEYS) {
+        reader.read(options::BACKUP_PUBLIC_KEYS, public_keys)
+    } else {
+        Some(Vec::new())
     };
     let auto_restore = reader.flag(options::AUTO_RESTORE)?;
     if auto_restore && !reader.is_set(options::BACKUP_TO) {
@@ -94,11 +96,10 @@ pub(super) fn read(
 fn public_keys(text: &str) -> Result<Vec<PublicKey>, String> {
     let keys = split(text).map(|key| key.parse().map_err(|error| format!("{key:?} {error}")));
     let keys: Vec<PublicKey> = keys.collect::<Result<_, _>>()?;
-    match keys.is_empty() {
-        true => {
-            Err("must not be empty: leave it out to save backups without encryption".to_owned())
-        }
-        false => Ok(keys),
+    if keys.is_empty() {
+        Err("must not be empty: leave it out to save backups without encryption".to_owned())
+    } else {
+        Ok(keys)
     }
 }
 

@@ -36,11 +36,12 @@ impl ClusterSettings {
 pub(super) fn read(reader: &mut ConfigParser) -> Option<ClusterSettings> {
     let token = reader.name(options::INITIAL_CLUSTER_TOKEN);
     let parse_url = reader.advertised_url();
-    let initial = match reader.is_set(options::INITIAL_CLUSTER) {
-        true => reader.read(options::INITIAL_CLUSTER, |text| {
+    let initial = if reader.is_set(options::INITIAL_CLUSTER) {
+        reader.read(options::INITIAL_CLUSTER, |text| {
             initial_cluster(text, parse_url)
-        }),
-        false => Some(Vec::new()),
+        })
+    } else {
+        Some(Vec::new())
     };
     let state = reader.read(options::INITIAL_CLUSTER_STATE, |text| match text {
         "new" => Ok(ClusterState::New),
@@ -94,9 +95,10 @@ fn initial_cluster(
             }),
         }
     }
-    match members.is_empty() {
-        true => Err("must not be empty: leave it out for a cluster of one".to_owned()),
-        false => Ok(members),
+    if members.is_empty() {
+        Err("must not be empty: leave it out for a cluster of one".to_owned())
+    } else {
+        Ok(members)
     }
 }
 

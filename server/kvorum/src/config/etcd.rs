@@ -170,11 +170,11 @@ fn choose_certificates(
 ) -> Result<bool, Vec<ConfigError>> {
     let mut choose = |side: &tls::Side| {
         warnings.extend(side.remove_unused(merged));
-        match is_on(side.auto_tls) && !side.has_files(merged) {
-            true => side
-                .use_self_signed(merged, dir, warnings)
-                .map_err(|error| vec![ConfigError::new(error)]),
-            false => Ok(false),
+        if is_on(side.auto_tls) && !side.has_files(merged) {
+            side.use_self_signed(merged, dir, warnings)
+                .map_err(|error| vec![ConfigError::new(error)])
+        } else {
+            Ok(false)
         }
     };
     let (_, peer_auto_tls) = (choose(&tls::CLIENTS)?, choose(&tls::PEERS)?);

@@ -30,9 +30,10 @@ pub(crate) enum LogFormat {
 /// Parses both settings.
 pub(super) fn read(reader: &mut ConfigParser) -> Option<LogConfig> {
     let is_chosen = reader.is_set(options::LOG_LEVEL) || reader.is_set(options::LOG_FORMAT);
-    let welcome = match reader.is_set(options::WELCOME) {
-        true => reader.flag(options::WELCOME)?,
-        false => !is_chosen && std::io::stderr().is_terminal(),
+    let welcome = if reader.is_set(options::WELCOME) {
+        reader.flag(options::WELCOME)?
+    } else {
+        !is_chosen && std::io::stderr().is_terminal()
     };
     let level = reader.read(options::LOG_LEVEL, |text| match text {
         "debug" => Ok(Level::DEBUG),
@@ -49,13 +50,15 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<LogConfig> {
     let (level, format) = (level?, format?);
     let for_people = |is_set: bool| welcome && !is_set;
     Some(LogConfig {
-        level: match for_people(reader.is_set(options::LOG_LEVEL)) {
-            true => Level::WARN,
-            false => level,
+        level: if for_people(reader.is_set(options::LOG_LEVEL)) {
+            Level::WARN
+        } else {
+            level
         },
-        format: match for_people(reader.is_set(options::LOG_FORMAT)) {
-            true => LogFormat::Text,
-            false => format,
+        format: if for_people(reader.is_set(options::LOG_FORMAT)) {
+            LogFormat::Text
+        } else {
+            format
         },
         welcome,
     })

@@ -115,9 +115,10 @@ impl SingleAddress {
 
 impl std::fmt::Display for SingleAddress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.is_auto {
-            true => write!(f, "{AUTO},{}", self.ip),
-            false => self.ip.fmt(f),
+        if self.is_auto {
+            write!(f, "{AUTO},{}", self.ip)
+        } else {
+            self.ip.fmt(f)
         }
     }
 }

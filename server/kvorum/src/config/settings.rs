@@ -284,9 +284,10 @@ fn advertise_client_urls(
 }
 
 fn io_threads(reader: &mut ConfigParser) -> Option<u64> {
-    match reader.is_set(options::IO_THREADS) {
-        true => reader.count(options::IO_THREADS, 1, IO_THREADS_MAX),
-        false => Some(default_io_threads()),
+    if reader.is_set(options::IO_THREADS) {
+        reader.count(options::IO_THREADS, 1, IO_THREADS_MAX)
+    } else {
+        Some(default_io_threads())
     }
 }
 
@@ -330,9 +331,10 @@ fn data_dir(reader: &mut ConfigParser) -> Option<PathBuf> {
 
 fn can_be_written(path: &Path) -> bool {
     let writable = |path: &Path| rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok();
-    match path.exists() {
-        true => writable(path),
-        false => path.parent().is_some_and(writable),
+    if path.exists() {
+        writable(path)
+    } else {
+        path.parent().is_some_and(writable)
     }
 }
 
@@ -425,9 +427,10 @@ fn check_collisions(reader: &mut ConfigParser, all: &[(&'static str, &[ListenUrl
                 && url.address == other.address
                 && url.scheme != other.scheme;
             if url.collides_with(other) && !shared_by_schemes {
-                let keys = match key == other_key {
-                    true => (*key).to_owned(),
-                    false => format!("{key} and {other_key}"),
+                let keys = if key == other_key {
+                    (*key).to_owned()
+                } else {
+                    format!("{key} and {other_key}")
                 };
                 reader.problems.push(ConfigError::new(format!(
                     "{keys}: {url} and {other} need the same port: give one of them \
@@ -482,9 +485,10 @@ fn limits(reader: &mut ConfigParser) -> Option<ServerLimits> {
     let streams = reader.count(options::MAX_CONCURRENT_STREAMS, 1, u64::from(u32::MAX));
     let client_calls = reader.count(options::MAX_CLIENT_CALLS, 1, 1_000_000);
     let client_streams = reader.count(options::MAX_CLIENT_STREAMS, 1, u64::from(u32::MAX));
-    let large = match reader.is_set(options::LARGE_REQUEST_MEMORY) {
-        true => Some(reader.bytes(options::LARGE_REQUEST_MEMORY, MIB, 1 << 50)?),
-        false => None,
+    let large = if reader.is_set(options::LARGE_REQUEST_MEMORY) {
+        Some(reader.bytes(options::LARGE_REQUEST_MEMORY, MIB, 1 << 50)?)
+    } else {
+        None
     };
     Some(ServerLimits {
         quota_backend_bytes: quota?,

@@ -101,9 +101,10 @@ impl Collected {
 
     /// Returns all values, or the problems if there are any.
     pub(super) fn finish(self) -> Result<MergedConfig, Vec<ConfigError>> {
-        match self.problems.is_empty() {
-            true => Ok(self.values),
-            false => Err(self.problems),
+        if self.problems.is_empty() {
+            Ok(self.values)
+        } else {
+            Err(self.problems)
         }
     }
 

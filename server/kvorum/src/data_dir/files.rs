@@ -53,11 +53,12 @@ impl Drop for SnapshotCopy {
 
 /// Rejects a directory that would become an empty member although a restore was meant to fill it.
 pub(crate) fn check_restored(data_dir: &Path) -> Result<(), String> {
-    match data_dir.join(RESTORING).exists() && !data_dir.join(MEMBER).exists() {
-        true => Err(format!(
+    if data_dir.join(RESTORING).exists() && !data_dir.join(MEMBER).exists() {
+        Err(format!(
             "a restore or import into {} was interrupted: run it again, or delete the directory",
             data_dir.display()
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }

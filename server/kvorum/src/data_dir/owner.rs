@@ -65,12 +65,13 @@ pub(crate) fn check(data_dir: &Path, words: &str) -> Result<(), String> {
     let Some((owner, _)) = other_owner(data_dir) else {
         return Ok(());
     };
-    let shown = match data_dir.exists() {
-        true => data_dir.display().to_string(),
-        false => format!(
+    let shown = if data_dir.exists() {
+        data_dir.display().to_string()
+    } else {
+        format!(
             "the directory in which {} would be made",
             data_dir.display()
-        ),
+        )
     };
     Err(format!(
         "{shown} belongs to user {}, who could not read files written by root; nothing was sent or changed. Run \

@@ -178,22 +178,20 @@ impl MemberHandle {
             .filter_map(|user| cost_of(&user.password))
             .max();
         let passwords = &self.authentication().passwords;
-        match passwords.matches(password, hash, slowest).await? {
-            true => Ok(()),
-            false => {
-                // An unknown name may be a password typed into the wrong field.
-                let user_fingerprint = token_fingerprint(user);
-                match known {
-                    true => tracing::warn!(user, "wrong password"),
-                    false => {
-                        tracing::warn!(
-                            user_fingerprint,
-                            "the user does not exist or has no password"
-                        )
-                    }
-                }
-                Err(Error::AuthFailed.into())
+        if passwords.matches(password, hash, slowest).await? {
+            Ok(())
+        } else {
+            // An unknown name may be a password typed into the wrong field.
+            let user_fingerprint = token_fingerprint(user);
+            if known {
+                tracing::warn!(user, "wrong password")
+            } else {
+                tracing::warn!(
+                    user_fingerprint,
+                    "the user does not exist or has no password"
+                )
             }
+            Err(Error::AuthFailed.into())
         }
     }
 

@@ -173,9 +173,10 @@ impl LoginRateLimiter {
         for key in [keys.client, keys.network] {
             *state.pending.entry(key).or_default() += 1;
         }
-        let delay = match state.users.has_room(&keys.user, 1, now_ms) {
-            true => Duration::ZERO,
-            false => SLOWED_BY,
+        let delay = if state.users.has_room(&keys.user, 1, now_ms) {
+            Duration::ZERO
+        } else {
+            SLOWED_BY
         };
         LoginAdmission::Allowed(LoginAttempt {
             limiter: self,

@@ -76,9 +76,10 @@ impl MemberHandle {
                 && self.is_checked(user)
                 && user.auth_revision() < self.auth().revision()
         };
-        match stale(caller) {
-            true => Err(Error::AuthOldRevision),
-            false => Ok(()),
+        if stale(caller) {
+            Err(Error::AuthOldRevision)
+        } else {
+            Ok(())
         }
     }
 
@@ -90,9 +91,10 @@ impl MemberHandle {
         }
         // Authentication may have been disabled through another member.
         self.read_barrier().await?;
-        match self.is_auth_enabled() {
-            true => Err(Error::UserEmpty),
-            false => Ok(()),
+        if self.is_auth_enabled() {
+            Err(Error::UserEmpty)
+        } else {
+            Ok(())
         }
     }
 

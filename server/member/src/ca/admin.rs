@@ -261,9 +261,10 @@ impl MemberHandle {
             };
             let mut urls = urls.filter_map(|url| PeerUrl::parse(url).ok());
             let PeerUrl { host, port, .. } = urls.find(|url| url.is_https)?;
-            Some(match host.contains(':') {
-                true => format!("[{host}]:{port}"),
-                false => format!("{host}:{port}"),
+            Some(if host.contains(':') {
+                format!("[{host}]:{port}")
+            } else {
+                format!("{host}:{port}")
             })
         };
         let addresses = members.iter().filter_map(first_of);

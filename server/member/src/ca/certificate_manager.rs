@@ -189,9 +189,10 @@ impl CertificateManager {
         self.publish_validity(handle);
         let reported = propose_all(handle, self.reports(&view)).await;
 
-        match handle.leads() {
-            true => self.lead(handle, &view).await?,
-            false => self.leads = None,
+        if handle.leads() {
+            self.lead(handle, &view).await?
+        } else {
+            self.leads = None
         }
         reported?;
         Ok(renewed?)

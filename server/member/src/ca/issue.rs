@@ -84,9 +84,10 @@ impl MemberHandle {
         // A revocation of the series that was applied first has missed this certificate.
         let trust = self.ca_state();
         let series = trust.series(&chain.serial.as_bytes().to_vec().into());
-        match series.iter().any(|serial| trust.is_serial_revoked(serial)) {
-            true => Err(RenewalError::Revoked.into()),
-            false => Ok(chain),
+        if series.iter().any(|serial| trust.is_serial_revoked(serial)) {
+            Err(RenewalError::Revoked.into())
+        } else {
+            Ok(chain)
         }
     }
 }

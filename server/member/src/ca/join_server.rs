@@ -252,14 +252,18 @@ async fn join(
 
 /// Checks the secret, in constant time. A wrong one does not use up the token.
 fn check_secret(token: &JoinToken, secret: &[u8]) -> Result<(), CaRequestError> {
-    match Sha256::digest(secret)[..].ct_eq(&token.secret_sha256).into() {
-        true => Ok(()),
-        false => Err(rejected(
+    if Sha256::digest(secret)[..]
+        .ct_eq(&token.secret_sha256)
+        .into()
+    {
+        Ok(())
+    } else {
+        Err(rejected(
             JoinErrorCode::Secret,
             "the secret of the token is wrong: copy the whole line again, or create another token with `kvorum token \
              create`"
                 .into(),
-        )),
+        ))
     }
 }
 
@@ -312,12 +316,13 @@ fn check_not_revoked(trust: &CaState, token: &JoinToken) -> Result<(), CaRequest
         .certificates
         .values()
         .filter(|c| c.issued_by == issuer);
-    match issued.any(|certificate| trust.is_serial_revoked(&certificate.serial)) {
-        true => Err(rejected(
+    if issued.any(|certificate| trust.is_serial_revoked(&certificate.serial)) {
+        Err(rejected(
             JoinErrorCode::TokenUnknown,
             "the certificate for this token was revoked: create another token with `kvorum token create`".into(),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -159,9 +159,10 @@ impl SeenCertificates {
 /// Returns `true` if a certificate needs attention. One that is renewed automatically does only once that is overdue.
 fn expires_soon(entry: &CertificateEntry, now_s: i64) -> bool {
     let is_automatic = entry.issued_by == MANAGED_ISSUER || first_serial(entry) != entry.serial;
-    let warning_s = match is_automatic {
-        true => WARNING_S.min((entry.not_after_unix_s - entry.issued_unix_s) / 6),
-        false => WARNING_S,
+    let warning_s = if is_automatic {
+        WARNING_S.min((entry.not_after_unix_s - entry.issued_unix_s) / 6)
+    } else {
+        WARNING_S
     };
     entry.not_after_unix_s - now_s < warning_s
 }

@@ -38,9 +38,10 @@ pub(super) fn token(
 
 /// Rejects a certificate or token for a revoked user, as it would not be accepted.
 pub(super) fn user(trust: &CaState, user: &str) -> Result<(), CaRequestError> {
-    match trust.is_user_revoked(user) {
-        true => Err(user_revoked(user)),
-        false => Ok(()),
+    if trust.is_user_revoked(user) {
+        Err(user_revoked(user))
+    } else {
+        Ok(())
     }
 }
 

@@ -255,16 +255,17 @@ fn of_other_cluster(
     // The first leader sets the version. Whoever has no members is joining.
     let had_leader =
         !reply.cluster_version.is_empty() || reply.leader != 0 || reply.members.is_empty();
-    let way_out = match had_leader {
-        false => "that cluster has never had a leader: if that member was first started with another initial-cluster, stop \
-                 it, move its data directory aside, and start it again"
-            .to_owned(),
-        true => format!(
+    let way_out = if had_leader {
+        format!(
             "to join that cluster, add this member with `kvorum member add {} --peer-urls {}` and start with \
              --initial-cluster-state existing",
             kvorum_pki::shell_quote(&own.name),
             kvorum_pki::shell_quote(&list(&own.peer_urls))
-        ),
+        )
+    } else {
+        "that cluster has never had a leader: if that member was first started with another initial-cluster, stop \
+                 it, move its data directory aside, and start it again"
+            .to_owned()
     };
     BootstrapError::AlreadyStarted(format!(
         "the member {:x} in initial-cluster belongs to cluster {:x}, and these settings make cluster {:x}: {way_out}",

@@ -95,9 +95,10 @@ impl MemberHandle {
             promote: false,
         };
         let id = new.id;
-        let add = match is_learner {
-            true => Op::AddLearner(new),
-            false => Op::Add(new),
+        let add = if is_learner {
+            Op::AddLearner(new)
+        } else {
+            Op::Add(new)
         };
         let members = self.change(caller, vec![op(add)]).await?;
         added(id, members)

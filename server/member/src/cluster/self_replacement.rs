@@ -213,9 +213,10 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         member_id = format!("{:x}", member_id.0),
         "this member was replaced under a new id, and receives its state from a peer"
     );
-    match signs {
-        true => Err(StartError::MemberReplaced),
-        false => Ok(()),
+    if signs {
+        Err(StartError::MemberReplaced)
+    } else {
+        Ok(())
     }
 }
 
@@ -237,10 +238,11 @@ fn add_identity(
         // This is a new request.
         marker.attempt = random()?.max(1);
     }
-    match is_lost {
+    if is_lost {
         // The id may change again before the next start, which then asks for it once more.
-        true => Ok(()),
-        false => marker.save(dir).map_err(|e| failed(dir, e)),
+        Ok(())
+    } else {
+        marker.save(dir).map_err(|e| failed(dir, e))
     }
 }
 

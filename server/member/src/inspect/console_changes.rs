@@ -64,9 +64,10 @@ impl MemberHandle {
     /// # Errors
     /// Returns an error if the cluster is not available, or the rules of the tables reject the change.
     pub async fn console_change(&self, op: Op) -> Result<(), ConsoleRequestError> {
-        let rules = match self.feature_level().level >= FeatureLevel::UNATTENDED {
-            true => RULES_WITHOUT_PURGE,
-            false => RULES,
+        let rules = if self.feature_level().level >= FeatureLevel::UNATTENDED {
+            RULES_WITHOUT_PURGE
+        } else {
+            RULES
         };
         let change = ConsoleOp {
             now_unix_ms: self.time().now_ms,

@@ -138,9 +138,10 @@ impl MemberHandle {
         let pairs = self.pairs_at(result.revision, &revisions)?;
         for ((searched, key, _), pair) in candidates.iter().zip(pairs) {
             let pair = self.decode_pair(pair)?;
-            let in_value = match request.in_values {
-                true => finder.find(&pair.value),
-                false => None,
+            let in_value = if request.in_values {
+                finder.find(&pair.value)
+            } else {
+                None
             };
             if in_value.is_none() && request.in_values && finder.find(key).is_none() {
                 continue;

@@ -373,12 +373,11 @@ impl<'r> RangeEncoder<'r> {
 
 impl RowSink for RangeEncoder<'_> {
     fn cost(&self, kvs: &[Bytes]) -> usize {
-        match self.plain {
-            true => kvs.iter().map(|kv| field_bytes(kv)).sum(),
-            false => {
-                let wanted = kvs.iter().filter(|kv| matches_filters(self.request, kv));
-                wanted.map(|kv| kv.len() + ROW_BYTES).sum()
-            }
+        if self.plain {
+            kvs.iter().map(|kv| field_bytes(kv)).sum()
+        } else {
+            let wanted = kvs.iter().filter(|kv| matches_filters(self.request, kv));
+            wanted.map(|kv| kv.len() + ROW_BYTES).sum()
         }
     }
 
@@ -446,9 +445,12 @@ impl RowSink for TxnRangeDecoder<'_> {
         let wanted = kvs
             .into_iter()
             .filter(|kv| matches_filters(self.request, kv));
-        self.rows.extend(wanted.map(|kv| match copies {
-            true => Bytes::copy_from_slice(&kv),
-            false => kv,
+        self.rows.extend(wanted.map(|kv| {
+            if copies {
+                Bytes::copy_from_slice(&kv)
+            } else {
+                kv
+            }
         }));
     }
 }

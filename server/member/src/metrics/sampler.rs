@@ -111,9 +111,10 @@ impl FileWriter {
     pub(crate) fn turn(&mut self, shared: &MemberState) {
         let Some(file) = &self.file else { return };
         let puts = shared.meters.writes.load(Ordering::Relaxed);
-        let interval = match puts == self.puts {
-            true => IDLE_INTERVAL,
-            false => BUSY_INTERVAL,
+        let interval = if puts == self.puts {
+            IDLE_INTERVAL
+        } else {
+            BUSY_INTERVAL
         };
         let mut recorder = shared.recorder.lock();
         let is_due = shared.is_stopping() || recorder.has_new_election();

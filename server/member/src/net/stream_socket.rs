@@ -76,11 +76,10 @@ impl Acceptor {
     /// Returns the error of the system.
     pub fn new(listener: std::net::TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
-        match is_unix(&listener) {
-            true => {
-                tokio::net::UnixListener::from_std(OwnedFd::from(listener).into()).map(Self::Unix)
-            }
-            false => tokio::net::TcpListener::from_std(listener).map(Self::Tcp),
+        if is_unix(&listener) {
+            tokio::net::UnixListener::from_std(OwnedFd::from(listener).into()).map(Self::Unix)
+        } else {
+            tokio::net::TcpListener::from_std(listener).map(Self::Tcp)
         }
     }
 

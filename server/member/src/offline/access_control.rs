@@ -51,9 +51,10 @@ impl LaterAccess {
         if newest_ca.is_initialized() {
             *ca = newest_ca;
         }
-        match newest_auth.revision() >= auth.revision() {
-            true => removed_later(auth, &newest_auth),
-            false => Vec::new(),
+        if newest_auth.revision() >= auth.revision() {
+            removed_later(auth, &newest_auth)
+        } else {
+            Vec::new()
         }
     }
 }
@@ -118,11 +119,12 @@ fn describe(permission: &Permission) -> String {
         permission.perm_type().as_str_name(),
         permission.key.escape_ascii(),
     );
-    match permission.range_end.is_empty() {
-        true => format!("{kind} on \"{key}\""),
-        false => format!(
+    if permission.range_end.is_empty() {
+        format!("{kind} on \"{key}\"")
+    } else {
+        format!(
             "{kind} on [\"{key}\", \"{}\")",
             permission.range_end.escape_ascii()
-        ),
+        )
     }
 }

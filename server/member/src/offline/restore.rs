@@ -226,9 +226,10 @@ fn clear(dir: &Path) {
 }
 
 fn remove(path: &Path) {
-    let removed = match path.is_dir() {
-        true => fs::remove_dir_all(path),
-        false => fs::remove_file(path),
+    let removed = if path.is_dir() {
+        fs::remove_dir_all(path)
+    } else {
+        fs::remove_file(path)
     };
     if let Err(error) = removed {
         tracing::warn!(path = %path.display(), %error, "it must be removed by hand");
@@ -276,9 +277,10 @@ impl RestoreJob {
         let (state, _) = StateStore::open(dir.state_disk(), StateStoreOptions::default())?;
         let mut restoring = Self::new(state);
         let name = options.file.display().to_string();
-        let trailer = match options.skip_hash_check {
-            true => ChecksumPolicy::Ignored,
-            false => ChecksumPolicy::Required,
+        let trailer = if options.skip_hash_check {
+            ChecksumPolicy::Ignored
+        } else {
+            ChecksumPolicy::Required
         };
         let mut summary = read_snapshot(source, &name, trailer, |item| restoring.take(item))?;
         let mut access = None;

@@ -36,23 +36,24 @@ pub(super) fn canonical_record(
     tombstone: bool,
     kv: &KeyValue,
 ) -> Record {
-    let pair = match tombstone {
-        true => KeyValueRef {
+    let pair = if tombstone {
+        KeyValueRef {
             key: &kv.key,
             create_revision: 0,
             mod_revision: revision.main,
             version: 0,
             value: &[],
             lease: 0,
-        },
-        false => KeyValueRef {
+        }
+    } else {
+        KeyValueRef {
             key: &kv.key,
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
             version: kv.version,
             value: &kv.value,
             lease: kv.lease,
-        },
+        }
     };
     Record {
         revision,
@@ -76,10 +77,13 @@ pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, Offlin
                 revision,
                 tombstone,
                 kv,
-            } if revision.main <= end => match tombstone {
-                true => drop(alive.remove(&hasher.hash_one(&kv.key[..]))),
-                false => drop(alive.insert(hasher.hash_one(&kv.key[..]))),
-            },
+            } if revision.main <= end => {
+                if tombstone {
+                    drop(alive.remove(&hasher.hash_one(&kv.key[..])))
+                } else {
+                    drop(alive.insert(hasher.hash_one(&kv.key[..])))
+                }
+            }
             _ => {}
         }
         Ok(())
@@ -122,9 +126,10 @@ fn hash_records(
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     // Up to the compact revision, the hash includes only the last changes of the keys that exist at the end.
     let mut included: HashMap<u64, Revision> = HashMap::new();
-    let end = match store.has_keys {
-        true => store.revision,
-        false => compact,
+    let end = if store.has_keys {
+        store.revision
+    } else {
+        compact
     };
     for_each_record(path, checksum, |revision, tombstone, kv| {
         let key = hasher.hash_one(&kv.key[..]);

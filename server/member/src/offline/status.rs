@@ -92,9 +92,10 @@ pub(crate) fn read_status(
             SnapshotItem::Lease(_) | SnapshotItem::User(_) | SnapshotItem::Role(_) => return Ok(()),
         };
         if let Some(known) = &mut keys {
-            match exists {
-                true => known.insert(hasher.hash_one(key)),
-                false => known.remove(&hasher.hash_one(key)),
+            if exists {
+                known.insert(hasher.hash_one(key))
+            } else {
+                known.remove(&hasher.hash_one(key))
             };
             if known.len() > keys_max {
                 keys = None;

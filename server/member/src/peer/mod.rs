@@ -343,9 +343,10 @@ impl Peers {
 
     /// Returns the URLs at which this member is reached; none without a listener.
     pub(crate) fn own_urls(&self) -> &[String] {
-        match self.has_listener {
-            true => &self.state.options.advertise_urls,
-            false => &[],
+        if self.has_listener {
+            &self.state.options.advertise_urls
+        } else {
+            &[]
         }
     }
 

@@ -142,23 +142,23 @@ impl PeerTls {
         let mut changes = self.config.subscribe();
         let config = changes.borrow_and_update().clone().ok_or(NO_CERTIFICATE)?;
         let is_join = is_join(&hello);
-        let server = match is_join {
-            true => config
+        let server = if is_join {
+            config
                 .join
                 .as_ref()
-                .ok_or("this member cannot sign certificates yet")?,
-            false => &config.server,
+                .ok_or("this member cannot sign certificates yet")?
+        } else {
+            &config.server
         };
 
         let stream = hello.into_stream(server.clone()).await;
         let stream = stream.map_err(|error| describe_io_error(&error))?;
 
         let chain = stream.get_ref().1.peer_certificates();
-        let caller = match is_join {
-            true => Caller::Joining(
-                chain.and_then(|chain| Serial::from_certificate(chain.first()?).ok()),
-            ),
-            false => Caller::Member(Some(config.present(chain, changes)?)),
+        let caller = if is_join {
+            Caller::Joining(chain.and_then(|chain| Serial::from_certificate(chain.first()?).ok()))
+        } else {
+            Caller::Member(Some(config.present(chain, changes)?))
         };
         Ok((stream, caller))
     }

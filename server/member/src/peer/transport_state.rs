@@ -261,9 +261,10 @@ impl TransportState {
     /// Records that member `found` has answered at the URL of `expected`, as after DHCP has swapped their addresses.
     pub(crate) fn found_at(&self, found: MemberId, expected: MemberId, url: String) {
         // This member has the other one's address, so that one may have the former address of this one.
-        let (id, urls) = match self.identity().is_some_and(|own| own.member_id == found) {
-            true => (expected, self.own_listed_urls.lock().clone()),
-            false => (found, vec![url]),
+        let (id, urls) = if self.identity().is_some_and(|own| own.member_id == found) {
+            (expected, self.own_listed_urls.lock().clone())
+        } else {
+            (found, vec![url])
         };
 
         let peer = self.peers.read().get(&id).cloned();

@@ -111,14 +111,15 @@ impl DefragScheduler {
         let file = stored_bytes(shared);
         let gain = file.saturating_sub(needed);
         let space = DiskSpace::of(shared);
-        let (worth, fits) = match shared.published.disk_full.load(Ordering::SeqCst) {
-            // The copy must not be the reason for which puts are rejected,
-            false => (WORTH_BYTES.max(file / 2), space.fits_file(needed)),
+        let (worth, fits) = if shared.published.disk_full.load(Ordering::SeqCst) {
             // nor take the space of a flush. redb may round each value up to twice its size.
-            true => (
+            (
                 WORTH_BYTES_WHEN_FULL,
                 space.fits_flush_beside(2 * in_use + EMPTY_FILE_BYTES),
-            ),
+            )
+        } else {
+            // The copy must not be the reason for which puts are rejected,
+            (WORTH_BYTES.max(file / 2), space.fits_file(needed))
         };
         if !fits || gain < self.false_gain_bytes + worth {
             return;

@@ -167,9 +167,10 @@ impl QuotaWarning {
     fn crossed(&mut self, size: i64, quota: i64) -> bool {
         let percent = i128::from(size) * 100 / i128::from(quota.max(1));
         let before = self.told;
-        self.told = match before {
-            false => percent >= i128::from(SOFT_PERCENT),
-            true => percent >= i128::from(FORGET_PERCENT),
+        self.told = if before {
+            percent >= i128::from(FORGET_PERCENT)
+        } else {
+            percent >= i128::from(SOFT_PERCENT)
         };
         self.told && !before
     }

@@ -255,9 +255,10 @@ impl MemoryReservation {
         if let Some(client) = &mut self.of_client {
             Box::pin(client.grow(bytes)).await?;
         }
-        let grown = match self.try_grow_shared(bytes) {
-            true => Ok(()),
-            false => Box::pin(self.wait_and_grow(bytes)).await,
+        let grown = if self.try_grow_shared(bytes) {
+            Ok(())
+        } else {
+            Box::pin(self.wait_and_grow(bytes)).await
         };
         if grown.is_err()
             && let Some(client) = &mut self.of_client

@@ -212,9 +212,10 @@ impl StoreThread {
         if self.recycle(&space)? {
             space = self.check_space();
         }
-        self.refuses_puts = match self.refuses_puts {
-            false => space.for_puts() == 0,
-            true => !space.fits_puts_again(),
+        self.refuses_puts = if self.refuses_puts {
+            !space.fits_puts_again()
+        } else {
+            space.for_puts() == 0
         };
         free_space::tell_disk_full(&self.shared, self.refuses_puts || self.log_full);
         self.scrubbing.turn(&self.shared)?;

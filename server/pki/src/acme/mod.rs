@@ -201,12 +201,13 @@ impl AcmeManager {
         }
         self.load_certificate()?;
         // Otherwise a wrong clock would order one certificate after the other.
-        match self.status.borrow().next_attempt_unix_s <= now_unix() {
-            true => Err(
+        if self.status.borrow().next_attempt_unix_s <= now_unix() {
+            Err(
                 "the new certificate is due for renewal already: set this machine's clock"
                     .to_owned(),
-            ),
-            false => Ok(()),
+            )
+        } else {
+            Ok(())
         }
     }
 

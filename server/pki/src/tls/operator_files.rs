@@ -91,20 +91,19 @@ impl CertificateFiles {
         let certificates = certified_key(&self.certificate_pem, &self.key_pem)?;
         let check = self.check()?;
 
-        let verifier: Arc<dyn ClientCertVerifier> = match self.requires_client_certificate() {
-            true => {
-                let hints = check.store.subjects();
-                let mut verifier = ChainVerifier::new(move |chain, now_unix| {
-                    check.verify_client(chain, now_unix)?;
-                    check.verify_leaf(chain)
-                });
-                // The names of all of the host's CAs would exceed the handshake's size limit.
-                if matches!(self.trusted_ca, TrustedCa::Pem(_)) {
-                    verifier.hints = hints;
-                }
-                Arc::new(verifier)
+        let verifier: Arc<dyn ClientCertVerifier> = if self.requires_client_certificate() {
+            let hints = check.store.subjects();
+            let mut verifier = ChainVerifier::new(move |chain, now_unix| {
+                check.verify_client(chain, now_unix)?;
+                check.verify_leaf(chain)
+            });
+            // The names of all of the host's CAs would exceed the handshake's size limit.
+            if matches!(self.trusted_ca, TrustedCa::Pem(_)) {
+                verifier.hints = hints;
             }
-            false => Arc::new(NoClientAuth),
+            Arc::new(verifier)
+        } else {
+            Arc::new(NoClientAuth)
         };
         let builder = versions(&self.policy)?.with_client_cert_verifier(verifier);
         Ok(finish(builder, certificates, CLIENT_PROTOCOLS)?)
@@ -125,9 +124,12 @@ impl CertificateFiles {
 
         // Members always present a certificate, even one that is not verified.
         let (own, is_verified) = (check.clone(), self.requires_client_certificate());
-        let verifier = ChainVerifier::new(move |chain, now_unix| match is_verified {
-            true => own.verify_client(chain, now_unix),
-            false => Ok(()),
+        let verifier = ChainVerifier::new(move |chain, now_unix| {
+            if is_verified {
+                own.verify_client(chain, now_unix)
+            } else {
+                Ok(())
+            }
         });
         let server = super::peer::peer_server(&self.policy)?
             .with_client_cert_verifier(Arc::new(verifier))
@@ -251,9 +253,10 @@ impl PeerCheck {
                 names.any(|name| name.is_ok_and(has))
             })
         };
-        match (cns.is_empty() || has_cn()) && (hostnames.is_empty() || has_hostname()) {
-            true => Ok(()),
-            false => Err(rustls::CertificateError::NotValidForName.into()),
+        if (cns.is_empty() || has_cn()) && (hostnames.is_empty() || has_hostname()) {
+            Ok(())
+        } else {
+            Err(rustls::CertificateError::NotValidForName.into())
         }
     }
 

@@ -37,15 +37,16 @@ impl RootPin {
         let trust_store = TrustStore::new(domain, vec![root.clone().into_owned()]);
         trust_store.verify_chain(chain, CertificatePurpose::Server)?;
 
-        match chain
+        if chain
             .first()
             .is_some_and(|leaf| CertificateSubject::JoinServer.is_named(leaf, &domain))
         {
-            true => Ok(domain),
-            false => Err(CertificateError::WrongKeyUsage {
+            Ok(domain)
+        } else {
+            Err(CertificateError::WrongKeyUsage {
                 used_as: "letting machines join",
                 what: format!("it does not have the name {}", domain.join_name()),
-            }),
+            })
         }
     }
 }

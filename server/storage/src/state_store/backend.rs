@@ -28,9 +28,10 @@ impl DiskBackend {
     }
 
     fn in_use(&self) -> io::Result<&dyn DiskFile> {
-        match self.access_blocked.load(Ordering::SeqCst) {
-            true => Err(io::Error::other("another file has taken its place")),
-            false => Ok(&*self.file),
+        if self.access_blocked.load(Ordering::SeqCst) {
+            Err(io::Error::other("another file has taken its place"))
+        } else {
+            Ok(&*self.file)
         }
     }
 }

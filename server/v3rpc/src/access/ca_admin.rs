@@ -52,9 +52,10 @@ pub(crate) fn admin_name(
         },
         (None, _) => "this connection shows no certificate".to_owned(),
     };
-    let root = match auth {
-        true => ", or log in as a user who has the role root",
-        false => "",
+    let root = if auth {
+        ", or log in as a user who has the role root"
+    } else {
+        ""
     };
     Err(Status::new(
         Code::PermissionDenied,

@@ -29,9 +29,10 @@ impl Access {
             let named = origin.to_str();
             named.is_ok_and(|named| allows(&self.origins, named))
         };
-        let origin = match allows(&self.origins, ANY) {
-            true => HeaderValue::from_static(ANY),
-            false => headers.get(header::ORIGIN).filter(is_allowed)?.clone(),
+        let origin = if allows(&self.origins, ANY) {
+            HeaderValue::from_static(ANY)
+        } else {
+            headers.get(header::ORIGIN).filter(is_allowed)?.clone()
         };
         let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
         let names = HeaderValue::from_static("accept, content-type, authorization");

@@ -58,17 +58,16 @@ pub(super) async fn answer(
     };
     let mut incoming = Incoming::new(body, &cx.message_limits, &info.limiter);
     let answering = async {
-        let requests = match rpc.client_streaming {
-            true => requests(request, incoming),
-            false => {
-                let (json, memory) = incoming.only().await?;
-                let bytes = json.len();
-                let read = move || transcode::to_wire(&json, &request);
-                let message = transcode::run(bytes, read).await?;
-                drop(memory);
-                let message = framing::with_prefix(&message)?;
-                RequestBody::Gateway(stream::iter([Ok(message)]).boxed_local())
-            }
+        let requests = if rpc.client_streaming {
+            requests(request, incoming)
+        } else {
+            let (json, memory) = incoming.only().await?;
+            let bytes = json.len();
+            let read = move || transcode::to_wire(&json, &request);
+            let message = transcode::run(bytes, read).await?;
+            drop(memory);
+            let message = framing::with_prefix(&message)?;
+            RequestBody::Gateway(stream::iter([Ok(message)]).boxed_local())
         };
         let open_calls = Arc::clone(info.limiter.through_gateway());
         let permit = open_calls.acquire_owned().await;

@@ -94,9 +94,10 @@ impl Incoming {
 
     async fn next_with_memory(&mut self) -> Result<Option<Value>, Refusal> {
         loop {
-            let value = match self.has_ended {
-                true => self.values.finish()?,
-                false => self.values.next()?,
+            let value = if self.has_ended {
+                self.values.finish()?
+            } else {
+                self.values.next()?
             };
             if value.is_some() || self.has_ended {
                 // Time runs again when the next one has begun.

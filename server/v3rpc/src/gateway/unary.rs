@@ -53,9 +53,10 @@ pub(super) async fn serve(
     let json = transcode::run(bytes, write).await?;
     hold.shrink(hold.bytes().saturating_sub(json.len()));
     // What has happened is answered in any case.
-    let json = match hold.is_large() {
-        true => json.into(),
-        false => unread.charge_unchecked(json.len()).attach_to(json.into()),
+    let json = if hold.is_large() {
+        json.into()
+    } else {
+        unread.charge_unchecked(json.len()).attach_to(json.into())
     };
     Ok(reply::message(json, hold))
 }

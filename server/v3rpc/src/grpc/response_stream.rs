@@ -46,9 +46,12 @@ impl ResponseStream {
     /// Waits until the previous payload has been taken.
     pub(crate) async fn wait_for_capacity(&self) {
         // Whoever takes the payload polls the call again.
-        poll_fn(|_| match self.next.borrow().is_none() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        poll_fn(|_| {
+            if self.next.borrow().is_none() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await;
     }

@@ -71,9 +71,10 @@ impl EncodedResponse {
 
     /// Returns the whole response if it is small enough to be passed to hyper at once.
     pub(crate) fn into_small(self) -> Result<Bytes, Self> {
-        match self.rest.is_empty() && self.message_bytes() <= REPLY_FREE_BYTES {
-            true => Ok(self.first),
-            false => Err(self),
+        if self.rest.is_empty() && self.message_bytes() <= REPLY_FREE_BYTES {
+            Ok(self.first)
+        } else {
+            Err(self)
         }
     }
 

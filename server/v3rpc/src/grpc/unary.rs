@@ -189,9 +189,10 @@ async fn handle_call<'a>(
     )
     .await;
     let now = Instant::now();
-    let duration = match is_read_only_txn.get() {
-        true => Some(&route.metrics.read_only_duration),
-        false => route.metrics.duration.as_ref(),
+    let duration = if is_read_only_txn.get() {
+        Some(&route.metrics.read_only_duration)
+    } else {
+        route.metrics.duration.as_ref()
     };
     if let Some(duration) = duration {
         duration.observe(result.is_ok(), now.duration_since(arrived));

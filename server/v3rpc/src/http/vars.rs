@@ -47,15 +47,13 @@ fn raft_status(id: u64, status: &MemberStatus) -> String {
         applied,
         ..
     } = status;
-    let (vote, state, progress) = match *leader == id {
-        true => {
-            let next = committed + 1;
-            let progress = format!(
-                r#""{id:x}":{{"match":{committed},"next":{next},"state":"StateReplicate"}}"#
-            );
-            (id, "StateLeader", progress)
-        }
-        false => (0, "StateFollower", String::new()),
+    let (vote, state, progress) = if *leader == id {
+        let next = committed + 1;
+        let progress =
+            format!(r#""{id:x}":{{"match":{committed},"next":{next},"state":"StateReplicate"}}"#);
+        (id, "StateLeader", progress)
+    } else {
+        (0, "StateFollower", String::new())
     };
     format!(
         r#"{{"id":"{id:x}","term":{term},"vote":"{vote:x}","commit":{committed},"lead":"{leader:x}","raftState":"{state}","applied":{applied},"progress":{{{progress}}},"leadtransferee":"0"}}"#

@@ -105,9 +105,10 @@ impl QueuedMessage<'_> {
     fn reserve(self) -> Result<MemoryReservation, ClientLimitError> {
         let mut reservation = self.reservation.unwrap_or_else(|| self.budget.reserve());
         let missing = self.bytes.saturating_sub(reservation.bytes());
-        match reservation.try_grow(missing) {
-            true => Ok(reservation),
-            false => Err(ClientLimitError::Memory),
+        if reservation.try_grow(missing) {
+            Ok(reservation)
+        } else {
+            Err(ClientLimitError::Memory)
         }
     }
 }
@@ -171,9 +172,10 @@ impl ClientLimiter {
     pub(crate) fn open_stream(&self) -> Result<OpenStreamGuard<&Self>, ClientLimitError> {
         let before = self.open_streams.fetch_add(1, Ordering::Relaxed);
         let open = OpenStreamGuard(self);
-        match before < self.limits.open_streams {
-            true => Ok(open),
-            false => Err(ClientLimitError::OpenStreams(self.limits.open_streams)),
+        if before < self.limits.open_streams {
+            Ok(open)
+        } else {
+            Err(ClientLimitError::OpenStreams(self.limits.open_streams))
         }
     }
 

@@ -137,10 +137,11 @@ async fn serve_socket(
         Some(tls) if is_tls => {
             let failed = |error: io::Error| {
                 let cause = error.get_ref();
-                match cause.is_some_and(|cause| cause.is::<rustls::Error>()) {
-                    true => reject(cx, config, remote, &explain_tls(&error)),
+                if cause.is_some_and(|cause| cause.is::<rustls::Error>()) {
+                    reject(cx, config, remote, &explain_tls(&error))
+                } else {
                     // Clients that only disconnect, such as port probes, are not logged.
-                    false => error,
+                    error
                 }
             };
             let hello = LazyConfigAcceptor::new(Acceptor::default(), socket);
@@ -171,9 +172,10 @@ async fn serve_socket(
         _ => {
             // Resets the connection, so that the client fails at once and not after a timeout.
             socket.set_zero_linger()?;
-            let reason = match is_tls {
-                true => "the client speaks TLS, and this listener has no certificate",
-                false => "the client speaks no TLS, which this listener demands",
+            let reason = if is_tls {
+                "the client speaks TLS, and this listener has no certificate"
+            } else {
+                "the client speaks no TLS, which this listener demands"
             };
             Err(reject(cx, config, remote, reason))
         }
@@ -221,9 +223,10 @@ async fn serve_protocol(
     {
         let info = client.api_info(api, config);
         let deadline = Instant::now() + HOLD_TIMEOUT;
-        let read_ahead = match api.handle.is_ready() {
-            true => read_ahead,
-            false => begin(deadline, &mut stop, hold(api, &mut socket)).await?,
+        let read_ahead = if api.handle.is_ready() {
+            read_ahead
+        } else {
+            begin(deadline, &mut stop, hold(api, &mut socket)).await?
         };
         let socket = PacedReads::new(socket, Arc::clone(&info.limiter));
         return http2::serve(Rc::clone(api), info, socket, read_ahead, stop).await;

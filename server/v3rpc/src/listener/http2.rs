@@ -238,12 +238,11 @@ impl Keepalive {
                 return Poll::Ready(());
             }
             self.waiting = !self.waiting;
-            let pause = match self.waiting {
-                true => {
-                    socket.ping();
-                    self.timeout
-                }
-                false => self.interval,
+            let pause = if self.waiting {
+                socket.ping();
+                self.timeout
+            } else {
+                self.interval
             };
             self.timer.as_mut().reset(Instant::now() + pause);
         }
@@ -296,9 +295,10 @@ where
         if let Poll::Ready(Err(error)) = flushed {
             return Poll::Ready(Err(error));
         }
-        match is_dead || self.poll_block(task).is_ready() {
-            true => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
-            false => Poll::Pending,
+        if is_dead || self.poll_block(task).is_ready() {
+            Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+        } else {
+            Poll::Pending
         }
     }
 

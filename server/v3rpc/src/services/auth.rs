@@ -85,9 +85,10 @@ impl Auth for ServiceContext {
         let (caller, request) = open(request)?;
         let password = Zeroizing::new(request.password);
         let no_password = request.options.is_some_and(|options| options.no_password);
-        let password_hash = match no_password {
-            true => Bytes::new(),
-            false => self.handle.hash_password(password).await.map_err(refusal)?,
+        let password_hash = if no_password {
+            Bytes::new()
+        } else {
+            self.handle.hash_password(password).await.map_err(refusal)?
         };
         let op = Op::UserAdd(UserAdd {
             name: request.name.clone(),
@@ -133,12 +134,13 @@ impl Auth for ServiceContext {
     ) -> Reply<AuthUserChangePasswordResponse> {
         let (caller, request) = open(request)?;
         let password = Zeroizing::new(request.password);
-        let password_hash = match password.is_empty() {
-            true => STANDARD
+        let password_hash = if password.is_empty() {
+            STANDARD
                 .decode(&request.hashed_password)
                 .map_err(|_| refusal(Error::NoPasswordUser))?
-                .into(),
-            false => self.handle.hash_password(password).await.map_err(refusal)?,
+                .into()
+        } else {
+            self.handle.hash_password(password).await.map_err(refusal)?
         };
         let op = Op::UserChangePassword(UserPassword {
             name: request.name.clone(),

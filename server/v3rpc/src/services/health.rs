@@ -21,9 +21,10 @@ pub(crate) struct HealthService;
 #[tonic::async_trait]
 impl Health for HealthService {
     async fn check(&self, request: Request<HealthCheckRequest>) -> Reply<HealthCheckResponse> {
-        match request.into_inner().service.is_empty() {
-            true => Ok(Response::new(response(ServingStatus::Serving))),
-            false => Err(Refusal::not_found("unknown service")),
+        if request.into_inner().service.is_empty() {
+            Ok(Response::new(response(ServingStatus::Serving)))
+        } else {
+            Err(Refusal::not_found("unknown service"))
         }
     }
 
@@ -42,9 +43,10 @@ pub(crate) async fn watch(
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
     let request: HealthCheckRequest = out.receive_single(messages).await?;
-    let state = match request.service.is_empty() {
-        true => ServingStatus::Serving,
-        false => ServingStatus::ServiceUnknown,
+    let state = if request.service.is_empty() {
+        ServingStatus::Serving
+    } else {
+        ServingStatus::ServiceUnknown
     };
     out.send_message(&response(state)).await?;
     std::future::pending().await

@@ -155,9 +155,10 @@ fn world(dice: &mut Dice) -> World {
 
 fn put(dice: &mut Dice) -> pb::PutRequest {
     let (key, _) = dice.interval();
-    let lease = match dice.chance(35) {
-        true => *dice.one_of(&NAMED_LEASES),
-        false => 0,
+    let lease = if dice.chance(35) {
+        *dice.one_of(&NAMED_LEASES)
+    } else {
+        0
     };
     pb::PutRequest {
         key,

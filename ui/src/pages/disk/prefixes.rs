@@ -103,17 +103,18 @@ fn row(
 ) -> impl IntoView + use<> {
     let prefix = used.prefix.bytes();
     let keys = KeysUrl::default().under(&prefix).href();
-    let (name, href, icon) = match used.is_direct {
-        true => (
+    let (name, href, icon) = if used.is_direct {
+        (
             format!("keys directly in {}", describe_parent(&prefix)),
             keys.clone(),
             None,
-        ),
-        false => (
+        )
+    } else {
+        (
             bytes::escaped(bytes::last_segment(&prefix, parent)),
             link(&prefix),
             Some(view! { <Icon shape=IconName::Folder/> }),
-        ),
+        )
     };
     let label = format!("Open {} on the Keys page", bytes::escaped(&prefix));
     let share = used.bytes as f64 / total.max(1) as f64;

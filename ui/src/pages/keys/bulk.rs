@@ -409,9 +409,10 @@ fn counts(change: &BulkChange) -> String {
     let counts: Vec<String> = counts
         .map(|(keys, what)| format!("{} {what}", format::count(*keys)))
         .collect();
-    match counts.is_empty() {
-        true => "no keys".to_owned(),
-        false => counts.join(", "),
+    if counts.is_empty() {
+        "no keys".to_owned()
+    } else {
+        counts.join(", ")
     }
 }
 

@@ -90,9 +90,10 @@ fn Compared(question: Memo<(Vec<u8>, Option<i64>)>, revision: i64) -> impl IntoV
 #[component]
 pub(super) fn ValueDiff(before: Vec<u8>, after: Vec<u8>, label: &'static str) -> impl IntoView {
     let notations = [Notation::of(&before), Notation::of(&after)];
-    let notation = match notations.contains(&Notation::Hex) {
-        true => Notation::Hex,
-        false => Notation::Text,
+    let notation = if notations.contains(&Notation::Hex) {
+        Notation::Hex
+    } else {
+        Notation::Text
     };
     view! { <Diff before=notation.write(&before) after=notation.write(&after) label/> }
 }

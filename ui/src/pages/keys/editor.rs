@@ -171,9 +171,10 @@ impl EditorState {
 
     /// Returns the modification revision that may be replaced; 0 if the key must not exist.
     fn seen(self) -> i64 {
-        match self.base_key.get_untracked() == self.key() {
-            true => self.base.with_untracked(|base| base.revision),
-            false => 0,
+        if self.base_key.get_untracked() == self.key() {
+            self.base.with_untracked(|base| base.revision)
+        } else {
+            0
         }
     }
 

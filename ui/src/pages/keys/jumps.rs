@@ -165,9 +165,10 @@ impl Place {
     fn sentence(&self) -> String {
         let line = format::count(self.line + 1);
         let (lines, near) = (format::count(self.lines), bytes::escaped(&self.near));
-        match self.is_exact {
-            true => format!("Line {line} of {lines}, near {near}"),
-            false => format!("After line {line} of {lines}, near {near}"),
+        if self.is_exact {
+            format!("Line {line} of {lines}, near {near}")
+        } else {
+            format!("After line {line} of {lines}, near {near}")
         }
     }
 }

@@ -155,9 +155,10 @@ fn place(page: &KeyListing, position: Option<u64>) -> String {
     };
     // The slider below tells the number of all lines, however many there are.
     let has_pages = page.next_cursor.is_some() || position != Some(0);
-    match has_pages && page.count_capped {
-        true => lines,
-        false => format!("{lines} · {keys} under this prefix"),
+    if has_pages && page.count_capped {
+        lines
+    } else {
+        format!("{lines} · {keys} under this prefix")
     }
 }
 

@@ -27,9 +27,10 @@ pub(super) async fn search(
 
 /// Returns the outline of a listing, or of all keys under its prefix if it is flat.
 pub(super) async fn outline(at: &KeysUrl) -> Result<KeyOutline, ApiError> {
-    let delimiter = match at.flat {
-        true => String::new(),
-        false => char::from(DELIMITER).to_string(),
+    let delimiter = if at.flat {
+        String::new()
+    } else {
+        char::from(DELIMITER).to_string()
     };
     api::get(&format!(
         "/admin/v1/keys/outline?delimiter={delimiter}&prefix64={}&revision={}",

@@ -97,9 +97,10 @@ impl SearchState {
 
     /// Tells that the search is running, or its result.
     fn news(&self) -> String {
-        match self.is_running {
-            true => "Searching…".to_owned(),
-            false => self.sentence(),
+        if self.is_running {
+            "Searching…".to_owned()
+        } else {
+            self.sentence()
         }
     }
 

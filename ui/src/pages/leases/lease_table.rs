@@ -18,11 +18,10 @@ pub(super) fn ask(id: String) -> TablesFuture {
 }
 
 fn table(report: &LeaseReport, is_search: bool) -> DataTable {
-    let empty = match is_search {
-        true => "No lease has this id. It may have ended, or have keys that you may not read.",
-        false => {
-            "There is nothing to list. Clients get a lease for keys that are to vanish with them."
-        }
+    let empty = if is_search {
+        "No lease has this id. It may have ended, or have keys that you may not read."
+    } else {
+        "There is nothing to list. Clients get a lease for keys that are to vanish with them."
     };
     DataTable {
         title: "Leases".to_owned(),

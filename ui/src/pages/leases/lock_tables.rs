@@ -102,9 +102,10 @@ fn release(
     place: &LockPlace,
 ) -> Option<(&'static str, Confirmation)> {
     let lease = place.lease.as_ref()?;
-    let (lock_name, kind, holder) = match lock.is_election {
-        true => (name(lock), "election", "leader"),
-        false => (name(lock), "lock", "holder"),
+    let (lock_name, kind, holder) = if lock.is_election {
+        (name(lock), "election", "leader")
+    } else {
+        (name(lock), "lock", "holder")
     };
     let client = client_name(lease).map_or_else(String::new, |client| format!(" ({client})"));
     let (label, title, effect) = if index == 0 {

@@ -68,9 +68,10 @@ fn guide(members: &[MemberStatus], disks: &[MemberReport<DiskReport>], has_ca: b
 fn restore_command(member: &MemberStatus, data_dir: &str, cluster: &str, has_ca: bool) -> String {
     let word = |text: &str| shell_word(text.as_bytes());
     let old = format!("{data_dir}.old");
-    let pki = match has_ca {
-        true => format!(" --pki-dir {}", word(&format!("{old}/pki"))),
-        false => String::new(),
+    let pki = if has_ca {
+        format!(" --pki-dir {}", word(&format!("{old}/pki")))
+    } else {
+        String::new()
     };
     let (data_dir, old) = (word(data_dir), word(&old));
     format!(

@@ -192,12 +192,13 @@ fn compactions(plans: &[CompactionPlan], is_raised: bool, now_unix_s: u64) -> Da
                 Cell::Text(format::signed(plan.revision), age.unwrap_or_default()),
                 Cell::Text(removed, format!("about {}", format::bytes(plan.bytes))),
             ],
-            changes: match is_raised {
-                true => vec![
+            changes: if is_raised {
+                vec![
                     ("Compact and clear the alarm", compaction(plan, true)),
                     ("Compact only", compaction(plan, false)),
-                ],
-                false => vec![("Compact", compaction(plan, false))],
+                ]
+            } else {
+                vec![("Compact", compaction(plan, false))]
             },
         }
     };

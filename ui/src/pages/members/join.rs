@@ -169,9 +169,10 @@ fn ManualSteps() -> impl IntoView {
     let members = use_members();
     let scheme = members.with_untracked(|members| {
         let mut urls = members.iter().flat_map(|member| &member.peer_urls);
-        match urls.any(|url| url.starts_with("https:")) {
-            true => "https",
-            false => "http",
+        if urls.any(|url| url.starts_with("https:")) {
+            "https"
+        } else {
+            "http"
         }
     });
     let name = RwSignal::new("new".to_owned());
@@ -207,9 +208,10 @@ fn ManualSteps() -> impl IntoView {
 fn manual_commands(members: &[MemberStatus], name: &str, url: &str) -> (String, String) {
     let entries = members.iter().flat_map(|member| {
         // Members are recognized by their URLs, so any name will do for one that has never started.
-        let name = match member.name.is_empty() {
-            true => &member.id,
-            false => &member.name,
+        let name = if member.name.is_empty() {
+            &member.id
+        } else {
+            &member.name
         };
         member
             .peer_urls

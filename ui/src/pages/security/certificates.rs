@@ -72,9 +72,10 @@ fn Row(
     let old = (rotating && !of_newest_root).then(|| {
         view! { " " <span class="badge" data-level="warning">"old root"</span> }
     });
-    let made_by = match is_member {
-        true => view! { <span class="quiet">"itself"</span> }.into_any(),
-        false => issued_by.into_any(),
+    let made_by = if is_member {
+        view! { <span class="quiet">"itself"</span> }.into_any()
+    } else {
+        issued_by.into_any()
     };
     let label = format!("Revoke the certificate of {subject} with serial number {serial}");
     let whom = format!("the certificate of {subject}");

@@ -24,9 +24,10 @@ pub(super) fn PublicCertificateCard(public: PublicCertificateStatus) -> impl Int
         None => view! { <span class="quiet">"none yet; browsers see the cluster's own"</span> }
             .into_any(),
     };
-    let next = match ordering {
-        true => view! { "now" }.into_any(),
-        false => view! { <Due unix_s=next_attempt_unix_s/> }.into_any(),
+    let next = if ordering {
+        view! { "now" }.into_any()
+    } else {
+        view! { <Due unix_s=next_attempt_unix_s/> }.into_any()
     };
     let trouble = last_error.filter(|_| failures > 0).map(|error| {
         let tries = format::plural(u64::from(failures), "attempt", "attempts");

@@ -23,9 +23,10 @@ pub(super) fn Tokens(
         .into_iter()
         .filter(|token| token.state == TokenState::Open)
         .collect();
-    let list = match open.is_empty() {
-        true => view! { <p class="quiet">"No token is open: nobody can join now."</p> }.into_any(),
-        false => view! { <Table tokens=open may_change asking/> }.into_any(),
+    let list = if open.is_empty() {
+        view! { <p class="quiet">"No token is open: nobody can join now."</p> }.into_any()
+    } else {
+        view! { <Table tokens=open may_change asking/> }.into_any()
     };
     view! {
         <section class="card">
@@ -170,9 +171,12 @@ fn Roles(role: RwSignal<JoinTokenRole>) -> impl IntoView {
 #[component]
 fn Name(name: RwSignal<String>, role: RwSignal<JoinTokenRole>) -> impl IntoView {
     let is_user = move || role.get().is_user_role();
-    let label = move || match is_user() {
-        true => "Name of the user",
-        false => "Name of the member",
+    let label = move || {
+        if is_user() {
+            "Name of the user"
+        } else {
+            "Name of the member"
+        }
     };
     let hint = move || match role.get() {
         JoinTokenRole::Client => {
@@ -218,13 +222,12 @@ fn Made() -> impl IntoView {
     move || {
         token.get().map(|(role, made)| {
             let command = format!("{} {}", role.join_command(), made.token.0);
-            let text = match role.is_user_role() {
-                true => {
-                    "Run this on the user's machine: key and certificate are written where it is run. It is shown once \
+            let text = if role.is_user_role() {
+"Run this on the user's machine: key and certificate are written where it is run. It is shown once \
                      and works once."
-                }
-                false => "Run this on the machine that is to join. It is shown once and works once.",
-            };
+} else {
+"Run this on the machine that is to join. It is shown once and works once."
+};
             view! {
                 <div class="made" role="status">
                     <p>{text}</p>

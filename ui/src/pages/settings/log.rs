@@ -158,18 +158,19 @@ fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
     let is_empty = Memo::new(move |_| lines.with(|lines| lines.lines.is_empty()));
     let shown = move || lines.with(|lines| lines.lines.clone());
     let list = move || {
-        match is_empty.get() {
-        true => view! {
+        if is_empty.get() {
+            view! {
             <p class="absent">"No line matches. A member writes only lines of its "<code>"log-level"</code>" and above."</p>
         }
-        .into_any(),
-        false => view! {
-            <div class="card log" tabindex="0" role="region" aria-label="Log">
-                <ol><For each=shown key=|line| line.id let:line>{log_line(line)}</For></ol>
-            </div>
+        .into_any()
+        } else {
+            view! {
+                <div class="card log" tabindex="0" role="region" aria-label="Log">
+                    <ol><For each=shown key=|line| line.id let:line>{log_line(line)}</For></ol>
+                </div>
+            }
+            .into_any()
         }
-        .into_any(),
-    }
     };
     view! {
         {list}

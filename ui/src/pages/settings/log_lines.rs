@@ -75,9 +75,10 @@ impl LogLines {
             }
             for line in page.lines {
                 let text = format!("{}: {}", line.part, line.text);
-                let text = match is_cluster {
-                    true => format!("{name} {text}"),
-                    false => text,
+                let text = if is_cluster {
+                    format!("{name} {text}")
+                } else {
+                    text
                 };
                 self.push(line.time, line.level.name(), text);
             }

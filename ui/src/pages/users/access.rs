@@ -132,11 +132,10 @@ fn describe(answer: &AccessResponse) -> DataTable {
             )
         }
     };
-    let note = match answer.auth_enabled {
-        true => "This holds in this console, and for clients of the etcd API.",
-        false => {
-            "This holds in this console. Clients of the etcd API may read and write all keys, as authentication is off."
-        }
+    let note = if answer.auth_enabled {
+        "This holds in this console, and for clients of the etcd API."
+    } else {
+        "This holds in this console. Clients of the etcd API may read and write all keys, as authentication is off."
     };
     DataTable {
         title: format!("May {user} use {keys}?"),

@@ -92,9 +92,10 @@ impl UsersUrl {
             let (user, name) = (escape(&question.user), escape(&question.name));
             query.push(format!("may={user}&{kind}={name}"));
         }
-        match query.is_empty() {
-            true => HREF.to_owned(),
-            false => format!("{HREF}?{}", query.join("&")),
+        if query.is_empty() {
+            HREF.to_owned()
+        } else {
+            format!("{HREF}?{}", query.join("&"))
         }
     }
 }

@@ -291,9 +291,10 @@ fn granted(typed: &[String]) -> Option<UserChange> {
         _ => None,
     };
     // The store has no empty keys: all keys begin at the first possible one.
-    let key = match key.is_empty() && end.is_some() {
-        true => vec![0],
-        false => key,
+    let key = if key.is_empty() && end.is_some() {
+        vec![0]
+    } else {
+        key
     };
     Some(UserChange::GrantPermission {
         role: typed_at(typed, 0),

@@ -17,9 +17,10 @@ pub(super) fn ask_all(_: String) -> TablesFuture {
     Box::pin(async {
         let store = api::users().await?;
         // Who would lose access is only of interest before authentication is on.
-        let watching = match store.auth_enabled {
-            true => None,
-            false => api::watches().await.ok(),
+        let watching = if store.auth_enabled {
+            None
+        } else {
+            api::watches().await.ok()
         };
         let clients = watching.map(|reports| find_strangers(&store, &reports));
         Ok(vec![
@@ -104,25 +105,26 @@ fn list_users(store: &UsersResponse) -> DataTable {
 }
 
 const fn sign_in(user: &UserSummary) -> &'static str {
-    match user.has_password {
-        true => "password or certificate",
-        false => "certificate only",
+    if user.has_password {
+        "password or certificate"
+    } else {
+        "certificate only"
     }
 }
 
 fn or_dash(text: String) -> String {
-    match text.is_empty() {
-        true => "–".to_owned(),
-        false => text,
+    if text.is_empty() {
+        "–".to_owned()
+    } else {
+        text
     }
 }
 
 fn delete_user(store: &UsersResponse, name: &str) -> (&'static str, Confirmation) {
-    let clients = match store.auth_enabled {
-        true => {
-            "Its tokens become invalid, its open watches end, and a certificate with this name gives no more access."
-        }
-        false => "Clients with this name keep their access, as authentication is off.",
+    let clients = if store.auth_enabled {
+        "Its tokens become invalid, its open watches end, and a certificate with this name gives no more access."
+    } else {
+        "Clients with this name keep their access, as authentication is off."
     };
     let delete = question(
         format!("Delete the user {name}?"),
@@ -189,9 +191,10 @@ fn list_roles(store: &UsersResponse) -> DataTable {
                 Cell::text(or_dash(holders.join(", "))),
             ],
             // The role root is there even if nobody has added it.
-            changes: match store.roles.iter().any(|role| role.name == name) {
-                true => vec![delete_role(store, name, &holders)],
-                false => Vec::new(),
+            changes: if store.roles.iter().any(|role| role.name == name) {
+                vec![delete_role(store, name, &holders)]
+            } else {
+                Vec::new()
             },
         }
     };
@@ -300,11 +303,10 @@ fn turn_on(
             strangers.join(", ")
         ),
     };
-    let root = match root.has_password {
-        true => "The user root, which is needed, exists and has a password.",
-        false => {
-            "The user root has no password, so only a client with a certificate for root can be root."
-        }
+    let root = if root.has_password {
+        "The user root, which is needed, exists and has a password."
+    } else {
+        "The user root has no password, so only a client with a certificate for root can be root."
     };
     question(
         "Turn authentication on?".to_owned(),

@@ -28,9 +28,10 @@ impl TailRange {
     /// Returns the address of the event stream. A single key without a name does not exist, and counts as all keys.
     pub(super) fn stream_url(&self) -> String {
         let coded = base64::encode_url(&self.name);
-        match self.is_key && !self.name.is_empty() {
-            true => format!("/admin/v1/watches/tail?key64={coded}"),
-            false => format!("/admin/v1/watches/tail?prefix64={coded}"),
+        if self.is_key && !self.name.is_empty() {
+            format!("/admin/v1/watches/tail?key64={coded}")
+        } else {
+            format!("/admin/v1/watches/tail?prefix64={coded}")
         }
     }
 }
@@ -70,9 +71,10 @@ impl WatchesUrl {
         if !self.filter.is_empty() {
             query.push(format!("find={}", escape(&self.filter)));
         }
-        match query.is_empty() {
-            true => "/watches".to_owned(),
-            false => format!("/watches?{}", query.join("&")),
+        if query.is_empty() {
+            "/watches".to_owned()
+        } else {
+            format!("/watches?{}", query.join("&"))
         }
     }
 

@@ -63,14 +63,15 @@ fn ClusterView(cluster: Memo<Option<ClusterWatches>>, address: Memo<WatchesUrl>)
         Memo::new(move |_| cluster.with(|it| it.as_ref().is_some_and(|it| it.clients.is_empty())));
     let opened = Memo::new(move |_| address.with(|address| address.client.clone()));
     let list = move || {
-        match is_empty.get() {
-        true => view! { <NoWatches/> }.into_any(),
-        false => view! {
+        if is_empty.get() {
+            view! { <NoWatches/> }.into_any()
+        } else {
+            view! {
             <p class="sum" data-level=level><i class="dot"></i>{move || read(ClusterWatches::summary)}</p>
             <ClientTable cluster opened/>
         }
-        .into_any(),
-    }
+        .into_any()
+        }
     };
     let panel = move || {
         let id = opened.get();

@@ -55,9 +55,10 @@ impl ClusterWatches {
             let report = match &member.answer {
                 MemberAnswer::Report(report) => report,
                 MemberAnswer::Missing(reason) => {
-                    let name = match member.member_name.is_empty() {
-                        true => &member.member_id,
-                        false => &member.member_name,
+                    let name = if member.member_name.is_empty() {
+                        &member.member_id
+                    } else {
+                        &member.member_name
                     };
                     all.missing.push((name.clone(), reason.clone()));
                     continue;
@@ -181,9 +182,10 @@ impl WatchLine {
 
     /// Returns the number of revisions that the client has still to read; 0 if that is only what has just happened.
     pub(super) fn behind(&self) -> u64 {
-        match self.watch.is_late {
-            true => self.watch.behind_revisions.max(1),
-            false => 0,
+        if self.watch.is_late {
+            self.watch.behind_revisions.max(1)
+        } else {
+            0
         }
     }
 }

@@ -125,9 +125,10 @@ pub(super) fn both_values(event: &TailEvent) -> (String, String) {
     };
     let (before, after) = (value(&event.previous), value(&event.value));
     let notations = [Notation::of(&before), Notation::of(&after)];
-    let notation = match notations.contains(&Notation::Hex) {
-        true => Notation::Hex,
-        false => Notation::Text,
+    let notation = if notations.contains(&Notation::Hex) {
+        Notation::Hex
+    } else {
+        Notation::Text
     };
     (notation.write(&before), notation.write(&after))
 }

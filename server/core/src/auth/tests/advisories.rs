@@ -135,15 +135,16 @@ fn nested(request: Operation, depth: usize, in_failure: bool) -> Op {
         let operations = vec![pb::RequestOp {
             request: Some(request),
         }];
-        match in_failure {
-            true => pb::TxnRequest {
+        if in_failure {
+            pb::TxnRequest {
                 failure: operations,
                 ..Default::default()
-            },
-            false => pb::TxnRequest {
+            }
+        } else {
+            pb::TxnRequest {
                 success: operations,
                 ..Default::default()
-            },
+            }
         }
     };
     for _ in 0..depth {

@@ -427,11 +427,11 @@ impl Cluster {
     /// Gives a member another build, and connects the others to it.
     pub(super) fn install_build(&mut self, id: u64, level_max: u32) {
         for (other, m) in &mut self.members {
-            match *other == id {
-                true => m.replica.options.upgrade.supported = build(level_max).levels,
-                false => m
-                    .replica
-                    .on_connected(MemberId(id), build(level_max), self.now_ms),
+            if *other == id {
+                m.replica.options.upgrade.supported = build(level_max).levels
+            } else {
+                m.replica
+                    .on_connected(MemberId(id), build(level_max), self.now_ms)
             }
         }
     }

@@ -110,9 +110,10 @@ impl WatchHub {
                 continue;
             }
             let main = r.revision.main;
-            let prev = match w.selector.prev_kv && has_previous(r) {
-                true => history.pair_at(k, main - 1)?,
-                false => None,
+            let prev = if w.selector.prev_kv && has_previous(r) {
+                history.pair_at(k, main - 1)?
+            } else {
+                None
             };
             encoded_events.push(main, r.tombstone, &r.kv, prev.as_deref());
         }

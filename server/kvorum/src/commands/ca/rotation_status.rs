@@ -80,14 +80,16 @@ fn of_certificate(certificate: &CertificateEntry, old: &OldRootCertificate, ends
         CertificateKind::Admin => "admin",
         _ => "client",
     };
-    let by = match certificate.issued_by.is_empty() {
-        true => "somebody".to_owned(),
-        false => escape_for_terminal(&certificate.issued_by),
+    let by = if certificate.issued_by.is_empty() {
+        "somebody".to_owned()
+    } else {
+        escape_for_terminal(&certificate.issued_by)
     };
     let is_members = self_issuer(certificate).is_some();
-    let again = match is_members {
-        true => format!("copy pki/admin.* of {by} again to where it is used"),
-        false => format!("`kvorum cert renew {}` where its files are", operand(user)),
+    let again = if is_members {
+        format!("copy pki/admin.* of {by} again to where it is used")
+    } else {
+        format!("`kvorum cert renew {}` where its files are", operand(user))
     };
     let unused = format!("`kvorum cert revoke {serial}` if it is no longer used");
     let help = match (old.until_unix_s, is_members) {

@@ -23,25 +23,25 @@ pub(in crate::commands) fn get(
     fs::create_dir_all(out_dir).map_err(told)?;
     // The token is bound to this key, which is therefore kept until the certificate is saved.
     let pending = out_dir.join(format!(".join-{}.key", token.id));
-    let key = match pending.exists() {
-        true => output_files::read_key(&pending)?,
-        false => {
-            if !user.is_empty() {
-                check_free(&OutputFiles::of(out_dir, user)?, user, None)?;
-            }
-            let key = KeyPair::generate().map_err(shown)?;
-            output_files::replace(&pending, key.to_pem().as_bytes(), SECRET_MODE)?;
-            key
+    let key = if pending.exists() {
+        output_files::read_key(&pending)?
+    } else {
+        if !user.is_empty() {
+            check_free(&OutputFiles::of(out_dir, user)?, user, None)?;
         }
+        let key = KeyPair::generate().map_err(shown)?;
+        output_files::replace(&pending, key.to_pem().as_bytes(), SECRET_MODE)?;
+        key
     };
     let (bundle, granted) = ca::enroll(token, key, user, PATIENCE).map_err(shown)?;
     let output = OutputFiles::of(out_dir, &granted.name)?;
     check_free(&output, &granted.name, Some(&bundle.key))?;
     output.write(&bundle, &certificates(granted.bundle_der))?;
     fs::remove_file(&pending).map_err(told)?;
-    let addresses = match endpoints.is_empty() {
-        true => usage_hint::of_voters(granted.members),
-        false => endpoints.to_vec(),
+    let addresses = if endpoints.is_empty() {
+        usage_hint::of_voters(granted.members)
+    } else {
+        endpoints.to_vec()
     };
     output.write_endpoints(&addresses)?;
 

@@ -96,21 +96,23 @@ impl OutputFiles {
 
     /// Saves the client URLs of the members, if they have changed.
     pub(super) fn write_endpoints(&self, urls: &[String]) -> Result<(), String> {
-        match urls.is_empty() || self.endpoints() == urls {
-            true => Ok(()),
-            false => write_public(
+        if urls.is_empty() || self.endpoints() == urls {
+            Ok(())
+        } else {
+            write_public(
                 &self.dir.join(ENDPOINTS),
                 (urls.join("\n") + "\n").as_bytes(),
-            ),
+            )
         }
     }
 
     /// Writes the trusted roots, if they have changed.
     pub(super) fn write_roots(&self, roots: &[CertificateDer<'_>]) -> Result<(), String> {
         let pem = certificates_to_pem(roots);
-        match fs::read(&self.ca).is_ok_and(|old| old == pem.as_bytes()) {
-            true => Ok(()),
-            false => write_public(&self.ca, pem.as_bytes()),
+        if fs::read(&self.ca).is_ok_and(|old| old == pem.as_bytes()) {
+            Ok(())
+        } else {
+            write_public(&self.ca, pem.as_bytes())
         }
     }
 

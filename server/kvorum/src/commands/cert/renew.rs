@@ -60,9 +60,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
             }),
         );
     }
-    match has_failed {
-        true => Err(lines.join("\n")),
-        false => Ok(lines.join("\n") + "\n"),
+    if has_failed {
+        Err(lines.join("\n"))
+    } else {
+        Ok(lines.join("\n") + "\n")
     }
 }
 
@@ -76,12 +77,13 @@ fn users_in(dir: &Path) -> Result<Vec<String>, String> {
         .collect();
     users.sort();
 
-    match users.is_empty() {
-        true => Err(format!(
+    if users.is_empty() {
+        Err(format!(
             "{} contains no client certificate: give the directory with --out-dir",
             dir.display()
-        )),
-        false => Ok(users),
+        ))
+    } else {
+        Ok(users)
     }
 }
 
@@ -94,9 +96,10 @@ pub(super) fn next_key(matches: &ArgMatches, output: &OutputFiles) -> Result<Key
             "{file} does not exist: `kvorum cert client {user}` creates it"
         ));
     }
-    match matches.get_flag("new-key") {
-        true => KeyPair::generate().map_err(shown),
-        false => output_files::read_key(&output.key),
+    if matches.get_flag("new-key") {
+        KeyPair::generate().map_err(shown)
+    } else {
+        output_files::read_key(&output.key)
     }
 }
 

@@ -55,9 +55,10 @@ fn is_loopback(url: &str) -> bool {
 }
 
 fn url(address: &str) -> String {
-    match address.contains("://") {
-        true => address.to_owned(),
-        false => format!("https://{address}"),
+    if address.contains("://") {
+        address.to_owned()
+    } else {
+        format!("https://{address}")
     }
 }
 
@@ -67,9 +68,10 @@ fn quoted(path: &Path) -> String {
 
 /// Quotes an argument for a shell, and keeps one that begins with a dash from being read as a flag.
 pub(in crate::commands) fn operand(text: &str) -> String {
-    match text.starts_with('-') {
-        true => format!("-- {}", word(text)),
-        false => word(text),
+    if text.starts_with('-') {
+        format!("-- {}", word(text))
+    } else {
+        word(text)
     }
 }
 

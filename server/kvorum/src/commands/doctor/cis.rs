@@ -146,12 +146,13 @@ fn config_owner(subject: &CheckInput<'_>) -> Verdict {
     let (uid, gid) = (found.uid(), found.gid());
     let owner = format!("{}:{}", user(uid), group(gid));
     let (member, members_group) = members_ids(subject).unwrap_or_default();
-    match [0, member].contains(&uid) && [0, members_group].contains(&gid) {
-        true => Ok(format!("{shown} is {owner}")),
-        false => Err(format!(
+    if [0, member].contains(&uid) && [0, members_group].contains(&gid) {
+        Ok(format!("{shown} is {owner}"))
+    } else {
+        Err(format!(
             "{shown} is {owner}: chown root:root {}",
             quoted(path)
-        )),
+        ))
     }
 }
 
@@ -298,11 +299,10 @@ fn peer_auth(subject: &CheckInput<'_>) -> Verdict {
         return no_peers(subject.settings);
     }
     peer_certificate(subject)?;
-    match subject.settings.peers.allow_plain {
-        true => {
-            Err("connections between members may be without TLS: remove --peer-allow-plain".into())
-        }
-        false => Ok("always".into()),
+    if subject.settings.peers.allow_plain {
+        Err("connections between members may be without TLS: remove --peer-allow-plain".into())
+    } else {
+        Ok("always".into())
     }
 }
 
@@ -361,8 +361,9 @@ fn public_keys(path: &Path) -> Result<BTreeSet<Vec<u8>>, String> {
         let certificate = block.parse_x509().map_err(|error| told(&error))?;
         keys.insert(certificate.public_key().raw.to_vec());
     }
-    match keys.is_empty() {
-        true => Err(told(&"holds no certificate")),
-        false => Ok(keys),
+    if keys.is_empty() {
+        Err(told(&"holds no certificate"))
+    } else {
+        Ok(keys)
     }
 }

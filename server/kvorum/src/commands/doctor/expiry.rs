@@ -35,9 +35,12 @@ pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
     let named = named.flatten();
     // Clients and peers may be served with the same files.
     let all: BTreeSet<PathBuf> = own.chain(named).collect();
-    let lines = all.iter().flat_map(|path| match path.starts_with(&pki) {
-        true => file(path, OWN_ADVICE, now_unix_s, node_lifetime_s),
-        false => file(path, OPERATOR_ADVICE, now_unix_s, node_lifetime_s),
+    let lines = all.iter().flat_map(|path| {
+        if path.starts_with(&pki) {
+            file(path, OWN_ADVICE, now_unix_s, node_lifetime_s)
+        } else {
+            file(path, OPERATOR_ADVICE, now_unix_s, node_lifetime_s)
+        }
     });
     let public = settings.console_acme.iter();
     let public = public.map(AcmeOptions::certificate_path);
@@ -92,14 +95,16 @@ fn judge(
         return Err(format!("expired {until}: {advice}"));
     }
     // A member backdates its own certificate, whose start says nothing about its lifetime.
-    let validity = match validity == validity.backdated() {
-        true => validity.last(node_lifetime_s),
-        false => validity,
+    let validity = if validity == validity.backdated() {
+        validity.last(node_lifetime_s)
+    } else {
+        validity
     };
-    match validity.is_renewal_overdue(now_unix_s) {
-        true => Err(format!(
+    if validity.is_renewal_overdue(now_unix_s) {
+        Err(format!(
             "expires {until}, less than a sixth of its lifetime is left: {advice}"
-        )),
-        false => Ok(time::format_expiry(validity.not_after_unix)),
+        ))
+    } else {
+        Ok(time::format_expiry(validity.not_after_unix))
     }
 }

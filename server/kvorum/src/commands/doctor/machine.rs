@@ -67,11 +67,12 @@ fn disk(data_dir: &Path) -> Result<String, String> {
             format!("{}: {error}: {remedy}", path.display())
         })?;
     let shown = format!("a write takes {:.1} ms", median.as_secs_f64() * 1000.0);
-    match median <= WRITE_MAX {
-        true => Ok(shown),
-        false => Err(format!(
+    if median <= WRITE_MAX {
+        Ok(shown)
+    } else {
+        Err(format!(
             "{shown}, and each change waits for one: use an SSD that is not shared"
-        )),
+        ))
     }
 }
 

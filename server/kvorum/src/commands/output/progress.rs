@@ -23,12 +23,11 @@ impl Progress {
             return;
         }
         step.clone_into(&mut self.shown);
-        match self.is_terminal {
-            true => {
-                eprint!("\r\x1b[K{step} …");
-                let _ = std::io::stderr().flush();
-            }
-            false => eprintln!("{step}"),
+        if self.is_terminal {
+            eprint!("\r\x1b[K{step} …");
+            let _ = std::io::stderr().flush();
+        } else {
+            eprintln!("{step}")
         }
     }
 }

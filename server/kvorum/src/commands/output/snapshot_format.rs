@@ -42,9 +42,12 @@ impl Field {
         if self.name == "totalKey" {
             return "TOTAL KEYS".to_owned();
         }
-        let letters = self.name.chars().map(|letter| match letter.is_uppercase() {
-            true => format!(" {letter}"),
-            false => letter.to_uppercase().to_string(),
+        let letters = self.name.chars().map(|letter| {
+            if letter.is_uppercase() {
+                format!(" {letter}")
+            } else {
+                letter.to_uppercase().to_string()
+            }
         });
         letters.collect()
     }

@@ -15,9 +15,10 @@ pub(crate) fn now() -> i64 {
 
 /// Describes when a certificate expires.
 pub(crate) fn format_expiry(not_after_unix_s: i64) -> String {
-    match not_after_unix_s >= kvorum_pki::Validity::UNLIMITED.not_after_unix {
-        true => "does not expire".to_owned(),
-        false => format!("until {}", format_utc(not_after_unix_s)),
+    if not_after_unix_s >= kvorum_pki::Validity::UNLIMITED.not_after_unix {
+        "does not expire".to_owned()
+    } else {
+        format!("until {}", format_utc(not_after_unix_s))
     }
 }
 

@@ -34,24 +34,27 @@ pub(crate) fn read(
         acme::check_names(&names).map(|()| names)
     });
     let directory_url = reader.read(options::CONSOLE_ACME_DIRECTORY, |text| {
-        match text.starts_with("https://") {
-            true => Ok(text.to_owned()),
-            false => Err(format!(
+        if text.starts_with("https://") {
+            Ok(text.to_owned())
+        } else {
+            Err(format!(
                 "the CA's directory {text:?} must be an https:// URL"
-            )),
+            ))
         }
     });
-    let contacts = match reader.is_set(options::CONSOLE_ACME_EMAIL) {
-        true => reader.read(options::CONSOLE_ACME_EMAIL, |text| {
+    let contacts = if reader.is_set(options::CONSOLE_ACME_EMAIL) {
+        reader.read(options::CONSOLE_ACME_EMAIL, |text| {
             split(text).map(contact).collect()
-        }),
-        false => Some(Vec::new()),
+        })
+    } else {
+        Some(Vec::new())
     };
-    let directory_ca_pem = match reader.is_set(options::CONSOLE_ACME_CA_FILE) {
-        true => reader
+    let directory_ca_pem = if reader.is_set(options::CONSOLE_ACME_CA_FILE) {
+        reader
             .read(options::CONSOLE_ACME_CA_FILE, read_ca)
-            .map(Some),
-        false => Some(None),
+            .map(Some)
+    } else {
+        Some(None)
     };
     if console.is_none_or(|url| url.scheme != Scheme::Https) {
         reader.add_error(
@@ -74,9 +77,10 @@ pub(crate) fn read(
 fn contact(text: &str) -> Result<String, String> {
     let (local, host) = text.split_once('@').unwrap_or_default();
     let is_printable = text.bytes().all(|byte| byte.is_ascii_graphic());
-    match !local.is_empty() && host.contains('.') && is_printable {
-        true => Ok(format!("mailto:{text}")),
-        false => Err(format!("{text:?} is no address of e-mail")),
+    if !local.is_empty() && host.contains('.') && is_printable {
+        Ok(format!("mailto:{text}"))
+    } else {
+        Err(format!("{text:?} is no address of e-mail"))
     }
 }
 

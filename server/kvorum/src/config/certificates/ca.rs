@@ -93,9 +93,10 @@ pub(crate) fn read(
 fn client_cert_auth(reader: &mut ConfigParser, files: Option<&tls::TlsFilePaths>) -> Option<bool> {
     let key = options::CLIENT_CERT_AUTH;
     let Some(files) = files else {
-        return match reader.is_set(key) {
-            true => reader.flag(key),
-            false => Some(true),
+        return if reader.is_set(key) {
+            reader.flag(key)
+        } else {
+            Some(true)
         };
     };
     let shown = files.trusted_ca.is_some();
@@ -103,13 +104,10 @@ fn client_cert_auth(reader: &mut ConfigParser, files: Option<&tls::TlsFilePaths>
         return Some(shown || reader.flag(key)?);
     }
     if reader.is_set(key) && reader.flag(key)? != shown {
-        let reason = match shown {
-            true => {
-                "trusted-ca-file means that clients must present a certificate: remove one of the two"
-            }
-            false => {
-                "needs trusted-ca-file, the certificate authority that signs the clients' certificates"
-            }
+        let reason = if shown {
+            "trusted-ca-file means that clients must present a certificate: remove one of the two"
+        } else {
+            "needs trusted-ca-file, the certificate authority that signs the clients' certificates"
         };
         reader.add_error(key, reason);
         return None;
@@ -121,13 +119,14 @@ fn life(reader: &mut ConfigParser, key: &'static str, max: Duration) -> Option<D
     let min = Duration::from_secs(30);
     reader.read(key, |text| {
         let value = units::days(text)?;
-        match (min..=max).contains(&value) {
-            true => Ok(value),
-            false => Err(format!(
+        if (min..=max).contains(&value) {
+            Ok(value)
+        } else {
+            Err(format!(
                 "must be from {} to {}d",
                 units::show_duration(min),
                 max.as_secs() / DAY.as_secs()
-            )),
+            ))
         }
     })
 }

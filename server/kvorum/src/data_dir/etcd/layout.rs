@@ -15,9 +15,10 @@ pub(super) const KVORUM_OLD: &str = "kvorum.old";
 /// Returns the directory with the files of the member in `dir`, whichever layout that has.
 pub(crate) fn member_data_dir(dir: &Path) -> PathBuf {
     let nested = EtcdDir::new(dir, None).data_dir();
-    match nested.is_dir() {
-        true => nested,
-        false => dir.to_owned(),
+    if nested.is_dir() {
+        nested
+    } else {
+        dir.to_owned()
     }
 }
 
@@ -184,8 +185,9 @@ fn is_etcd_file(path: &Path) -> Result<bool, String> {
 }
 
 fn write_placeholder(path: &Path) -> Result<(), String> {
-    match files::exists(path)? {
-        true => Ok(()),
-        false => files::write(path, PLACEHOLDER.as_bytes()),
+    if files::exists(path)? {
+        Ok(())
+    } else {
+        files::write(path, PLACEHOLDER.as_bytes())
     }
 }

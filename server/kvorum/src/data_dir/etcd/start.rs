@@ -42,14 +42,15 @@ impl EtcdDir {
             // etcd creates an empty database before it bootstraps.
             let is_empty =
                 !snapshot_status(etcd.database()).is_ok_and(|status| status.revision > 0);
-            return match is_empty && etcd.auth_revision() <= 1 {
-                true => self.set_etcd_files_aside(),
-                false => Err(format!(
+            return if is_empty && etcd.auth_revision() <= 1 {
+                self.set_etcd_files_aside()
+            } else {
+                Err(format!(
                     "{root} has a database file, but {} has no WAL\nGive the --wal-dir that etcd used, or create a \
                      member from the file: etcdutl snapshot restore --skip-hash-check {}",
                     self.wal_dir().display(),
                     self.database().display()
-                )),
+                ))
             };
         }
 

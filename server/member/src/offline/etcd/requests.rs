@@ -110,9 +110,10 @@ struct V2Request {
 /// Returns the entry that has the same effect here as `entry` has in etcd, at the same index and term.
 /// `lease_ttl_min_s` is the TTL to which etcd raises shorter ones.
 pub(super) fn translate(entry: &WalEntry, lease_ttl_min_s: i64) -> Result<Entry, String> {
-    let (kind, data) = match entry.is_conf_change {
-        true => conf_change(&entry.data)?,
-        false => batch(request(&entry.data, lease_ttl_min_s)?),
+    let (kind, data) = if entry.is_conf_change {
+        conf_change(&entry.data)?
+    } else {
+        batch(request(&entry.data, lease_ttl_min_s)?)
     };
     Ok(Entry {
         term: entry.term,

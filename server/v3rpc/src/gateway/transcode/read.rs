@@ -224,9 +224,10 @@ fn integer<T: TryFrom<i128>>(token: &Token<'_>) -> Option<T> {
 
 /// The alphabet is told by the letters; padding may be left out.
 fn base64(text: &str) -> Option<Vec<u8>> {
-    let alphabet = match text.contains(['-', '_']) {
-        true => alphabet::URL_SAFE,
-        false => alphabet::STANDARD,
+    let alphabet = if text.contains(['-', '_']) {
+        alphabet::URL_SAFE
+    } else {
+        alphabet::STANDARD
     };
     let config = GeneralPurposeConfig::new()
         .with_decode_allow_trailing_bits(true)

@@ -142,9 +142,10 @@ impl Values {
             (E::Value | E::ElementOrEnd, b'f') => E::Word("false", 1),
             (E::Value | E::ElementOrEnd, b'n') => E::Word("null", 1),
             (E::Word(word, at), _) if word.as_bytes().get(at) == Some(&byte) => {
-                match at + 1 == word.len() {
-                    true => E::CommaOrEnd,
-                    false => E::Word(word, at + 1),
+                if at + 1 == word.len() {
+                    E::CommaOrEnd
+                } else {
+                    E::Word(word, at + 1)
                 }
             }
             (E::Text(next), b'"') => *next,
