@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn one_seed_gives_one_sequence_within_bounds() {
-        let (mut a, mut b) = (SplitMix64::new(7), SplitMix64::new(7));
+        let mut a = SplitMix64::new(7);
+        let mut b = SplitMix64::new(7);
         let values = Values::new(256, &mut SplitMix64::new(1));
         for _ in 0..10_000 {
             let number = a.below(1000);

@@ -119,7 +119,9 @@ pub(crate) fn put(bytes: &[u8]) -> Result<Revision> {
 /// Checks that a RangeResponse holds exactly the keys asked for.
 pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
     let mut fields = Fields { rest: bytes };
-    let (mut revision, mut pairs, mut count) = (None, 0_u64, 0_u64);
+    let mut revision = None;
+    let mut pairs = 0_u64;
+    let mut count = 0_u64;
     while let Some((number, content)) = fields.next()? {
         match (number, content) {
             (1, Content::Bytes(header)) => revision = Some(header_revision(header)?),
@@ -173,7 +175,9 @@ fn check_pair(pair: &Pair<'_>, asked: RangeExpectation, at: u64) -> Result<()> {
 /// Checks that a TxnResponse took its success branch with one put.
 pub(crate) fn txn(bytes: &[u8]) -> Result<Revision> {
     let mut fields = Fields { rest: bytes };
-    let (mut revision, mut succeeded, mut puts) = (None, false, 0);
+    let mut revision = None;
+    let mut succeeded = false;
+    let mut puts = 0;
     while let Some((number, content)) = fields.next()? {
         match (number, content) {
             (1, Content::Bytes(header)) => revision = Some(header_revision(header)?),
@@ -223,7 +227,8 @@ pub(crate) fn lease_keep_alive(bytes: &[u8], expected: LeaseId) -> Result<()> {
 /// Grant and keep-alive replies share their fields.
 fn lease(bytes: &[u8]) -> Result<(LeaseId, i64)> {
     let mut fields = Fields { rest: bytes };
-    let (mut id, mut ttl) = (LeaseId(0), 0);
+    let mut id = LeaseId(0);
+    let mut ttl = 0;
     while let Some((number, content)) = fields.next()? {
         match (number, content) {
             (2, Content::Number(number)) => id = LeaseId(number as i64),
@@ -254,7 +259,8 @@ pub(crate) fn watch<'a>(
     mut take: impl FnMut(Change<'a>) -> Result<()>,
 ) -> Result<WatchReply> {
     let mut fields = Fields { rest: bytes };
-    let (mut created, mut changes) = (false, 0);
+    let mut created = false;
+    let mut changes = 0;
     while let Some((number, content)) = fields.next()? {
         match (number, content) {
             (3, Content::Number(flag)) => created = flag == 1,

@@ -87,7 +87,8 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
             let folder = work_dir.path.join(format!("{round}-{}", installed.brand));
             let server = Server::start(installed.clone(), &folder, args.members, args.tls)?;
             let rate = measure::fill(&server.leader()?, args.plan(Workload::Put))?;
-            let (brand, keys) = (installed.brand, args.key_count());
+            let brand = installed.brand;
+            let keys = args.key_count();
             eprintln!(
                 "round {round} of {}: {brand} loaded {keys} keys at {rate:.0}/s",
                 args.rounds

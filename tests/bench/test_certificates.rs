@@ -139,7 +139,8 @@ mod tests {
         let server = std::thread::spawn(move || echo(&server, listener));
         let mut wire = ClientIo::open(&dial).expect("accepted");
         assert_eq!(wire.write(b"ping").expect("room"), 4);
-        let (mut heard, begin) = (Vec::new(), Instant::now());
+        let mut heard = Vec::new();
+        let begin = Instant::now();
         while heard.len() < 4 {
             assert!(begin.elapsed() < Duration::from_secs(60), "no answer");
             wire.flush().expect("written");

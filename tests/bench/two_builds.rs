@@ -88,7 +88,8 @@ impl Figure {
         let Some(outside) = outside_of_interval(ratios.len()) else {
             return format!("{middle:.2}{doubt}");
         };
-        let (low, high) = (ratios[outside], ratios[ratios.len() - 1 - outside]);
+        let low = ratios[outside];
+        let high = ratios[ratios.len() - 1 - outside];
         let is_lost = misses(low) && misses(high);
         let mark = if is_lost { LOST } else { doubt };
         format!("{middle:.2} ({low:.2}-{high:.2}){mark}")

@@ -127,7 +127,8 @@ pub(crate) fn connections(clients: u32) -> u32 {
 
 /// Distributes `clients` over the connections.
 pub(crate) fn spread(clients: u32, connections: u32) -> Vec<u32> {
-    let (each, more) = (clients / connections, clients % connections);
+    let each = clients / connections;
+    let more = clients % connections;
     (0..connections)
         .map(|at| each + u32::from(at < more))
         .collect()

@@ -87,7 +87,9 @@ async fn nobody_without_an_administrators_certificate_asks_about_trust() {
 
 /// `role` for the user; the user's password is its name.
 pub(crate) async fn add_user(rpc: &Rpc, name: &str, role: &str) {
-    let (user, role, none) = (name.to_owned(), role.to_owned(), MetadataMap::new());
+    let user = name.to_owned();
+    let role = role.to_owned();
+    let none = MetadataMap::new();
     let add = pb::AuthUserAddRequest {
         name: user.clone(),
         password: user.clone(),
@@ -125,7 +127,8 @@ async fn with_users_the_role_root_is_as_good_and_a_token_decides() {
     let enable = pb::AuthEnableRequest {};
     admin.with(&none, enable).await.expect("root exists");
     all_refused(&nobody, &none, "or log in as a user").await;
-    let (root, ann) = (log_in(&nobody, "root").await, log_in(&nobody, "ann").await);
+    let root = log_in(&nobody, "root").await;
+    let ann = log_in(&nobody, "ann").await;
     all_pass(&nobody, &root).await;
     all_refused(&nobody, &ann, "\"ann\" has not the role root").await;
     // There is no user of this name, and none is needed.
@@ -198,7 +201,8 @@ fn events(cluster: &Cluster) -> Vec<AuditEvent> {
 
 /// Changes the user `ann` and the role `reader` in all ways, and deletes them.
 async fn change_user_and_role(admin: &Rpc, none: &MetadataMap) {
-    let (user, role) = (|| "ann".to_owned(), || "reader".to_owned());
+    let user = || "ann".to_owned();
+    let role = || "reader".to_owned();
     let change = pb::AuthUserChangePasswordRequest {
         name: user(),
         password: "hush-again".into(),

@@ -107,7 +107,8 @@ async fn everything_ends(by_user: bool) {
     let cluster = Cluster::start().await;
     let (ann, also_ann) = (cluster.client("ann").await, cluster.client("ann").await);
     let bob = cluster.client("bob").await;
-    let (ann_rpc, bob_rpc) = (cluster.rpc(Some(&ann)).await, cluster.rpc(Some(&bob)).await);
+    let ann_rpc = cluster.rpc(Some(&ann)).await;
+    let bob_rpc = cluster.rpc(Some(&bob)).await;
     let also_rpc = cluster.rpc(Some(&also_ann)).await;
     lock(&bob_rpc).await.expect("nobody else has it");
     let lease = pb::LeaseGrantRequest { ttl: 600, id: 7 };
@@ -197,9 +198,11 @@ async fn is_served(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
 #[tokio::test]
 async fn ghsa_3wh4_j44w_pg92_each_listener_refuses_a_revoked_certificate() {
     let cluster = Cluster::start().await;
-    let (ann, bob) = (cluster.client("ann").await, cluster.client("bob").await);
+    let ann = cluster.client("ann").await;
+    let bob = cluster.client("bob").await;
     let tls = |badge: &ClientCredentials| cluster.tls(Some(badge), b"http/1.1");
-    let (ann_tls, bob_tls) = (tls(&ann), tls(&bob));
+    let ann_tls = tls(&ann);
+    let bob_tls = tls(&bob);
     let all = [cluster.address, cluster.others[0], cluster.others[1]];
     let mut open = Vec::new();
     for address in all {

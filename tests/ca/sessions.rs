@@ -25,11 +25,10 @@ async fn visit(cluster: &Cluster, config: &Arc<ClientConfig>) -> Option<Handshak
 #[tokio::test]
 async fn a_session_is_no_way_back_in() {
     let cluster = Cluster::start().await;
-    let (ann, bob) = (cluster.client("ann").await, cluster.client("bob").await);
-    let (ann_tls, bob_tls) = (
-        cluster.tls(Some(&ann), b"http/1.1"),
-        cluster.tls(Some(&bob), b"http/1.1"),
-    );
+    let ann = cluster.client("ann").await;
+    let bob = cluster.client("bob").await;
+    let ann_tls = cluster.tls(Some(&ann), b"http/1.1");
+    let bob_tls = cluster.tls(Some(&bob), b"http/1.1");
     for tls in [&ann_tls, &bob_tls] {
         assert_eq!(visit(&cluster, tls).await, Some(HandshakeKind::Full));
         assert_eq!(visit(&cluster, tls).await, Some(HandshakeKind::Resumed));

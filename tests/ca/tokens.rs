@@ -75,8 +75,10 @@ async fn a_revoked_user_is_refused_by_token_and_password_while_others_go_on() {
     let cluster = Cluster::start().await;
     let rpc = cluster.rpc(None).await;
     switch_on(&cluster, &["ann", "bob"]).await;
-    let (ann, bob) = (log_in(&rpc, "ann").await, log_in(&rpc, "bob").await);
-    let (ann, bob) = (ann.expect("known"), bob.expect("known"));
+    let ann = log_in(&rpc, "ann").await;
+    let bob = log_in(&rpc, "bob").await;
+    let ann = ann.expect("known");
+    let bob = bob.expect("known");
     let mut ends_soon = watching(&rpc, ann.clone()).await;
     let mut stays = watching(&rpc, bob.clone()).await;
     rpc.with(&ann, get()).await.expect("she may");

@@ -402,7 +402,8 @@ fn overlong(exchange: &mut Exchange<'_>) -> MatchResult {
 /// True if the tenth byte of a number holds more than the one bit that is left for it.
 fn holds_overlong(sent: &[u8]) -> bool {
     sent.windows(10).any(|ten| {
-        let (last, more) = (ten[9], &ten[..9]);
+        let last = ten[9];
+        let more = &ten[..9];
         more.iter().all(|byte| byte & 0x80 != 0) && (2..0x80).contains(&last)
     })
 }

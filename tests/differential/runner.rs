@@ -352,7 +352,8 @@ impl ScenarioRunner {
 /// Both sides, in words.
 pub(crate) fn apart(kvorum: &impl std::fmt::Debug, etcd: &impl std::fmt::Debug) -> String {
     const LENGTH: usize = 1_500;
-    let (kvorum, etcd) = (format!("{kvorum:?}"), format!("{etcd:?}"));
+    let kvorum = format!("{kvorum:?}");
+    let etcd = format!("{etcd:?}");
     let common = kvorum
         .bytes()
         .zip(etcd.bytes())

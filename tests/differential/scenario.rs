@@ -63,7 +63,8 @@ impl Scenario {
         }
         let roll = self.dice.below(1_000);
         let habits = &self.habits;
-        let (odd_until, expire_until) = (habits.odd, habits.odd + habits.expiries);
+        let odd_until = habits.odd;
+        let expire_until = habits.odd + habits.expiries;
         if roll < odd_until {
             return odd(&mut self.dice);
         }

@@ -93,7 +93,8 @@ impl WatchSide {
 
     fn check_grouping(&mut self, response: &pb::WatchResponse) -> Result<(), String> {
         let mains = response.events.iter().map(main_of);
-        let (first, last) = (mains.clone().next(), mains.max().unwrap_or(0));
+        let first = mains.clone().next();
+        let last = mains.max().unwrap_or(0);
         let at = response.header.as_ref().map_or(0, |header| header.revision);
         if at < last {
             return Err(format!("header at {at}, events up to {last}"));

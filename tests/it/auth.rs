@@ -96,7 +96,8 @@ pub(crate) async fn log_in(rpc: &Rpc, name: &str) -> String {
 /// Makes a user with the own name for a password, and one role of the same name that may do this.
 pub(crate) async fn add_user(rpc: &Rpc, root: &MetadataMap, name: &str, grants: &[(&str, &str)]) {
     let name = name.to_owned();
-    let (user, role) = (name.clone(), name.clone());
+    let user = name.clone();
+    let role = name.clone();
     let add = pb::AuthUserAddRequest {
         name: user.clone(),
         password: user.clone(),

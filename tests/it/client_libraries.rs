@@ -29,7 +29,8 @@ fn go_with_jwts() {
     let keys = repo_path("server/member/src/auth/tokens/jwt");
     let key = |name| keys.join(name).display().to_string();
     let dir = TestDir::new("go-client-jwt-key");
-    let (public, private) = (key("rsa_test_public.pem"), dir.path().join("key.pem"));
+    let public = key("rsa_test_public.pem");
+    let private = dir.path().join("key.pem");
     // A member takes no key that others can read, as this one in a clone is.
     let secret = std::fs::read(key("rsa_test_key.pem")).expect("it is in the repository");
     kvorum_tests::process::write_private(&private, &secret);

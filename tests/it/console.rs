@@ -254,7 +254,8 @@ fn users_of_the_store_sign_in_and_their_roles_hold_with_authentication_off() {
     let login = json!({"user": "bob", "password": PASSWORD});
     assert_eq!(bob.post("/admin/v1/login", &login).status, 200);
     let put = |key64: &str| json!({"key": {"base64": key64}, "value": {"base64": ""}, "seen_revision": 0});
-    let (allowed, other) = (put("YXBwL2E="), put("b3RoZXI="));
+    let allowed = put("YXBwL2E=");
+    let other = put("b3RoZXI=");
     assert_eq!(bob.post("/admin/v1/key", &allowed).status, 200);
     assert_eq!(bob.post("/admin/v1/key", &other).status, 403);
     assert_eq!(bob.get("/admin/v1/keys?prefix=app/").status, 200);

@@ -201,10 +201,8 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
     let seed = number_from_env("KVORUM_TEST_HASH_SEED", 7);
     let steps = number_from_env("KVORUM_TEST_HASH_STEPS", 600);
     let dir = TestDir::new("hash-histories");
-    let (ours, etcd) = (
-        ServerOptions::new(&dir).start(),
-        start_etcd(&binary, &dir, &["--unsafe-no-fsync"]),
-    );
+    let ours = ServerOptions::new(&dir).start();
+    let etcd = start_etcd(&binary, &dir, &["--unsafe-no-fsync"]);
     let ours = Rpc::connect(&ours.url()).await.expect("connects");
     let etcd = Rpc::connect(&etcd.url()).await.expect("connects");
     let mut history = History {
@@ -240,10 +238,8 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
                 continue;
             }
             let ask = pb::HashKvRequest { revision };
-            let (left, right) = (
-                ours.call(ask).await.expect("hash"),
-                etcd.call(ask).await.expect("hash"),
-            );
+            let left = ours.call(ask).await.expect("hash");
+            let right = etcd.call(ask).await.expect("hash");
             let told = |answer: &pb::HashKvResponse| (answer.hash, answer.compact_revision);
             assert_eq!(
                 told(&left),

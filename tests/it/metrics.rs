@@ -143,10 +143,8 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
     };
     let dir = TestDir::new("metrics-etcd");
     let flags = ["--metrics=extensive", "--unsafe-no-fsync"];
-    let (theirs, ours) = (
-        start_etcd(&etcd, &dir, &flags),
-        ServerOptions::new(&dir).flag("--metrics=extensive").start(),
-    );
+    let theirs = start_etcd(&etcd, &dir, &flags);
+    let ours = ServerOptions::new(&dir).flag("--metrics=extensive").start();
     let mut scrapes = Vec::new();
     for server in [&theirs, &ours] {
         let rpc = Rpc::connect(&server.url()).await.expect("connects");
@@ -180,7 +178,8 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
         "etcd_debugging_lease_ttl_total_sum",
         "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds_count",
     ] {
-        let (theirs, ours) = (theirs.value(series), ours.value(series));
+        let theirs = theirs.value(series);
+        let ours = ours.value(series);
         if theirs.total_cmp(&ours).is_ne() {
             wrong.push(format!("{series}: {ours}, etcd {theirs}"));
         }

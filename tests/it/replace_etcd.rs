@@ -58,7 +58,8 @@ fn every_flag_of_etcd_is_known() {
     };
     let dir = TestDir::new("etcd-flags");
     let program = under_the_name_etcd(&dir);
-    let (theirs, ours) = (flags(&etcd), flags(&program));
+    let theirs = flags(&etcd);
+    let ours = flags(&program);
     assert!(theirs.len() > 60, "{theirs:?}");
     for (name, default) in theirs {
         // The version is printed once all words before it have been understood.
@@ -97,7 +98,8 @@ async fn write_until_refused(url: String, writer: usize) -> BTreeMap<String, Str
     let rpc = Rpc::connect(&url).await.expect("it is ready");
     let mut acknowledged = BTreeMap::new();
     for number in 0.. {
-        let (key, value) = (format!("w{writer}/{}", number % 40), number.to_string());
+        let key = format!("w{writer}/{}", number % 40);
+        let value = number.to_string();
         let written = match number % 10 {
             // Together more keys than a transaction may have operations, which one range then deletes.
             3 | 6 => {
@@ -220,7 +222,8 @@ async fn clients_move_to_a_copy_under_load_and_back_and_lose_nothing() {
     let new = start_etcd(&program, &second, &[]);
     moves(&old, &new, "--from").await;
 
-    let (snapshot, data) = (path(&third, "snapshot"), path(&third, "etcd"));
+    let snapshot = path(&third, "snapshot");
+    let data = path(&third, "etcd");
     run(&[
         "ctl",
         "--endpoints",
@@ -242,7 +245,8 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
-    let (first, second) = (TestDir::new("differ-1"), TestDir::new("differ-2"));
+    let first = TestDir::new("differ-1");
+    let second = TestDir::new("differ-2");
     let source = start_etcd(&etcd, &first, &["--unsafe-no-fsync"]);
     let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
     for (server, value) in [(&source, "right"), (&target, "wrong")] {
@@ -274,7 +278,8 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
 
 #[tokio::test]
 async fn a_failed_move_leaves_the_alarms_of_the_source_as_they_were() {
-    let (first, second) = (TestDir::new("alarm-1"), TestDir::new("alarm-2"));
+    let first = TestDir::new("alarm-1");
+    let second = TestDir::new("alarm-2");
     let source = start_etcd(&under_the_name_etcd(&first), &first, &[]);
     let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
     let rpc = Rpc::connect(&source.url()).await.expect("it is ready");
@@ -290,7 +295,8 @@ async fn a_failed_move_leaves_the_alarms_of_the_source_as_they_were() {
         if is_raised {
             alarm(AlarmAction::Activate).await;
         }
-        let (from, to) = (source.url(), target.url());
+        let from = source.url();
+        let to = target.url();
         let output = Command::new(kvorum_bin())
             .args(["shadow", "--from", &from, "--endpoints", &to, "--cut-over"])
             .args(["--", "false"])
@@ -304,7 +310,8 @@ async fn a_failed_move_leaves_the_alarms_of_the_source_as_they_were() {
 
 #[tokio::test]
 async fn clients_do_not_move_if_a_lease_would_end_earlier_in_the_copy() {
-    let (first, second) = (TestDir::new("lease-1"), TestDir::new("lease-2"));
+    let first = TestDir::new("lease-1");
+    let second = TestDir::new("lease-2");
     let source = start_etcd(&under_the_name_etcd(&first), &first, &[]);
     let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
     for (server, ttl) in [(&source, 3600), (&target, 100)] {
@@ -317,7 +324,8 @@ async fn clients_do_not_move_if_a_lease_would_end_earlier_in_the_copy() {
         };
         rpc.call(leased).await.expect("put");
     }
-    let (from, to) = (source.url(), target.url());
+    let from = source.url();
+    let to = target.url();
     let output = Command::new(kvorum_bin())
         .args(["shadow", "--from", &from, "--endpoints", &to, "--cut-over"])
         .args(["--", "true"])

@@ -59,10 +59,8 @@ pub(crate) fn etcdctl(program: &Path, words: &[&str]) -> String {
 pub(crate) fn run_tool(program: &Path, words: &[&str]) -> String {
     let output = Command::new(program).args(words).output();
     let output = output.expect("the tool starts");
-    let (printed, errors) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success(),
         "{program:?} {words:?}: {printed}{errors}"

@@ -166,7 +166,8 @@ fn systemd_hears_that_the_member_serves_and_lives_and_reloads() {
     timeout.expect("is no zero");
     // In any order.
     let wait_for = |wanted: &[&str]| {
-        let (begin, mut seen) = (Instant::now(), String::new());
+        let begin = Instant::now();
+        let mut seen = String::new();
         while !wanted.iter().all(|wanted| seen.contains(wanted)) {
             assert!(begin.elapsed() < PATIENCE, "{wanted:?} after {seen}");
             let mut text = [0; 1024];

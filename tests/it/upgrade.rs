@@ -148,7 +148,8 @@ async fn an_unknown_command_in_the_log_stops_the_member_and_is_not_skipped() {
     let disk = Arc::new(RealDisk::new(options.data_dir.join("log")));
     let (mut log, recovered) =
         RaftLog::open(disk, RaftLogOptions::default()).expect("the log opens");
-    let (mut command, mut batch) = (Vec::new(), Vec::new());
+    let mut command = Vec::new();
+    let mut batch = Vec::new();
     add_field(99, &put("k", "v").encode_to_vec(), &mut command);
     add_field(1, &command, &mut batch);
     let index = log.last_index() + 1;

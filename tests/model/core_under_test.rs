@@ -193,7 +193,8 @@ impl CoreUnderTest {
 
     /// Every record that memory or the state store has, hashed.
     fn hash(&self, revision: i64) -> Result<pb::HashKvResponse, Error> {
-        let (current, compacted) = (self.store.current(), self.store.compacted());
+        let current = self.store.current();
+        let compacted = self.store.compacted();
         if revision > 0 && revision < compacted {
             return Err(Error::Compacted);
         }

@@ -112,7 +112,8 @@ impl Run {
         if self.story.len() == REMEMBERED {
             self.story.pop_front();
         }
-        let (at, compacted) = (self.model.revision(), self.model.compact_revision());
+        let at = self.model.revision();
+        let compacted = self.model.compact_revision();
         self.story
             .push_back(format!("@{at} (compacted {compacted}) {operation}"));
     }
@@ -188,7 +189,8 @@ impl Run {
 
     /// Reads at every revision that can still be read, hashes, leases and alarms.
     fn look_at_everything(&mut self) -> Verdict {
-        let (first, last) = (self.model.compact_revision().max(1), self.model.revision());
+        let first = self.model.compact_revision().max(1);
+        let last = self.model.revision();
         let stride = usize::try_from((last - first) / 8 + 1).unwrap_or(1);
         for revision in (first..=last).rev().step_by(stride) {
             let all = pb::RangeRequest {

@@ -142,7 +142,8 @@ impl Streams {
         model: &Model,
     ) -> Verdict {
         if !applied.events.is_empty() {
-            let (revision, events) = (applied.revision, applied.events.clone());
+            let revision = applied.revision;
+            let events = applied.events.clone();
             if self.backlog.is_empty() {
                 self.first = revision;
             }

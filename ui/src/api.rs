@@ -94,7 +94,8 @@ pub(crate) async fn key(key: &[u8], revision: Option<i64>) -> Result<Option<KeyD
 
 /// Returns the address of a file with the value of a key.
 pub(crate) fn value_href(key: &[u8], revision: Option<i64>) -> String {
-    let (key, revision) = (base64::encode_url(key), revision.unwrap_or_default());
+    let key = base64::encode_url(key);
+    let revision = revision.unwrap_or_default();
     format!("/admin/v1/key/value?key64={key}&revision={revision}")
 }
 

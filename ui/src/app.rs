@@ -86,7 +86,8 @@ fn RootView() -> impl IntoView {
 
 #[component]
 fn Shell() -> impl IntoView {
-    let (help, palette) = (RwSignal::new(false), RwSignal::new(false));
+    let help = RwSignal::new(false);
+    let palette = RwSignal::new(false);
     shortcuts::listen(help, palette, expect_context());
     announce_route();
     update_title();
@@ -165,7 +166,8 @@ fn update_disks() {
     let again = RwSignal::new(0);
     repeat_while_open(again, DISKS_REFRESH_MS);
     let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::disk_reports());
-    let (answer, disks) = (last_answer::answer(state), use_live().disks);
+    let answer = last_answer::answer(state);
+    let disks = use_live().disks;
     Effect::new(move || disks.set(answer.get().unwrap_or_default()));
 }
 

@@ -248,7 +248,8 @@ fn source_date_epoch(repo: &Workspace) -> Result<String> {
 pub(crate) fn check_installation(repo: &Workspace, binary: &Path) -> Result<()> {
     let dir = repo.target("packages-test");
     create_empty_dir(&dir)?;
-    let (files, root) = (dir.join("files"), dir.join("root"));
+    let files = dir.join("files");
+    let root = dir.join("root");
     let units = root.join("usr/lib/systemd/system");
     fs::create_dir_all(&units).with_context(|| format!("make {}", units.display()))?;
     // Every service depends on this one, and the directory is all that systemd sees.

@@ -260,7 +260,8 @@ impl Catalog {
         snapshot: Snapshot,
         is_reached: impl Fn((i64, i64)) -> bool,
     ) -> (Vec<Changes>, i64) {
-        let (mut chain, mut end) = (Vec::new(), snapshot.revision);
+        let mut chain = Vec::new();
+        let mut end = snapshot.revision;
         let mut end_ms = snapshot.unix_ms;
         // They are sorted by their first revision.
         let mut next: Option<Changes> = None;

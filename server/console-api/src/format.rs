@@ -87,7 +87,9 @@ pub fn plain(text: &str) -> String {
 #[must_use]
 pub fn duration(ms: u64) -> String {
     let seconds = ms / 1000;
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
     let ((large, unit), (small, small_unit)) = match (days, hours, minutes) {
         (0, 0, 0) => return format!("{seconds} s"),
         (0, 0, _) => ((minutes, "min"), (seconds % 60, "s")),
@@ -131,9 +133,12 @@ pub fn rough_duration(seconds: u64) -> String {
 #[must_use]
 pub fn moment(unix_ms: i64) -> String {
     let seconds = unix_ms.div_euclid(1000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
+    let days = seconds.div_euclid(86_400);
+    let second = seconds.rem_euclid(86_400);
     let (year, month, day) = civil(days);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+    let hour = second / 3600;
+    let minute = second / 60 % 60;
+    let second = second % 60;
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 

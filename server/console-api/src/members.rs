@@ -41,7 +41,8 @@ impl MemberAction {
     /// Says what the change does to the quorum.
     #[must_use]
     pub fn describe_effect(self, members: &[MemberStatus], member: &MemberStatus) -> String {
-        let (quorum, name) = (Quorum::of(members), member_label(member));
+        let quorum = Quorum::of(members);
+        let name = member_label(member);
         let now = quorum.describe();
         match self {
             Self::Lead => format!(

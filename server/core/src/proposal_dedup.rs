@@ -103,7 +103,8 @@ impl ProposalSession {
         if from.len() < 16 || !from.len().is_multiple_of(8) {
             return None;
         }
-        let (floor, touched) = (from.get_u64(), from.get_u64());
+        let floor = from.get_u64();
+        let touched = from.get_u64();
         let mut applied = BTreeSet::new();
         while from.has_remaining() {
             applied.insert(from.get_u64());

@@ -150,7 +150,8 @@ impl Session {
         if let Some(user) = self.user.get() {
             return Ok(user.clone());
         }
-        let (user, password) = (self.flags.user.as_deref(), self.flags.password.as_deref());
+        let user = self.flags.user.as_deref();
+        let password = self.flags.password.as_deref();
         let user = credentials(user, password, "Password: ")?;
         Ok(self.user.get_or_init(|| user).clone())
     }
@@ -288,7 +289,8 @@ impl Client {
     /// # Errors
     /// Returns an error if the request exceeds the limit.
     pub(crate) fn check_size(&self, request: &impl Message) -> Result<(), Failure> {
-        let (bytes, max) = (request.encoded_len(), self.request_bytes_max);
+        let bytes = request.encoded_len();
+        let max = self.request_bytes_max;
         if bytes <= max {
             Ok(())
         } else {

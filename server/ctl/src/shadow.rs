@@ -77,7 +77,8 @@ impl Shadow {
 
     async fn copy(&self, clusters: &Clusters<'_>) -> Result<(), Failure> {
         // The first time, everything must be right. Later, members may come and go.
-        let (source, target) = (clusters.source().await?, clusters.target().await?);
+        let source = clusters.source().await?;
+        let target = clusters.target().await?;
         check_different(&source, &target).await?;
         let mut lock = WriteLock::acquire(&target).await?;
         let copied = tokio::select! {
@@ -150,7 +151,8 @@ impl Shadow {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks
         };
-        let (mut leases, mut reports) = (every(LEASE_INTERVAL), every(REPORT_INTERVAL));
+        let mut leases = every(LEASE_INTERVAL);
+        let mut reports = every(REPORT_INTERVAL);
         // A period of 0 is none for tokio.
         let mut comparisons = every(self.compare_interval.max(Duration::from_millis(1)));
         // Copying goes on during a comparison. There is one at most.

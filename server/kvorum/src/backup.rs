@@ -375,7 +375,8 @@ impl BackupTask {
 
     /// Opens the target, and continues where the last responsible member has stopped.
     async fn connect(&mut self, name: String) {
-        let (place, is_known) = (self.config.place.clone(), self.is_folder_known);
+        let place = self.config.place.clone();
+        let is_known = self.is_folder_known;
         let opening = async {
             let open = move || {
                 let target = BackupTarget::open(&place)?;
@@ -571,7 +572,8 @@ impl BackupTask {
         let is_due = catalog.is_snapshot_due(self.handle.time().now_ms, interval_ms, self.lost_to);
         if self.snapshot.is_none() && self.snapshot_backoff.is_over() && is_due {
             let handle = self.handle.clone();
-            let (folder, catalog) = (target.folder.clone(), target.catalog.clone());
+            let folder = target.folder.clone();
+            let catalog = target.catalog.clone();
             let scratch = self.spool.scratch().to_owned();
             let config = self.config.clone();
             let work = async move {

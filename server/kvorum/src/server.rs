@@ -429,7 +429,8 @@ impl RunningServer<'_> {
             }
         }
         let invitation = self.console.take_invitation();
-        let (settings, urls) = (settings.clone(), urls.clone());
+        let settings = settings.clone();
+        let urls = urls.clone();
         tokio::spawn(async move {
             handle.commit_own_address().await;
             match invitation {
@@ -448,7 +449,8 @@ impl RunningServer<'_> {
         urls: &AdvertisedUrls,
         settings: &Config,
     ) -> Result<ProcessExit, EarlyExit> {
-        let (mut announced, mut is_slow) = (false, false);
+        let mut announced = false;
+        let mut is_slow = false;
         let mut files = tokio::time::interval(FILE_INTERVAL);
         let mut address = AddressMonitor::new(settings);
         let mut slow_start = pin!(tokio::time::sleep(slow_start::SLOW_START));

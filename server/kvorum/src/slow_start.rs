@@ -10,11 +10,13 @@ pub(crate) const SLOW_START: Duration = Duration::from_secs(10);
 
 /// Logs why this member may be waiting. `own_urls` are its peer URLs, unless it announces them by itself.
 pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
-    let (own, members) = (handle.identity().member_id.0, handle.members());
+    let own = handle.identity().member_id.0;
+    let members = handle.members();
     let listed = members.iter().find(|member| member.id == own);
     let listed = listed.map(|member| member.peer_ur_ls.clone());
     if let Some(listed) = listed.filter(|listed| has_moved(listed, own_urls)) {
-        let (old, new) = (listed.join(","), own_urls.join(","));
+        let old = listed.join(",");
+        let new = own_urls.join(",");
         warn!(
             "not ready: the other members look for this one at {old}, and it is at {new}. Run this on one of them: kvorum \
              member update {own:x} --peer-urls {new}"

@@ -105,7 +105,8 @@ mod tests {
         let failed = BackendError::from(failed);
         let reason =
             |error: &BackendError, peers| ExitReason::from_storage_error(error.clone(), peers);
-        let (damage, failure) = (damaged.message.clone(), failed.message.clone());
+        let damage = damaged.message.clone();
+        let failure = failed.message.clone();
         assert_eq!(
             reason(&damaged, true),
             ExitReason::RebuildRequired(damage.clone())

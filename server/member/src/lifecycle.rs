@@ -251,7 +251,8 @@ fn spawn_rest(
     shared: &Arc<MemberState>,
     store: StoreThread,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
-    let (for_log, for_figures) = (shared.clone(), shared.clone());
+    let for_log = shared.clone();
+    let for_figures = shared.clone();
     Ok(vec![
         spawn("log", move || crate::runtime::log_thread::run(&for_log))?,
         spawn("figures", move || sampler::run(&for_figures))?,
@@ -312,7 +313,8 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     let cache = StateStoreOptions {
         cache_bytes: options.value_cache_bytes / 4,
     };
-    let (disk, state_path) = (dir.state_disk(), dir.path().join("state.redb"));
+    let disk = dir.state_disk();
+    let state_path = dir.path().join("state.redb");
     let opened = catch_panic(&state_path, move || StateStore::open(disk, cache));
     let (state, mut restored) = opened.map_err(storage)?;
     // Before anything is written, and before the log is read: its format may be unknown, too.
@@ -348,7 +350,9 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
         applied_term: restored.term,
     };
     let state = Arc::new(state);
-    let (rows, tables, own) = (state.clone(), restored.clone(), options.clone());
+    let rows = state.clone();
+    let tables = restored.clone();
+    let own = options.clone();
     let store = catch_panic(&state_path, move || {
         store_recovery::store(&rows, &tables, &own)
     });

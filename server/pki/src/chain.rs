@@ -143,7 +143,8 @@ mod tests {
             let KeyPairChain { key, chain } = issued.expect("signed");
             (key, chain)
         };
-        let ((key, chain), (other, _)) = (made("one"), made("two"));
+        let (key, chain) = made("one");
+        let (other, _) = made("two");
         assert!(matches!(
             KeyPairChain::new(other, chain.clone()),
             Err(PkiError::KeyMismatch)

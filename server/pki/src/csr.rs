@@ -97,14 +97,10 @@ mod tests {
 
     #[test]
     fn the_key_of_another_cannot_be_asked_for() {
-        let (mine, other) = (
-            KeyPair::generate().expect("random"),
-            KeyPair::generate().expect("random"),
-        );
-        let (mine, other) = (
-            create(&mine).expect("a request"),
-            create(&other).expect("a request"),
-        );
+        let mine = KeyPair::generate().expect("random");
+        let other = KeyPair::generate().expect("random");
+        let mine = create(&mine).expect("a request");
+        let other = create(&other).expect("a request");
         // Signatures of equal length allow to swap the bodies without changing the framing.
         if mine.len() == other.len() {
             let cut = mine.len() - 72;

@@ -75,7 +75,8 @@ pub fn seal(key: &SealKey, plain: &[u8], purpose: &[u8]) -> Result<Vec<u8>, PkiE
     getrandom::fill(&mut nonce).map_err(PkiError::Random)?;
     // Encrypted in place, so that no copy is left.
     let mut text = Zeroizing::new(plain.to_vec());
-    let (own, purpose) = (Nonce::assume_unique_for_key(nonce), Aad::from(purpose));
+    let own = Nonce::assume_unique_for_key(nonce);
+    let purpose = Aad::from(purpose);
     let tag = key
         .cipher()
         .seal_in_place_separate_tag(own, purpose, &mut text);

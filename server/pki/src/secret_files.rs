@@ -59,11 +59,13 @@ fn refused(text: String) -> SecretFileError {
 /// Returns a function that converts an I/O error.
 pub(crate) fn failed<E: Into<std::io::Error>>(path: &Path) -> impl Fn(E) -> SecretFileError {
     move |error| {
-        let (error, shown) = (error.into(), path.display());
+        let error = error.into();
+        let shown = path.display();
         if error.kind() != ErrorKind::PermissionDenied {
             return refused(format!("{shown}: {error}"));
         }
-        let (uid, quoted) = (uid(), quoted(path));
+        let uid = uid();
+        let quoted = quoted(path);
         SecretFileError {
             text: format!("{shown}: permission denied for user {uid}: chown {uid} {quoted}"),
             is_owner_mismatch: true,
@@ -194,7 +196,8 @@ pub fn read_secret(dir: &Path, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>,
     check_access(path, &file, SECRET_MODE)?;
     let length = file.metadata().map_err(failed(path))?.len();
     if length > FILE_BYTES_MAX {
-        let (shown, quoted) = (path.display(), quoted(path));
+        let shown = path.display();
+        let quoted = quoted(path);
         return Err(refused(format!(
             "{shown} is longer than {FILE_BYTES_MAX} bytes, which no key or certificate is: move it away, mv {quoted} \
              {quoted}.old"
@@ -234,14 +237,16 @@ pub fn remove(dir: &Path, name: &str) -> Result<(), SecretFileError> {
 fn open_dir(dir: &Path) -> Result<File, SecretFileError> {
     let opened = open(dir, FileType::Directory, "directory")?;
     opened.ok_or_else(|| {
-        let (shown, quoted) = (dir.display(), quoted(dir));
+        let shown = dir.display();
+        let quoted = quoted(dir);
         refused(format!("{shown} does not exist: mkdir -m 700 {quoted}"))
     })
 }
 
 /// Opens a file or directory if it exists. Links are not followed, as they could point to any file.
 fn open(path: &Path, kind: FileType, wanted: &str) -> Result<Option<File>, SecretFileError> {
-    let (shown, quoted) = (path.display(), quoted(path));
+    let shown = path.display();
+    let quoted = quoted(path);
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
     let handle = match rustix::fs::open(path, flags, Mode::empty()) {
         Ok(handle) => handle,
@@ -267,7 +272,9 @@ fn open(path: &Path, kind: FileType, wanted: &str) -> Result<Option<File>, Secre
 /// credentials that way.
 fn check_access(path: &Path, file: &File, wanted: u32) -> Result<(), SecretFileError> {
     let stat = rustix::fs::fstat(file).map_err(failed(path))?;
-    let (uid, shown, quoted) = (uid(), path.display(), quoted(path));
+    let uid = uid();
+    let shown = path.display();
+    let quoted = quoted(path);
     if stat.st_uid != uid && stat.st_uid != 0 {
         let owner = stat.st_uid;
         return Err(SecretFileError {

@@ -129,7 +129,8 @@ impl Validity {
     }
 
     pub(crate) fn dates(&self) -> Result<(OffsetDateTime, OffsetDateTime), PkiError> {
-        let (from, to) = (self.not_before_unix, self.not_after_unix);
+        let from = self.not_before_unix;
+        let to = self.not_after_unix;
         if from >= to {
             let text = format!("from {} to {}", date(from), date(to));
             return Err(PkiError::InvalidValidity(text));

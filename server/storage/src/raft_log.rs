@@ -237,7 +237,9 @@ impl RaftLog {
             .first()
             .filter(|r| r.len == segment_bytes)
             .map(|r| r.id);
-        let (seed, next_id, spares) = (options.seed, listing.next_id, listing.spares);
+        let seed = options.seed;
+        let next_id = listing.next_id;
+        let spares = listing.spares;
         let recycler =
             SegmentRecycler::new(disk.clone(), segment_bytes, seed, next_id, spares, ready);
         let torn = replay.torn.take();

@@ -168,7 +168,8 @@ impl IoThread {
             service: Service::Api(Rc::clone(&api)),
             rejection_log: RejectionLog::default(),
         };
-        let (listeners, stop) = (self.listeners, api.stop.clone());
+        let listeners = self.listeners;
+        let stop = api.stop.clone();
         serve_connections(context, self.accepted, listeners, self.dispatcher, stop).await;
         if timeout(STOP_GRACE, api.detached_tasks.join_all())
             .await
@@ -202,7 +203,8 @@ pub async fn serve_router(
         service: Service::Router(router),
         rejection_log: RejectionLog::default(),
     };
-    let (listeners, stop) = (vec![listener], ShutdownSignal(stop));
+    let listeners = vec![listener];
+    let stop = ShutdownSignal(stop);
     serve_connections(context, accepted, listeners, dispatcher, stop).await;
 }
 

@@ -175,7 +175,8 @@ impl Connection {
         if fits {
             self.write_call(slot, path, message, last);
         } else {
-            let (path, body) = (Some(path.clone()), message.to_vec());
+            let path = Some(path.clone());
+            let body = message.to_vec();
             self.waiting.push_back(Waiting {
                 slot,
                 path,
@@ -430,7 +431,8 @@ impl Connection {
             frame::write_window_update(&mut self.output, stream.id, stream.uncredited_bytes);
             stream.uncredited_bytes = 0;
         }
-        let (at, end) = (payload.start + content.start, payload.start + content.end);
+        let at = payload.start + content.start;
+        let end = payload.start + content.end;
         self.cursor = Some(Cursor { slot, at, end });
         Ok(())
     }

@@ -78,7 +78,8 @@ impl Head {
 
 /// Returns the range of the content of a DATA or HEADERS payload, without padding and priority.
 pub(crate) fn content(head: &Head, payload: &[u8]) -> Result<std::ops::Range<usize>> {
-    let (mut start, mut end) = (0, payload.len());
+    let mut start = 0;
+    let mut end = payload.len();
     if head.has(flag::PADDED) {
         let padding = payload.first().copied().map_or(usize::MAX, usize::from);
         start = 1;

@@ -57,7 +57,8 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
 pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let table = &*TABLE;
     let mut out = Vec::with_capacity(coded.len() * 2);
-    let (mut code, mut bits) = (0_u32, 0_usize);
+    let mut code = 0_u32;
+    let mut bits = 0_usize;
     for byte in coded {
         for shift in (0..8).rev() {
             code = (code << 1) | u32::from((byte >> shift) & 1);

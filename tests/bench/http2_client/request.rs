@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn the_first_block_spells_out_what_later_ones_name() {
         let mut headers = SharedHeaders::new("127.0.0.1:2379");
-        let (mut first, mut second) = (Vec::new(), Vec::new());
+        let mut first = Vec::new();
+        let mut second = Vec::new();
         headers.write(&mut first, 4096);
         headers.write(&mut second, 4096);
         let decoded = hpack::decode(&first).expect("literals need no table");

@@ -74,7 +74,8 @@ fn change(
         }
         // A block of some file in the place of another, as a disk that mistakes an address writes it.
         4 => {
-            let (to, block) = (offset / BLOCK * BLOCK, usize::from(input.u8()) * BLOCK);
+            let to = offset / BLOCK * BLOCK;
+            let block = usize::from(input.u8()) * BLOCK;
             let end = from
                 .as_ref()
                 .map_or(0, |from| from.len().min(block + BLOCK));

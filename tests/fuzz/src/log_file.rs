@@ -99,7 +99,8 @@ fn check_order(entries: &[Entry], base: u64) {
 /// Puts a piece into a block and makes the checksums of the frame, or of the segment's head, right again.
 fn forge(files: &mut Files, kind: u8, input: &mut Input<'_>) {
     let chosen = usize::from(input.u8()) % files.len();
-    let (block, offset) = (usize::from(input.u8()), usize::from(input.u16()) % BLOCK);
+    let block = usize::from(input.u8());
+    let offset = usize::from(input.u16()) % BLOCK;
     let piece = input.piece();
     let Some((_, bytes)) = files.get_mut(chosen) else {
         return;

@@ -130,7 +130,8 @@ pub(crate) fn run(bytes: &[u8]) {
         assert!(!is_late, "the connection stays open");
     }
     assert!(!HAS_PANICKED.load(Ordering::SeqCst), "the member panics");
-    let (sent, received) = (&BYTES_IN, &BYTES_OUT);
+    let sent = &BYTES_IN;
+    let received = &BYTES_OUT;
     let is_less = received.load(Ordering::SeqCst) <= sent.load(Ordering::SeqCst);
     assert!(is_less, "more came out than went in");
 }

@@ -141,13 +141,15 @@ fn raft_message(input: &mut Input<'_>) -> RaftMessage {
 }
 
 pub(crate) fn run(bytes: &[u8]) {
-    let (mut input, mut replica, mut out) =
-        (Input::new(bytes), new_replica(), ReplicaOutput::default());
+    let mut input = Input::new(bytes);
+    let mut replica = new_replica();
+    let mut out = ReplicaOutput::default();
     let store = Store(RefCell::new(MvccStore::new(
         Arc::new(NoRecords),
         usize::MAX,
     )));
-    let (mut now_ms, mut unsynced) = (0, None);
+    let mut now_ms = 0;
+    let mut unsynced = None;
 
     while !input.is_empty() {
         // A rejected message has no effect, which is all that matters here.
@@ -170,7 +172,8 @@ pub(crate) fn run(bytes: &[u8]) {
             }
             _ => {
                 let raft = raft_message(&mut input);
-                let (from, body) = (MemberId(raft.from), Some(Body::Raft(raft)));
+                let from = MemberId(raft.from);
+                let body = Some(Body::Raft(raft));
                 drop(replica.receive(from, PeerMessage { body }, now_ms, &mut out));
             }
         }

@@ -49,7 +49,8 @@ pub(crate) fn run(bytes: &[u8]) {
 }
 
 fn read(bytes: &[u8], trailer: ChecksumPolicy) {
-    let (mut records, mut leases) = (0, 0);
+    let mut records = 0;
+    let mut leases = 0;
     let summary = read_snapshot(bytes, "snapshot", trailer, |item| {
         match item {
             SnapshotItem::Record { revision, .. } => {

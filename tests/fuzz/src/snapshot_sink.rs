@@ -152,7 +152,9 @@ fn forge(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
         }
         1 => {
             // A chunk of one row whose own checksum is right.
-            let (table, key, rest) = (2 + input.u8() % 3, input.piece(), input.piece());
+            let table = 2 + input.u8() % 3;
+            let key = input.piece();
+            let rest = input.piece();
             let crc = crc32c::crc32c_append(crc32c::crc32c(key), rest);
             let mut chunk = all[chosen].clone();
             chunk.resize(HEAD_BYTES, 0);

@@ -72,7 +72,8 @@ impl Generator {
 
     /// 0 most often; else somewhere in the past, at the compact revision and beside it, in the future, or nonsense.
     pub(super) fn revision(&mut self, model: &Model) -> i64 {
-        let (now, compacted) = (model.revision(), model.compact_revision());
+        let now = model.revision();
+        let compacted = model.compact_revision();
         match self.dice.below(20) {
             0..10 => 0,
             10..15 => compacted.max(1) + self.dice.up_to((now - compacted.max(1)).max(0)),

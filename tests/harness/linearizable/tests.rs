@@ -159,10 +159,8 @@ fn random(seed: u64) -> Vec<Call> {
     let mut value = None;
     (0..200u64)
         .map(|n| {
-            let (called, returned) = (
-                n * 10 - dice.below(n.min(30) * 3 + 1),
-                n * 10 + dice.below(40),
-            );
+            let called = n * 10 - dice.below(n.min(30) * 3 + 1);
+            let returned = n * 10 + dice.below(40);
             let text = format!("v{n}");
             if dice.one_in(2) {
                 let call = put(called, returned, &text);

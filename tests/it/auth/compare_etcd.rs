@@ -121,7 +121,8 @@ impl Story {
     /// For requests. Whether somebody may read between two keys that are the wrong way round, where nothing ever is,
     /// depends on how etcd's tree of permissions happens to be built.
     fn span(&mut self) -> (Bytes, Bytes) {
-        let (key, end) = (self.key(), self.end());
+        let key = self.key();
+        let end = self.end();
         if names_keys(&key, &end) {
             (key, end)
         } else {
@@ -189,7 +190,8 @@ impl Pair {
     /// A change of users or roles, or a question about them.
     async fn manage(&mut self, story: &mut Story) {
         let caller = story.caller();
-        let (name, role) = (story.text(&USERS), story.text(&ROLES));
+        let name = story.text(&USERS);
+        let role = story.text(&ROLES);
         match story.seed.below(13) {
             0 => {
                 let no_password = story.seed.below(5) == 0;
@@ -376,12 +378,14 @@ async fn users_and_roles_get_the_answers_of_etcd() {
         ..Default::default()
     };
     pair.ask(None, add).await;
-    let (user, role) = ("root".to_owned(), "root".to_owned());
+    let user = "root".to_owned();
+    let role = "root".to_owned();
     pair.ask(None, pb::AuthUserGrantRoleRequest { user, role })
         .await;
     for _ in 0..number_from_env("KVORUM_TEST_AUTH_STEPS", 1_500) {
         pair.step(&mut story).await;
     }
-    let (steps, refused) = (pair.told.len(), pair.refused);
+    let steps = pair.told.len();
+    let refused = pair.refused;
     println!("auth beside etcd {version}: {steps} steps, {refused} of them refused alike");
 }

@@ -172,7 +172,8 @@ async fn post(
         .expect("it listens");
     let name = ServerName::from(member.address.ip());
     let mut stream = connector.connect(name, socket).await.expect("accepted");
-    let (path, body) = (route.path, route.body.to_string());
+    let path = route.path;
+    let body = route.body.to_string();
     let token = token.map_or_else(String::new, |token| format!("Authorization: {token}\r\n"));
     let request = format!(
         "POST {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n{token}Content-Length: {}\r\n\r\n{body}",
@@ -229,7 +230,8 @@ fn seen(answer: &str, method: &Method) -> AccessOutcome {
 #[tokio::test]
 async fn each_route_of_the_gateway_is_as_open_as_its_call() {
     let member = AuthTestServer::start("auth-gateway-matrix", &[]);
-    let (nobody, user) = (member.authority.client(""), member.authority.client("user"));
+    let nobody = member.authority.client("");
+    let user = member.authority.client("user");
     let plain = member.certified("").await;
     let certified = member.certified("user").await;
     switch_on(&plain).await;
@@ -238,7 +240,8 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
         certified: &certified,
     };
     matrix.prepare().await;
-    let (mut wrong, mut asked) = (Vec::new(), 0);
+    let mut wrong = Vec::new();
+    let mut asked = 0;
     for who in ALL {
         for route in routes(who) {
             let method = method(route.rpc);
@@ -264,7 +267,8 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
                 continue;
             }
             let answer = post(&member, &nobody, &route, token.as_deref()).await;
-            let (seen, expected) = (seen(&answer, method), expected(who, route.may));
+            let seen = seen(&answer, method);
+            let expected = expected(who, route.may);
             if seen != expected {
                 let path = route.path;
                 wrong.push(format!(

@@ -29,7 +29,8 @@ async fn a_token_ends_with_its_user_its_password_and_with_authentication() {
     let rpc = member.certified("").await;
     switch_on(&rpc).await;
     let root = with_token(&log_in(&rpc, ROOT).await);
-    let (first, second) = (log_in(&rpc, "user").await, log_in(&rpc, "user").await);
+    let first = log_in(&rpc, "user").await;
+    let second = log_in(&rpc, "user").await;
     assert_ne!(first, second);
     get(&rpc, &first).await.expect("both are good");
     get(&rpc, &second).await.expect("both are good");
@@ -68,7 +69,8 @@ async fn a_token_ends_when_nobody_uses_it() {
     let member = AuthTestServer::start("auth-ttl", &["--auth-token-ttl", "15"]);
     let rpc = member.certified("").await;
     switch_on(&rpc).await;
-    let (used, unused) = (log_in(&rpc, "user").await, log_in(&rpc, "user").await);
+    let used = log_in(&rpc, "user").await;
+    let unused = log_in(&rpc, "user").await;
     // Used again after a part of the time, until twice the time is over.
     for _ in 0..30 {
         tokio::time::sleep(TTL / 15).await;

@@ -44,7 +44,8 @@ async fn who_waits_hears_that_the_right_is_gone() {
     assert!(!held.key.is_empty());
     let user = with_token(&log_in(&rpc, "user").await);
     let waits = tokio::spawn({
-        let (rpc, user) = (rpc.clone(), user.clone());
+        let rpc = rpc.clone();
+        let user = user.clone();
         async move {
             let path = "/v3lockpb.Lock/Lock";
             let got: Result<lock::LockResponse, _> = rpc.call_with(path, wanted, user).await;
@@ -52,7 +53,8 @@ async fn who_waits_hears_that_the_right_is_gone() {
         }
     });
     let observes = tokio::spawn({
-        let (rpc, user) = (rpc.clone(), user.clone());
+        let rpc = rpc.clone();
+        let user = user.clone();
         async move {
             let path = "/v3electionpb.Election/Observe";
             let name = "k-vote".into();

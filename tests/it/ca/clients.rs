@@ -37,7 +37,8 @@ fn good(output: &Output) -> String {
 }
 
 fn users(member: &Member) {
-    let (cert, key) = (member.pki("admin.crt"), member.pki("admin.key"));
+    let cert = member.pki("admin.crt");
+    let key = member.pki("admin.key");
     for words in [
         &["user", "add", "root:secret of root"][..],
         &["user", "grant-role", "root", "root"],

@@ -44,7 +44,8 @@ fn the_ca_of_an_earlier_version_is_renewed_after_any_downtime() {
 
         let member = place.start();
 
-        let (cert, key) = (member.pki("admin.crt"), member.pki("admin.key"));
+        let cert = member.pki("admin.crt");
+        let key = member.pki("admin.key");
         until(|| {
             let trusted = std::fs::read_to_string(member.pki("ca.pem")).expect("exists");
             match member.etcdctl(&cert, &key, &["put", "k", "v"]) {

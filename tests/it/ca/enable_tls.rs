@@ -141,11 +141,10 @@ struct Writer {
 
 impl Writer {
     fn start(urls: Vec<String>) -> Self {
-        let (stop, written) = (
-            Arc::new(AtomicBool::new(false)),
-            Arc::new(AtomicU64::new(0)),
-        );
-        let (stopped, count) = (stop.clone(), written.clone());
+        let stop = Arc::new(AtomicBool::new(false));
+        let written = Arc::new(AtomicU64::new(0));
+        let stopped = stop.clone();
+        let count = written.clone();
         let task = tokio::spawn(async move {
             for url in urls.iter().cycle() {
                 let value = count.load(Ordering::Relaxed) + 1;
@@ -255,8 +254,10 @@ async fn a_plain_cluster_gets_an_authority_and_tls_while_it_serves() {
 
 /// Tells the cluster where a member is reached from now on.
 fn update(sites: &[MigratingMember], index: usize, speaks: TransportMode) {
-    let (first, site) = (&sites[0].member, &sites[index]);
-    let (id, urls) = (id(first, site.name), site.peer_url(speaks));
+    let first = &sites[0].member;
+    let site = &sites[index];
+    let id = id(first, site.name);
+    let urls = site.peer_url(speaks);
     first.told(&["member", "update", &id, "--peer-urls", &urls]);
 }
 

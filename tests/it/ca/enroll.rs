@@ -89,7 +89,8 @@ async fn one_line_gives_a_client_all_that_it_needs() {
     ];
     assert_eq!(found, wanted.map(|(name, mode)| (name.to_owned(), mode)));
     put(address(&member), &Files::of(&out, "app")).await;
-    let (cert, key) = (out.join("app.crt"), out.join("app.key"));
+    let cert = out.join("app.crt");
+    let key = out.join("app.key");
     if let Some(got) = member.etcdctl(&cert, &key, &["get", "k"]) {
         assert_eq!(good(&got), "k\nv\n");
     }

@@ -13,7 +13,8 @@ use super::{MemberFlags, text};
 fn a_first_start_serves_etcdctl_with_the_certificates_that_it_made() {
     let dir = TestDir::new("first-start");
     let member = MemberFlags::new(&dir, "a").start();
-    let (cert, key) = (member.pki("admin.crt"), member.pki("admin.key"));
+    let cert = member.pki("admin.crt");
+    let key = member.pki("admin.key");
     let Some(put) = member.etcdctl(&cert, &key, &["put", "hello", "world"]) else {
         return;
     };
@@ -72,7 +73,8 @@ fn a_certificate_of_the_cluster_is_what_lets_a_client_in() {
         [mode("app.key"), mode("app.crt"), mode("ca.crt")],
         [0o600, 0o644, 0o644]
     );
-    let (cert, key) = (out.join("app.crt"), out.join("app.key"));
+    let cert = out.join("app.crt");
+    let key = out.join("app.key");
     if let Some(put) = member.etcdctl(&cert, &key, &["put", "k", "v"]) {
         assert!(put.status.success(), "{}", text(&put));
     }
@@ -81,7 +83,8 @@ fn a_certificate_of_the_cluster_is_what_lets_a_client_in() {
     // A renewal keeps the key: whoever reads the files at any moment has a pair. A lost one is replaced when asked for.
     let read = |path| fs::read(path).expect("is there");
     for (words, is_kept) in [(&[][..], true), (&["--new-key"], false)] {
-        let (old_key, old_cert) = (read(&key), read(&cert));
+        let old_key = read(&key);
+        let old_cert = read(&cert);
         let renew = ["cert", "renew", "app", "--out-dir", &out_dir];
         member.told(&[&renew, words].concat());
         assert_eq!(read(&key) == old_key, is_kept);

@@ -85,7 +85,8 @@ fn a_member_that_lost_its_domain_keeps_its_keys_and_says_how_to_get_it_back() {
     let keys = || names.map(|name| fs::read(pki(&place, name)).expect("is there"));
     let before = keys();
     // All of them: the authority is still in the cluster's own state.
-    let (own, away) = (place.data_dir.join("pki"), dir.path().join("away"));
+    let own = place.data_dir.join("pki");
+    let away = dir.path().join("away");
     fs::rename(&own, &away).expect("is ours");
     let (code, said) = place.refused();
     assert_eq!(code, Some(3), "{said}");
@@ -108,7 +109,8 @@ fn a_member_that_lost_its_domain_keeps_its_keys_and_says_how_to_get_it_back() {
 #[test]
 fn the_seal_key_of_another_cluster_is_told_while_the_member_serves() {
     let dir = TestDir::new("foreign-seal");
-    let (place, other) = (MemberFlags::new(&dir, "a"), MemberFlags::new(&dir, "b"));
+    let place = MemberFlags::new(&dir, "a");
+    let other = MemberFlags::new(&dir, "b");
     made(&place);
     made(&other);
     fs::copy(pki(&other, "seal.key"), pki(&place, "seal.key")).expect("is ours");

@@ -56,13 +56,16 @@ impl MitmProxy {
             connections: Arc::default(),
         };
         let socket = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
-        let (way, heard) = (middle.way.clone(), middle.heard.clone());
-        let (told, connections) = (middle.told.clone(), middle.connections.clone());
+        let way = middle.way.clone();
+        let heard = middle.heard.clone();
+        let told = middle.told.clone();
+        let connections = middle.connections.clone();
         thread::spawn(move || {
             for joiner in socket.incoming().flatten() {
                 connections.fetch_add(1, Ordering::SeqCst);
                 let way = lock(&way).clone();
-                let (heard, told) = (heard.clone(), told.clone());
+                let heard = heard.clone();
+                let told = told.clone();
                 thread::spawn(move || match way {
                     ProxyMode::Relay(to) => relay(&joiner, to, &heard),
                     ProxyMode::Impostor(bundle, known) => impostor(joiner, &bundle, &known, &told),
@@ -93,7 +96,8 @@ fn relay(joiner: &TcpStream, to: SocketAddr, heard: &Mutex<Vec<Vec<u8>>>) {
             let _gone = joiner.shutdown(Shutdown::Write);
         }
     });
-    let (mut said, mut piece) = (Vec::new(), [0; 4096]);
+    let mut said = Vec::new();
+    let mut piece = [0; 4096];
     while let Ok(count @ 1..) = up.read(&mut piece) {
         said.extend_from_slice(&piece[..count]);
         if down.write_all(&piece[..count]).is_err() {
@@ -408,7 +412,8 @@ fn every_slip_of_a_key_is_found_without_asking_anybody() {
     let whole = JoinToken::parse(&token).expect("its own text");
     let letters: Vec<char> = (' '..='~').collect();
     let all: Vec<char> = token.chars().collect();
-    let (mut slips, mut same) = (0, 0);
+    let mut slips = 0;
+    let mut same = 0;
     let mut reasons = std::collections::BTreeSet::new();
     let mut look = |changed: String| {
         if changed == token {

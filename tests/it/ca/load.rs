@@ -194,7 +194,9 @@ impl Worker {
 
     /// Retries a failed request as a client that knows all members.
     async fn again(&self, value: &str, first_begun: Instant, first: String) {
-        let (mut place, mut begun, mut text) = (self.place, first_begun, first);
+        let mut place = self.place;
+        let mut begun = first_begun;
+        let mut text = first;
         loop {
             match self.judge(place, begun, &text) {
                 FailureCause::Elsewhere => {

@@ -121,10 +121,8 @@ async fn a_restore_keeps_later_revocations_and_reports_the_access_that_it_brings
     assert!(old.server.terminate().success());
 
     let place = MemberFlags::new(&dir, "again");
-    let (pki, moment) = (
-        old.data_dir.join("pki").display().to_string(),
-        moment.to_string(),
-    );
+    let pki = old.data_dir.join("pki").display().to_string();
+    let moment = moment.to_string();
     let words = [
         "restore",
         "--name",

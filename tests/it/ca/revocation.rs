@@ -188,7 +188,8 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
         .await
         .expect("accepted");
     root.call(put("k", "before")).await.expect("served");
-    let (config, of_other) = (http_config(&app), http_config(&other));
+    let config = http_config(&app);
+    let of_other = http_config(&other);
     let open = open_everything(&three, &app, &config).await;
     let mut kept = Http::open(address(&three.members[1]), &of_other).expect("accepted");
     kept.read().expect("served");
@@ -213,7 +214,8 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
             .map(|t| t.join().expect("it ends"))
             .collect()
     };
-    let (busy, idle) = (join(open.busy), join(open.idle));
+    let busy = join(open.busy);
+    let idle = join(open.idle);
     // What was agreed on before is not taken up again.
     for member in &three.members {
         let again = Http::open(address(member), &config).and_then(|mut http| http.read());

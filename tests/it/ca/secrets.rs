@@ -91,7 +91,8 @@ fn secrets_are_neither_in_the_log_nor_in_the_store_nor_in_answers() {
     files_below(&second.data_dir, &mut places);
     assert!(places.len() > 8);
     let known = kvorum_pki::JoinToken::parse(&token).expect("well formed");
-    let (id, secret) = (&known.id, &known.secret[..]);
+    let id = &known.id;
+    let secret = &known.secret[..];
     let holds = |part: &[u8]| {
         let mut all = places.iter();
         all.any(|(_, bytes)| memchr::memmem::find(bytes, part).is_some())

@@ -37,7 +37,8 @@ impl TestCluster {
         until_async(async || {
             let status = self.members[0].tool(&["ca", "status"]);
             let list = self.members[0].tool(&["member", "list"]);
-            let (status, list) = (text(&status), text(&list));
+            let status = text(&status);
+            let list = text(&list);
             let nodes = status.lines().filter(|line| line.starts_with("member "));
             let voters = list.lines().filter(|line| line.ends_with("false"));
             let is_settled =

@@ -49,7 +49,8 @@ async fn random_moments_under_load_come_back_from_the_backups() {
     };
     cluster.until("there is a snapshot", is_proven).await;
 
-    let (begun, span) = (Instant::now(), Duration::from_secs(seconds));
+    let begun = Instant::now();
+    let span = Duration::from_secs(seconds);
     let mut moments: Vec<Moment> = Vec::new();
     for round in 0_u64.. {
         if begun.elapsed() >= span && moments.len() == MOMENTS && round > KINDS {

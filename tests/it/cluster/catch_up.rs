@@ -90,7 +90,8 @@ async fn a_distant_member_catches_up_with_one_snapshot() {
     const PUTS_PER_S: u32 = 122;
     let _one = one_at_a_time().await;
     let mut cluster = Cluster::start("distant", 1);
-    let (rpc, value) = (cluster.rpc(0).await, "x".repeat(VALUE_BYTES));
+    let rpc = cluster.rpc(0).await;
+    let value = "x".repeat(VALUE_BYTES);
     for number in 0..(200 << 20) / VALUE_BYTES {
         rpc.call(put(&format!("bulk/{number}"), &value))
             .await
@@ -183,7 +184,8 @@ async fn fill(rpc: &Rpc, keys: u64) {
     let value = "v".repeat(256);
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
-        let (rpc, value) = (rpc.clone(), value.clone());
+        let rpc = rpc.clone();
+        let value = value.clone();
         writers.push(tokio::spawn(async move {
             let mut number = writer * BATCH;
             while number < keys {

@@ -95,7 +95,8 @@ async fn calls_of_a_client_wait_for_each_other_and_too_many_are_refused() {
     let mut calls = JoinSet::new();
     let rpc = Rpc::connect(&server.url()).await.expect("up");
     for _ in 0..142 {
-        let (rpc, tell) = (rpc.clone(), tell.clone());
+        let rpc = rpc.clone();
+        let tell = tell.clone();
         calls.spawn(async move {
             let answer = rpc.call(get("first", false)).await;
             // Nobody listens any more once the test has seen enough.
@@ -123,7 +124,8 @@ async fn through_the_gateway(server: &Server) {
     let mut calls = JoinSet::new();
     let flooder = std::sync::Arc::new(Http::connect(server, [127, 0, 0, 3]).await);
     for _ in 0..142 {
-        let (flooder, tell) = (flooder.clone(), tell.clone());
+        let flooder = flooder.clone();
+        let tell = tell.clone();
         calls.spawn(async move {
             let answer = flooder.ask(Method::POST, "/v3/kv/range", FIRST).await;
             let _ = tell.send(answer);

@@ -21,7 +21,8 @@ async fn members_killed_under_load_lose_nothing_and_writes_resume() {
     let mut cluster = Cluster::start("kills", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
     load.progress(200).await;
-    let (mut leaders, mut others) = (LatencyStats::default(), LatencyStats::default());
+    let mut leaders = LatencyStats::default();
+    let mut others = LatencyStats::default();
     for _ in 0..kills {
         let leader = cluster.leader().await;
         // Half of them hit the leader.

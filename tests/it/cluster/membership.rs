@@ -181,7 +181,8 @@ async fn an_emptied_member_is_rejected_even_if_it_starts_before_its_peers() {
     let _one = one_at_a_time().await;
     let mut cluster = Cluster::start("emptied-first", 3);
     let good = cluster.settled().await;
-    let (stale, emptied) = ((good + 1) % 3, (good + 2) % 3);
+    let stale = (good + 1) % 3;
+    let emptied = (good + 2) % 3;
     // The members publish their incarnations with their first ticks.
     let enough = cluster.told(good).await.revision + 200;
     let rpc = cluster.rpc(good).await;

@@ -60,7 +60,8 @@ struct OverloadClient {
 
 impl OverloadClient {
     async fn start(url: &str, calls: u64) -> Self {
-        let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::default());
+        let stop = Arc::new(AtomicBool::new(false));
+        let served = Arc::default();
         let mut flood = Self {
             stop,
             served,
@@ -69,7 +70,8 @@ impl OverloadClient {
         for connection in 0..CONNECTIONS {
             let rpc = Rpc::connect(url).await.expect("up");
             for call in 0..calls / CONNECTIONS {
-                let (rpc, stop) = (rpc.clone(), Arc::clone(&flood.stop));
+                let rpc = rpc.clone();
+                let stop = Arc::clone(&flood.stop);
                 let served = Arc::clone(&flood.served);
                 let key = format!("flood/{connection}/{call}");
                 flood.calls.push(tokio::spawn(async move {

@@ -23,7 +23,8 @@ fn child_holds(pid: u32, socket: &str) -> bool {
 
 /// Reads the socket's number from a table as `/proc/net/tcp`.
 fn inode(table: &str, local_port: u16, remote_port: u16) -> Option<&str> {
-    let (local, remote) = (format!(":{local_port:04X}"), format!(":{remote_port:04X}"));
+    let local = format!(":{local_port:04X}");
+    let remote = format!(":{remote_port:04X}");
     table.lines().skip(1).find_map(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
         let is_it = fields.get(1)?.ends_with(&local) && fields.get(2)?.ends_with(&remote);

@@ -51,7 +51,8 @@ impl Member {
 
     /// A browser; with the administrator's certificate, or without any.
     fn browser(&self, certified: bool) -> Https {
-        let (cert, key) = (self.pki("admin.crt"), self.pki("admin.key"));
+        let cert = self.pki("admin.crt");
+        let key = self.pki("admin.key");
         let own = certified.then_some((&*cert, &*key));
         Https::new(&self.console, &self.pki("ca.pem"), own)
     }
@@ -112,7 +113,8 @@ fn authority(https: &Https, cookie: &str) -> Value {
 fn an_administrators_certificate_opens_the_console_until_it_is_revoked() {
     let dir = TestDir::new("console-certificate");
     let member = start(&dir);
-    let (plain, certified) = (member.browser(false), member.browser(true));
+    let plain = member.browser(false);
+    let certified = member.browser(true);
     let setup = json!({"code": invitation(&member.server), "password": PASSWORD});
     let ada = session(&post(&plain, "/admin/v1/setup", "", &setup));
 

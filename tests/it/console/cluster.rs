@@ -145,7 +145,8 @@ fn a_follower_s_console_moves_the_leader_and_removes_a_member() {
         let leader = ids.iter().position(is_leader);
         leader.map(|leader| (ids, leader)).ok_or(overview)
     });
-    let (own, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let own = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let mut browser = members[own].browser(&cookie);
 
     let moved = browser.post(

@@ -80,7 +80,8 @@ async fn a_lock_is_released_and_the_next_client_holds_it() {
 
     let lock = wait_for_queue(&mut browser).await;
     assert_eq!(lock["name"]["text"], "deploy");
-    let (first, second) = (&lock["places"][0], &lock["places"][1]);
+    let first = &lock["places"][0];
+    let second = &lock["places"][1];
     assert_eq!(first["lease_id"], "000000000000001a");
     assert_eq!(second["lease_id"], "000000000000002b");
     let renewal = &first["lease"]["renewal"];

@@ -266,7 +266,8 @@ impl Member {
         let keys = keys.lines().filter(|line| line.starts_with("{\"key\""));
         let keys = keys.filter(|line| !line.contains("\"YXBwL"));
         let overview = self.root.get("/admin/v1/overview").body;
-        let (store, raft) = (&overview["now"]["store"], &overview["raft"]);
+        let store = &overview["now"]["store"];
+        let raft = &overview["raft"];
         [
             keys.collect(),
             self.root.get("/admin/v1/users").body,
@@ -286,7 +287,8 @@ fn find_difference(
     let calls = calls.and_then(|calls| calls.parse().ok()).unwrap_or(CALLS);
     (0..calls).find_map(|_| {
         let call = invent_call(document, draw);
-        let (first, second) = (send(here, &call, writes), send(there, &call, writes));
+        let first = send(here, &call, writes);
+        let second = send(there, &call, writes);
         (first != second).then(|| format!("{call:?}\n{first}\n{second}"))
     })
 }

@@ -17,11 +17,9 @@ fn the_api_does_what_its_document_says() {
     };
     let dir = TestDir::new("console-schemathesis");
     let server = options(&dir).start();
-    let (nobody, mut root, mut bob) = (
-        Browser::of(&server),
-        Browser::of(&server),
-        Browser::of(&server),
-    );
+    let nobody = Browser::of(&server);
+    let mut root = Browser::of(&server);
+    let mut bob = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
     add_bob(&server);

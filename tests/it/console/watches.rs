@@ -72,10 +72,8 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
     }
 
     let member = wait_until_late(&mut browser).await;
-    let (clients, slow) = (
-        &member["report"]["clients"],
-        &member["report"]["watches"][0],
-    );
+    let clients = &member["report"]["clients"];
+    let slow = &member["report"]["watches"][0];
     let addresses: Vec<_> = [0, 1]
         .map(|place| &clients[place]["client"]["address"])
         .into();

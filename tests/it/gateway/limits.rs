@@ -16,7 +16,8 @@ fn gateway_calls_share_one_limit_of_open_streams() {
             assert_eq!(stream.head().status, 200);
             stream
         };
-        let (first, _second) = (watch(), watch());
+        let first = watch();
+        let _second = watch();
         let impatient = ["-H", "Grpc-Timeout: 300m", "--data-binary", KEY];
         let answer = Curl::ask(&asked.server, RANGE, &impatient);
         assert_eq!(answer.status, 504, "{answer:?}");

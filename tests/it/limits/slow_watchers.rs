@@ -55,7 +55,8 @@ async fn watch(rpc: &Rpc, from: &str, to: &str) -> Duplex<pb::WatchRequest> {
 async fn write(rpc: &Rpc, begun: Instant, seconds: u64, last: &Arc<AtomicI64>) -> Vec<u64> {
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
-        let (rpc, last) = (rpc.clone(), last.clone());
+        let rpc = rpc.clone();
+        let last = last.clone();
         writers.push(tokio::spawn(async move {
             let mut written = vec![0; GROUPS as usize];
             let gap = Duration::from_micros(1_000_000 * WRITERS / PUTS_PER_SECOND);

@@ -32,7 +32,8 @@ async fn comes_back(dir: &TestDir, server: &Server) {
     let saved = connect(server).await;
     mixed(&saved).await;
     many(&saved, 3000, 50).await;
-    let (file, data) = (dir.path().join("saved.db"), dir.path().join("restored"));
+    let file = dir.path().join("saved.db");
+    let data = dir.path().join("restored");
     let printed = done(&[
         "snapshot",
         "save",
@@ -194,7 +195,8 @@ async fn a_directory_that_holds_something_is_not_restored_into() {
     let dir = TestDir::new("restore-full");
     let file = saved(&dir).await;
     let data = dir.path().join("restored");
-    let (file, directory) = (path(&file), path(&data));
+    let file = path(&file);
+    let directory = path(&data);
     let restore = ["snapshot", "restore", file, "--data-dir", directory];
     done(&restore);
     let identity = data.join("member.json");

@@ -131,7 +131,9 @@ fn files_of_installers_start_this_program_unchanged() {
             fetch(&format!("127.0.0.1:{}", port(*usual)), path);
         }
         let file = |name: &str| keys.join(name).display().to_string();
-        let (ca, cert, key) = (file("ca.crt"), file("client.crt"), file("client.key"));
+        let ca = file("ca.crt");
+        let cert = file("client.crt");
+        let key = file("client.key");
         let with_tls = ["--cacert", &ca, "--cert", &cert, "--key", &key];
         let is_tls = text.contains("client-cert-auth");
         let (scheme, flags) = if is_tls {

@@ -47,7 +47,8 @@ async fn etcd_fails_on_the_directory_until_it_is_converted() {
         return;
     };
     let dir = TestDir::new("both-ways");
-    let (kvorum, data) = (under_the_name_etcd(&dir), dir.path().join("etcd"));
+    let kvorum = under_the_name_etcd(&dir);
+    let data = dir.path().join("etcd");
     let mut old = start_etcd(&etcd, &dir, &[]);
     mixed(&Rpc::connect(&old.url()).await.expect("it is ready")).await;
     let original = content(&old).await;
@@ -77,7 +78,8 @@ async fn a_restore_or_wipe_of_only_etcds_files_is_rejected() {
         return;
     };
     let dir = TestDir::new("partial");
-    let (kvorum, member) = (under_the_name_etcd(&dir), dir.path().join("etcd/member"));
+    let kvorum = under_the_name_etcd(&dir);
+    let member = dir.path().join("etcd/member");
     visit(&etcd, &other, "restored").await;
     visit(&kvorum, &dir, "own").await;
 
@@ -157,7 +159,8 @@ async fn a_takeover_that_was_interrupted_between_its_renames_is_completed() {
         return;
     };
     let dir = TestDir::new("interrupted");
-    let (kvorum, member) = (under_the_name_etcd(&dir), dir.path().join("etcd/member"));
+    let kvorum = under_the_name_etcd(&dir);
+    let member = dir.path().join("etcd/member");
     visit(&etcd, &dir, "value").await;
     visit(&kvorum, &dir, "").await;
 
@@ -178,7 +181,8 @@ async fn a_directory_in_kvorums_own_layout_migrates_also_after_etcd_has_started_
         return;
     };
     let dir = TestDir::new("flat");
-    let (kvorum, data) = (under_the_name_etcd(&dir), dir.path().join("etcd"));
+    let kvorum = under_the_name_etcd(&dir);
+    let data = dir.path().join("etcd");
     let mut options = ServerOptions::new(&dir);
     options.data_dir.clone_from(&data);
     let mut own = options.start();
@@ -208,7 +212,8 @@ async fn an_earlier_takeover_migrates_unless_etcd_has_written_since() {
         return;
     };
     let dir = TestDir::new("nested");
-    let (kvorum, data) = (under_the_name_etcd(&dir), dir.path().join("etcd"));
+    let kvorum = under_the_name_etcd(&dir);
+    let data = dir.path().join("etcd");
     visit(&etcd, &dir, "old").await;
     visit(&kvorum, &dir, "new").await;
     for (from, to) in [

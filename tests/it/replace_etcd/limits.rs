@@ -38,21 +38,24 @@ async fn a_client_with_an_old_password_does_not_block_the_right_one() {
     let dir = TestDir::new("old-password");
     let server = start_etcd(&under_the_name_etcd(&dir), &dir, &["--bcrypt-cost=4"]);
     let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
-    let (name, password) = ("root".to_owned(), "right".to_owned());
+    let name = "root".to_owned();
+    let password = "right".to_owned();
     let user = pb::AuthUserAddRequest {
         name: name.clone(),
         password,
         ..Default::default()
     };
     rpc.call(user).await.expect("user add");
-    let (user, role) = (name.clone(), name.clone());
+    let user = name.clone();
+    let role = name.clone();
     rpc.call(pb::AuthUserGrantRoleRequest { user, role })
         .await
         .expect("grant");
     rpc.call(pb::AuthEnableRequest {}).await.expect("enable");
 
     let login = async |password: &str| {
-        let (name, password) = (name.clone(), password.to_owned());
+        let name = name.clone();
+        let password = password.to_owned();
         rpc.call(pb::AuthenticateRequest { name, password }).await
     };
     let mut codes = Vec::new();

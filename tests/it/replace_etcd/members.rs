@@ -23,7 +23,9 @@ fn start_three_with(etcd: &Path, dir: &TestDir, prepare: impl Fn(usize, &[&str])
     let url = |port: usize| format!("http://127.0.0.1:{}", ports[port]);
     let cluster = [0, 1, 2].map(|n| format!("m{n}={}", url(n + 3))).join(",");
     let members = [0, 1, 2].map(|n| {
-        let (name, client, peer) = (format!("m{n}"), url(n), url(n + 3));
+        let name = format!("m{n}");
+        let client = url(n);
+        let peer = url(n + 3);
         let data_dir = dir.path().join(&name).display().to_string();
         let identity = [
             ["--name", &name],
@@ -53,7 +55,8 @@ async fn all_members_of_an_etcd_have_the_same_copy() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
-    let (first, second) = (TestDir::new("copy-of-one"), TestDir::new("copy-in-three"));
+    let first = TestDir::new("copy-of-one");
+    let second = TestDir::new("copy-in-three");
     let source = start_etcd(&under_the_name_etcd(&first), &first, &[]);
     let rpc = Rpc::connect(&source.url()).await.expect("it is ready");
     for number in 0..1000 {
@@ -61,7 +64,8 @@ async fn all_members_of_an_etcd_have_the_same_copy() {
         rpc.call(changed).await.expect("put");
     }
     let members = start_three(&etcd, &second);
-    let (from, to) = (source.url(), members[0].url());
+    let from = source.url();
+    let to = members[0].url();
     run(&[
         "shadow",
         "--to",
@@ -115,7 +119,8 @@ async fn clients_do_not_move_while_a_member_of_the_copy_is_different_or_gone() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
-    let (first, second) = (TestDir::new("equal-one"), TestDir::new("differ-three"));
+    let first = TestDir::new("equal-one");
+    let second = TestDir::new("differ-three");
     let (source, equal) = start_with_snapshot(&first, ["2", "3"]).await;
     let other = TestDir::new("differ-one");
     let (_, different) = start_with_snapshot(&other, ["2", "9"]).await;
@@ -154,7 +159,8 @@ async fn a_stopped_move_is_undone_though_the_member_that_refused_writes_is_gone(
     let Some(etcd) = reference::etcd() else {
         return;
     };
-    let (first, second) = (TestDir::new("undo-three"), TestDir::new("undo-one"));
+    let first = TestDir::new("undo-three");
+    let second = TestDir::new("undo-one");
     let members = start_three(&etcd, &first);
     let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
     let undone = second.path().join("undone");

@@ -86,7 +86,8 @@ impl Cluster {
 
 /// Kills the members one by one under load. Returns the acknowledged keys with their revisions.
 async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
-    let (count, mut writers) = (Arc::new(AtomicUsize::new(0)), JoinSet::new());
+    let count = Arc::new(AtomicUsize::new(0));
+    let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
         let rpc = Rpc::connect(&members[2].url()).await.expect("it is ready");
         let count = Arc::clone(&count);

@@ -79,7 +79,8 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
             );
         }
         if at > compacted.max(1) && back % 10 == 3 {
-            let (ours, theirs) = (everything(&kvorum, at).await, everything(&etcd, at).await);
+            let ours = everything(&kvorum, at).await;
+            let theirs = everything(&etcd, at).await;
             assert!(ours == theirs, "{name}: history differs at {at}");
         }
     }

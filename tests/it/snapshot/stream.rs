@@ -33,7 +33,8 @@ async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
     many(&rpc, 5000, 500).await;
     let done = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn({
-        let (rpc, done) = (rpc.clone(), done.clone());
+        let rpc = rpc.clone();
+        let done = done.clone();
         async move {
             let mut count = 0;
             while !done.load(Ordering::SeqCst) {

@@ -203,7 +203,8 @@ async fn a_member_survives_a_disk_that_fills_during_flushes() {
             let request = large_put(&format!("k/{round}/{number}"));
             until_async(async || rpc.call(request.clone()).await).await;
         }
-        let (before, filler) = (blocks(), fill(&disk));
+        let before = blocks();
+        let filler = fill(&disk);
         // Enough to start a flush, and little enough to be taken again before its end.
         give_back(&filler, 40 << 20);
         let mut file = File::options()

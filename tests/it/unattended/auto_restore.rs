@@ -54,7 +54,8 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
     let Some(mut site) = Site::new("auto-restore") else {
         return;
     };
-    let (target, data_dir) = (site.path("backups"), site.data_dir(1));
+    let target = site.path("backups");
+    let data_dir = site.data_dir(1);
     fs::create_dir(&target).expect("creates");
     site.flags = vec![format!("--backup-to={}", target.display())];
     site.create_cluster(1, |_| Some("auto".into()));

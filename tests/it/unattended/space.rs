@@ -24,7 +24,8 @@ async fn overwrites_of_twenty_times_the_quota_never_fail() {
 
     let mut writers = tokio::task::JoinSet::new();
     for writer in 0..WRITERS {
-        let (rpc, value) = (rpc.clone(), "x".repeat(VALUE_BYTES));
+        let rpc = rpc.clone();
+        let value = "x".repeat(VALUE_BYTES);
         writers.spawn(async move {
             for _ in 0..20 * QUOTA_BYTES / VALUE_BYTES / WRITERS {
                 rpc.call(put(&format!("k{writer}"), &value))

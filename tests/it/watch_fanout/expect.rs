@@ -24,10 +24,8 @@ pub(super) struct Seen {
 }
 
 pub(super) fn key_name(key: u16) -> String {
-    let (group, number) = (
-        usize::from(key) / KEYS_PER_GROUP,
-        usize::from(key) % KEYS_PER_GROUP,
-    );
+    let group = usize::from(key) / KEYS_PER_GROUP;
+    let number = usize::from(key) % KEYS_PER_GROUP;
     format!("{group:02}/{number:02}")
 }
 

@@ -255,7 +255,8 @@ impl Simulation {
         }
         made.returned_us = now_us;
         made.outcome = Some(outcome.clone());
-        let (client, what) = (made.client, made.what.clone());
+        let client = made.client;
+        let what = made.what.clone();
         self.story.line(now_us, format!("client {client}"), || {
             format!("#{call} gets {}", crate::report::brief_outcome(&outcome))
         });

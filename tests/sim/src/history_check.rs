@@ -226,7 +226,8 @@ impl<'a> Replay<'a> {
         for (at, _) in self.renewals.get(&lease).into_iter().flatten() {
             let made = &self.calls.made[*at];
             if ended_us < made.called_us {
-                let (ended_ms, call) = (ended_us / 1000, describe(*at, made));
+                let ended_ms = ended_us / 1000;
+                let call = describe(*at, made);
                 return wrong(format!(
                     "renewal of a lease that ended at {ended_ms} ms: {call}"
                 ));
@@ -241,7 +242,8 @@ impl<'a> Replay<'a> {
             let made = &self.calls.made[*at];
             let ttl_us = ttl.unsigned_abs() * 1_000_000 * 1_000 / FASTEST_PERMILLE;
             if expired_us + 2_000 < made.called_us + ttl_us {
-                let (expired_ms, call) = (expired_us / 1000, describe(*at, made));
+                let expired_ms = expired_us / 1000;
+                let call = describe(*at, made);
                 return wrong(format!("a lease expired early, at {expired_ms} ms: {call}"));
             }
         }
@@ -320,7 +322,8 @@ pub(crate) fn real_time(calls: &Calls) -> Checked {
     by_call.sort_by_key(|(_, made)| made.called_us);
     by_return.sort_by_key(|(_, made)| made.returned_us);
     let mut returned = by_return.into_iter().peekable();
-    let (mut seen, mut by) = (0, 0);
+    let mut seen = 0;
+    let mut by = 0;
     for (at, made) in by_call {
         while let Some((who, earlier)) = returned.next_if(|(_, e)| e.returned_us < made.called_us) {
             let revision = revision(earlier);

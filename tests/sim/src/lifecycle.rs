@@ -10,7 +10,8 @@ use crate::simulation::{Event, MemberEvent, Simulation};
 impl Simulation {
     /// Starts a member, or tries to.
     pub(crate) fn start(&mut self, id: u64) -> Checked {
-        let (boot, seed) = (self.next_boot, self.dice.any());
+        let boot = self.next_boot;
+        let seed = self.dice.any();
         let Some(member) = self.members.get_mut(&id) else {
             return Ok(());
         };

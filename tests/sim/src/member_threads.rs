@@ -247,7 +247,8 @@ impl Simulation {
             return Ok(());
         };
         let store = running.store.0.borrow();
-        let (applied, digest) = (store.applied().0.0, store.digest());
+        let applied = store.applied().0.0;
+        let digest = store.digest();
         drop(store);
         if applied <= running.told_applied {
             return Ok(());

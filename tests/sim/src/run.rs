@@ -236,7 +236,8 @@ impl Simulation {
                 Err(_) if self.members.get(&id).is_some_and(|m| m.rotten) => continue,
                 Err(e) => return wrong(format!("member {id}: {e}")),
             };
-            let (current, compacted) = (store.current(), store.compacted());
+            let current = store.current();
+            let compacted = store.compacted();
             let got = (current, compacted, hash);
             let wanted = (model.revision(), expected.compact_revision, expected.hash);
             if got != wanted {
@@ -267,7 +268,8 @@ impl Simulation {
 
 /// Hash over everything a store holds, as `HashKV` counts it.
 fn hash(store: &MvccStore) -> Result<u32, BackendError> {
-    let (current, compacted) = (store.current(), store.compacted());
+    let current = store.current();
+    let compacted = store.compacted();
     let mut hasher = KvHasher::new(compacted, current);
     let any_key = store.has_keys_at(current);
     let mut from = 1;

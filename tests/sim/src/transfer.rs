@@ -86,7 +86,8 @@ impl Simulation {
         let Some(mut transfer) = self.transfers.remove(&id) else {
             return Ok(());
         };
-        let (from, to) = (transfer.from, transfer.to);
+        let from = transfer.from;
+        let to = transfer.to;
         let life = |id: u64| {
             self.members
                 .get(&id)
@@ -155,7 +156,8 @@ impl Simulation {
             return Ok(());
         };
 
-        let (snapshot, store) = ((raft, staged.summary()), running.store.clone());
+        let snapshot = (raft, staged.summary());
+        let store = running.store.clone();
         match running.replica.on_snapshot_received(
             MemberId(from),
             snapshot,
@@ -254,7 +256,8 @@ fn refusal(refused: SnapshotChunkError) -> Result<Progress, TransferError> {
 fn swap(running: &mut Running, staged: StagedDatabase, plan: &SimConfig) -> Result<u64, Refusal> {
     let restored = running.state.install(staged)?;
     let (store, machine) = rebuild(&running.state, &restored, plan)?;
-    let (index, term) = (restored.applied, restored.term);
+    let index = restored.applied;
+    let term = restored.term;
     running.compacting = None;
     running.decided = interrupted(&restored);
     *running.store.0.borrow_mut() = store;

@@ -168,7 +168,8 @@ fn issue_18667_all_members_judge_a_transaction_alike() {
             format!("the transaction came to {first:?}")
         })?;
         let state = |p: &AppliedHistory| (p.store.current(), p.store.key_count(), p.store.digest());
-        let (one, other) = (state(&answers), state(&follows));
+        let one = state(&answers);
+        let other = state(&follows);
         must(one == other, || {
             format!("the members differ: {one:?}, {other:?}")
         })

@@ -80,14 +80,14 @@ impl HeatMap {
             .copied()
             .unwrap_or_default();
         let (first, rows) = self.rows();
-        let (width, height) = (WIDTH / COLUMNS as f64, HEIGHT / rows as f64);
+        let width = WIDTH / COLUMNS as f64;
+        let height = HEIGHT / rows as f64;
         for (column, counts) in self.columns.iter().enumerate() {
             for (place, count) in counts.iter().enumerate().filter(|(_, count)| **count > 0) {
-                let (x, y) = (
-                    column as f64 * width,
-                    HEIGHT - (place + 1 - first) as f64 * height,
-                );
-                let (w, h) = (width - GAP, height - GAP);
+                let x = column as f64 * width;
+                let y = HEIGHT - (place + 1 - first) as f64 * height;
+                let w = width - GAP;
+                let h = height - GAP;
                 if let Some(path) = paths.get_mut(shade(*count, most)) {
                     let _ = write!(path, "M{x:.1} {y:.1}h{w:.1}v{h:.1}h-{w:.1}z");
                 }

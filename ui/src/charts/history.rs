@@ -366,11 +366,9 @@ mod tests {
 
     #[test]
     fn figures_of_the_cluster_are_combined_by_time() {
-        let (a, b, off) = (
-            member("a", &[94, 96, 98, 100]),
-            member("b", &[96, 98]),
-            member("c", &[60]),
-        );
+        let a = member("a", &[94, 96, 98, 100]);
+        let b = member("b", &[96, 98]);
+        let off = member("c", &[60]);
         let history = history(vec![a, b, off]);
         let line = combined(&history, ("gets", "b"), |p| p.gets_per_s, |a, b| a + b);
         let gap = (62_000, None);

@@ -249,7 +249,8 @@ mod tests {
 
     #[test]
     fn sizes_have_round_binary_bounds() {
-        let (kib, mib) = (1024.0, 1024.0 * 1024.0);
+        let kib = 1024.0;
+        let mib = 1024.0 * 1024.0;
         for (peak, top) in [
             (0.0, kib),
             (3.0 * kib, 4.0 * kib),

@@ -25,7 +25,8 @@ pub(crate) fn Answered(
         }
     });
     let outdated = move || {
-        let (failure, is_there) = (failure.get(), is_there.get());
+        let failure = failure.get();
+        let is_there = is_there.get();
         failure.filter(|_| is_there).map(|failure| {
             // Constant while requests fail.
             let asked_ms = status.with_untracked(|status| status.asked_ms);

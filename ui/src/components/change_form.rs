@@ -55,7 +55,8 @@ pub(crate) fn ChangeForm(
     let is_kept = kept.is_some();
     let typed = RwSignal::new(kept.unwrap_or_else(|| initial.clone()));
     keep_typed(slot, typed, initial.clone(), &fields);
-    let (busy, failure) = (RwSignal::new(false), RwSignal::new(None));
+    let busy = RwSignal::new(false);
+    let failure = RwSignal::new(None);
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         if busy.get_untracked() {
@@ -63,7 +64,8 @@ pub(crate) fn ChangeForm(
         }
         busy.set(true);
         failure.set(None);
-        let (running, initial) = (run(typed.get_untracked()), initial.clone());
+        let running = run(typed.get_untracked());
+        let initial = initial.clone();
         spawn_local(async move {
             let answer = running.await;
             // Without effect if the page no longer exists.

@@ -38,8 +38,10 @@ fn choices(typed: &str, is_root: bool) -> Vec<(String, String)> {
 
 #[component]
 pub(crate) fn CommandPalette(open: RwSignal<bool>) -> impl IntoView {
-    let (dialog, input) = (NodeRef::<Dialog>::new(), NodeRef::<Input>::new());
-    let (typed, chosen) = (RwSignal::new(String::new()), RwSignal::new(0));
+    let dialog = NodeRef::<Dialog>::new();
+    let input = NodeRef::<Input>::new();
+    let typed = RwSignal::new(String::new());
+    let chosen = RwSignal::new(0);
     let is_root = use_auth().is_root();
     let found = Memo::new(move |_| typed.with(|typed| choices(typed, is_root.get())));
     Effect::new(move || {

@@ -130,7 +130,8 @@ fn Question(
     change: RwSignal<Option<Confirmation>>,
     again: RwSignal<u32>,
 ) -> impl IntoView {
-    let (busy, failure) = (RwSignal::new(false), RwSignal::new(None));
+    let busy = RwSignal::new(false);
+    let failure = RwSignal::new(None);
     let typed = RwSignal::new(String::new());
     let wanted = asked.typed.as_ref().map(|(word, _)| word.clone());
     let unsure = Memo::new(move |_| {

@@ -72,7 +72,8 @@ pub(crate) fn DataTables(
 ) -> impl IntoView {
     repeat_while_open(again, refresh_ms);
     let state = use_repeated_value(question, again, ask);
-    let (status, answer) = (last_answer::status(state), last_answer::answer(state));
+    let status = last_answer::status(state);
+    let answer = last_answer::answer(state);
     let count = Memo::new(move |_| answer.with(|it| it.as_ref().map_or(0, |it| it.len())));
     let card = move |index: usize| {
         let table = Signal::derive(move || {

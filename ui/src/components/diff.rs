@@ -38,7 +38,8 @@ enum LinePart {
 /// Difference of two texts, announced as `label`.
 #[component]
 pub(crate) fn Diff(before: String, after: String, label: &'static str) -> impl IntoView {
-    let (before, after) = (distinct(before), distinct(after));
+    let before = distinct(before);
+    let after = distinct(after);
     if before == after {
         return view! { <p class="absent">"No difference."</p> }.into_any();
     }
@@ -92,7 +93,8 @@ fn compare(before: &str, after: &str) -> Vec<DiffLine> {
     };
     let old: Vec<&str> = before.split_inclusive('\n').collect();
     let new: Vec<&str> = after.split_inclusive('\n').collect();
-    let (mut lines, mut shown) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut shown = 0;
     for group in group_diff_ops(find_changes(&old, &new), CONTEXT) {
         let begin = group.first().map_or(shown, |op| op.old_range().start);
         if begin > shown {
@@ -104,7 +106,8 @@ fn compare(before: &str, after: &str) -> Vec<DiffLine> {
                 lines.extend(removed.map(DiffLine::Same));
                 continue;
             }
-            let (removed, added) = (removed.collect(), new[op.new_range()].iter().map(text));
+            let removed = removed.collect();
+            let added = new[op.new_range()].iter().map(text);
             let (removed, added) = mark_changes(removed, added.collect());
             lines.extend(removed.into_iter().map(DiffLine::Removed));
             lines.extend(added.into_iter().map(DiffLine::Added));
@@ -138,9 +141,11 @@ fn compare_words(old: &str, new: &str) -> (Vec<LinePart>, Vec<LinePart>) {
         let plain = |words: Vec<&str>| vec![LinePart::Plain(words.concat())];
         return (plain(old), plain(new));
     }
-    let (mut removed, mut added) = (Vec::new(), Vec::new());
+    let mut removed = Vec::new();
+    let mut added = Vec::new();
     for op in find_changes(&old, &new) {
-        let (before, after) = (old[op.old_range()].concat(), new[op.new_range()].concat());
+        let before = old[op.old_range()].concat();
+        let after = new[op.new_range()].concat();
         if op.tag() == DiffTag::Equal {
             let parts = shorten(before);
             removed.extend_from_slice(&parts);

@@ -15,15 +15,15 @@ pub(crate) fn FilterBox(
     parameter: &'static str,
     hint: &'static str,
 ) -> impl IntoView {
-    let (location, query, navigate) = (use_location(), use_query(), use_navigate());
+    let location = use_location();
+    let query = use_query();
+    let navigate = use_navigate();
     Effect::new(move || filter.set(query.with(|query| query.get(parameter)).unwrap_or_default()));
     let store = move |_| {
         let text = filter.get_untracked();
         let text = Some(&*text).filter(|text| !text.is_empty());
-        let (path, search) = (
-            location.pathname.get_untracked(),
-            location.search.get_untracked(),
-        );
+        let path = location.pathname.get_untracked();
+        let search = location.search.get_untracked();
         let options = NavigateOptions {
             replace: true,
             scroll: false,

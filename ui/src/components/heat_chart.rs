@@ -67,7 +67,8 @@ pub(crate) fn HeatChart() -> impl IntoView {
 fn choices(history: HistoryContext, chosen: Memo<Option<String>>) -> Memo<Vec<LinkTab<String>>> {
     let location = use_location();
     Memo::new(move |_| {
-        let (path, search) = (location.pathname.get(), location.search.get());
+        let path = location.pathname.get();
+        let search = location.search.get();
         let choice = |member: Option<String>| LinkTab {
             href: replace_parameters(&path, &search, &[(MEMBER, member.as_deref())]),
             chosen: chosen.with(|chosen| *chosen == member),

@@ -21,7 +21,8 @@ pub(crate) fn SpanTabs() -> impl IntoView {
     let location = use_location();
     let span = expect_context::<HistoryContext>().span;
     let choices = Memo::new(move |_| {
-        let (path, search) = (location.pathname.get(), location.search.get());
+        let path = location.pathname.get();
+        let search = location.search.get();
         let choice = |choice: ChartSpan| {
             let name = (choice != ChartSpan::default()).then(|| choice.name());
             LinkTab {

@@ -33,8 +33,10 @@ fn Server() -> impl IntoView {
             identity.with(|it| it.as_ref().map(|it| pick(it).clone()).unwrap_or_default())
         })
     };
-    let (version, member) = (of(|it| &it.version), of(|it| &it.member_name));
-    let (cluster_id, member_id) = (of(|it| &it.cluster_id), of(|it| &it.member_id));
+    let version = of(|it| &it.version);
+    let member = of(|it| &it.member_name);
+    let cluster_id = of(|it| &it.cluster_id);
+    let member_id = of(|it| &it.member_id);
     let uptime = move || {
         let started = identity.with(|it| it.as_ref().map(|it| it.started_unix_ms));
         started.map(|started| format::duration(now.clock_ms.get().saturating_sub(started)))

@@ -162,7 +162,8 @@ fn Readable() -> impl IntoView {
             replace: true,
             ..NavigateOptions::default()
         };
-        let (navigate, to) = (use_navigate(), address.under(&only.bytes()).href());
+        let navigate = use_navigate();
+        let to = address.under(&only.bytes()).href();
         request_animation_frame(move || navigate(&to, options));
     }
     let links: Vec<_> = readable.into_iter().map(link).collect();

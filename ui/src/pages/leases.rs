@@ -39,7 +39,8 @@ pub(crate) fn LeasesPage() -> impl IntoView {
     let parameter = move |name: &str| query.with(|query| query.get(name).unwrap_or_default());
     let is_locks = Memo::new(move |_| parameter("view") == "locks");
     let id = Memo::new(move |_| parameter("id"));
-    let (again, asking) = (RwSignal::new(0), ConfirmContext::provide());
+    let again = RwSignal::new(0);
+    let asking = ConfirmContext::provide();
     let body = move || {
         if is_locks.get() {
             let question = Memo::new(|_| String::new());

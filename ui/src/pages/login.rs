@@ -67,8 +67,10 @@ enum LoginView {
 #[component]
 fn SignIn(certificate: Option<String>) -> impl IntoView {
     let access = use_auth();
-    let (user, password) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let (busy, failure) = (RwSignal::new(false), RwSignal::new(None));
+    let user = RwSignal::new(String::new());
+    let password = RwSignal::new(String::new());
+    let busy = RwSignal::new(false);
+    let failure = RwSignal::new(None);
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         if busy.get_untracked() {
@@ -76,7 +78,8 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
         }
         busy.set(true);
         failure.set(None);
-        let (name, secret) = (user.get_untracked(), password.get_untracked());
+        let name = user.get_untracked();
+        let secret = password.get_untracked();
         spawn_local(async move {
             let answer = api::sign_in(name.trim(), &secret).await;
             busy.set(false);

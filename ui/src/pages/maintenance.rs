@@ -34,7 +34,8 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
     });
     let asking = ConfirmContext::provide();
     let changed = RwSignal::new(0);
-    let (alarms, room) = (RwSignal::new(0), RwSignal::new(0));
+    let alarms = RwSignal::new(0);
+    let room = RwSignal::new(0);
     let live = use_live().live;
     let raised = Memo::new(move |_| {
         live.with(|live| live.overview.as_ref().map_or(0, |it| it.alarms.len()))
@@ -71,7 +72,8 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
 /// Form for the number of revisions that one of the compactions keeps.
 #[component]
 fn KeepForm(keep: Memo<String>) -> impl IntoView {
-    let (typed, navigate) = (RwSignal::new(keep.get_untracked()), use_navigate());
+    let typed = RwSignal::new(keep.get_untracked());
+    let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         let options = NavigateOptions {

@@ -85,7 +85,8 @@ pub(crate) fn MembersPage() -> impl IntoView {
 /// Says why nothing can be changed by this user, or on a console without login.
 #[component]
 fn NoLogin() -> impl IntoView {
-    let (who, is_root) = (use_auth().who(), use_auth().is_root());
+    let who = use_auth().who();
+    let is_root = use_auth().is_root();
     move || {
         match (who.with(Option::is_some), is_root.get()) {
         (true, true) => None,

@@ -50,7 +50,8 @@ fn SettingsInForce() -> impl IntoView {
         (in_force::DIFFERENT, "Different"),
     ];
     let only = choices("only", fixed(&options));
-    let (filter, again) = (RwSignal::new(String::new()), RwSignal::new(0));
+    let filter = RwSignal::new(String::new());
+    let again = RwSignal::new(0);
     let asking = ConfirmContext::provide();
     view! {
         <div class="toolbar">
@@ -72,7 +73,8 @@ fn fixed(options: &[(&str, &str)]) -> Signal<Options> {
 
 /// Returns links that set a parameter of the address. An empty value removes it.
 fn choices(parameter: &'static str, options: Signal<Options>) -> Memo<Vec<LinkTab<String>>> {
-    let (search, query) = (use_location().search, use_query());
+    let search = use_location().search;
+    let query = use_query();
     Memo::new(move |_| {
         let chosen = query.with(|query| query.get(parameter)).unwrap_or_default();
         let link = |(value, label): (String, String)| {

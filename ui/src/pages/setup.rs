@@ -90,8 +90,10 @@ pub(crate) fn SetupPage() -> impl IntoView {
 fn SetUp(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoView {
     let access = use_auth();
     let user = RwSignal::new(link.user.clone());
-    let (password, again) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
-    let (busy, failure) = (RwSignal::new(false), RwSignal::new(None));
+    let password = RwSignal::new(String::new());
+    let again = RwSignal::new(String::new());
+    let busy = RwSignal::new(false);
+    let failure = RwSignal::new(None);
     let navigate = StoredValue::new_local(use_navigate());
     let submit = move |event: SubmitEvent| {
         event.prevent_default();

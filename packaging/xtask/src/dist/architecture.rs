@@ -152,7 +152,8 @@ mod tests {
     fn packages_are_for_the_processor_of_the_server() {
         let dir = std::env::temp_dir().join(format!("kvorum-dist-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("a directory");
-        let (server, image) = (dir.join("kvorum"), dir.join("image"));
+        let server = dir.join("kvorum");
+        let image = dir.join("image");
         for (machine, name) in [(EM_X86_64, "amd64"), (EM_AARCH64, "arm64")] {
             fs::write(&server, program(machine, PT_LOAD)).expect("a server");
             container_image::write(Image::Kvorum, &server, "1", 0, &image).expect("an image");

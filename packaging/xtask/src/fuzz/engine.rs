@@ -61,7 +61,8 @@ impl Run<'_> {
             fs::create_dir_all(&path).with_context(|| format!("make {}", path.display()))?;
             Ok(path)
         };
-        let (seeds, crashes) = (fresh("seeds")?, fresh("crashes")?);
+        let seeds = fresh("seeds")?;
+        let crashes = fresh("crashes")?;
         // What earlier runs have found stays, and is where this one begins.
         let corpus = self.folder.join("corpus").join(self.target);
         fs::create_dir_all(&corpus).with_context(|| format!("make {}", corpus.display()))?;
@@ -110,7 +111,8 @@ impl Run<'_> {
 
 /// Waits for the end. Returns the exit status and the resident memory after reading the seeds and at the end, MiB.
 fn watch(child: &mut Child, begun: Instant) -> Result<(ExitStatus, u64, u64)> {
-    let (mut first, mut last) = (0, 0);
+    let mut first = 0;
+    let mut last = 0;
     loop {
         if let Some(status) = child.try_wait().context("wait for the fuzzer")? {
             return Ok((status, if first == 0 { last } else { first }, last));

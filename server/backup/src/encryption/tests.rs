@@ -27,7 +27,8 @@ fn decrypt_parts(
     size: usize,
     keys: &DecryptionKeys,
 ) -> Result<Vec<u8>, EncryptionError> {
-    let (mut decryptor, mut content) = (Decryptor::new(keys), Vec::new());
+    let mut decryptor = Decryptor::new(keys);
+    let mut content = Vec::new();
     for part in file.chunks(size) {
         content.extend_from_slice(&decryptor.update(part)?);
     }

@@ -11,7 +11,8 @@ const PREDICTABLE_S: u64 = 365 * 86_400;
 /// Explains who took over from whom, why, and how long nobody led.
 #[must_use]
 pub fn explain_leader_change(change: &LeaderChange) -> String {
-    let (leader, previous) = (&change.leader, &change.previous);
+    let leader = &change.leader;
+    let previous = &change.previous;
     let what = match previous.as_str() {
         "" => format!("{leader} became the leader"),
         _ if previous == leader => format!("{leader} was elected again"),

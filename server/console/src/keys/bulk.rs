@@ -321,7 +321,8 @@ async fn begin(
     kind: BulkChangeKind,
     wish: BulkChangeRequest,
 ) -> Result<Response, ApiError> {
-    let (prefix, revision) = (bytes("prefix", &wish.prefix)?, wish.revision);
+    let prefix = bytes("prefix", &wish.prefix)?;
+    let revision = wish.revision;
     if revision < 1 {
         return Err(ApiError::invalid(format!(
             "revision is {revision}; it must be one that was read"

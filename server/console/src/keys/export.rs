@@ -118,7 +118,8 @@ impl Export {
                 self.list().await?;
                 continue;
             };
-            let (store, by) = (&*self.console.source, self.caller.auth_info());
+            let store = &*self.console.source;
+            let by = self.caller.auth_info();
             let line = FileLine {
                 key: base64::encode(&kv.key),
                 lease: kv.lease,

@@ -61,10 +61,8 @@ async fn receive(
     size: u64,
     seen: Option<i64>,
 ) -> Result<Option<BulkChange>, ApiError> {
-    let (store, current) = (
-        &*console.source,
-        console.source.overview().now.store.revision,
-    );
+    let store = &*console.source;
+    let current = console.source.overview().now.store.revision;
     let Some(seen) = seen else {
         let about = (&b""[..], current);
         let permit = BulkPermit::begin(console, author, BulkChangeKind::Compare, about, size)?;

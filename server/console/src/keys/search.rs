@@ -23,7 +23,8 @@ pub(crate) async fn search(
     Extension(caller): Extension<Caller>,
     query: Result<Query<SearchQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let (store, by) = (&*console.source, caller.auth_info());
+    let store = &*console.source;
+    let by = caller.auth_info();
     let mut request = parameters(query)?.parse()?;
     let mut total = None;
     if request.from.is_empty() {
@@ -44,7 +45,8 @@ pub(crate) async fn outline(
     Extension(caller): Extension<Caller>,
     query: Result<Query<KeysQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let (store, by) = (&*console.source, caller.auth_info());
+    let store = &*console.source;
+    let by = caller.auth_info();
     let request = parameters(query)?.parse()?;
     let prefix = request.prefix.clone();
     let outline = store.outline(by.clone(), request).await?;

@@ -12,7 +12,8 @@ use crate::store::member::MemberStoreAccess;
 
 impl LeaseAccess for MemberStoreAccess {
     fn locks(&self, by: AuthInfo) -> BoxFuture<'_, Result<LockReport, Error>> {
-        let (handle, by) = (self.handle.clone(), self.current(by));
+        let handle = self.handle.clone();
+        let by = self.current(by);
         Box::pin(async move {
             // Visits every key.
             let report = tokio::task::spawn_blocking(move || handle.lock_report(&by));
@@ -35,7 +36,8 @@ impl LeaseAccess for MemberStoreAccess {
         id: i64,
     ) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let (by, client) = (self.current(by), Arc::new(client));
+            let by = self.current(by);
+            let client = Arc::new(client);
             let request = pb::LeaseKeepAliveRequest { id };
             let renewed = self.handle.lease_keep_alive(&by, &client, request).await?;
             match renewed.ttl {

@@ -142,7 +142,8 @@ pub(crate) async fn grant(
         let text = format!("ttl_s is {ttl_s}; it must be a number of seconds from 1");
         return Err(ApiError::invalid(text));
     }
-    let (source, by) = (Arc::clone(&console.source), caller.auth_info());
+    let source = Arc::clone(&console.source);
+    let by = caller.auth_info();
     let granted = async move { source.grant_lease(by, id, ttl_s).await.map(lease_id_text) };
     let attempt = AuditRecord {
         what: "lease granted",
@@ -165,7 +166,8 @@ pub(crate) async fn keep_alive(
         user: caller.user().unwrap_or_default().to_owned(),
         user_agent: "console".to_owned(),
     };
-    let (source, by) = (Arc::clone(&console.source), caller.auth_info());
+    let source = Arc::clone(&console.source);
+    let by = caller.auth_info();
     let renewed = async move {
         let renewed = source.renew_lease(by, client, id).await;
         renewed.map(|()| String::new())
@@ -185,7 +187,8 @@ pub(crate) async fn revoke(
     Posted(wish): Posted<LeaseRef>,
 ) -> Result<Response, ApiError> {
     let id = parse(&wish.id)?;
-    let (source, by) = (Arc::clone(&console.source), caller.auth_info());
+    let source = Arc::clone(&console.source);
+    let by = caller.auth_info();
     let revoked = async move {
         let keys = source.revoke_lease(by, id).await?;
         Ok(name_keys(&keys))

@@ -197,7 +197,8 @@ impl Gate {
         peer: &ConnectionInfo,
     ) -> Result<Session, ApiError> {
         self.wanted()?;
-        let (password, from) = (Password::new(secret.0), (headers, peer));
+        let password = Password::new(secret.0);
+        let from = (headers, peer);
         let wrong = "the name or the password is wrong";
         let hash = self.check_password(&user, password, peer, wrong).await?;
         self.open(&user, &hash, LoginMethod::Password, from).await
@@ -229,7 +230,8 @@ impl Gate {
     /// Returns the user of a setup link if it is valid.
     pub(super) fn link(&self, code: &Secret) -> Result<SetupLinkCheckResponse, ApiError> {
         self.wanted()?;
-        let (console, users) = (self.users.console(), self.users.users());
+        let console = self.users.console();
+        let users = self.users.users();
         let link = console.link(&digest(code.0.as_bytes()), &users, self.users.now_ms());
         // A clock that was ahead has dated a link that lasts this long.
         let link =
@@ -277,7 +279,8 @@ impl Gate {
         user: &str,
         (headers, peer): (&HeaderMap, &ConnectionInfo),
     ) -> Result<Session, ApiError> {
-        let (current, new) = (Password::new(change.current.0), Password::new(change.new.0));
+        let current = Password::new(change.current.0);
+        let new = Password::new(change.new.0);
         password::check(&new, user)?;
         let wrong = "the current password is wrong";
         let old_hash = self.check_password(user, current, peer, wrong).await?;

@@ -70,7 +70,8 @@ fn make_integers(value: &mut Value) {
 /// Returns `true` if the body is declared as JSON, which forms of other sites cannot do without a CORS preflight.
 pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     let mut declared = headers.get_all(header::CONTENT_TYPE).iter();
-    let (first, second) = (declared.next(), declared.next());
+    let first = declared.next();
+    let second = declared.next();
     let kind = first.and_then(|kind| kind.to_str().ok());
     let kind = kind.map(|kind| kind.split(';').next().unwrap_or_default().trim());
     second.is_none() && kind.is_some_and(|kind| kind.eq_ignore_ascii_case("application/json"))

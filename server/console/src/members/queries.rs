@@ -175,7 +175,8 @@ fn read<T: DeserializeOwned>(answer: serde_json::Value) -> Result<T, String> {
 pub async fn serve_queries(handle: MemberHandle, program: ProgramAccess) {
     let mut queries = handle.console_queries();
     while let Some(asked) = queries.recv().await {
-        let (handle, program) = (handle.clone(), program.clone());
+        let handle = handle.clone();
+        let program = program.clone();
         tokio::spawn(async move {
             let answer: QueryResult = match serde_json::from_slice(&asked.query) {
                 Ok(query) => answer(&handle, &program, query).await,

@@ -200,10 +200,8 @@ impl StoreAccess for MemberStoreAccess {
         request: ListRequest,
     ) -> BoxFuture<'_, Result<ListingOutline, StoreError>> {
         Box::pin(async move {
-            let (by, listing) = (
-                self.current(by),
-                (&request.prefix[..], &request.delimiter[..]),
-            );
+            let by = self.current(by);
+            let listing = (&request.prefix[..], &request.delimiter[..]);
             let outline = self.handle.outline_prefix(&by, listing, request.revision);
             outline.await.map_err(refusal)
         })
@@ -214,7 +212,8 @@ impl StoreAccess for MemberStoreAccess {
         by: AuthInfo,
         request: SearchRequest,
     ) -> BoxFuture<'_, Result<SearchPage, StoreError>> {
-        let (handle, by) = (self.handle.clone(), self.current(by));
+        let handle = self.handle.clone();
+        let by = self.current(by);
         // Reads values from disk, and compares them all.
         let search = move || listing::search(&handle, &by, request);
         Box::pin(blocking(search))
@@ -258,7 +257,8 @@ impl StoreAccess for MemberStoreAccess {
         key: Vec<u8>,
         limit: usize,
     ) -> BoxFuture<'_, Result<KeyRevisions, StoreError>> {
-        let (handle, by) = (self.handle.clone(), self.current(by));
+        let handle = self.handle.clone();
+        let by = self.current(by);
         // Versions that are not in memory are read from disk one by one.
         Box::pin(blocking(move || past(&handle, &by, &key, limit)))
     }

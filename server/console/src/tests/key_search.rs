@@ -10,7 +10,9 @@ async fn search(query: &str) -> (Vec<String>, u64, Option<u64>) {
     let console = console();
     let first = format!("/admin/v1/keys/search?{query}");
     let mut page: KeySearchPage = ask(&console, &first, &[]).await.json();
-    let (total, mut searched, mut found) = (page.total, page.searched, Vec::new());
+    let total = page.total;
+    let mut searched = page.searched;
+    let mut found = Vec::new();
     loop {
         let text = |row: &kvorum_console_api::KeySummary| {
             row.key.text.clone().expect("test keys are text")

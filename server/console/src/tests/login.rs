@@ -247,7 +247,8 @@ async fn a_password_opens_a_session_and_signing_out_ends_it() {
 #[tokio::test]
 async fn a_new_password_ends_the_other_sessions() {
     let console = ConsoleWithLogin::with_ada().await;
-    let (mut here, mut there) = (console.browser(), console.browser());
+    let mut here = console.browser();
+    let mut there = console.browser();
     here.sign_in("ada", PASSWORD).await;
     there.sign_in("ada", PASSWORD).await;
     let old = here.cookie.clone();
@@ -407,7 +408,8 @@ async fn events_come_in_pages() {
         let op = kvorum_proto::kvorumpb::console_op::Op::Audit(event);
         assert_eq!(console.users.run(op), Ok(()));
     }
-    let (mut path, mut seen) = ("/admin/v1/audit".to_owned(), Vec::new());
+    let mut path = "/admin/v1/audit".to_owned();
+    let mut seen = Vec::new();
     loop {
         let audit: AuditPage = browser.get(&path).await.json();
         seen.extend(audit.events.iter().map(|event| event.number));
@@ -432,7 +434,8 @@ async fn an_open_stream_ends_with_its_session() {
     let response = console.router.clone().oneshot(request).await;
     let response = response.expect("the router cannot fail");
     assert_eq!(response.status(), StatusCode::OK);
-    let (mut body, mut rest) = (response.into_body().into_data_stream(), String::new());
+    let mut body = response.into_body().into_data_stream();
+    let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
     browser.post("/admin/v1/logout", json!({})).await;
     while next_event(&mut body, &mut rest).await.is_some() {}

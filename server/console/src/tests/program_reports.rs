@@ -11,7 +11,8 @@ const LOG: &str = "/admin/v1/log";
 async fn administrators_read_the_settings_and_logs_of_all_members() {
     let console = ConsoleWithLogin::with_ada().await;
     console.users.add("bob", PASSWORD, ("app", "app/"));
-    let (mut browser, mut limited) = (console.browser(), console.browser());
+    let mut browser = console.browser();
+    let mut limited = console.browser();
     limited.sign_in("bob", PASSWORD).await;
     for path in [SETTINGS, LOG, "/admin/v1/backups"] {
         let stranger = browser.get(path).await;

@@ -138,7 +138,9 @@ async fn a_tail_shows_each_change_with_the_value_before_and_says_what_it_skips()
     for number in 0..1000 {
         memory.put(b"app/a", format!("{number}").as_bytes());
     }
-    let (mut seen, mut skipped, mut last) = (0, 0, String::new());
+    let mut seen = 0;
+    let mut skipped = 0;
+    let mut last = String::new();
     while last != "999" {
         let message = next(&mut single).await;
         assert!(message.events.len() <= 50);

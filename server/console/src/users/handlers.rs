@@ -68,7 +68,8 @@ pub(crate) async fn access(
             .map(view)
             .ok_or_else(|| refusal(Error::UserNotFound))
     };
-    let (read, write) = (decide(KeyAccess::Read)?, decide(KeyAccess::Write)?);
+    let read = decide(KeyAccess::Read)?;
+    let write = decide(KeyAccess::Write)?;
     Ok(json_response(&AccessResponse {
         keys: key_range(&range.key, &range.range_end),
         read,

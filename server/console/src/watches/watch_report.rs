@@ -59,7 +59,8 @@ fn describe(watch: &ClientWatch) -> String {
 
 fn summary(watch: &ClientWatch, client: usize) -> WatchSummary {
     let status = &watch.status;
-    let (key, end) = (&status.first_key, &status.range_end);
+    let key = &status.first_key;
+    let end = &status.range_end;
     let start = |bytes| ByteString::new(beginning(bytes, KEY_BYTES_MAX));
     WatchSummary {
         id: watch.id.to_string(),

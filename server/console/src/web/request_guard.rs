@@ -209,7 +209,8 @@ impl RequestGuard {
     /// Returns the host of a request, which must be this console.
     fn host(&self, request: &Request, peer: &ConnectionInfo) -> Result<String, ApiError> {
         let mut named = request.headers().get_all(header::HOST).iter();
-        let (first, second) = (named.next(), named.next());
+        let first = named.next();
+        let second = named.next();
         let authority = request
             .uri()
             .authority()
@@ -249,7 +250,8 @@ impl RequestGuard {
         }
         let own = format!("{}{authority}", self.scheme());
         let mut origins = headers.get_all(header::ORIGIN).iter();
-        let (origin, second) = (origins.next(), origins.next());
+        let origin = origins.next();
+        let second = origins.next();
         let origin = origin.and_then(|origin| origin.to_str().ok());
         if second.is_some() || !origin.is_some_and(|origin| origin.eq_ignore_ascii_case(&own)) {
             return forbidden("changes need the header Origin with this console's own address");

@@ -487,7 +487,8 @@ pub(crate) fn authorize_route(method: &Method, path: &str, caller: &Caller) -> R
         let rule = rules.find(|rule| rule.path == path && rule.method == method);
         rule.map(|rule| rule.access)
     };
-    let (get, post) = (access(Method::GET), access(Method::POST));
+    let get = access(Method::GET);
+    let post = access(Method::POST);
     let wanted = match *method {
         Method::GET | Method::HEAD => get,
         Method::POST => post,

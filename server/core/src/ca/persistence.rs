@@ -53,7 +53,8 @@ impl CaState {
         let Some(name) = key.strip_prefix(PREFIX) else {
             return false;
         };
-        let (table, value) = (name.split('/').next(), value.clone());
+        let table = name.split('/').next();
+        let value = value.clone();
         match table.unwrap_or_default() {
             "head" => self.metadata = CaMetadata::decode(value).unwrap_or_default(),
             "root" => {
@@ -89,10 +90,12 @@ impl CaState {
         let mut writes = vec![head];
         writes.extend(self.roots.iter().map(|(id, row)| Key::Root(*id).put(row)));
         writes.extend(self.tokens.iter().map(|(id, row)| Key::Token(id).put(row)));
-        let (certificates, members) = (self.certificates.iter(), self.member_statuses.iter());
+        let certificates = self.certificates.iter();
+        let members = self.member_statuses.iter();
         writes.extend(certificates.map(|(serial, row)| Key::Certificate(serial).put(row)));
         writes.extend(members.map(|(id, row)| Key::MemberStatus(*id).put(row)));
-        let (serials, users) = (self.revoked_serials.iter(), self.revoked_users.iter());
+        let serials = self.revoked_serials.iter();
+        let users = self.revoked_users.iter();
         writes.extend(serials.map(|(serial, row)| Key::RevokedSerial(serial).put(row)));
         writes.extend(users.map(|(user, row)| Key::RevokedUser(user).put(row)));
         writes

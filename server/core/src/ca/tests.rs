@@ -390,7 +390,8 @@ fn random_changes_never_admit_two_requests_per_token() {
         for _ in 0..200 {
             cluster.now += random.roll(120).cast_signed();
             let op = random.op(&cluster);
-            let (before, stage) = (cluster.ca.clone(), cluster.stage());
+            let before = cluster.ca.clone();
+            let stage = cluster.stage();
             let reply = cluster.apply(op.clone());
             match (&op, &reply) {
                 (Op::TokenCreate(t), Ok(_)) => drop(let_in.remove(&t.id)),

@@ -109,7 +109,8 @@ impl ConsoleTxn<'_> {
     /// Appends an event, and removes the oldest of its kind above the limit.
     pub(super) fn push(&mut self, kind: EventKind, event: AuditEvent) {
         let row = |number: u64| format!("{number:016x}");
-        let (event, table) = (self.prepare_event(event), table(kind));
+        let event = self.prepare_event(event);
+        let table = table(kind);
         self.put_row(table, &row(event.number), &event);
         let Some(events) = self.console_store.events.get_mut(kind as usize) else {
             return;

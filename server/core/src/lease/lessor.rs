@@ -172,11 +172,9 @@ impl Lessor {
             ttl_s: ttl_s.max(self.ttl_min_s),
             ..Lease::default()
         };
-        let (ttl_s, write, ttl_ms) = (
-            lease.ttl_s,
-            lease.to_metadata_write(id),
-            lease.initial_ttl_ms(),
-        );
+        let ttl_s = lease.ttl_s;
+        let write = lease.to_metadata_write(id);
+        let ttl_ms = lease.initial_ttl_ms();
         self.leases.insert(id, lease);
         if self.primary {
             self.set_deadline(id, Some(now_ms.saturating_add(ttl_ms)));
@@ -226,7 +224,8 @@ impl Lessor {
         if lease.is_expiring || lease.expires_ms.is_some_and(|at| at <= now_ms) {
             return RenewResult::Expiring;
         }
-        let (ttl_s, clear_checkpoint) = (lease.ttl_s, lease.remaining_s > 0);
+        let ttl_s = lease.ttl_s;
+        let clear_checkpoint = lease.remaining_s > 0;
         let ttl_ms = u64::try_from(ttl_s)
             .unwrap_or_default()
             .saturating_mul(1000);

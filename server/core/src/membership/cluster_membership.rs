@@ -157,7 +157,8 @@ impl ClusterMembership {
         change: &kvorumpb::MemberChange,
         writes: &mut Vec<MetadataWrite>,
     ) -> Result<Vec<pb::Member>, Error> {
-        let (mut after, mut new_writes) = (self.clone(), Vec::new());
+        let mut after = self.clone();
+        let mut new_writes = Vec::new();
         for op in &change.ops {
             after.apply_op(op.op.as_ref(), &mut new_writes)?;
         }

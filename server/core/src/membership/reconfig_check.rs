@@ -39,7 +39,8 @@ pub fn check_connections(
     change: &kvorumpb::MemberChange,
     context: &ReconfigContext,
 ) -> Result<(), Error> {
-    let (mut after, mut unused_writes) = (members.clone(), Vec::new());
+    let mut after = members.clone();
+    let mut unused_writes = Vec::new();
     for op in change.ops.iter().map(|op| op.op.as_ref()) {
         match op {
             Some(Op::Add(_)) => context.check_add(&after, false)?,
@@ -62,7 +63,8 @@ pub fn check(
     change: &kvorumpb::MemberChange,
     context: &ReconfigContext,
 ) -> Result<(), Error> {
-    let (mut after, mut unused_writes) = (members.clone(), Vec::new());
+    let mut after = members.clone();
+    let mut unused_writes = Vec::new();
     for op in &change.ops {
         let op = op.op.as_ref();
         match op {

@@ -23,7 +23,8 @@ impl PeerUrl {
     /// Returns `MemberBadUrls` if the URL is invalid.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let (scheme, rest) = text.trim().split_once(':').ok_or(Error::MemberBadUrls)?;
-        let (scheme, authority) = (scheme.to_ascii_lowercase(), rest.strip_prefix("//"));
+        let scheme = scheme.to_ascii_lowercase();
+        let authority = rest.strip_prefix("//");
         let path = authority.unwrap_or(rest);
         if matches!(scheme.as_str(), "unix" | "unixs") && !path.is_empty() {
             return Ok(Self {
@@ -93,7 +94,8 @@ impl std::fmt::Display for PeerUrl {
             return write!(f, "{scheme}://{}", self.host);
         }
         let scheme = if self.is_https { "https" } else { "http" };
-        let (host, port) = (&self.host, self.port);
+        let host = &self.host;
+        let port = self.port;
         if host.contains(':') {
             write!(f, "{scheme}://[{host}]:{port}")
         } else {

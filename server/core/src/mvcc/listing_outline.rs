@@ -75,7 +75,8 @@ impl OutlineScan {
     /// # Errors
     /// Returns `Compacted` if the revision was compacted since the start.
     pub fn page(&mut self, store: &MvccStore) -> Result<bool, Error> {
-        let (outline, group) = (&mut self.outline, &mut self.group);
+        let outline = &mut self.outline;
+        let group = &mut self.group;
         let mut last = None;
         let more = self.scan.page(store, |live| {
             if let Some((prefix, visited)) = group

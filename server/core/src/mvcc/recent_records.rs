@@ -87,7 +87,8 @@ impl RecentRecords {
         }
         let high = high.min(self.records.len());
         let span = self.records.range(low.min(high)..high);
-        let (mut a, mut b) = (0, span.len());
+        let mut a = 0;
+        let mut b = span.len();
         while a < b {
             let middle = usize::midpoint(a, b);
             if self

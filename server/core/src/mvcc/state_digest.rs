@@ -60,7 +60,8 @@ impl StateDigest {
     fn add_word(&mut self, word: u64) {
         let product = u128::from(self.0 ^ 0xa076_1d64_78bd_642f ^ word)
             * u128::from(self.0.rotate_left(32) ^ 0xe703_7ed1_a0b4_28db);
-        let (low, high) = (product & u128::from(u64::MAX), product >> 64);
+        let low = product & u128::from(u64::MAX);
+        let high = product >> 64;
         self.0 = self.0.rotate_left(17)
             ^ u64::try_from(low).unwrap_or(0)
             ^ u64::try_from(high).unwrap_or(0)

@@ -85,7 +85,8 @@ fn compaction_keeps_records_for_reads_and_watches_at_its_revision() {
         key
     };
     let compact = |at: i64| {
-        let (mut key, mut removed) = (history(), Vec::new());
+        let mut key = history();
+        let mut removed = Vec::new();
         let predicted = key.unneeded_changes(at);
         assert!(!key.compact(at, &mut removed));
         assert_eq!(predicted, removed.len(), "at {at}");
@@ -280,7 +281,9 @@ fn members_that_imported_at_different_entries_agree_from_the_first_corruption_ch
             op: Some(Op::DigestCheck(CorruptionCheck {})),
             ..Command::default()
         };
-        let (index, term, now_ms) = (9, 1, 0);
+        let index = 9;
+        let term = 1;
+        let now_ms = 0;
         machine
             .apply(
                 &mut store,

@@ -25,7 +25,8 @@ impl RaftNode {
 
     /// Returns the peers whose next entry is only on disk.
     fn peers_behind_memory(&self) -> Vec<u64> {
-        let (raft, evicted) = (&self.raw.raft, &self.raw.store().evicted);
+        let raft = &self.raw.raft;
+        let evicted = &self.raw.store().evicted;
         let on_disk = evicted.first()..=evicted.last();
         let peers = raft
             .prs()
@@ -41,7 +42,8 @@ impl RaftNode {
     /// that is under way.
     #[must_use]
     pub fn log_retention(&self, is_connected: impl Fn(MemberId) -> bool) -> LogRetention {
-        let (raft, mut retention) = (&self.raw.raft, LogRetention::default());
+        let raft = &self.raw.raft;
+        let mut retention = LogRetention::default();
         if raft.state != StateRole::Leader {
             return retention;
         }

@@ -43,7 +43,8 @@ pub(super) struct MemStorage {
 impl MemStorage {
     pub(super) fn new(start: RaftStart) -> Result<Self, String> {
         let conf_state = convert::decode_conf_state(&start.conf_state)?;
-        let (applied, term) = (start.applied.0, start.applied_term.0);
+        let applied = start.applied.0;
+        let term = start.applied_term.0;
         let mut entries = VecDeque::from(start.entries);
         let mut previous = (applied, term);
         if entries.iter().any(|e| (e.index, e.term) == previous) {

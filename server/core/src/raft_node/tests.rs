@@ -30,7 +30,9 @@ fn node(start: RaftStart) -> RaftNode {
 
 /// Completes all writes immediately. Returns the log batches and the committed entries.
 fn run_until_idle(node: &mut RaftNode) -> (Vec<LogBatch>, Vec<Entry>) {
-    let (mut ready, mut batches, mut committed) = (Ready::default(), Vec::new(), Vec::new());
+    let mut ready = Ready::default();
+    let mut batches = Vec::new();
+    let mut committed = Vec::new();
     while node.ready(&mut ready) {
         let appends = std::mem::take(&mut ready.log_batches);
         for group in &appends {

@@ -152,7 +152,9 @@ impl PendingRequests {
             floor,
             asks: Vec::new(),
         };
-        let (mut messages, mut message, mut bytes) = (Vec::new(), empty(), 0);
+        let mut messages = Vec::new();
+        let mut message = empty();
+        let mut bytes = 0;
         for (sequence, pending) in requests {
             let request = self.to_forwarded(sequence, pending);
             let len = request.encoded_len();

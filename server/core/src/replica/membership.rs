@@ -298,7 +298,8 @@ impl Replica {
     /// Publishes this member's name and client URLs if they have changed, and its incarnation.
     pub(super) fn publish_attributes(&mut self, now_ms: u64) {
         self.membership.publish_at_ms = now_ms + self.options.election_timeout_ms;
-        let (o, id) = (&self.membership.options, self.id());
+        let o = &self.membership.options;
+        let id = self.id();
         let members = self.state_machine.members();
         let context = members.get(id);
         let is_learner = context.is_some_and(|m| m.is_learner);
@@ -325,7 +326,8 @@ impl Replica {
     /// Updates the cluster version if all members support a newer one, or if it is not set yet.
     pub(super) fn update_cluster_version(&mut self, now_ms: u64) {
         self.membership.version_at_ms = now_ms + VERSION_INTERVAL_MS;
-        let (m, own) = (&self.membership, self.id());
+        let m = &self.membership;
+        let own = self.id();
         let version_of = |id: MemberId| {
             if id == own {
                 Some(m.options.version.as_str())

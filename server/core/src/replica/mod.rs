@@ -128,7 +128,8 @@ impl Replica {
         start: RaftStart,
         state_machine: StateMachine,
     ) -> Result<Self, String> {
-        let (applied, applied_term) = (start.applied, start.applied_term);
+        let applied = start.applied;
+        let applied_term = start.applied_term;
         let mut node = RaftNode::new(options.node, start)?;
         node.trim(applied, options.tail_bytes);
         let mut reads = ReadIndexQueue::new(options.node.id, options.session);
@@ -431,10 +432,8 @@ impl Replica {
                 out.log_batches.push(batch);
             }
         }
-        let (messages, snapshots) = (
-            std::mem::take(&mut self.ready.messages),
-            std::mem::take(&mut self.ready.snapshots),
-        );
+        let messages = std::mem::take(&mut self.ready.messages);
+        let snapshots = std::mem::take(&mut self.ready.snapshots);
         self.send_raft(messages, snapshots, now_ms, out);
         out.log_read = out.log_read.or_else(|| self.node.take_log_read());
         for (context, index) in std::mem::take(&mut self.ready.reads) {

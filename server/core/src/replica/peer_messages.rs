@@ -82,7 +82,8 @@ impl Replica {
     ) -> Result<(), MessageError> {
         match message.body {
             Some(Body::Raft(mut raft)) => {
-                let (kind, report) = (raft.kind, raft.election.take());
+                let kind = raft.kind;
+                let report = raft.election.take();
                 // A member that is asked to take over gives up its leader at once.
                 let was_leader = self.node.leadership().leader == from.0;
                 self.receive_raft(from, raft, out)?;

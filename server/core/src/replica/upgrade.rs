@@ -44,7 +44,8 @@ impl Replica {
 
     /// Returns the highest level that this member and its connected peers support, and `true` if all are connected.
     fn common_level(&self) -> (FeatureLevel, bool) {
-        let (mut common, mut is_complete) = (self.options.upgrade.supported.max, true);
+        let mut common = self.options.upgrade.supported.max;
+        let mut is_complete = true;
         for peer in self.node.progress() {
             match self.membership.build(peer.id) {
                 Some(build) => common = common.min(build.levels.max),

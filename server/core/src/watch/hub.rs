@@ -408,7 +408,8 @@ impl WatchHub {
         };
         w.is_idle = false;
         w.events += fragments.iter().map(|f| f.events as u64).sum::<u64>();
-        let (stream, id) = (w.stream, w.id);
+        let stream = w.stream;
+        let id = w.id;
         for fragment in fragments {
             let response = ControlResponse {
                 revision: revision.unwrap_or(fragment.main),

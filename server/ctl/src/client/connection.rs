@@ -308,7 +308,8 @@ impl Endpoint {
         let connector = TlsConnector::from(Arc::new(config));
         let stream = connector.connect(name, stream).await;
         stream.map_err(|e| {
-            let (ca, offered) = (self.trusted_ca.as_deref(), self.offered(true));
+            let ca = self.trusted_ca.as_deref();
+            let offered = self.offered(true);
             let reason = tls_error::describe_io_error(&e, ca, offered);
             format!("{authority}: TLS: {reason}")
         })

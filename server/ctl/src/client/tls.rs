@@ -106,8 +106,10 @@ mod tests {
     async fn a_pair_that_is_being_renewed_is_read_again_and_a_wrong_one_is_told() {
         let dir = std::env::temp_dir().join(format!("kvorum-pair-{}", std::process::id()));
         std::fs::create_dir_all(&dir).expect("a directory");
-        let (cert, key) = (dir.join("a.crt"), dir.join("a.key"));
-        let (old, new) = (certified(), certified());
+        let cert = dir.join("a.crt");
+        let key = dir.join("a.key");
+        let old = certified();
+        let new = certified();
         std::fs::write(&cert, &old.0).expect("written");
         std::fs::write(&key, &new.1).expect("written");
         let mixture = pair(&cert, &key).expect("both are sound");

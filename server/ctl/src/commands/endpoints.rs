@@ -87,7 +87,8 @@ async fn ask_each<T>(
     what: &str,
     ask: impl AsyncFn(Client) -> Result<T, Failure>,
 ) -> (Vec<(String, T)>, Option<Failure>) {
-    let (mut answers, mut last) = (Vec::new(), None);
+    let mut answers = Vec::new();
+    let mut last = None;
     for endpoint in endpoints {
         let answer = match session.connect_to(endpoint).await {
             Ok(client) => ask(client).await,
@@ -253,7 +254,8 @@ fn show_each<M: Name>(
         Format::Simple => rows.iter().map(|row| row.join(", ") + "\n").collect(),
         Format::Table => format_table(head, &rows),
         Format::Json => json_list(all.iter().map(|(endpoint, message)| {
-            let (endpoint, message) = (format_string(endpoint), format_message(message));
+            let endpoint = format_string(endpoint);
+            let message = format_message(message);
             format!("{{\"Endpoint\":{endpoint},\"{json_name}\":{message}}}")
         })),
         Format::Fields => printer.fields().each(all, fields).text,

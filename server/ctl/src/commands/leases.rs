@@ -87,7 +87,8 @@ async fn grant(session: &Session, args: &[String]) -> Result<(), Failure> {
     let request = LeaseGrantRequest { ttl, id: 0 };
     let granted = client.call(client.lease().lease_grant(request)).await;
     let granted = granted.map_err(|e| prefixed("failed to grant lease", e))?;
-    let (id, ttl) = (granted.id, granted.ttl);
+    let id = granted.id;
+    let ttl = granted.ttl;
     let text = format!("lease {id:016x} granted with TTL({ttl}s)\n");
     let header = granted.header.as_ref();
     show_ttl(session.printer, &granted, header, (id, ttl), text)
@@ -210,7 +211,8 @@ async fn keep_alive(session: &Session, id: &Id, once: bool) -> Result<(), Failur
 }
 
 fn show_renewed(printer: Printer, renewed: &LeaseKeepAliveResponse) -> Result<(), Failure> {
-    let (id, ttl) = (renewed.id, renewed.ttl);
+    let id = renewed.id;
+    let ttl = renewed.ttl;
     let text = format!("lease {id:016x} keepalived with TTL({ttl})\n");
     show_ttl(printer, renewed, renewed.header.as_ref(), (id, ttl), text)
 }

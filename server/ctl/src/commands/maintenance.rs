@@ -96,7 +96,8 @@ pub(crate) async fn defragment(session: &Session, cluster: bool) -> Result<(), F
         let begin = Instant::now();
         let request = DefragmentRequest {};
         let done = client.call(client.maintenance().defragment(request)).await;
-        let (took, address) = (begin.elapsed(), &endpoint.address);
+        let took = begin.elapsed();
+        let address = &endpoint.address;
         match done {
             Ok(_) => print(format!(
                 "Finished defragmenting etcd member[{address}]. took {took:?}\n"

@@ -91,7 +91,8 @@ impl MakeMirror {
             dial_timeout: session.flags.dial_timeout,
             ..Default::default()
         };
-        let (user, password) = (self.dest_user.as_deref(), self.dest_password.as_deref());
+        let user = self.dest_user.as_deref();
+        let password = self.dest_password.as_deref();
         let user = credentials(user, password, "Destination Password: ")?;
         let destination = session.first_reachable(&[endpoint]).await?;
         let mut mirror = Mirror {

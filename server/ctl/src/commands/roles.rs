@@ -269,7 +269,8 @@ fn simple_role(name: &str, role: &AuthRoleGetResponse) -> Vec<u8> {
 }
 
 fn interval(permission: &Permission) -> Vec<u8> {
-    let (key, end) = (&permission.key, &permission.range_end);
+    let key = &permission.key;
+    let end = &permission.range_end;
     let mut text = match &**end {
         b"" => return key.to_vec(),
         OPEN_END => [b"[", &key[..], b", <open ended>"].concat(),

@@ -72,7 +72,8 @@ async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
         .map_err(|e| failed("create", part, &e))?;
     let request = SnapshotRequest {};
     let mut pieces = client.wait(client.maintenance().snapshot(request)).await?;
-    let (mut version, mut remaining) = (String::new(), None);
+    let mut version = String::new();
+    let mut remaining = None;
     while let Some(piece) = client.next(&mut pieces).await? {
         let written = out.write_all(&piece.blob);
         written.map_err(|e| failed("write", part, &e))?;

@@ -262,7 +262,8 @@ impl Auth {
                 let status = client
                     .call(client.auth().auth_status(AuthStatusRequest {}))
                     .await?;
-                let (enabled, revision) = (status.enabled, status.auth_revision);
+                let enabled = status.enabled;
+                let revision = status.auth_revision;
                 let text =
                     || format!("Authentication Status: {enabled}\nAuthRevision: {revision}\n");
                 session.printer.show(&status, text, |_| None)

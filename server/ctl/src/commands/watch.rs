@@ -158,7 +158,8 @@ async fn interactive(
             }
             Ok(Line::Watch(watch)) => {
                 let watcher = watch.watcher()?;
-                let (session, progress) = (Arc::clone(session), progress.subscribe());
+                let session = Arc::clone(session);
+                let progress = progress.subscribe();
                 watchers.spawn(async move { watcher.follow(&session, progress).await });
             }
             Err(_) => eprintln!("Invalid command {line} (only support watch)"),

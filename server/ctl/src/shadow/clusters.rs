@@ -65,7 +65,8 @@ impl OtherCluster {
             )),
             ..Endpoint::default()
         };
-        let (user, password) = (self.other_user.as_deref(), self.other_password.as_deref());
+        let user = self.other_user.as_deref();
+        let password = self.other_password.as_deref();
         Ok(Clusters {
             session,
             others: self.from.iter().chain(&self.to).map(endpoint).collect(),
@@ -128,7 +129,8 @@ impl Clusters<'_> {
         });
         // What members advertise may be another machine here. A given address is right: the last one counts.
         let endpoints: Vec<_> = listed.chain(given).collect();
-        let (mut members, mut failures) = (BTreeMap::new(), Vec::new());
+        let mut members = BTreeMap::new();
+        let mut failures = Vec::new();
         for connected in join_all(endpoints.iter().map(|at| self.target_member(at))).await {
             match connected {
                 Ok((id, client)) => drop(members.insert(id, client)),

@@ -139,7 +139,8 @@ impl Copy {
 
     /// Compares the whole contents at the revision that the target has now, and returns that. Copying can go on meanwhile.
     pub(super) fn compare(&self) -> impl Future<Output = Result<i64, Interruption>> + use<> {
-        let (source, target) = (self.source.clone(), self.target.clone());
+        let source = self.source.clone();
+        let target = self.target.clone();
         let revision = self.revision;
         async move {
             compare::contents(&source, &target, revision).await?;

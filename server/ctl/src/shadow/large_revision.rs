@@ -76,11 +76,14 @@ async fn range_length(deletions: &[Event], target: &Client) -> Result<usize, Int
     let ascending = deletions
         .windows(2)
         .take_while(|pair| key(&pair[0]) < key(&pair[1]));
-    let (mut known, mut limit) = (1, ascending.count() + 1);
+    let mut known = 1;
+    let mut limit = ascending.count() + 1;
     while known < limit {
         let length = known + (limit - known).div_ceil(2);
-        let (first, last) = (deletions.first(), deletions.get(length - 1));
-        let (first, last) = (first.map(key), last.map(key));
+        let first = deletions.first();
+        let last = deletions.get(length - 1);
+        let first = first.map(key);
+        let last = last.map(key);
         let request = RangeRequest {
             key: first.unwrap_or_default(),
             range_end: after(&last.unwrap_or_default()),

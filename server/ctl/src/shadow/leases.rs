@@ -121,7 +121,8 @@ async fn each<T>(
 pub(super) async fn renew(target: &Client) -> Result<(), Interruption> {
     let mut due: BTreeMap<i64, Instant> = BTreeMap::new();
     loop {
-        let (now, ids) = (Instant::now(), list(target).await?);
+        let now = Instant::now();
+        let ids = list(target).await?;
         due.retain(|id, _| ids.contains(id));
         let requests = ids
             .into_iter()

@@ -99,7 +99,9 @@ impl Archive {
         handle: &MemberHandle,
         now_ms: i64,
     ) -> Result<Option<(Changes, Bytes)>, Error> {
-        let (mut log, mut bytes, mut next) = (ChangeLog::default(), 0, self.next);
+        let mut log = ChangeLog::default();
+        let mut bytes = 0;
+        let mut next = self.next;
         while bytes < FILE_BYTES {
             let page = handle.changes(next, PAGE_RECORDS)?;
             if page.complete_to < next {
@@ -113,7 +115,8 @@ impl Archive {
         let (Some(first), Some(last)) = (log.records.first(), log.records.last()) else {
             return Ok(None);
         };
-        let (first, last) = (first.revision.main, last.revision.main);
+        let first = first.revision.main;
+        let last = last.revision.main;
         log.leases = leases(handle, &log).await?;
         let marks = self.marks.iter().copied();
         log.marks = marks
@@ -137,7 +140,8 @@ impl Archive {
 
     /// Continues after the compacted changes. Returns the first and the last lost revision.
     pub(super) fn skip_compacted(&mut self, handle: &MemberHandle) -> (i64, i64) {
-        let (first, last) = (self.next, handle.removed_to());
+        let first = self.next;
+        let last = handle.removed_to();
         self.next = last + 1;
         (first, last)
     }
@@ -147,7 +151,8 @@ impl Archive {
 async fn leases(handle: &MemberHandle, log: &ChangeLog) -> Result<Vec<Lease>, Error> {
     let lease = |kv| decode_meta(kv).map_or(0, |meta| meta.lease);
     let ids: BTreeSet<i64> = log.records.iter().map(|it| lease(&it.kv)).collect();
-    let (caller, mut leases) = (AuthInfo::internal(), Vec::new());
+    let caller = AuthInfo::internal();
+    let mut leases = Vec::new();
     for id in ids.into_iter().filter(|id| *id != 0) {
         let request = LeaseTimeToLiveRequest { id, keys: false };
         let found = handle.lease_time_to_live(&caller, request).await?;

@@ -92,10 +92,8 @@ pub(crate) fn report(data_dir: &Path) -> Option<String> {
 
 /// Records the folder with the backups of a cluster of one; `None` once there are more members.
 pub(super) fn set_source(data_dir: &Path, folder: Option<&str>) -> io::Result<()> {
-    let (dir, path) = (
-        data_dir.join(DIRECTORY),
-        data_dir.join(DIRECTORY).join(SOURCE),
-    );
+    let dir = data_dir.join(DIRECTORY);
+    let path = data_dir.join(DIRECTORY).join(SOURCE);
     match folder {
         _ if fs::read_to_string(&path).ok().as_deref() == folder => return Ok(()),
         Some(folder) => {
@@ -115,7 +113,8 @@ fn restore(
     source: &str,
     reason: &str,
 ) -> Result<(), Box<dyn std::error::Error>> {
-    let (data_dir, staging) = (&settings.data_dir, settings.data_dir.join(RESTORING));
+    let data_dir = &settings.data_dir;
+    let staging = settings.data_dir.join(RESTORING);
     let _lock = lock(data_dir)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -197,7 +196,8 @@ fn verified(mut catalog: Catalog) -> Catalog {
 
 /// Exchanges the files of the member for those of a complete restore, if there is one. Safe to repeat after a crash.
 fn swap_in(data_dir: &Path) -> io::Result<()> {
-    let (restored, damaged) = (data_dir.join(RESTORED), data_dir.join(DAMAGED));
+    let restored = data_dir.join(RESTORED);
+    let damaged = data_dir.join(DAMAGED);
     if !restored.exists() {
         return Ok(());
     }
@@ -261,7 +261,8 @@ mod tests {
         for renames in 0..=2 * REPLACED.len() {
             let dir =
                 std::env::temp_dir().join(format!("kvorum-swap-{}-{renames}", std::process::id()));
-            let (restored, damaged) = (dir.join(RESTORED), dir.join(DAMAGED));
+            let restored = dir.join(RESTORED);
+            let damaged = dir.join(DAMAGED);
             fs::create_dir_all(&restored).expect("writes");
             fs::write(dir.join("lock"), "").expect("writes");
             for name in REPLACED {

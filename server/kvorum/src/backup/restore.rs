@@ -166,7 +166,8 @@ fn restore_files(
     let copy = folder.local_copy(file, place.path.clone(), keys);
     let copy = runtime.block_on(copy).map_err(|error| error.to_string())?;
     options.file = copy.path().to_owned();
-    let (mut files, mut done) = (plan.changes.iter(), plan.snapshot.revision);
+    let mut files = plan.changes.iter();
+    let mut done = plan.snapshot.revision;
     let mut next = || {
         let Some(file) = files.next() else {
             let access = access.take();

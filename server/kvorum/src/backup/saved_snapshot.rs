@@ -95,7 +95,8 @@ async fn upload(
     first: SnapshotChunk,
     stream: &mut SnapshotStream,
 ) -> Result<DecryptionKeys, String> {
-    let (mut encryptor, mut key) = (None, DecryptionKeys::Private(Vec::new()));
+    let mut encryptor = None;
+    let mut key = DecryptionKeys::Private(Vec::new());
     if file.is_encrypted() {
         let new = Encryptor::new(public_keys).map_err(|e| e.to_string())?;
         key = DecryptionKeys::File(new.file_key());

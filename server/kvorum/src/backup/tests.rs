@@ -176,7 +176,8 @@ impl Rig {
     async fn save_snapshot(&mut self) {
         let folder = self.folder.clone();
         let catalog = folder.list().await.expect("exists");
-        let (handle, scratch) = (self.handle.clone(), self.scratch.clone());
+        let handle = self.handle.clone();
+        let scratch = self.scratch.clone();
         let keys = &self.public_keys;
         let saved = saved_snapshot::save(handle, folder, catalog, scratch, i64::MAX / 2, keys);
         saved.await.expect("is saved and proven");

@@ -37,7 +37,8 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
 
 fn create(path: &Path) -> Result<String, String> {
     let key = PrivateKey::generate().map_err(|error| error.to_string())?;
-    let (public, private) = (key.public_key(), key.to_text());
+    let public = key.public_key();
+    let private = key.to_text();
     let private = private.map_err(|error| error.to_string())?;
     let written = write(path, &format!("# public key: {public}\n{}\n", *private));
     written.map_err(|error| match error.kind() {

@@ -149,10 +149,8 @@ async fn show(matches: &ArgMatches) -> Result<String, String> {
 }
 
 async fn rotate(matches: &ArgMatches) -> Result<String, String> {
-    let (without_members, end_grace) = (
-        matches.get_flag("without-members"),
-        matches.get_flag("end-grace"),
-    );
+    let without_members = matches.get_flag("without-members");
+    let end_grace = matches.get_flag("end-grace");
     if end_grace {
         rotation_status::may_end_grace(status(matches).await?.stage())?;
     }

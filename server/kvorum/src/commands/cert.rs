@@ -137,7 +137,8 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
 
 /// Creates a key and its first certificate.
 async fn create(matches: &ArgMatches) -> Result<String, String> {
-    let (user, out_dir) = (text_of(matches, "name"), super::path_of(matches, "out-dir"));
+    let user = text_of(matches, "name");
+    let out_dir = super::path_of(matches, "out-dir");
     let owner = matches
         .get_one::<String>(OWNER)
         .map(|text| ownership::parse(text))
@@ -192,7 +193,8 @@ async fn create(matches: &ArgMatches) -> Result<String, String> {
 
 /// Replaces a certificate with the rights of an administrator.
 async fn replace(matches: &ArgMatches) -> Result<String, String> {
-    let (user, out_dir) = (text_of(matches, "name"), super::path_of(matches, "out-dir"));
+    let user = text_of(matches, "name");
+    let out_dir = super::path_of(matches, "out-dir");
     let _empty = CreatedDirs::before(&out_dir);
     let output = OutputFiles::of(&out_dir, &user)?;
     let key = renew::next_key(matches, &output)?;
@@ -293,7 +295,8 @@ fn line(certificate: &CertificateEntry, state: &str) -> String {
 
 async fn revoke(matches: &ArgMatches, call_path: &str) -> Result<String, String> {
     use revoke_certificate_request::Subject;
-    let (user, text) = (text_of(matches, "user"), text_of(matches, "serial"));
+    let user = text_of(matches, "user");
+    let text = text_of(matches, "serial");
     let (subject, what) = match (user.is_empty(), text.is_empty()) {
         (true, true) => return Err("give a serial number, or a --user".into()),
         (false, _) => (Subject::User(user.clone()), format!("user {user}")),

@@ -83,7 +83,8 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
         config: config.filter(|path| !path.as_os_str().is_empty()),
         kubernetes_ca: path_of(matches, "kubernetes-ca"),
     };
-    let (cis, certificates) = (matches.get_flag(CIS), matches.get_flag(CERTIFICATES));
+    let cis = matches.get_flag(CIS);
+    let certificates = matches.get_flag(CERTIFICATES);
     let all = !cis && !certificates;
     let has_member = settings.data_dir.join(MEMBER).exists();
     let mut findings = Vec::new();

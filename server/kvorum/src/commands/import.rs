@@ -59,7 +59,8 @@ fn import(matches: &ArgMatches, settings: &Config) -> Result<String, String> {
     owner::check(&settings.data_dir, "import ...")?;
     // At once, and not after a large snapshot has arrived.
     check_empty(&settings.data_dir).map_err(|error| error.to_string())?;
-    let (begin, mut progress) = (Instant::now(), Progress::new());
+    let begin = Instant::now();
+    let mut progress = Progress::new();
     let source = matches
         .get_one::<String>(SOURCE)
         .cloned()

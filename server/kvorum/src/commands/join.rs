@@ -91,7 +91,8 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
 /// Executes `cert client NAME --token TOKEN`.
 pub(super) fn run_for_client(matches: &ArgMatches) -> ProcessExit {
     let endpoints = listed(&text_of(matches, "endpoints"), ',');
-    let (out_dir, user) = (path_of(matches, OUT_DIR), text_of(matches, NAME));
+    let out_dir = path_of(matches, OUT_DIR);
+    let user = text_of(matches, NAME);
     enrolled(matches, &out_dir, &user, &endpoints)
 }
 

@@ -277,7 +277,8 @@ fn how_to_start(name: &str, id: u64, members: &[Member]) -> String {
         m.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
     });
     let cluster = word(&entries.collect::<Vec<_>>().join(","));
-    let (name, own_urls) = (word(name), word(&own_urls));
+    let name = word(name);
+    let own_urls = word(&own_urls);
     format!(
         "start it, with an empty data directory, with these settings in addition to its own:\n  --name {name}\n  \
          --initial-advertise-peer-urls {own_urls}\n  --initial-cluster {cluster}\n  --initial-cluster-state existing\n"

@@ -85,7 +85,8 @@ fn force(matches: &ArgMatches) -> Result<String, String> {
         .unwrap_or_default()
         .map(|text| survivor(text))
         .collect();
-    let (known, data_dir) = (known?, path_of(matches, "data-dir"));
+    let known = known?;
+    let data_dir = path_of(matches, "data-dir");
     check_survivors(&known, &data_dir)?;
     let options = ForceNewClusterOptions {
         data_dir,
@@ -141,10 +142,8 @@ fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<(), String>
         return Ok(());
     }
     let own = inspect(data_dir).map_err(|e| e.to_string())?;
-    let (own_cluster, own_member) = (
-        format!("{:x}", own.cluster_id.0),
-        format!("{:x}", own.member_id.0),
-    );
+    let own_cluster = format!("{:x}", own.cluster_id.0);
+    let own_member = format!("{:x}", own.member_id.0);
     for (cluster, member) in others {
         if *cluster != own_cluster {
             return Err(format!(

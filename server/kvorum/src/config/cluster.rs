@@ -51,7 +51,8 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<ClusterSettings> {
     let strict = reader.flag(options::STRICT_RECONFIG_CHECK);
     let learners = reader.count(options::MAX_LEARNERS, 1, LEARNERS_MAX);
     let auto_promote = reader.flag(options::AUTO_PROMOTE);
-    let (initial, state) = (initial?, state?);
+    let initial = initial?;
+    let state = state?;
     if state == ClusterState::Existing && initial.is_empty() {
         reader.add_error(
             options::INITIAL_CLUSTER_STATE,
@@ -86,7 +87,8 @@ fn initial_cluster(
         let (name, url) = part
             .split_once('=')
             .ok_or_else(|| format!("{part:?} is no member: write NAME=https://HOST:2380"))?;
-        let (name, url) = (name.trim(), parse_url(url.trim())?);
+        let name = name.trim();
+        let url = parse_url(url.trim())?;
         match members.iter_mut().find(|m| m.name == name) {
             Some(known) => known.peer_urls.push(url),
             None => members.push(InitialMember {

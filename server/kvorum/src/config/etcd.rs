@@ -197,7 +197,8 @@ fn choose_certificates(
 
     // With certificate files, the file of trusted CAs decides.
     if !tls::CLIENTS.has_files(merged) {
-        let (value, source) = ("false".to_owned(), ConfigSource::EtcdDefault);
+        let value = "false".to_owned();
+        let source = ConfigSource::EtcdDefault;
         merged
             .entry(options::CLIENT_CERT_AUTH)
             .or_insert(RawValue { value, source });

@@ -47,7 +47,8 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<LogConfig> {
         "text" => Ok(LogFormat::Text),
         _ => Err("use json or text".to_owned()),
     });
-    let (level, format) = (level?, format?);
+    let level = level?;
+    let format = format?;
     let for_people = |is_set: bool| welcome && !is_set;
     Some(LogConfig {
         level: if for_people(reader.is_set(options::LOG_LEVEL)) {

@@ -39,7 +39,8 @@ impl Config {
 
     fn can_take(&self, new: &Self, name: &str) -> bool {
         let value = |config: &Self| config.given.get(name).map(|given| given.value.clone());
-        let (old, new) = (value(self), value(new));
+        let old = value(self);
+        let new = value(new);
         match name {
             options::LOG_LEVEL => true,
             _ if FILES.contains(&name) => old.is_some() == new.is_some(),

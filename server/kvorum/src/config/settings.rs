@@ -359,7 +359,10 @@ fn listen(
         let count = console.as_deref().map_or(0, <[_]>::len);
         check_console(reader, url, count, login);
     }
-    let (clients, metrics, console, peers) = (clients?, metrics?, console?, peers?);
+    let clients = clients?;
+    let metrics = metrics?;
+    let console = console?;
+    let peers = peers?;
     plaintext::check(reader, &clients, &metrics, &console);
     let unix_clients = reader.unix_urls(options::LISTEN_CLIENT_URLS);
     if clients.is_empty() && unix_clients.is_empty() {
@@ -514,7 +517,8 @@ fn timing(reader: &mut ConfigParser) -> Option<TimingConfig> {
     let min_time = ping(reader, options::GRPC_KEEPALIVE_MIN_TIME);
     let interval = ping(reader, options::GRPC_KEEPALIVE_INTERVAL);
     let timeout = ping(reader, options::GRPC_KEEPALIVE_TIMEOUT);
-    let (heartbeat, election) = (heartbeat?, election?);
+    let heartbeat = heartbeat?;
+    let election = election?;
     if election < heartbeat * 5 {
         let beat = units::show_duration(heartbeat);
         let floor = units::show_duration(heartbeat * 5);

@@ -42,7 +42,8 @@ impl fmt::Display for ListenUrl {
 impl ListenUrl {
     /// Returns `true` if the two cannot be bound at the same time.
     pub(crate) fn collides_with(&self, other: &Self) -> bool {
-        let (a, b) = (self.address, other.address);
+        let a = self.address;
+        let b = other.address;
         a.port() != 0
             && a.port() == b.port()
             && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())

@@ -106,7 +106,8 @@ pub(super) struct PublicCertificate {
 impl PublicCertificate {
     /// Starts the renewal if public names are configured. For other names, the console keeps its own certificate.
     pub(super) fn start(settings: &Config, own: Option<&ConsoleCertificate>) -> Option<Self> {
-        let (options, own) = (settings.console_acme.clone()?, own?);
+        let options = settings.console_acme.clone()?;
+        let own = own?;
         let acme = AcmeManager::new(options, own.live.clone());
         Some(Self {
             resolver: acme.resolver(),

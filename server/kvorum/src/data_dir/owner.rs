@@ -84,7 +84,8 @@ pub(crate) fn check(data_dir: &Path, words: &str) -> Result<(), String> {
 /// Returns the remedy for a data directory that this process cannot use because of its owner, or that of a file in it;
 /// `None` if the owners are right.
 pub(crate) fn advice(data_dir: &Path) -> Option<String> {
-    let (own, shown) = (own_uid(), data_dir.display());
+    let own = own_uid();
+    let shown = data_dir.display();
     let owner = owner_of(data_dir)?;
     if owner != own && owner != 0 {
         return Some(format!(
@@ -128,7 +129,8 @@ mod tests {
         let inner = dir.join("a/b");
         assert_eq!(check(&inner, "join"), Ok(()));
         // The user "nobody" has a name on every system, and the other id has none.
-        let (nobody, unknown) = (65_534, 54_321);
+        let nobody = 65_534;
+        let unknown = 54_321;
         if own_uid() == 0 && known(nobody).is_some() {
             chown(&dir, Some(nobody), None).expect("is root");
             for path in [&dir, &inner] {

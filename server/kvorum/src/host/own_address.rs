@@ -15,7 +15,9 @@ use crate::member_pki;
 
 /// Logs why an address cannot be bound, with the remedy.
 pub(crate) fn report(settings: &Config, failed: &BindError) -> ProcessExit {
-    let (key, address, kind) = (failed.key, failed.address, failed.error.kind());
+    let key = failed.key;
+    let address = failed.address;
+    let kind = failed.error.kind();
     if kind == io::ErrorKind::AddrInUse
         && let Some(exit) = member_pki::report_data_dir_in_use(settings)
     {
@@ -32,7 +34,8 @@ pub(crate) fn report(settings: &Config, failed: &BindError) -> ProcessExit {
 
 /// Describes why an address cannot be bound. `remedy` says how to choose another.
 pub(crate) fn describe(failed: &BindError, remedy: &str) -> String {
-    let (address, error) = (failed.address, &failed.error);
+    let address = failed.address;
+    let error = &failed.error;
     match error.kind() {
         io::ErrorKind::AddrInUse => {
             let program = port_user::find(address).unwrap_or_else(|| "another program".to_owned());
@@ -47,7 +50,8 @@ pub(crate) fn describe(failed: &BindError, remedy: &str) -> String {
 }
 
 fn report_foreign(settings: &Config, failed: &BindError) {
-    let (key, address) = (failed.key, failed.address);
+    let key = failed.key;
+    let address = failed.address;
     let own = network::default_address().map_or_else(
         || "`ip address` lists those that it has".to_owned(),
         |own| format!("it has {own}"),

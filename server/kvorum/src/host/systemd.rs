@@ -116,8 +116,10 @@ impl Watchdog {
 
 /// Describes role and quorum, as in `follower of a, 2 of 3 voters connected`.
 fn describe(handle: &MemberHandle) -> String {
-    let (own, leader) = (handle.identity().member_id.0, handle.leader());
-    let (members, peers) = (handle.members(), handle.peers());
+    let own = handle.identity().member_id.0;
+    let leader = handle.leader();
+    let members = handle.members();
+    let peers = handle.peers();
     let is_connected = |id| id == own || peers.iter().any(|p| p.id.0 == id && p.is_connected);
     let voters = members.iter().filter(|member| !member.is_learner);
     let (all, connected) = voters.fold((0, 0), |(all, connected), voter| {

@@ -189,7 +189,8 @@ impl LoginRateLimiter {
 impl LoginAttempt<'_> {
     /// Counts the password as wrong.
     pub(crate) fn fail(self, now_ms: u64) {
-        let (mut state, keys) = (self.limiter.state(), self.keys);
+        let mut state = self.limiter.state();
+        let keys = self.keys;
         state.passwords.add(keys.password, now_ms);
         if !state.known_wrong.has_room(&keys.password, 1, now_ms) {
             return;

@@ -390,7 +390,8 @@ impl MemberHandle {
         let chain = self.issue_to_client(keys, trust, order).await?;
         managed.0.first_serial = chain.serial.as_bytes().to_vec().into();
 
-        let (installed, trust) = (chain.clone(), trust.clone());
+        let installed = chain.clone();
+        let trust = trust.clone();
         let files = PkiDir::open(&self.shared.options.data_dir.join(PKI))?;
         let saved = blocking(move || {
             managed.install_roots(&trust)?;

@@ -283,7 +283,8 @@ impl CertificateManager {
             return Vec::new();
         }
 
-        let (trust, chain) = (view.trust, &self.own.node().chain);
+        let trust = view.trust;
+        let chain = &self.own.node().chain;
         let status = MemberCaStatus {
             member_id: self.options.member_id.0,
             bundle: trust.bundle_version(),
@@ -303,7 +304,8 @@ impl CertificateManager {
 
     /// Returns the listing of this member's administrator certificate, without which it could not be revoked.
     fn admin_listing(&self, view: &ClusterView<'_>) -> Option<Op> {
-        let (trust, chain) = (view.trust, &self.own.get(CertUse::Admin)?.chain);
+        let trust = view.trust;
+        let chain = &self.own.get(CertUse::Admin)?.chain;
         let is_listed = trust.certificates.contains_key(chain.serial.as_bytes());
         if is_listed || chain.validity.not_after_unix <= view.time.now_s() {
             return None;

@@ -171,7 +171,8 @@ fn get_certificate(
     };
     let (domain, granted) = ask(token, &key, options, role)?;
     if let Some(own) = own {
-        let (of_token, id) = (granted.member_id, own.member_id.0);
+        let of_token = granted.member_id;
+        let id = own.member_id.0;
         if (of_token, granted.cluster_id) != (id, own.cluster_id.0) {
             let text = format!("this token is for member {of_token:x}, and this is member {id:x}");
             return Err(JoinError::Refused(JoinErrorCode::TokenRole, text));
@@ -241,7 +242,8 @@ fn ask(
         renewal: Renewal::None.into(),
     };
     let runtime = runtime()?;
-    let (begin, mut is_told) = (Instant::now(), false);
+    let begin = Instant::now();
+    let mut is_told = false;
     loop {
         let mut failure = JoinError::Unreachable("it contains no addresses".into());
         for address in &token.addresses {
@@ -358,7 +360,8 @@ async fn dial(address: &str, config: ClientConfig) -> Result<TlsStream<TcpStream
         Ok(Err(error)) => error,
         Err(_) => return Err(JoinError::Unreachable(format!("{address}: no answer"))),
     };
-    let (address, reason) = (address.to_owned(), describe_io_error(&error));
+    let address = address.to_owned();
+    let reason = describe_io_error(&error);
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     Err(match inner {
         Some(InvalidCertificate(_)) => JoinError::OtherCluster { address, reason },

@@ -55,10 +55,8 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
         return answer_renewal(&handle, ask).await;
     }
 
-    let (remote, joined) = (
-        ask.from.address,
-        join(&handle, &ask.request, ask.from.is_client_port).await,
-    );
+    let remote = ask.from.address;
+    let joined = join(&handle, &ask.request, ask.from.is_client_port).await;
     let trust = handle.ca_state();
     let token = trust.tokens.get(&ask.request.token_id);
     // Unknown ids may be anything.
@@ -88,7 +86,8 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
             (Joined::Granted(granted), Some(event(what, "ok", whom)))
         }
         Err(error) => {
-            let (reason, text) = (reason(&error), error.to_string());
+            let reason = reason(&error);
+            let text = error.to_string();
             // Anybody can send requests without a valid token, as many as they like.
             let has_secret =
                 token.is_some_and(|token| check_secret(token, &ask.request.secret).is_ok());
@@ -122,7 +121,8 @@ async fn answer_renewal(handle: &MemberHandle, ask: JoinAsk) {
             ask.answer(Joined::Granted(granted));
         }
         Err(error) => {
-            let (reason, text) = (reason(&error).into(), error.to_string());
+            let reason = reason(&error).into();
+            let text = error.to_string();
             if handle
                 .shared
                 .peers
@@ -275,7 +275,8 @@ fn check_role(
 ) -> Result<(), CaRequestError> {
     let for_client = matches!(request.role(), TokenRole::Client | TokenRole::Admin);
     let is_rejoin = request.role() == TokenRole::Rejoin;
-    let (name, wanted) = (&token.name, &request.name);
+    let name = &token.name;
+    let wanted = &request.name;
     let purpose = match token.role() {
         TokenRole::Client | TokenRole::Admin if for_client => {
             validate::user(trust, name)?;
@@ -361,7 +362,8 @@ async fn add_member(
 ) -> Result<Vec<pb::Member>, MembershipError> {
     handle.read_barrier().await?;
     let urls = handle.checked_urls(wanted_urls, Some(id))?;
-    let (members, caller) = (handle.members(), AuthInfo::internal());
+    let members = handle.members();
+    let caller = AuthInfo::internal();
     match members.iter().find(|m| m.id == id.0) {
         None => {
             let add = member_op::Op::AddLearner(NewMember {
@@ -432,7 +434,9 @@ async fn sign(
     members: Vec<pb::Member>,
 ) -> Result<JoinAccepted, CaRequestError> {
     // The state includes the redemption of the token.
-    let (keys, trust, csr_der) = (handle.ca_keys().await?, handle.ca_state(), &request.csr_der);
+    let keys = handle.ca_keys().await?;
+    let trust = handle.ca_state();
+    let csr_der = &request.csr_der;
     let accepted = JoinAccepted {
         bundle_der: trust.roots.values().map(|root| root.der.clone()).collect(),
         domain: keys.domain.0.to_vec().into(),

@@ -86,7 +86,8 @@ impl Managed {
         trust: &CaState,
         now_s: i64,
     ) -> Result<Option<ClientCertificateOrder>, MemberCertError> {
-        let (dir, user) = (Path::new(&self.0.dir), &self.0.user);
+        let dir = Path::new(&self.0.dir);
+        let user = &self.0.user;
         let key = dir.join(format!("{user}.key")).symlink_metadata();
         let is_revoked =
             trust.is_serial_revoked(&self.0.first_serial) || trust.is_user_revoked(user);
@@ -168,14 +169,17 @@ async fn renew(
     keys: &CaKeyStore,
     managed: Managed,
 ) -> Result<(), CaRequestError> {
-    let (trust, now_s) = (handle.ca_state(), handle.time().now_s());
-    let (checked, state) = (managed.clone(), trust.clone());
+    let trust = handle.ca_state();
+    let now_s = handle.time().now_s();
+    let checked = managed.clone();
+    let state = trust.clone();
     let Some(order) = blocking(move || checked.check(&state, now_s)).await? else {
         return Ok(());
     };
 
     let chain = handle.issue_to_client(keys, &trust, order).await?;
-    let (user, dir) = (managed.0.user.clone(), managed.0.dir.clone());
+    let user = managed.0.user.clone();
+    let dir = managed.0.dir.clone();
     blocking(move || managed.install(&chain)).await?;
     tracing::info!(user, dir, "renewed a managed client certificate");
     Ok(())

@@ -92,7 +92,8 @@ impl PkiDir {
 
     /// Returns an error with the remedy.
     fn unusable(&self, name: &str, reason: &str) -> MemberCertError {
-        let (path, help) = (self.0.join(name), help(name));
+        let path = self.0.join(name);
+        let help = help(name);
         MemberCertError(format!("{} is {reason}: {help}", path.display()))
     }
 
@@ -159,7 +160,8 @@ impl PkiDir {
         if name != on_disk::ADMIN_PEM {
             return self.write(name, both.as_bytes());
         }
-        let (chain, key) = (bundle.chain.to_pem(), bundle.key.to_pem());
+        let chain = bundle.chain.to_pem();
+        let key = bundle.key.to_pem();
         let files = [
             (name, both.as_bytes()),
             (on_disk::ADMIN_CRT, chain.as_bytes()),

@@ -54,7 +54,8 @@ pub(super) fn is_of_issuer(trust: &CaState, chain: &CertificateChain) -> bool {
 impl RenewalContext<'_> {
     /// Returns `true` if a new certificate would fit the present time better than one with this validity.
     fn is_outdated(&self, kind: CertUse, validity: Validity) -> bool {
-        let (time, lives) = (self.view.time, self.keys.lives);
+        let time = self.view.time;
+        let lives = self.keys.lives;
         let issuer_expiry = self
             .view
             .trust
@@ -140,7 +141,8 @@ impl MemberCerts {
 
     /// Updates the expiry metric, and logs an error for a certificate whose renewal is overdue.
     pub(super) fn report_expiry(&mut self, expiry: &prometheus::GaugeVec, options: &CaOptions) {
-        let (now_s, mut late) = (options.clock.time().now_s(), None);
+        let now_s = options.clock.time().now_s();
+        let mut late = None;
         // No one checks the dates of the join certificate.
         for (kind, bundle) in self.all.iter().filter(|(kind, _)| **kind != CertUse::Join) {
             let validity = bundle.chain.validity.last(kind.lifetime_s(options.lives));

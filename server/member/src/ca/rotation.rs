@@ -136,7 +136,8 @@ impl Leader<'_> {
     }
 
     fn rotation_step(&self) -> Result<Option<Step>, MemberCertError> {
-        let (keys, trust) = (self.keys, self.view.trust);
+        let keys = self.keys;
+        let trust = self.view.trust;
         let (after, Some(rotation)) = (trust.version(), trust.rotation()) else {
             return Ok(None);
         };
@@ -183,7 +184,8 @@ impl Leader<'_> {
 
     /// Removes the expiry from the issuing CA of an earlier version. The key stays, and so do its certificates.
     fn issuer_renewal(&self) -> Result<Option<Step>, MemberCertError> {
-        let (keys, trust) = (self.keys, self.view.trust);
+        let keys = self.keys;
+        let trust = self.view.trust;
         if trust
             .issuer()
             .is_some_and(|issuer| issuer.not_after_unix_s == Validity::UNLIMITED.not_after_unix)
@@ -217,7 +219,8 @@ impl Leader<'_> {
     /// Returns the switch to another issuing CA. During a rotation the old root cross-signs that of the new one, for
     /// clients that do not know the new root.
     fn issuer_change(&self, mut issuer: IssuingCa, root: u64) -> Result<Op, MemberCertError> {
-        let (keys, trust) = (self.keys, self.view.trust);
+        let keys = self.keys;
+        let trust = self.view.trust;
         if let Some(rotation) = trust.rotation().filter(|r| r.new_root == root) {
             issuer.cross = Some(keys.root(trust, rotation.old_root)?.cross_sign(&issuer)?);
         }

@@ -294,11 +294,10 @@ impl Life {
 
         for index in all.clone() {
             let reading = |host: usize| (self.now_s + self.hosts[host].clock_offset_s) * 1000;
-            let (own_ms, peers_ms) = (
-                reading(index),
-                peers_of(index).into_iter().map(reading).collect::<Vec<_>>(),
-            );
-            let (host, is_current) = (&mut self.hosts[index], connected.contains(&index));
+            let own_ms = reading(index);
+            let peers_ms = peers_of(index).into_iter().map(reading).collect::<Vec<_>>();
+            let host = &mut self.hosts[index];
+            let is_current = connected.contains(&index);
             let Some(manager) = &mut host.manager else {
                 continue;
             };

@@ -65,7 +65,8 @@ impl MemberHandle {
             return;
         }
 
-        let (handle, own) = (self.clone(), self.identity().member_id);
+        let handle = self.clone();
+        let own = self.identity().member_id;
         let mut result = self.commit_address(own, peers.own_urls()).await;
         if let Err(error) = &result {
             tracing::warn!(%error, "failed to update this member's address in the member list; retrying");
@@ -110,11 +111,9 @@ impl MemberHandle {
         &self,
         moves: &[(String, String)],
     ) -> Result<Vec<pb::Member>, RelocateError> {
-        let (own, peers, members) = (
-            self.identity().member_id,
-            &self.shared.peers,
-            self.members(),
-        );
+        let own = self.identity().member_id;
+        let peers = &self.shared.peers;
+        let members = self.members();
         let mut targets = vec![(own, peers.own_urls().to_vec())];
         let mut probes = Vec::new();
         for (name, hosts) in moves {
@@ -122,7 +121,8 @@ impl MemberHandle {
                 |member: &&pb::Member| member.name == *name || format!("{:x}", member.id) == *name;
             let member = members.iter().find(is_named);
             let member = member.ok_or_else(|| RelocateError::UnknownMember(name.clone()))?;
-            let (id, urls) = (MemberId(member.id), urls_at(member, hosts)?);
+            let id = MemberId(member.id);
+            let urls = urls_at(member, hosts)?;
             // This member's own settings say where it is.
             if id != own {
                 probes.push(self.probe(name, id, urls.clone()));
@@ -188,7 +188,8 @@ impl MemberHandle {
         }
 
         // No two members may have the same URL, so two that have swapped addresses would wait for each other.
-        let (own, caller) = (self.identity().member_id, AuthInfo::internal());
+        let own = self.identity().member_id;
+        let caller = AuthInfo::internal();
         for other in self.members() {
             let holder = MemberId(other.id);
             let holds_url = holder != id && other.peer_ur_ls.iter().any(|url| urls.contains(url));

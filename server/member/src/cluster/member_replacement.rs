@@ -71,7 +71,8 @@ async fn replace(
     if signs && request.attempt <= ATTEMPT_GUESSED_MAX {
         return Err("a request for a certificate needs a random attempt number".into());
     }
-    let (old, name) = (MemberId(request.old_member), &request.name);
+    let old = MemberId(request.old_member);
+    let name = &request.name;
     tracing::info!(
         old = format!("{:x}", old.0),
         name,

@@ -262,7 +262,8 @@ impl MemberHandle {
     }
 
     fn has_successor(&self) -> bool {
-        let (own, unreachable) = (self.shared.identity.member_id, self.unreachable_members());
+        let own = self.shared.identity.member_id;
+        let unreachable = self.unreachable_members();
         let voters = self
             .members()
             .into_iter()

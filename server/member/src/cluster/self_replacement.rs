@@ -277,7 +277,8 @@ fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
     let aside = dir.join(ASIDE);
     fs::create_dir_all(&aside)?;
     for name in names {
-        let (from, to) = (dir.join(name), aside.join(name));
+        let from = dir.join(name);
+        let to = aside.join(name);
         let is_empty = from.is_dir() && fs::read_dir(&from)?.next().is_none();
         if !from.exists() || is_empty {
             continue;

@@ -21,7 +21,8 @@ impl MemberHandle {
     #[must_use]
     pub fn disk_report(&self) -> DiskReport {
         let dir = &self.shared.options.data_dir;
-        let (status, published) = (self.status(), &self.shared.published);
+        let status = self.status();
+        let published = &self.shared.published;
         let bytes = |size: i64| u64::try_from(size).unwrap_or_default();
         let fs = rustix::fs::statvfs(dir.as_path())
             .ok()
@@ -30,7 +31,8 @@ impl MemberHandle {
         let (disk_size, disk_free) = disk.unwrap_or_default();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let (_, points) = self.history(now.unwrap_or_default().as_secs(), WINDOW_S);
-        let (db_size, quota) = (bytes(status.db_size), bytes(status.quota));
+        let db_size = bytes(status.db_size);
+        let quota = bytes(status.quota);
         let growth = growth_per_s(&points, |point| point.db_size as f64);
         let taken = |point: &HistoryPoint| disk_size.saturating_sub(point.disk_free) as f64;
         let shrinkage = growth_per_s(&points, taken);
@@ -74,7 +76,8 @@ fn growth_per_s(
     value: impl Fn(&HistoryPoint) -> f64 + Copy,
 ) -> Option<f64> {
     let points = since_low(points, value);
-    let (first, last) = (points.first()?.unix_s, points.last()?.unix_s);
+    let first = points.first()?.unix_s;
+    let last = points.last()?.unix_s;
     if last - first < RECORDED_MIN_S {
         return None;
     }
@@ -82,7 +85,8 @@ fn growth_per_s(
     let seconds = |point: &HistoryPoint| (point.unix_s - first) as f64;
     let mean_s = points.iter().map(seconds).sum::<f64>() / count;
     let mean = points.iter().map(value).sum::<f64>() / count;
-    let (mut covariance, mut variance) = (0.0, 0.0);
+    let mut covariance = 0.0;
+    let mut variance = 0.0;
     for point in points {
         let distance_s = seconds(point) - mean_s;
         covariance += distance_s * (value(point) - mean);

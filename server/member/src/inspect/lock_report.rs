@@ -36,7 +36,8 @@ type Queues = BTreeMap<Vec<u8>, Vec<QueuedKey>>;
 /// hexadecimal. (etcd: client/v3/concurrency/mutex.go and election.go)
 fn lock_name(key: &[u8], lease: i64) -> Option<&[u8]> {
     let slash = key.iter().rposition(|byte| *byte == b'/')?;
-    let (name, id) = (key.get(..slash)?, key.get(slash + 1..)?);
+    let name = key.get(..slash)?;
+    let id = key.get(slash + 1..)?;
     let sign = if lease < 0 { "-" } else { "" };
     let own = format!("{sign}{:x}", lease.unsigned_abs());
     (lease != 0 && own.as_bytes() == id).then_some(name)
@@ -75,7 +76,8 @@ impl MemberHandle {
     /// Returns an error if the caller is not authenticated or the state store has failed.
     pub fn lock_report(&self, caller: &AuthInfo) -> Result<LockReport, Error> {
         self.authorize(caller, &[RequiredPermission::Authenticated])?;
-        let (mut queues, mut found) = (Queues::new(), 0);
+        let mut queues = Queues::new();
+        let mut found = 0;
         let mut scan = KeyScan::new(&self.shared.store.read(), b"", b"", 0)?;
         let mut more = true;
         while more && found < KEYS_MAX {

@@ -41,7 +41,8 @@ pub struct Notices(Mutex<BTreeMap<NoticeKind, String>>);
 impl Notices {
     /// Sets the text of a notice, or clears it. Logs when the condition begins and ends.
     pub fn set(&self, kind: NoticeKind, text: Option<String>) {
-        let (mut notices, check) = (self.0.lock(), kind.title());
+        let mut notices = self.0.lock();
+        let check = kind.title();
         match text {
             Some(reason) => {
                 if !notices.contains_key(&kind) {

@@ -69,7 +69,8 @@ impl MemberHandle {
         request: PrefixListingRequest,
         value_bytes: usize,
     ) -> Result<KeyListing, Error> {
-        let (prefix, end) = (request.prefix.clone(), prefix_range_end(&request.prefix));
+        let prefix = request.prefix.clone();
+        let end = prefix_range_end(&request.prefix);
         let needs = || required_permissions::prefix_listing(&prefix, end.as_deref());
         let pass = self.begin_read(caller, needs)?;
         let mut children = PrefixScan::new(&self.shared.store.read(), request)?;

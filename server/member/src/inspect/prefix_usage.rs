@@ -66,7 +66,8 @@ impl MemberHandle {
 
     /// Returns the mean size of these records, bytes. Those that were compacted meanwhile are left out.
     pub(crate) fn mean_bytes(&self, samples: &[Revision]) -> Result<u64, Error> {
-        let (mut bytes, mut found) = (0, 0);
+        let mut bytes = 0;
+        let mut found = 0;
         for revision in samples {
             let recent = self.shared.store.read().recent_kv(*revision);
             let kv = match recent {

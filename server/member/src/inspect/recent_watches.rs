@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_watch_counts_for_a_minute() {
-        let (mut recent, loops) = (RecentWatches::default(), client(1));
+        let mut recent = RecentWatches::default();
+        let loops = client(1);
         for now_ms in (5_000..65_000).step_by(1_000) {
             recent.record(&loops, now_ms);
         }

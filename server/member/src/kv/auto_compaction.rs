@@ -27,7 +27,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the automatic compaction until the member stops.
 pub async fn run(handle: MemberHandle) {
-    let (policy, clock) = (handle.shared.options.compaction, &handle.shared.clock);
+    let policy = handle.shared.options.compaction;
+    let clock = &handle.shared.clock;
     let retention = match policy {
         CompactionPolicy::Never => return,
         CompactionPolicy::Retain(retention) => retention,
@@ -154,7 +155,8 @@ mod tests {
     #[test]
     fn halving_always_advances_and_ends_at_the_current_revision() {
         for current in [1, 2, 3, 1000, i64::MAX] {
-            let (mut compacted, mut steps) = (-1, 0);
+            let mut compacted = -1;
+            let mut steps = 0;
             while compacted < current {
                 let next = halfway(compacted, current);
                 assert!(compacted < next && next <= current);

@@ -89,7 +89,8 @@ impl MemberHandle {
         at: i64,
         any_key: bool,
     ) -> Result<(), Error> {
-        let (mut from, mut limit) = (1, PAGE_RECORDS / 64);
+        let mut from = 1;
+        let mut limit = PAGE_RECORDS / 64;
         while from <= at {
             if self.shared.is_stopping() {
                 return Err(Error::Stopped);

@@ -141,7 +141,8 @@ impl MemberHandle {
         at: i64,
         taker: &mut impl RowSink,
     ) -> Result<(), Error> {
-        let (mut done, mut batch) = (0, BATCH_ROWS);
+        let mut done = 0;
+        let mut batch = BATCH_ROWS;
         while let Some(rest) = rows.get_mut(done..)
             && !rest.is_empty()
         {

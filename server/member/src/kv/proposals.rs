@@ -118,7 +118,8 @@ impl MemberHandle {
         response_bytes: usize,
         client: Option<&Arc<MemoryBudget>>,
     ) -> Result<MemoryReservation, Error> {
-        let (mut hold, bytes) = (self.shared.budget.reserve(), 2 * response_bytes);
+        let mut hold = self.shared.budget.reserve();
+        let bytes = 2 * response_bytes;
         if let Some(client) = client.filter(|client| bytes > client.free_bytes()) {
             hold = hold.within(client);
         }
@@ -135,7 +136,8 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::CompactionRequest,
     ) -> Result<pb::CompactionResponse, Error> {
-        let (physical, revision) = (request.physical, request.revision);
+        let physical = request.physical;
+        let revision = request.revision;
         self.check_auth_revision(caller)?;
         let op = Op::Compaction(request);
         let response = expect_reply!(self, self.propose(caller, op).await?, Compaction)?;

@@ -158,7 +158,8 @@ impl Recorder {
         let elapsed_s = unix_s.saturating_sub(before).max(1);
         let mut finer = None;
         for (number, tier) in TIERS.into_iter().enumerate() {
-            let (finer, step_s) = (finer.replace(tier), u64::from(tier.step_s));
+            let finer = finer.replace(tier);
+            let step_s = u64::from(tier.step_s);
             let Some(open) = self.open.get_mut(number) else {
                 continue;
             };
@@ -250,7 +251,8 @@ impl Recorder {
         let time = |revision: i64| {
             known.iter().find_map(|(step_s, known)| {
                 let after = known.partition_point(|(_, at)| *at < revision);
-                let (before, after) = (known.get(after.checked_sub(1)?)?, known.get(after)?);
+                let before = known.get(after.checked_sub(1)?)?;
+                let after = known.get(after)?;
                 (after.0.saturating_sub(before.0) <= 3 * step_s).then_some(after.0)
             })
         };

@@ -22,8 +22,10 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 /// when the figures are most interesting.
 pub(crate) fn run(shared: &Arc<MemberState>) {
     let mut written = written_bytes();
-    let (mut puts, mut gets) = (0, 0);
-    let (mut led_by, mut led_since) = (0, Instant::now());
+    let mut puts = 0;
+    let mut gets = 0;
+    let mut led_by = 0;
+    let mut led_since = Instant::now();
     while !shared.is_stopping() {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default();
@@ -74,7 +76,8 @@ fn gauges(shared: &MemberState, leader: u64) -> Gauges {
         .sum();
     drop(ports);
     let store = shared.store.read();
-    let (revision, size) = (store.current(), *store.size());
+    let revision = store.current();
+    let size = *store.size();
     drop(store);
     Gauges {
         is_leader: leader == shared.identity.member_id.0,

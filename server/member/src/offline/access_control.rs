@@ -60,7 +60,8 @@ impl LaterAccess {
 }
 
 fn decode(rows: &[(String, Bytes)]) -> (AuthStore, CaState) {
-    let (mut auth, mut ca) = (AuthStore::default(), CaState::default());
+    let mut auth = AuthStore::default();
+    let mut ca = CaState::default();
     for (key, value) in rows {
         if !auth.restore(key, value) {
             ca.restore(key, value);
@@ -115,10 +116,8 @@ fn removed_later(restored: &AuthStore, newest: &AuthStore) -> Vec<String> {
 }
 
 fn describe(permission: &Permission) -> String {
-    let (kind, key) = (
-        permission.perm_type().as_str_name(),
-        permission.key.escape_ascii(),
-    );
+    let kind = permission.perm_type().as_str_name();
+    let key = permission.key.escape_ascii();
     if permission.range_end.is_empty() {
         format!("{kind} on \"{key}\"")
     } else {

@@ -85,7 +85,8 @@ impl Replay {
             );
         };
 
-        let (mut records, mut after) = (Vec::new(), plan.after);
+        let mut records = Vec::new();
+        let mut after = plan.after;
         loop {
             let page = self.store.unflushed_records(after, plan.to, PAGE_RECORDS);
             let Some(last) = page.last() else { break };

@@ -87,7 +87,8 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
         && other != to
     {
         state.found_at(other, to, url.to_string());
-        let (to, other) = (to.0, other.0);
+        let to = to.0;
+        let other = other.0;
         let text = format!("{url}: {other:x} answers where {to:x} was expected");
         return Err(Status::unavailable(text));
     }

@@ -60,7 +60,8 @@ pub(crate) fn check(
     if hello.cluster_id == 0 && is_request {
         return Ok(None);
     }
-    let (local, from) = (local.ok_or(Reason::Starting)?, MemberId(hello.from));
+    let local = local.ok_or(Reason::Starting)?;
+    let from = MemberId(hello.from);
     if hello.from == 0 || (hello.to == 0 && !is_request) {
         Err(Reason::Malformed)
     } else if hello.cluster_id != local.cluster_id.0 {
@@ -84,7 +85,8 @@ pub(crate) fn describe(
     local: Option<PeerIdentity>,
 ) -> String {
     let local = local.unwrap_or_default();
-    let (cluster, member) = (local.cluster_id.0, local.member_id.0);
+    let cluster = local.cluster_id.0;
+    let member = local.member_id.0;
     match reason {
         Reason::Unspecified => "rejected without a reason".into(),
         Reason::WrongCluster => format!(

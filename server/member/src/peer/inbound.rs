@@ -201,7 +201,8 @@ struct PeerService {
 impl PeerService {
     /// Accepts TLS in this thread, and serves a member in that of the message streams.
     async fn serve(mut self, connection: NewConnection) {
-        let (state, remote) = (self.state.clone(), self.remote);
+        let state = self.state.clone();
+        let remote = self.remote;
         let deadline = Instant::now() + state.handshake_limit();
         let accepted = timeout_at(deadline, self.accept_io(connection)).await;
         let served = match accepted.unwrap_or_else(|_| Err(late())) {
@@ -231,7 +232,8 @@ impl PeerService {
         let (accepted, call) = oneshot::channel();
         *self.accepted.lock() = Some(accepted);
         let certificate = self.certificate().cloned();
-        let (joins, server) = (self.joins(), PeerTransportServer::new(self));
+        let joins = self.joins();
+        let server = PeerTransportServer::new(self);
         let service = service_fn(move |request: http::Request<Incoming>| {
             let bytes_max = match request.uri().path().rsplit('/').next() {
                 _ if joins => JOIN_BYTES_MAX,
@@ -330,7 +332,8 @@ impl PeerService {
         let hello = hello.and_then(|hello| HandshakeRequest::decode(hello.to_bytes().ok()?).ok());
         let hello = hello.unwrap_or_default();
         let certified = self.certified_member();
-        let (identity, removed) = (self.state.identity(), self.state.removed.read().clone());
+        let identity = self.state.identity();
+        let removed = self.state.removed.read().clone();
         let checked = handshake::check(&hello, kind, identity, &removed).and_then(|from| {
             // A removed member that does not say who it is gets no more than one that does.
             let from = from.or(certified.filter(|id| removed.contains(id)));
@@ -348,7 +351,8 @@ impl PeerService {
         }
         checked.map_err(|reason| {
             let text = handshake::describe(reason, &hello, identity);
-            let (from, urls) = (format!("{:x}", hello.from), hello.peer_urls.join(","));
+            let from = format!("{:x}", hello.from);
+            let urls = hello.peer_urls.join(",");
             if reason != Reason::Starting && self.state.should_log(format!("{from} {text}")) {
                 let urls = &urls[..urls.floor_char_boundary(LOGGED_BYTES_MAX)];
                 match reason {
@@ -422,7 +426,8 @@ async fn next_pong(
                 if !lost.contains(&status.code()) {
                     let failures = &state.metrics.received_failures;
                     failures.with_label_values(&label(from)).inc();
-                    let (peer, error) = (format!("{:x}", from.0), describe(&status));
+                    let peer = format!("{:x}", from.0);
+                    let error = describe(&status);
                     tracing::warn!(peer, error, "a peer's connection is unreadable");
                 }
                 return Some(Err(status));
@@ -445,7 +450,8 @@ async fn wait_silence(
         _ => state.silence_limit().max(SILENCE_MAX),
     };
     let total = state.metrics.received_bytes.with_label_values(&label(from));
-    let (mut ticks, mut silent_ticks) = (ping_ticks(limit), 0);
+    let mut ticks = ping_ticks(limit);
+    let mut silent_ticks = 0;
     while silent_ticks <= PINGS {
         ticks.tick().await;
         let bytes = received.swap(0, Ordering::Relaxed);
@@ -474,7 +480,8 @@ impl PeerTransport for PeerService {
         request: Request<Streaming<SnapshotPart>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let from = self.check(request.metadata(), CallKind::Snapshot)?;
-        let (state, from) = (self.state.clone(), from.unwrap_or_default());
+        let state = self.state.clone();
+        let from = from.unwrap_or_default();
         let progress = snapshot::receive(state, from, request.into_inner());
         Ok(Response::new(progress.boxed()))
     }

@@ -37,7 +37,9 @@ pub(crate) fn label(id: MemberId) -> [String; 1] {
 
 impl PeerMetrics {
     pub(crate) fn new(registry: &Registry) -> Self {
-        let (pair, from, to) = (["Local", "Remote"], ["From"], ["To"]);
+        let pair = ["Local", "Remote"];
+        let from = ["From"];
+        let to = ["To"];
         let counted = |name: &str, help: &str, labels: &[&str]| {
             counters(registry, &format!("etcd_network_{name}"), help, labels)
         };
@@ -63,7 +65,8 @@ impl SnapshotMetrics {
     fn new(registry: &Registry, direction: &str, end: &str) -> Self {
         let name = |metric: &str| format!("etcd_network_snapshot_{direction}_{metric}");
         let counted = |metric: &str, help: &str| counters(registry, &name(metric), help, &[end]);
-        let (inflight, seconds) = (name("inflights_total"), name("total_duration_seconds"));
+        let inflight = name("inflights_total");
+        let seconds = name("total_duration_seconds");
         let bounds = ExponentialBuckets(0.1, 10).bounds();
         Self {
             success: counted("success", "Snapshots that arrived."),
@@ -94,7 +97,8 @@ pub(crate) struct SnapshotTimer {
 
 impl Drop for SnapshotTimer {
     fn drop(&mut self) {
-        let (metrics, end) = (&self.metrics, &self.end);
+        let metrics = &self.metrics;
+        let end = &self.end;
         metrics.inflight.with_label_values(end).dec();
         if self.is_complete {
             metrics.success.with_label_values(end).inc();

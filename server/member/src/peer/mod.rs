@@ -225,7 +225,8 @@ impl Peers {
         patience: Duration,
     ) -> oneshot::Receiver<Result<Told, AskError>> {
         let (answer, answered) = oneshot::channel();
-        let (state, urls) = (self.state.clone(), urls.to_vec());
+        let state = self.state.clone();
+        let urls = urls.to_vec();
         self.calls.handle.spawn(async move {
             let asked = rpc::ask(&state, &urls, &request, patience).await;
             // The caller may not wait any more.

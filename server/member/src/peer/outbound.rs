@@ -40,8 +40,11 @@ pub(crate) fn ping_ticks(silence: Duration) -> Interval {
 
 /// Keeps a stream open for as long as the peer is a member.
 pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, channel: PeerChannel) {
-    let (queue, pause_max) = (peer.queue(channel), state.options.election_timeout / 2);
-    let (mut pause, mut logged, mut messages) = (PAUSE, String::new(), queue.stream());
+    let queue = peer.queue(channel);
+    let pause_max = state.options.election_timeout / 2;
+    let mut pause = PAUSE;
+    let mut logged = String::new();
+    let mut messages = queue.stream();
     loop {
         let begin = Instant::now();
         let make = |mut client: PeerClient, messages| async move {
@@ -62,7 +65,8 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             },
             Err(status) => (describe(&status), rejection(&status)),
         };
-        let (id, is_control) = (peer.id, channel == PeerChannel::Control);
+        let id = peer.id;
+        let is_control = channel == PeerChannel::Control;
         let peer_id = format!("{:x}", id.0);
         if queue.set_input(None) {
             let lost = state.metrics.sent_failures.with_label_values(&label(id));
@@ -114,14 +118,17 @@ async fn send(
     mut call: Call<Streaming<PeerPong>>,
     input: QueueInput,
 ) -> Result<Option<(QueueInput, QueuedMessages)>, String> {
-    let (queue, _open) = (peer.queue(channel), state.streams.clone());
+    let queue = peer.queue(channel);
+    let _open = state.streams.clone();
     let mut revoked = pin!(wait_revoked(call.certificate.as_ref()));
     let mut renewed = pin!(wait_changed(call.certificate.as_ref()));
     let round_trip = &state.metrics.round_trip;
     let round_trip = round_trip.with_label_values(&label(peer.id));
     let mut ticks = ping_ticks(state.silence_limit());
     // Ticks rather than time: a process that was stopped has not listened, and must not take that for silence.
-    let (mut silent_ticks, mut input, mut next) = (0, Some(input), None);
+    let mut silent_ticks = 0;
+    let mut input = Some(input);
+    let mut next = None;
     // Time of the ping without an echo, and the index that was committed then.
     let mut ping: Option<(Instant, u64)> = None;
     while silent_ticks <= PINGS {

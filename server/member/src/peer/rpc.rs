@@ -148,7 +148,8 @@ pub(crate) async fn ask(
     let deadline = Instant::now() + patience;
     let mut failure = None;
     loop {
-        let (mut next, mut redirects) = (urls.to_vec(), 0);
+        let mut next = urls.to_vec();
+        let mut redirects = 0;
         while let Some(url) = next.pop() {
             let Ok(asked) = timeout_at(deadline, ask_at(state, &url, request)).await else {
                 // An earlier reason says more.

@@ -81,7 +81,8 @@ impl SendQueue {
     /// Returns a new stream with its input.
     pub(crate) fn stream(&self) -> (QueueInput, QueuedMessages) {
         let (input, queued) = unbounded_channel();
-        let (queued, sent_bytes) = (Arc::new(Mutex::new(queued)), self.sent_bytes.clone());
+        let queued = Arc::new(Mutex::new(queued));
+        let sent_bytes = self.sent_bytes.clone();
         (input, QueuedMessages { queued, sent_bytes })
     }
 
@@ -157,7 +158,8 @@ mod tests {
     #[test]
     fn a_stream_ends_after_its_last_message_and_the_next_one_goes_on() {
         let queue = queue(1000);
-        let ((input, mut old), (next_input, mut next)) = (queue.stream(), queue.stream());
+        let (input, mut old) = queue.stream();
+        let (next_input, mut next) = queue.stream();
         queue.set_input(Some(input));
         assert!(queue.push(message(1, 0)));
         queue.set_input(Some(next_input));

@@ -128,7 +128,8 @@ pub(crate) async fn send(
         sleep(jittered(PAUSE)).await;
     };
     timer.is_complete = result.is_ok();
-    let (ok, peer) = (result.is_ok(), format!("{:x}", to.0));
+    let ok = result.is_ok();
+    let peer = format!("{:x}", to.0);
     tracing::info!(peer, ?result, "the transfer of a snapshot has ended");
     state.notify(PeerEvent::SnapshotSent { to, ok });
 }
@@ -251,7 +252,8 @@ fn handle(
         incoming.timer.is_complete = true;
         let raft = Box::new(raft);
         state.notify(PeerEvent::SnapshotArrived { from, raft, staged });
-        let (next_chunk, is_complete) = (part.number, true);
+        let next_chunk = part.number;
+        let is_complete = true;
         return Ok(SnapshotProgress {
             next_chunk,
             is_complete,
@@ -262,7 +264,8 @@ fn handle(
         incoming.sink.take(&chunk).map_err(failed)?;
     }
     incoming.last_progress = Instant::now();
-    let (next_chunk, is_complete) = (incoming.sink.due(), false);
+    let next_chunk = incoming.sink.due();
+    let is_complete = false;
     *slot = Some(incoming);
     Ok(SnapshotProgress {
         next_chunk,

@@ -93,7 +93,8 @@ impl PeerTls {
     /// # Errors
     /// Returns an error that names the unusable file.
     pub fn new(files: &CertificateFiles) -> Result<Self, CertificateFileError> {
-        let (tls, (configs, check)) = (Self::default(), files.peer_configs()?);
+        let tls = Self::default();
+        let (configs, check) = files.peer_configs()?;
         tls.set(PeerTlsConfig {
             server: configs.server,
             join: None,

@@ -235,7 +235,8 @@ impl TransportState {
         let learned = peers.values().filter(|peer| peer.is_learned).count();
         // It may have been removed since its handshake.
         if learned < LEARNED_MAX && !self.removed.read().contains(&id) {
-            let (peer, urls) = (format!("{:x}", id.0), &hello.peer_urls);
+            let peer = format!("{:x}", id.0);
+            let urls = &hello.peer_urls;
             tracing::info!(
                 peer,
                 ?urls,

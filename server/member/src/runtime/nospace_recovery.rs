@@ -49,7 +49,8 @@ impl MemberHandle {
     /// Returns the members whose alarms this one is responsible for. Each member has its own quota and disarms its own
     /// alarm, but any alarm stops the whole cluster: so the leader stands in for those that are down or removed.
     fn alarms_to_disarm(&self) -> Vec<u64> {
-        let (own, peers) = (self.identity().member_id.0, self.peers());
+        let own = self.identity().member_id.0;
+        let peers = self.peers();
         let is_up = |id| {
             peers
                 .iter()

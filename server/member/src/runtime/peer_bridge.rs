@@ -34,7 +34,10 @@ pub(crate) fn begin(shared: &Arc<MemberState>, known: &[StoredMember]) {
     };
     // The transport is part of the state it reports to: weak references avoid a cycle.
     let weak = || Arc::downgrade(shared);
-    let (events, asks, staging, progress) = (weak(), weak(), weak(), weak());
+    let events = weak();
+    let asks = weak();
+    let staging = weak();
+    let progress = weak();
     let replacements = ReplacementHandle::default();
     peers.begin(LocalMember {
         identity,

@@ -185,7 +185,8 @@ impl ReplicaThread {
                 .published
                 .replica_passes
                 .fetch_add(1, Ordering::Relaxed);
-            let (begin, now_ms) = (Instant::now(), shared.clock.now_ms());
+            let begin = Instant::now();
+            let now_ms = shared.clock.now_ms();
             let before = self.replica.applied();
             let more = self
                 .replica
@@ -328,7 +329,8 @@ impl ReplicaThread {
         raft.snapshot = staged
             .head()
             .and_then(crate::runtime::snapshot_install::snapshot_metadata);
-        let (snapshot, store) = ((raft, staged.summary()), SharedStore(&self.shared.store));
+        let snapshot = (raft, staged.summary());
+        let store = SharedStore(&self.shared.store);
         match self
             .replica
             .on_snapshot_received(from, snapshot, &store, &mut self.out)

@@ -32,7 +32,8 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
     let interrupted = store_recovery::interrupted_compaction(&restored).unwrap_or(0);
     note_now();
     p.compaction.store(interrupted, Ordering::SeqCst);
-    let (revision, compacted) = (store.current(), store.compacted());
+    let revision = store.current();
+    let compacted = store.compacted();
     {
         let mut held = shared.store.write();
         *held = store;

@@ -219,7 +219,8 @@ impl MemberState {
     }
 
     pub(crate) fn server_certificate_error(&self) -> Option<String> {
-        let (validity, time) = ((*self.server_certificate.lock())?, self.wall_clock().time());
+        let validity = (*self.server_certificate.lock())?;
+        let time = self.wall_clock().time();
         (time.is_known && !validity.contains(time.now_s())).then(|| {
             let [from, until] = [validity.not_before_unix, validity.not_after_unix].map(|unix_s| kvorum_console_api::format::moment(unix_s * 1000));
             format!("The certificate for clients is valid from {from} to {until} only. Renew it, or set the clock.")

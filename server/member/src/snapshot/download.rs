@@ -257,7 +257,8 @@ fn write_records(
     writer: &mut EtcdSnapshotWriter,
     ended: &mut Option<Result<Option<Spooled>, SnapshotError>>,
 ) -> Result<i64, StorageError> {
-    let (mut count, mut look_at) = (0u64, LOOK_BYTES);
+    let mut count = 0u64;
+    let mut look_at = LOOK_BYTES;
     // An empty store is at revision 1.
     let mut newest = 1;
     writer.records(|out| {
@@ -350,7 +351,8 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
         bytes,
         revision,
     } = spooled;
-    let (bytes, revision) = (*bytes, *revision);
+    let bytes = *bytes;
+    let revision = *revision;
     let mut digest = Sha256Hasher::default();
     let mut sent = 0;
     while sent < bytes {

@@ -250,9 +250,12 @@ async fn keys_are_read_and_written_by_those_who_may() {
 async fn leases_and_lists_are_for_those_who_are_somebody() {
     let running = Running::with_users().await;
     let handle = &running.handle;
-    let (user, nobody) = (running.caller("u"), AuthInfo::anonymous());
-    let (denied, empty) = (Some(Error::PermissionDenied), Some(Error::UserEmpty));
-    let (client, keep) = (Arc::default(), pb::LeaseKeepAliveRequest { id: 7 });
+    let user = running.caller("u");
+    let nobody = AuthInfo::anonymous();
+    let denied = Some(Error::PermissionDenied);
+    let empty = Some(Error::UserEmpty);
+    let client = Arc::default();
+    let keep = pb::LeaseKeepAliveRequest { id: 7 };
     let left = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
     let grant = pb::LeaseGrantRequest { id: 8, ttl: 100 };
     let revoke = pb::LeaseRevokeRequest { id: 7 };
@@ -284,7 +287,8 @@ async fn leases_and_lists_are_for_those_who_are_somebody() {
 #[tokio::test]
 async fn users_see_themselves() {
     let running = Running::with_users().await;
-    let (handle, user) = (&running.handle, running.caller("u"));
+    let handle = &running.handle;
+    let user = running.caller("u");
     let got = handle.user_get(&user, "u").await.expect("oneself");
     assert_eq!(got.roles, ["r"]);
     let got = handle.role_get(&user, "r").await.expect("an own role");
@@ -443,7 +447,8 @@ async fn tokens_are_announced_in_order_and_without_themselves() {
 #[tokio::test]
 async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
     let running = Running::with_users().await;
-    let (handle, own) = (&running.handle, AuthInfo::internal());
+    let handle = &running.handle;
+    let own = AuthInfo::internal();
     let lease = pb::LeaseGrantRequest { id: 0x1a, ttl: 100 };
     assert_eq!(handle.lease_grant(&own, lease).await.err(), None);
     for (key, lease) in [("r/lock/7", 7), ("secret/lock/1a", 0x1a)] {
@@ -480,7 +485,8 @@ async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
         assert_eq!(place.key.text.as_deref(), Some("r/lock/7"));
         assert_eq!(place.lease_id, "0000000000000007");
     }
-    let (nobody, empty) = (AuthInfo::anonymous(), Some(Error::UserEmpty));
+    let nobody = AuthInfo::anonymous();
+    let empty = Some(Error::UserEmpty);
     assert_eq!(handle.lease_report(&nobody, None).await.err(), empty);
     assert_eq!(handle.lock_report(&nobody).err(), empty);
 }

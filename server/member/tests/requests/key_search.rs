@@ -27,7 +27,8 @@ impl Running {
 
 /// Returns the matches of all pieces, and the number of searched keys.
 async fn search(running: &Running, mut request: KeySearchRequest) -> (Vec<Vec<u8>>, u64) {
-    let (mut keys, mut searched) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut searched = 0;
     loop {
         let piece = running.handle.search_keys(&AuthInfo::internal(), &request);
         let piece = piece.expect("the revision is readable");

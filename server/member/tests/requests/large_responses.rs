@@ -12,7 +12,8 @@ use super::Running;
 #[tokio::test]
 async fn an_applied_write_without_memory_for_its_response_times_out() {
     let running = Running::start().await;
-    let (handle, caller) = (&running.handle, AuthInfo::internal());
+    let handle = &running.handle;
+    let caller = AuthInfo::internal();
     let client = MemoryBudget::new(1024, 0, Duration::ZERO);
     let mut unread = client.reserve();
     unread.grow(1 << 20).await.expect("one may go beyond");

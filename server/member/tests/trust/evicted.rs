@@ -156,7 +156,8 @@ async fn takes_nobodys_place(peers: &Peers, host: &TestMachine, gone: MemberId) 
 #[tokio::test]
 async fn who_was_removed_hears_so_and_can_do_nothing_else() {
     let mut hosts = three(LIFE).await;
-    let (gone, other) = (hosts[2].member_id, hosts[1].member_id);
+    let gone = hosts[2].member_id;
+    let other = hosts[1].member_id;
     let handle = evict(&mut hosts).await;
     let (peers, told) = speaks(&hosts[2], gone, &handle);
     peers.set_members(&handle.members(), &BTreeSet::new());
@@ -231,10 +232,8 @@ async fn a_member_whose_own_administrator_was_revoked_makes_another_by_itself() 
     let second: Serial = serial().expect("it is there");
     // Simulates a crash between the writes of the files for etcdctl.
     let mut host = host;
-    let (cert, key) = (
-        host.pki_dir().join(secret_files::ADMIN_CRT),
-        host.pki_dir().join(secret_files::ADMIN_KEY),
-    );
+    let cert = host.pki_dir().join(secret_files::ADMIN_CRT);
+    let key = host.pki_dir().join(secret_files::ADMIN_KEY);
     // The last of the three files to be written.
     let bundle = kvorum_pki::KeyPairChain::from_pem(
         &secret_files::read_secret(&host.pki_dir(), secret_files::ADMIN_PEM)

@@ -266,7 +266,8 @@ impl TestMachine {
 
     /// Joins with a token, without starting the member.
     pub(crate) async fn join(&mut self, token: &JoinToken) -> Result<StoredIdentity, JoinError> {
-        let (token, options) = (token.clone(), self.join_options());
+        let token = token.clone();
+        let options = self.join_options();
         let joined = tokio::task::spawn_blocking(move || join(&token, &options));
         let joined = joined.await.expect("no panic")?.identity;
         self.member_id = joined.member_id;
@@ -296,7 +297,8 @@ pub(crate) async fn three(node_life: Duration) -> [TestMachine; 3] {
         host.join(&token).await.expect("it joins");
         host.start().await;
         hosts.push(host);
-        let (handle, count) = (hosts[0].handle().clone(), hosts.len());
+        let handle = hosts[0].handle().clone();
+        let count = hosts.len();
         until("it is promoted", || {
             let members = handle.members();
             members.len() == count && members.iter().all(|m| !m.is_learner && !m.name.is_empty())

@@ -110,7 +110,8 @@ async fn every_wrong_token_is_refused_in_words_of_its_own() {
 
     // A token that expires at once would be rejected.
     let short = founder.token(TokenRole::Voter, 5).await;
-    let (trust, id) = (founder.handle().ca_state(), short.id.clone());
+    let trust = founder.handle().ca_state();
+    let id = short.id.clone();
     let expires = trust.tokens.get(&id).expect("kept").expires_unix_s;
     until("its time is up", || crate::host::now() >= expires).await;
     let error = joining("c").join(&short).await.expect_err("late");
@@ -309,7 +310,8 @@ async fn one_token_on_two_members_at_once_lets_one_in() {
     let hosts = three(LIFE).await;
     for round in 0..5 {
         let token = hosts[0].token(TokenRole::Learner, 0).await;
-        let (one, other) = (fresh_csr(), fresh_csr());
+        let one = fresh_csr();
+        let other = fresh_csr();
         let play = async |csr_der: &[u8], host: &TestMachine, url: u16| {
             // Members count for a membership change only after some seconds of connection.
             loop {

@@ -20,7 +20,8 @@ async fn members_renew_while_they_serve_and_no_request_fails() {
     // It is renewed with a third of its lifetime left, longer than a thread may be delayed.
     let hosts = three(Duration::from_secs(18)).await;
     let mut seen: BTreeMap<u64, BTreeSet<Vec<u8>>> = BTreeMap::new();
-    let (begin, mut puts) = (Instant::now(), 0);
+    let begin = Instant::now();
+    let mut puts = 0;
     let patience = Duration::from_secs(60 * renewals() as u64);
     while seen.len() < 3 || seen.values().any(|serials| serials.len() <= renewals()) {
         assert!(begin.elapsed() < patience, "{seen:?}");

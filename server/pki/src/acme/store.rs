@@ -80,7 +80,8 @@ impl AcmeStore {
 
     /// Writes in another thread, because a disk may be slow.
     async fn write(&self, name: &str, bytes: &[u8]) -> Result<(), SecretFileError> {
-        let (dir, name) = (self.dir.clone(), name.to_owned());
+        let dir = self.dir.clone();
+        let name = name.to_owned();
         let bytes = Zeroizing::new(bytes.to_vec());
         let written = tokio::task::spawn_blocking(move || {
             secret_files::create_dir(&dir)?;

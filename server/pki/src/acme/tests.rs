@@ -285,7 +285,8 @@ async fn an_unreachable_ca_is_asked_again_and_an_unknown_one_is_not_trusted() {
     // Nobody listens there.
     let options_for = |url: &str| options(&dir.0, url, &server(&["x.test"], 60).1);
     let manager = AcmeManager::new(options_for("https://127.0.0.1:1/dir"), own);
-    let (mut status, resolver) = (manager.status(), manager.resolver());
+    let mut status = manager.status();
+    let resolver = manager.resolver();
     let task = tokio::spawn(manager.run());
     let failed = wait_for(&mut status, |status| status.failures >= 2).await;
     let error = failed.last_error.expect("an error");

@@ -117,7 +117,8 @@ fn a_stored_ca_is_restored_unchanged() {
 
 #[test]
 fn parts_that_do_not_belong_together_are_refused() {
-    let (one, other) = (cluster(), cluster());
+    let one = cluster();
+    let other = cluster();
     let key = KeyPair::from_pkcs8(other.root.key.pkcs8()).expect("its key");
     let wrong = RootCa::from_parts(one.root.certificate.clone(), key).expect_err("another key");
     assert!(matches!(wrong, PkiError::KeyMismatch), "{wrong}");

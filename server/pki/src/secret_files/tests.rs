@@ -91,7 +91,8 @@ fn written_files_are_readable_by_the_owner_only() {
 
 #[test]
 fn nothing_is_written_or_removed_through_a_link_to_a_directory() {
-    let (dir, outside) = (TempDir::new(), TempDir::new());
+    let dir = TempDir::new();
+    let outside = TempDir::new();
     write_secret(&outside.0, SEAL_KEY, b"theirs").expect("written");
     let link = dir.0.join("linked");
     symlink(&outside.0, &link).expect("ours");

@@ -123,7 +123,8 @@ impl CertificateFiles {
         let check = Arc::new(self.check()?);
 
         // Members always present a certificate, even one that is not verified.
-        let (own, is_verified) = (check.clone(), self.requires_client_certificate());
+        let own = check.clone();
+        let is_verified = self.requires_client_certificate();
         let verifier = ChainVerifier::new(move |chain, now_unix| {
             if is_verified {
                 own.verify_client(chain, now_unix)
@@ -209,10 +210,8 @@ impl PeerCheck {
         // A member may have a certificate for servers only, and another for clients.
         let as_server = |leaf, rest| {
             let leaf = EndEntityCert::try_from(leaf).ok()?;
-            let (algorithms, time) = (
-                provider().signature_verification_algorithms.all,
-                unix_time(at_unix),
-            );
+            let algorithms = provider().signature_verification_algorithms.all;
+            let time = unix_time(at_unix);
             let usage = webpki::KeyUsage::server_auth();
             leaf.verify_for_usage(algorithms, &self.store.roots, rest, time, usage, None, None)
                 .ok()
@@ -238,7 +237,8 @@ impl PeerCheck {
         let leaf = chain
             .first()
             .ok_or(rustls::Error::NoCertificatesPresented)?;
-        let (cns, hostnames) = (&self.allowed_cns, &self.allowed_hostnames);
+        let cns = &self.allowed_cns;
+        let hostnames = &self.allowed_hostnames;
         let has_cn = || {
             parsed(leaf).is_ok_and(|leaf| {
                 let is_allowed = |name: &str| cns.iter().any(|allowed| allowed == name);
@@ -351,7 +351,8 @@ fn has_signed(root: &CertificateDer<'_>, certificate: &X509Certificate<'_>) -> b
         return false;
     };
     let key = &root.public_key().subject_public_key.data;
-    let (content, signature) = (&certificate.tbs_certificate, &certificate.signature_value);
+    let content = &certificate.tbs_certificate;
+    let signature = &certificate.signature_value;
     let algorithms = provider().signature_verification_algorithms.all;
     // A root with name constraints is left to webpki, which knows them.
     root.subject().as_raw() == certificate.issuer().as_raw()

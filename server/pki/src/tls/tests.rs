@@ -104,10 +104,8 @@ fn identity_at_server(
 #[tokio::test]
 async fn clients_come_in_as_the_listener_demands() {
     let cluster = cluster();
-    let (member_cert, trust_store) = (
-        bundle(&cluster, &member_subject(1)),
-        Arc::new(cluster.trust_store()),
-    );
+    let member_cert = bundle(&cluster, &member_subject(1));
+    let trust_store = Arc::new(cluster.trust_store());
     let alice = bundle(&cluster, &user("alice"));
     let listen = |certs| {
         Arc::new(
@@ -179,7 +177,8 @@ async fn both_versions_of_tls_are_spoken_to_clients() {
 
 #[tokio::test]
 async fn rejected_clients_cause_messages_on_both_sides() {
-    let (ours, theirs) = (cluster(), cluster());
+    let ours = cluster();
+    let theirs = cluster();
     let member_cert = bundle(&ours, &member_subject(1));
     let alice = bundle(&ours, &user("alice"));
     let refused = async |trust_store: TrustStore, presented: &KeyPairChain| {
@@ -237,10 +236,8 @@ async fn rejected_clients_cause_messages_on_both_sides() {
 #[tokio::test]
 async fn a_session_resumes_until_the_configuration_is_swapped() {
     let cluster = cluster();
-    let (own, alice) = (
-        bundle(&cluster, &member_subject(1)),
-        bundle(&cluster, &user("alice")),
-    );
+    let own = bundle(&cluster, &member_subject(1));
+    let alice = bundle(&cluster, &user("alice"));
     let make = |trust_store| {
         client_server_config(
             &crate::tls::TlsPolicy::default(),
@@ -293,12 +290,11 @@ async fn a_session_resumes_until_the_configuration_is_swapped() {
 async fn members_meet_members_only_and_never_resume() {
     let cluster = cluster();
     let trust_store = Arc::new(cluster.trust_store());
-    let (one, two) = (
-        bundle(&cluster, &member_subject(1)),
-        bundle(&cluster, &member_subject(2)),
-    );
+    let one = bundle(&cluster, &member_subject(1));
+    let two = bundle(&cluster, &member_subject(2));
     let at = |own: &KeyPairChain| peer_tls_configs(own, trust_store.clone()).expect("configs");
-    let (one, two) = (at(&one), at(&two));
+    let one = at(&one);
+    let two = at(&two);
     for _ in 0..2 {
         let ends = handshake(one.server.clone(), two.client.clone(), "any.name")
             .await
@@ -379,7 +375,8 @@ async fn a_client_that_is_no_member_does_not_reach_members_by_any_protocol() {
 
 #[tokio::test]
 async fn a_joining_machine_accepts_only_the_pinned_cluster() {
-    let (ours, theirs) = (cluster(), cluster());
+    let ours = cluster();
+    let theirs = cluster();
     let door =
         |cluster: &Cluster, subject: &CertificateSubject, roots: &[CertificateDer<'static>]| {
             Arc::new(

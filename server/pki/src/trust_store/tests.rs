@@ -141,7 +141,8 @@ fn clients_do_not_serve_and_listeners_are_no_clients() {
 
 #[test]
 fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
-    let (ours, theirs) = (cluster(), cluster());
+    let ours = cluster();
+    let theirs = cluster();
     let trust_store = ours.trust_store();
     let wrong = refused(
         &trust_store,

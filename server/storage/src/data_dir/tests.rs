@@ -167,7 +167,8 @@ fn a_directory_open_to_others_is_tightened_and_said_so() {
 #[test]
 fn the_directory_may_be_a_link_but_nothing_in_it() {
     let temp = TempDir::new("dir");
-    let (real, link) = (temp.path().join("real"), temp.path().join("link"));
+    let real = temp.path().join("real");
+    let link = temp.path().join("link");
     fs::create_dir(&real).expect("mkdir");
     symlink(&real, &link).expect("link");
     let dir = DataDir::open(&link).expect("open");

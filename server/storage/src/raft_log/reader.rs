@@ -45,7 +45,9 @@ impl LogReader {
     /// # Errors
     /// Returns an error if a segment cannot be read, or was recycled meanwhile.
     pub fn read(self, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
-        let (mut entries, mut bytes, mut next) = (Vec::new(), 0, self.read.first);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut next = self.read.first;
         for file_id in self.segments {
             let mut segment = SegmentReader::open(&*self.disk, file_id)?;
             let mut offset = BLOCK as u64;

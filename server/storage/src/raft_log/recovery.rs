@@ -200,7 +200,8 @@ impl LogReplay {
     ) -> Result<Vec<SegmentReader>, StorageError> {
         let mut at = 0;
         while at < segments.len() {
-            let (reader, later) = (&mut segments[at], at + 1);
+            let reader = &mut segments[at];
+            let later = at + 1;
             let end = self.replay_segment(reader)?;
             let damage = (reader.path.clone(), end);
             self.end = end;

@@ -97,7 +97,8 @@ impl Defragmenter {
         if removed.is_empty() {
             return Ok(());
         }
-        let (path, txn) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(RECORDS)
             .map_err(|e| describe(&path, "open", e.into()))?;
@@ -120,7 +121,8 @@ impl Defragmenter {
         let range = from
             .range::<Revision>((behind, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
-        let (path, to) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let to = self.staging.txn()?;
         let mut to = to
             .open_table(RECORDS)
             .map_err(|e| describe(&path, "open", e.into()))?;
@@ -130,7 +132,8 @@ impl Defragmenter {
         let mut written = 0;
         for item in range {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
-            let (revision, value) = (key.value(), value.value());
+            let revision = key.value();
+            let value = value.value();
             store.open_record(revision, value)?;
             cursor.insert_before(revision, value).map_err(|e| match e {
                 redb::CursorError::Storage(e) => describe_storage(&path, "write", e),
@@ -161,7 +164,8 @@ impl Defragmenter {
         let from = txn
             .open_table(table)
             .map_err(|e| store.failed("open", e.into()))?;
-        let (path, to) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let to = self.staging.txn()?;
         let mut to = to
             .open_table(table)
             .map_err(|e| describe(&path, "open", e.into()))?;
@@ -179,7 +183,8 @@ impl Defragmenter {
     /// Checks the number of copied records, because damage in the old tree may hide some, which would be lost with the
     /// old file.
     fn check_count(&mut self) -> Result<(), StorageError> {
-        let (path, txn) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let txn = self.staging.txn()?;
         let copied = txn
             .open_table(RECORDS)
             .map_err(|e| describe(&path, "open", e.into()))?

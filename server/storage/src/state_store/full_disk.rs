@@ -70,7 +70,8 @@ impl DiskFile for DeferringFile {
 
         let end = offset + buf.len() as u64;
         for (at, data) in deferred.iter() {
-            let (from, to) = (offset.max(*at), end.min(at + data.len() as u64));
+            let from = offset.max(*at);
+            let to = end.min(at + data.len() as u64);
             if from < to {
                 let relative = |base: u64, position: u64| {
                     usize::try_from(position - base).expect("within a buffer")

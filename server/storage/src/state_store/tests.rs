@@ -90,7 +90,8 @@ fn records_come_back_by_revision_and_in_order() {
             Some(expected)
         );
     }
-    let (from, to) = (Revision { main: 10, sub: 1 }, Revision::last_of(11));
+    let from = Revision { main: 10, sub: 1 };
+    let to = Revision::last_of(11);
     let some = store.scan(from, to, 100).expect("scan");
     assert_eq!(some, records[25..30]);
     assert_eq!(store.scan(from, to, 2).expect("scan"), records[25..27]);
@@ -435,9 +436,11 @@ fn a_flipped_bit_never_changes_the_recovered_state() {
         .1
         .len() as u64;
     let mut rng = SplitMix64(1);
-    let (mut refused, mut harmless) = (0, 0);
+    let mut refused = 0;
+    let mut harmless = 0;
     for _ in 0..600 {
-        let (offset, bit) = (rng.below(len.min(400_000)), rng.below(8) as u8);
+        let offset = rng.below(len.min(400_000));
+        let bit = rng.below(8) as u8;
         let copy = disk.killed();
         copy.flip_bit(FILE, offset, bit).expect("flip");
         let read = std::panic::catch_unwind(|| {

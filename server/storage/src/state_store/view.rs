@@ -73,10 +73,12 @@ impl StateView<'_> {
         let range = table
             .range::<Revision>(..)
             .map_err(|e| store.storage_error("read", e))?;
-        let (mut seen, mut last) = (0, None);
+        let mut seen = 0;
+        let mut last = None;
         for item in range {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
-            let (revision, value) = (key.value(), value.value());
+            let revision = key.value();
+            let value = value.value();
             let (tombstone, kv) = store.open_record(revision, value)?;
             if last >= Some(revision) {
                 return Err(store.out_of_order());
@@ -117,7 +119,8 @@ impl StateStore {
         let range = table
             .range::<Revision>((from, Bound::Unbounded))
             .map_err(|e| self.storage_error("read", e))?;
-        let (mut seen, mut last) = (CheckedRecords::default(), after);
+        let mut seen = CheckedRecords::default();
+        let mut last = after;
         for item in range {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let revision = key.value();

@@ -81,7 +81,8 @@ fn read_all(disk: Arc<dyn Disk>) -> Result<StateCheck, StorageError> {
     let store = StateStore::open_existing(disk, OPTIONS)?;
     let restored = store.view()?.tables()?;
     let mut findings = check_tables(&store, &restored);
-    let (mut records, mut revision) = (0, 0);
+    let mut records = 0;
+    let mut revision = 0;
     store.view()?.records(|at, _, kv| {
         records += 1;
         revision = at.main;

@@ -103,7 +103,8 @@ fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
 }
 
 fn member(records: i64) -> (MemDisk, MemDisk) {
-    let (state, log_disk) = (MemDisk::new(), MemDisk::new());
+    let state = MemDisk::new();
+    let log_disk = MemDisk::new();
     let (store, _) = StateStore::open(Arc::new(state.clone()), OPTIONS).expect("open");
     let (mut log, _) = RaftLog::open(Arc::new(log_disk.clone()), LOG_OPTIONS).expect("open");
     fill(&store, &mut log, records);
@@ -192,7 +193,8 @@ fn a_log_that_ends_before_the_applied_index_is_reported() {
 
 /// Returns the recovered records and entries, if a start succeeds.
 fn start(state: &MemDisk, log: &MemDisk) -> Option<(Vec<Record>, Vec<Entry>)> {
-    let (state, log) = (state.killed(), log.killed());
+    let state = state.killed();
+    let log = log.killed();
     let (store, restored) = StateStore::open(Arc::new(state), OPTIONS).ok()?;
     let mut records = Vec::new();
     let scanned = store.scan_all(|revision, tombstone, kv| {
@@ -216,9 +218,11 @@ fn no_flipped_bit_that_matters_goes_unseen() {
     let (state, log) = member(900);
     let expected = start(&state, &log).expect("start");
     let mut rng = SplitMix64(8);
-    let (mut seen, mut harmless) = (0, 0);
+    let mut seen = 0;
+    let mut harmless = 0;
     for round in 0..400 {
-        let (state, log) = (state.killed(), log.killed());
+        let state = state.killed();
+        let log = log.killed();
         let disk = if round % 2 == 0 { &state } else { &log };
         let synced = disk.crash(0);
         let flipped = synced.flip_random_bits(rng.next(), 1).remove(0);

@@ -206,7 +206,8 @@ mod tests {
         let identity = ClientIdentity::from_chain(Some(&[certificate(&["alice"])]));
         let certificate = identity.certificate().expect("certified");
         assert_eq!(identity.revocation_error(), None);
-        let (first, second) = (identity.wait_revoked(), identity.wait_revoked());
+        let first = identity.wait_revoked();
+        let second = identity.wait_revoked();
         tokio::pin!(first, second);
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());

@@ -124,7 +124,8 @@ impl Incoming {
 
     /// Waits for memory for the rest of a value that is not small.
     async fn reserve(&mut self) -> Result<(), Refusal> {
-        let (waiting, max) = (self.values.waiting(), value_bytes_max(&self.limits));
+        let waiting = self.values.waiting();
+        let max = value_bytes_max(&self.limits);
         if waiting > max {
             let text = format!("kvorum: a JSON message is larger than max ({max} bytes)");
             return Err(limit(Code::ResourceExhausted, text));

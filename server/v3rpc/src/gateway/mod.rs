@@ -82,7 +82,8 @@ pub(crate) async fn respond(
             if websocket::is_wanted(request.headers()) {
                 websocket::upgrade(cx, &info, path, request).await
             } else {
-                let (method, headers) = (request.method(), request.headers());
+                let method = request.method();
+                let headers = request.headers();
                 let answer = call::answer(cx, &info, method, &path, headers, body).await;
                 answer.unwrap_or_else(|status| reply::error(&status))
             }

@@ -48,7 +48,8 @@ pub(super) async fn serve(
             }
         }
     }
-    let (message, shape) = (response.into_message(), call.response.clone());
+    let message = response.into_message();
+    let shape = call.response.clone();
     let write = move || transcode::response_json(&message, &shape);
     let json = transcode::run(bytes, write).await?;
     hold.shrink(hold.bytes().saturating_sub(json.len()));

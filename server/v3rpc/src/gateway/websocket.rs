@@ -65,7 +65,8 @@ pub(super) async fn upgrade(
             // The connection may be gone already.
             let _ = sender.send(socket);
         });
-    let (cx, info) = (Rc::clone(cx), Rc::clone(info));
+    let cx = Rc::clone(cx);
+    let info = Rc::clone(info);
     let token = token(&head.headers).map(|token| (header::AUTHORIZATION, token));
     response.map(|_| {
         ReplyBody::upgrade(async move {

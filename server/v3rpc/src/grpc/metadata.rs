@@ -20,7 +20,10 @@ pub(crate) struct Metadata<'a> {
 impl<'a> Metadata<'a> {
     /// Parses the headers of a gRPC request.
     pub(crate) fn read(headers: &'a HeaderMap) -> Result<Self, Status> {
-        let (mut version, mut timeout, mut has_leader, mut encoding) = (None, None, None, None);
+        let mut version = None;
+        let mut timeout = None;
+        let mut has_leader = None;
+        let mut encoding = None;
         // One pass is cheaper than a lookup for each of them.
         for (name, value) in headers {
             let found = match name.as_str() {

@@ -239,8 +239,10 @@ impl StreamCall {
             mut messages,
             mut out,
         } = self;
-        let (handle, limiter) = (&cx.handle, guard.limiter());
-        let (messages, out) = (&mut messages, &mut out);
+        let handle = &cx.handle;
+        let limiter = guard.limiter();
+        let messages = &mut messages;
+        let out = &mut out;
         match rpc {
             Stream::Watch => watch::watch(cx, &credentials, origin, messages, out).await,
             Stream::LeaseKeepAlive => {

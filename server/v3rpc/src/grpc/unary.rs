@@ -234,7 +234,8 @@ fn check_access(
     if !needs_ca_admin {
         return route.rule.check(&cx.handle, &caller.auth_info, message);
     }
-    let (identity, headers) = (&call_head.connection.identity, call_head.headers);
+    let identity = &call_head.connection.identity;
+    let headers = call_head.headers;
     let name = ca_admin::admin_name(&cx.handle, &caller.auth_info, identity, headers);
     caller.admin_name = Some(name?);
     Ok(())
@@ -267,7 +268,8 @@ async fn call(
     (rpc, is_read_only_txn): (Unary, &Cell<bool>),
     message: Bytes,
 ) -> Result<EncodedResponse, Status> {
-    let (handle, auth_info) = (&cx.handle, &caller.auth_info);
+    let handle = &cx.handle;
+    let auth_info = &caller.auth_info;
     let response = match rpc {
         Unary::Range => {
             return Box::pin(response_writer::range(handle, auth_info, limiter, message)).await;

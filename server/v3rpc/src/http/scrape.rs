@@ -24,7 +24,8 @@ pub(super) async fn scrape(
     headers: &HeaderMap,
     permit: DetachedPermit,
 ) -> Response<Bytes> {
-    let (handle, metrics) = (cx.handle.clone(), Arc::clone(&cx.metrics));
+    let handle = cx.handle.clone();
+    let metrics = Arc::clone(&cx.metrics);
     let gzip = accepts_gzip(headers);
     let made = tokio::task::spawn_blocking(move || {
         // The work goes on when its scraper is gone.

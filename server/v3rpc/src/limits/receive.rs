@@ -42,7 +42,8 @@ impl MessageLimits {
         client: &Arc<MemoryBudget>,
         message_bytes: usize,
     ) -> impl Future<Output = Result<ReceiveReservation, Status>> + use<> {
-        let (client, mut reservation) = (Arc::clone(client), self.budget.reserve());
+        let client = Arc::clone(client);
+        let mut reservation = self.budget.reserve();
         async move {
             let mut of_client = client.reserve();
             let reserved = of_client.grow(message_bytes).await;
@@ -80,7 +81,8 @@ mod tests {
     async fn a_client_waits_for_its_own_messages_and_leaves_room_for_others() {
         let limits = limits(500 * KIB);
         let client = || MemoryBudget::new(200 * KIB, 0, TIMEOUT);
-        let (flooder, other) = (client(), client());
+        let flooder = client();
+        let other = client();
         let first = limits.reserve(&flooder, 150 * KIB).now_or_never();
         let second = limits.reserve(&flooder, 50 * KIB + 1).now_or_never();
         let second = second.expect("one goes beyond");

@@ -127,8 +127,8 @@ impl UnreadResponses {
         let mut sent_count = connection.sent_count.load(Ordering::Relaxed);
         let mut since = Instant::now();
         loop {
-            let (connection_notified, client_notified) =
-                (connection.sent.notified(), self.sent.notified());
+            let connection_notified = connection.sent.notified();
+            let client_notified = self.sent.notified();
             pin!(connection_notified, client_notified);
             // Registers for notifications before the check, so that none is missed.
             connection_notified.as_mut().enable();
@@ -220,7 +220,8 @@ mod tests {
 
     #[tokio::test]
     async fn who_reads_goes_on_and_who_waits_is_next() {
-        let (client, connection) = (UnreadResponses::new(10_000), UnreadResponses::new(2_000));
+        let client = UnreadResponses::new(10_000);
+        let connection = UnreadResponses::new(2_000);
         let mut sent: Vec<_> = (0..9)
             .map_while(|_| client.charge(&connection, 2_000))
             .collect();
@@ -239,11 +240,9 @@ mod tests {
 
     #[tokio::test]
     async fn who_takes_nothing_is_given_up_and_others_of_the_client_go_on() {
-        let (client, stuck, other) = (
-            UnreadResponses::new(1_000),
-            UnreadResponses::new(1_000),
-            UnreadResponses::new(1_000),
-        );
+        let client = UnreadResponses::new(1_000);
+        let stuck = UnreadResponses::new(1_000);
+        let other = UnreadResponses::new(1_000);
         let sent = [(); 2].map(|()| client.charge(&stuck, 400).expect("fits"));
         let short = Duration::from_millis(20);
         assert!(client.wait_charge(&stuck, 400, short).await.is_none());

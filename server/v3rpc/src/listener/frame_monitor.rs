@@ -91,8 +91,10 @@ impl FrameMonitor {
     /// Processes received bytes.
     pub(crate) fn record_received(&mut self, bytes: &[u8]) {
         self.heard |= !bytes.is_empty();
-        let (unchecked, last_stream) = (&mut self.unchecked, &mut self.last_stream);
-        let (in_headers, lacks_frames) = (&mut self.in_headers, &mut self.lacks_frames);
+        let unchecked = &mut self.unchecked;
+        let last_stream = &mut self.last_stream;
+        let in_headers = &mut self.in_headers;
+        let lacks_frames = &mut self.lacks_frames;
         self.received.feed(bytes, |head| {
             *in_headers = matches!(head.kind, HEADERS | CONTINUATION);
             match head.kind {

@@ -43,7 +43,8 @@ pub(crate) async fn serve_gateway(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     stop: ShutdownSignal,
 ) -> io::Result<()> {
-    let (options, identity) = (Arc::clone(&cx.options), info.identity.clone());
+    let options = Arc::clone(&cx.options);
+    let identity = info.identity.clone();
     let idle_timeout = match info.scope {
         ListenerScope::Metrics => SHORT_IDLE_TIMEOUT,
         _ => IDLE_TIMEOUT,
@@ -52,7 +53,8 @@ pub(crate) async fn serve_gateway(
     let upgrade = Rc::new(Cell::new(None));
     let service_upgrade = Rc::clone(&upgrade);
     let service = service_fn(move |request: Request<Incoming>| {
-        let (cx, upgrade) = (Rc::clone(&cx), Rc::clone(&service_upgrade));
+        let cx = Rc::clone(&cx);
+        let upgrade = Rc::clone(&service_upgrade);
         let info = Rc::clone(&info);
         async move {
             let (head, body) = request.into_parts();
@@ -119,7 +121,8 @@ where
 
     let tracker = phase.clone();
     let service = service_fn(move |request| {
-        let (busy, response) = (tracker.begin_request(), service.call(request));
+        let busy = tracker.begin_request();
+        let response = service.call(request);
         async move {
             // The body carries the guard, as a request lasts until its response is sent.
             let keep_busy = move |error| {

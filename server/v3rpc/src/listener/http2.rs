@@ -86,7 +86,8 @@ where
     let identity = info.identity.clone();
     let unary_calls = Rc::new(Cell::new(0));
     let service = {
-        let (cx, info) = (Rc::clone(&cx), Rc::new(info));
+        let cx = Rc::clone(&cx);
+        let info = Rc::new(info);
         let unary_calls = Rc::clone(&unary_calls);
         service_fn(move |request| respond(&cx, &info, &unary_calls, request))
     };
@@ -286,7 +287,8 @@ where
             // up to 61 times before the runtime looks at the sockets.
             let _ready_later = pin!(yield_now()).poll(task);
         }
-        let (gather, open) = (&self.gather, self.calls.len());
+        let gather = &self.gather;
+        let open = self.calls.len();
         if gather.too_many_pings(open, self.ping_interval_min) {
             return Poll::Ready(Err(io::Error::other("the client pings too often")));
         }
@@ -352,7 +354,8 @@ fn respond(
     unary_calls: &Rc<Cell<usize>>,
     request: Request<Incoming>,
 ) -> Answer {
-    let (cx, info) = (Rc::clone(cx), Rc::clone(info));
+    let cx = Rc::clone(cx);
+    let info = Rc::clone(info);
     let route = cx.routes.find(request.uri().path()).cloned();
     let is_call = route.is_ok() || headers::is_grpc(request.headers());
     if info.scope != ListenerScope::Client || !is_call {
@@ -376,7 +379,8 @@ fn respond(
         Err(status) => return answered(failed(&status)),
     };
     let (head, body) = request.into_parts();
-    let (headers, body) = (head.headers, RequestBody::Http2(body));
+    let headers = head.headers;
+    let body = RequestBody::Http2(body);
     match route.rpc {
         Rpc::Unary(rpc) => {
             let open = OpenCall::new(unary_calls);

@@ -54,7 +54,8 @@ fn collect() -> ProcResult<Vec<MetricFamily>> {
         now.as_secs_f64() - since_boot.tv_sec as f64 - since_boot.tv_nsec as f64 / 1e9
     });
     let started_s = *BOOTED_S + seconds(stat.starttime);
-    let (limit_open, open) = (file_limit() as f64, process.fd_count()? as f64);
+    let limit_open = file_limit() as f64;
+let open = process.fd_count()? as f64;
     let network = process.dev_status().unwrap_or_default();
     let received: u64 = network.values().map(|device| device.recv_bytes).sum();
     let sent: u64 = network.values().map(|device| device.sent_bytes).sum();

@@ -27,7 +27,8 @@ impl ServiceContext {
         description: (&str, impl Into<String>),
         op: Op,
     ) -> Result<Option<ResponseHeader>, Status> {
-        let (handle, auth_info) = (self.handle.clone(), caller.auth_info.clone());
+        let handle = self.handle.clone();
+        let auth_info = caller.auth_info.clone();
         let change = async move { Ok(handle.auth_change(&auth_info, op).await?) };
         self.run_audited(caller, description, change).await?;
         Ok(self.header())

@@ -48,7 +48,8 @@ impl ServiceContext {
         caller: &Caller,
         change: CaChange,
     ) -> Result<Option<TokenCreateResponse>, Status> {
-        let (handle, by) = (self.handle.clone(), admin_name(caller)?);
+        let handle = self.handle.clone();
+        let by = admin_name(caller)?;
         let description = change.describe();
         let changing = async move { Ok(handle.change_ca(&by, change).await?) };
         self.run_audited(caller, description, changing).await
@@ -126,7 +127,8 @@ impl Trust for ServiceContext {
             _ => "client",
         };
         let description = ("certificate issued", format!("for {kind} {}", request.user));
-        let (handle, by) = (self.handle.clone(), admin_name(&caller)?);
+        let handle = self.handle.clone();
+        let by = admin_name(&caller)?;
         let issuing = async move { Ok(handle.issue_certificate(&by, &request).await?) };
         let issued = self.run_audited(&caller, description, issuing).await?;
         Ok(Response::new(CertificateIssueResponse {

@@ -35,7 +35,8 @@ impl Cluster for ServiceContext {
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Reply<MemberAddResponse> {
         let (caller, request) = open(request)?;
-        let (urls, is_learner) = (&request.peer_ur_ls, request.is_learner);
+        let urls = &request.peer_ur_ls;
+        let is_learner = request.is_learner;
         let adding = self.handle.member_add(&caller.auth_info, urls, is_learner);
         let added = adding.await.map_err(refusal)?;
         Ok(Response::new(MemberAddResponse {
@@ -63,7 +64,8 @@ impl Cluster for ServiceContext {
         request: Request<MemberUpdateRequest>,
     ) -> Reply<MemberUpdateResponse> {
         let (caller, request) = open(request)?;
-        let (id, urls) = (MemberId(request.id), &request.peer_ur_ls);
+        let id = MemberId(request.id);
+        let urls = &request.peer_ur_ls;
         let updating = self.handle.member_update(&caller.auth_info, id, urls);
         Ok(Response::new(MemberUpdateResponse {
             members: updating.await.map_err(refusal)?,

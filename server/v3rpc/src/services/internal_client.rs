@@ -67,7 +67,8 @@ impl InternalClient {
 
     pub(crate) async fn lease_keep_alive(&self, id: i64) -> Result<(), Error> {
         let (_permit, auth_info) = self.begin_step().await?;
-        let (client, request) = (Arc::new(self.origin()), pb::LeaseKeepAliveRequest { id });
+        let client = Arc::new(self.origin());
+        let request = pb::LeaseKeepAliveRequest { id };
         let renewed = self.handle.lease_keep_alive(&auth_info, &client, request);
         renewed.await.map(drop)
     }

@@ -75,7 +75,8 @@ pub(crate) async fn keep_alive(
         renewed.map_err(Status::from)
     };
 
-    let (mut renewals, mut is_open) = (FuturesOrdered::new(), true);
+    let mut renewals = FuturesOrdered::new();
+    let mut is_open = true;
     let mut unsent: Vec<Result<LeaseKeepAliveResponse, Status>> = Vec::new();
     loop {
         // A call is not polled while its client does not read. So no renewal, with its call permit, may be in flight then.

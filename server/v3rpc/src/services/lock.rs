@@ -31,7 +31,8 @@ impl ServiceContext {
         lease: i64,
         value: Bytes,
     ) -> Result<Option<(LockKey, i64)>, Status> {
-        let (client, queue) = (caller.client(&self.handle), LockQueue::new(name));
+        let client = caller.client(&self.handle);
+        let queue = LockQueue::new(name);
         let work = |caller| async move { queue.acquire(&client, lease, value, caller).await };
         self.tasks.run(work).await
     }
@@ -163,6 +164,7 @@ async fn send_leader(
     header: ResponseHeader,
     pair: KeyValue,
 ) -> Result<(), Status> {
-    let (header, kv) = (Some(header), Some(pair));
+    let header = Some(header);
+    let kv = Some(pair);
     out.send_message(&LeaderResponse { header, kv }).await
 }

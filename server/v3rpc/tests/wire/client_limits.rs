@@ -70,7 +70,8 @@ async fn large_messages_that_come_slowly_leave_room_for_other_clients() {
     let own = framed(&put(60_000));
     let client = connect_other_client(&server).await;
     let mut call = client.open(PUT, &[]).await;
-    let (begin, end) = (own.slice(..20_000), own.slice(20_000..));
+    let begin = own.slice(..20_000);
+    let end = own.slice(20_000..);
     call.requests.send_data(begin, false).expect("open");
     client
         .unary::<RangeResponse>(RANGE, &get())

@@ -143,7 +143,8 @@ async fn each_step_of_a_connection_has_a_deadline() {
     let patient_server = start_with_timeouts(LONG).await;
     let head = frame(HEADERS, 0, 1, &block());
     let greeting = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
-    let (mut slow, mut patient) = (Vec::new(), Vec::new());
+    let mut slow = Vec::new();
+    let mut patient = Vec::new();
     for said in [
         &b""[..],                               // TCP
         b"\x16\x03\x01\x02\x00\x01\x00\x01",    // TLS

@@ -178,7 +178,8 @@ async fn whoever_does_not_shake_hands_is_let_go() {
     };
     let tls = watch::Sender::new(self_signed().1);
     let server = start(options, Some(tls.subscribe())).await;
-    let (mut silent, mut plain) = (server.connect().await, server.connect().await);
+    let mut silent = server.connect().await;
+    let mut plain = server.connect().await;
     let mut half = server.connect().await;
     plain.write_all(REQUEST).await.expect("open");
     // The header of a record, and nothing in it.

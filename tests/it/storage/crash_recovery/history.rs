@@ -118,7 +118,8 @@ impl AckHistory {
             .map_err(|status| status.to_string())?;
         let mut held = BTreeMap::new();
         for kv in answer.kvs {
-            let (key, value) = (text(&kv.key), text(&kv.value));
+            let key = text(&kv.key);
+            let value = text(&kv.value);
             held.insert(
                 key,
                 KeyState {

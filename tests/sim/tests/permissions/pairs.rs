@@ -115,7 +115,8 @@ fn add_role(auth: &mut Arc<AuthStore>, dice: &mut Dice, name: &str) -> Vec<Grant
 }
 
 fn world(dice: &mut Dice) -> World {
-    let (mut model, mut auth) = (Model::new(), Arc::default());
+    let mut model = Model::new();
+    let mut auth = Arc::default();
     add_user(&mut auth, "root");
     grant_role(&mut auth, "root", "root");
     add_user(&mut auth, USER);

@@ -158,7 +158,8 @@ impl ThreeMembers {
 
     fn ask(&mut self, id: u64, ask: impl FnOnce(RequestId) -> ReplicaRequest) -> RequestId {
         self.asked += 1;
-        let (request, now_ms) = (RequestId(self.asked), self.now_ms);
+        let request = RequestId(self.asked);
+        let now_ms = self.now_ms;
         let m = self.member(id);
         m.replica.handle_request(ask(request), now_ms, &mut m.out);
         request

@@ -16,7 +16,8 @@ use crate::text::bytes;
 pub(super) fn Prefixes() -> impl IntoView {
     let query = use_query();
     let location = use_location();
-    let (path, search) = (location.pathname, location.search);
+    let path = location.pathname;
+    let search = location.search;
     let prefix =
         Memo::new(move |_| query.with(|query| KeysUrl::parse(|name| query.get(name)).prefix));
     let link = move |prefix: &[u8]| {

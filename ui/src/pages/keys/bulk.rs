@@ -303,7 +303,8 @@ fn Outcome(change: BulkChange, bulk: Bulk) -> impl IntoView {
 /// Button that imports a file after its comparison.
 fn import_button(change: BulkChange, bulk: Bulk) -> Option<impl IntoView> {
     let asking: ConfirmContext = expect_context();
-    let (created, replaced) = (change.created, change.replaced);
+    let created = change.created;
+    let replaced = change.replaced;
     let is_ready = change.kind == BulkChangeKind::Compare && change.state == BulkChangeState::Done;
     let import = move |_| asking.ask(bulk.import(created, replaced, change.revision));
     // The newest comparison may be that of another page, with another file.
@@ -338,7 +339,8 @@ pub(super) fn Deletions(bulk: Bulk) -> impl IntoView {
 #[component]
 fn Deletion(row: PrefixDeletion, bulk: Bulk) -> impl IntoView {
     let asking: ConfirmContext = expect_context();
-    let (prefix, unix_ms) = (row.prefix.bytes(), row.unix_ms);
+    let prefix = row.prefix.bytes();
+    let unix_ms = row.unix_ms;
     let keys = name_keys(&prefix);
     let undo = move |_| asking.ask(bulk.restoration(prefix.clone(), row.revision, Some(unix_ms)));
     view! {

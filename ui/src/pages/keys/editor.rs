@@ -193,7 +193,9 @@ impl EditorState {
         Callback::new(move |value: Vec<u8>| {
             self.busy.set(true);
             self.failure.set(None);
-            let (key, seen, address) = (self.key(), self.seen(), self.address.get_value());
+            let key = self.key();
+            let seen = self.seen();
+            let address = self.address.get_value();
             spawn_local(async move {
                 let answer = match api::put(&key, &value, seen).await {
                     Err(refused) if refused.code == Some(ErrorCode::Conflict) => {
@@ -323,7 +325,8 @@ fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl I
     let exists = state.seen() != 0;
     let command = value_text::put_command(&state.key(), &value, exists);
     let is_same = base.value == value && exists;
-    let (before, after) = (base.value, value.clone());
+    let before = base.value;
+    let after = value.clone();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         save.run(value.clone());
@@ -361,7 +364,8 @@ fn Conflict(state: EditorState, theirs: BaseVersion, ours: Vec<u8>) -> impl Into
             format::signed(revision)
         ),
     };
-    let (before, began) = (base.value.clone(), base.value.clone());
+    let before = base.value.clone();
+    let began = base.value.clone();
     let began = Notation::of(&began).write(&began);
     let later = theirs.clone();
     // The next review compares with their version, and saves over no other.

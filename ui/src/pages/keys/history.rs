@@ -62,7 +62,8 @@ fn face(past: RwSignal<AsyncValue<KeyHistory>>, shown: KeysContext) -> AnyView {
 
 fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl IntoView + use<> {
     // The oldest retained version can be read at the compact revision, and no earlier.
-    let (revision, written) = (version.revision.max(compacted), version.revision);
+    let revision = version.revision.max(compacted);
+    let written = version.revision;
     let href = move || {
         address.with(|it| {
             KeysUrl {

@@ -35,7 +35,8 @@ pub(super) fn Jumps(listing: Memo<KeyListing>) -> impl IntoView {
 #[component]
 fn KeyField() -> impl IntoView {
     let shown: KeysContext = expect_context();
-    let (typed, navigate) = (RwSignal::new(String::new()), use_navigate());
+    let typed = RwSignal::new(String::new());
+    let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         let key = typed.get_untracked();
@@ -164,7 +165,8 @@ impl Place {
 
     fn sentence(&self) -> String {
         let line = format::count(self.line + 1);
-        let (lines, near) = (format::count(self.lines), bytes::escaped(&self.near));
+        let lines = format::count(self.lines);
+        let near = bytes::escaped(&self.near);
         if self.is_exact {
             format!("Line {line} of {lines}, near {near}")
         } else {

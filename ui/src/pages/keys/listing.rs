@@ -94,7 +94,8 @@ pub(super) fn key_row(address: Memo<KeysUrl>, parent: &[u8], row: &KeySummary) -
     let key = row.key.bytes();
     let name = bytes::escaped(bytes::last_segment(&key, parent));
     let whole = bytes::escaped(&key);
-    let (linked, compared) = (key.clone(), key);
+    let linked = key.clone();
+    let compared = key;
     let href = move || address.with(|address| address.open(&linked).href());
     let current = move || {
         address
@@ -148,7 +149,8 @@ fn place(page: &KeyListing, position: Option<u64>) -> String {
         (0, _) if page.next_cursor.is_some() => "Only deleted keys in this part".to_owned(),
         (0, _) => "Nothing follows".to_owned(),
         (_, Some(before)) => {
-            let (from, to) = (format::count(before + 1), format::count(before + lines));
+            let from = format::count(before + 1);
+            let to = format::count(before + lines);
             format!("Lines {from} to {to}")
         }
         (_, None) => format::plural(lines, "line", "lines"),

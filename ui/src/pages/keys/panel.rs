@@ -93,7 +93,8 @@ fn is_whole(view: &Shown) -> bool {
 }
 
 fn deletion(key: &[u8], seen: i64) -> Confirmation {
-    let (name, command) = (bytes::escaped(key), bytes::shell_key(key));
+    let name = bytes::escaped(key);
+    let command = bytes::shell_key(key);
     let key = key.to_vec();
     Confirmation::new(
         format!("Delete {name}?"),

@@ -23,7 +23,8 @@ const MATCHES_SHOWN: usize = 100;
 #[component]
 pub(super) fn SearchBox() -> impl IntoView {
     let shown: KeysContext = expect_context();
-    let (text, in_values) = (NodeRef::<Input>::new(), NodeRef::<Input>::new());
+    let text = NodeRef::<Input>::new();
+    let in_values = NodeRef::<Input>::new();
     let navigate = StoredValue::new_local(use_navigate());
     let search = move || {
         let (Some(text), Some(in_values)) = (text.get_untracked(), in_values.get_untracked())

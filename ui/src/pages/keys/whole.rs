@@ -92,7 +92,8 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
         }
     });
     let text = describe(&outline);
-    let (is_empty, revision) = (outline.lines == 0, outline.revision);
+    let is_empty = outline.lines == 0;
+    let revision = outline.revision;
     let outline = StoredValue::new((prefix, outline));
     let shown: KeysContext = expect_context();
     let is_old = Memo::new(move |_| shown.address.with(|address| address.revision.is_some()));
@@ -137,10 +138,8 @@ fn describe(outline: &KeyOutline) -> String {
     };
     let keys = format::plural(outline.lines, "key", "keys");
     let revision = format::signed(outline.revision);
-    let (first, last) = (
-        bytes::escaped(&first.bytes()),
-        bytes::escaped(&last.bytes()),
-    );
+    let first = bytes::escaped(&first.bytes());
+    let last = bytes::escaped(&last.bytes());
     let leased = match outline.leased {
         0 => String::new(),
         leased => format!(" {} with a lease.", format::plural(leased, "key", "keys")),
@@ -152,7 +151,8 @@ fn describe(outline: &KeyOutline) -> String {
 }
 
 fn deletion(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmation {
-    let (name, revision) = (bytes::escaped(prefix), outline.revision);
+    let name = bytes::escaped(prefix);
+    let revision = outline.revision;
     let (word, command) = match prefix {
         [] => (ALL.to_owned(), "etcdctl del --from-key ''".to_owned()),
         _ => {

@@ -27,7 +27,8 @@ pub(super) fn SlowRequests() -> impl IntoView {
     let again = RwSignal::new(0);
     repeat_while_open(again, REFRESH_MS);
     let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::slow_requests());
-    let (status, answer) = (last_answer::status(state), last_answer::answer(state));
+    let status = last_answer::status(state);
+    let answer = last_answer::answer(state);
     let absent = Memo::new(move |_| {
         let answer = answer.get();
         answer.map_or_else(Vec::new, |members| missing(&members))

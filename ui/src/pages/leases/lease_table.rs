@@ -88,10 +88,8 @@ fn row(lease: &LeaseSummary) -> TableRow {
 /// Says how long a lease lasts. It stands out if nobody renews it.
 pub(super) fn time_left(lease: &LeaseSummary) -> Cell {
     let granted_ms = lease.granted_s.saturating_mul(1000);
-    let (left, granted) = (
-        format::duration(lease.left_ms),
-        format::duration(granted_ms),
-    );
+    let left = format::duration(lease.left_ms);
+    let granted = format::duration(granted_ms);
     if lease.is_late {
         let silent = format::duration(granted_ms.saturating_sub(lease.left_ms));
         return Cell::Warning(left, format!("of {granted}, not renewed for {silent}"));

@@ -73,7 +73,8 @@ fn restore_command(member: &MemberStatus, data_dir: &str, cluster: &str, has_ca:
     } else {
         String::new()
     };
-    let (data_dir, old) = (word(data_dir), word(&old));
+    let data_dir = word(data_dir);
+    let old = word(&old);
     format!(
         "sudo mv -T {data_dir} {old} && sudo install -d -o kvorum -g kvorum -m 700 {data_dir} && sudo -u kvorum kvorum \
          snapshot restore {FILE} --data-dir {data_dir} --name {} --initial-cluster {} --initial-advertise-peer-urls {} \

@@ -18,7 +18,8 @@ pub(super) fn Snapshots() -> impl IntoView {
     let live = use_live().live;
     let who = use_auth().who();
     let about = Memo::new(move |_| live.with(|live| live.overview.as_ref().map(describe_next)));
-    let (failure, news) = (RwSignal::new(None), RwSignal::new(String::new()));
+    let failure = RwSignal::new(None);
+    let news = RwSignal::new(String::new());
     let check = move |event: Event| {
         let Some(file) = chosen(&event) else { return };
         let name = file.name();

@@ -101,7 +101,8 @@ fn clearing(alarm: Alarm, member: &str, is_only: bool) -> Confirmation {
 
 fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -> DataTable {
     let sizes = disks.iter().filter_map(|member| {
-        let (name, disk) = (&member.member_name, member.report()?);
+        let name = &member.member_name;
+        let disk = member.report()?;
         let size = format::bytes(disk.db_size);
         Some(match disk.quota {
             0 => format!("data of {name}: {size}, without a quota"),

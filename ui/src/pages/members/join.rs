@@ -61,7 +61,8 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
 fn JoinLine() -> impl IntoView {
     let members = use_members();
     let is_root = use_auth().is_root();
-    let (busy, failure) = (RwSignal::new(false), RwSignal::new(None));
+    let busy = RwSignal::new(false);
+    let failure = RwSignal::new(None);
     // Only this component has the token: it is a secret.
     let made = RwSignal::new(None::<CreateJoinTokenResponse>);
     let (known, news) = notice_newcomer(members, made);
@@ -178,7 +179,8 @@ fn ManualSteps() -> impl IntoView {
     let name = RwSignal::new("new".to_owned());
     let url = RwSignal::new(format!("{scheme}://ADDRESS:2380"));
     let commands = Memo::new(move |_| {
-        let (name, url) = (name.get(), url.get());
+        let name = name.get();
+        let url = url.get();
         members.with(|members| manual_commands(members, name.trim(), url.trim()))
     });
     view! {
@@ -220,7 +222,8 @@ fn manual_commands(members: &[MemberStatus], name: &str, url: &str) -> (String, 
     });
     let entries = entries.chain([format!("{name}={url}")]);
     let cluster = shell_word(entries.collect::<Vec<_>>().join(",").as_bytes());
-    let (name, url) = (shell_word(name.as_bytes()), shell_word(url.as_bytes()));
+    let name = shell_word(name.as_bytes());
+    let url = shell_word(url.as_bytes());
     (
         format!("kvorum member add {name} --peer-urls {url} --learner"),
         format!(

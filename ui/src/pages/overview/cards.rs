@@ -150,10 +150,8 @@ pub(super) fn MemberCard() -> impl IntoView {
             .map(|started| now.clock_ms.get().saturating_sub(started));
         running_ms.map(uptime).unwrap_or_default()
     });
-    let (member_id, cluster_id) = (
-        of(|it| it.identity.member_id.clone()),
-        of(|it| it.identity.cluster_id.clone()),
-    );
+    let member_id = of(|it| it.identity.member_id.clone());
+    let cluster_id = of(|it| it.identity.cluster_id.clone());
     view! {
         <section class="card member">
             <h2>"Member"</h2>

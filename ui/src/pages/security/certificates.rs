@@ -108,7 +108,8 @@ fn Row(
 /// First digits of a serial number, with a button that copies all of them.
 #[component]
 fn SerialNumber(serial: String) -> impl IntoView {
-    let (shown, whole) = (short(&serial), serial.clone());
+    let shown = short(&serial);
+    let whole = serial.clone();
     view! {
         <span class="serial">
             <code title=serial>{shown}</code>
@@ -157,7 +158,8 @@ fn Refusals(denied: Vec<Revocation>, may_change: bool, asking: ConfirmContext) -
             RevocationTarget::User(user) => format!("user {user}"),
         };
         let label = format!("Accept again: {whom}");
-        let (asked, named) = (denial.target.clone(), whom.clone());
+        let asked = denial.target.clone();
+        let named = whom.clone();
         let allow = move |_| asking.ask(ConfirmAction::Allow(asked.clone(), named.clone()));
         let button = may_change
             .then(|| view! { <button aria-label=label on:click=allow>"Accept again"</button> });

@@ -106,8 +106,11 @@ impl ConfirmAction {
 
 impl From<ConfirmAction> for Confirmation {
     fn from(action: ConfirmAction) -> Self {
-        let (title, text) = (action.title(), action.text().to_owned());
-        let (yes, command, word) = (action.yes(), action.command(), action.word());
+        let title = action.title();
+        let text = action.text().to_owned();
+        let yes = action.yes();
+        let command = action.command();
+        let word = action.word();
         let run = move || {
             let change = action.clone().run();
             async move { change.await.map(|Empty {}| ()) }

@@ -55,14 +55,13 @@ pub(crate) fn OwnUser(again: RwSignal<u32>) -> impl IntoView {
 
 #[component]
 fn ChangePassword(changed: RwSignal<u32>) -> impl IntoView {
-    let (access, live) = (use_auth(), use_live().live);
+    let access = use_auth();
+    let live = use_live().live;
     let texts = [(); 3].map(|()| RwSignal::new(String::new()));
     let [current, password, again] = texts;
-    let (busy, failure, done) = (
-        RwSignal::new(false),
-        RwSignal::new(None),
-        RwSignal::new(false),
-    );
+    let busy = RwSignal::new(false);
+    let failure = RwSignal::new(None);
+    let done = RwSignal::new(false);
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         if busy.get_untracked() {
@@ -75,7 +74,8 @@ fn ChangePassword(changed: RwSignal<u32>) -> impl IntoView {
         }
         busy.set(true);
         failure.set(None);
-        let (old, new) = (current.get_untracked(), password.get_untracked());
+        let old = current.get_untracked();
+        let new = password.get_untracked();
         spawn_local(async move {
             let answer = api::change_password(&old, &new).await;
             busy.set(false);

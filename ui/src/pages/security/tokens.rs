@@ -95,11 +95,10 @@ const ROLES: [(JoinTokenRole, &str); 4] = [
 
 #[component]
 fn Create(again: RwSignal<u32>) -> impl IntoView {
-    let (name, role) = (
-        RwSignal::new(String::new()),
-        RwSignal::new(JoinTokenRole::Voter),
-    );
-    let (busy, failure) = (RwSignal::new(false), RwSignal::new(None));
+    let name = RwSignal::new(String::new());
+    let role = RwSignal::new(JoinTokenRole::Voter);
+    let busy = RwSignal::new(false);
+    let failure = RwSignal::new(None);
     let made = made();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();

@@ -115,7 +115,8 @@ pub(super) fn MemberLogs() -> impl IntoView {
     });
     let state = LogState::follow(parameters);
     let filter = RwSignal::new(String::new());
-    let (paused, lines) = (state.is_paused, state.lines);
+    let paused = state.is_paused;
+    let lines = state.lines;
     let pause = move |_| paused.update(|paused| *paused = !*paused);
     let download = move |event: MouseEvent| state.download(&event);
     let status = Memo::new(move |_| state.status.get());

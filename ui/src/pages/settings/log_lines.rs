@@ -50,7 +50,8 @@ impl LogLines {
 
     /// Adds the answers to [`request`](Self::request). Returns `true` if something else is to be shown now.
     pub(super) fn apply(&mut self, reports: Vec<MemberReport<LogPage>>) -> bool {
-        let (last_id, is_cluster) = (self.last_id, reports.len() > 1);
+        let last_id = self.last_id;
+        let is_cluster = reports.len() > 1;
         let missing = missing(&reports);
         let is_changed = missing != self.missing;
         self.missing = missing;

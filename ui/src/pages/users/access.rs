@@ -46,7 +46,8 @@ pub(super) fn AccessCard(
 
 #[component]
 fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
-    let (user, name) = (RwSignal::new(String::new()), RwSignal::new(String::new()));
+    let user = RwSignal::new(String::new());
+    let name = RwSignal::new(String::new());
     let is_prefix = RwSignal::new(false);
     Effect::new(move || {
         let UsersUrl { view, question } = address.get();
@@ -112,7 +113,8 @@ fn ask_access(query: String) -> TablesFuture {
 
 /// Puts the answer into sentences.
 fn describe(answer: &AccessResponse) -> DataTable {
-    let (key, end) = (answer.keys.key.bytes(), answer.keys.range_end.as_ref());
+    let key = answer.keys.key.bytes();
+    let end = answer.keys.range_end.as_ref();
     let keys = bytes::range(&key, end.map(ByteString::bytes).as_deref());
     let user = &answer.user;
     let sentence = |verb: &str, decision: &AccessDecision| match decision {

@@ -89,7 +89,8 @@ impl UsersUrl {
         };
         if let Some(question) = &self.question {
             let kind = if question.is_prefix { "prefix" } else { "key" };
-            let (user, name) = (escape(&question.user), escape(&question.name));
+            let user = escape(&question.user);
+            let name = escape(&question.name);
             query.push(format!("may={user}&{kind}={name}"));
         }
         if query.is_empty() {

@@ -54,7 +54,8 @@ pub(super) fn command(change: &UserChange) -> String {
 }
 
 fn range_arguments(keys: &KeyRange) -> String {
-    let (key, end) = (keys.key.bytes(), keys.range_end.as_ref());
+    let key = keys.key.bytes();
+    let end = keys.range_end.as_ref();
     let word = shell_word(&key);
     match end.map(ByteString::bytes) {
         None => word,
@@ -93,7 +94,8 @@ fn user_with_password(typed: &[String]) -> UserChange {
 /// Adds a user, and grants the role if there is one.
 fn add_user(typed: Vec<String>) -> ChangeFuture {
     Box::pin(async move {
-        let (user, role) = (typed_at(&typed, 0), typed_at(&typed, 2));
+        let user = typed_at(&typed, 0);
+        let role = typed_at(&typed, 2);
         let is_there = role.is_empty() || {
             let store = api::users().await?;
             role == ROOT || store.roles.iter().any(|it| it.name == role)
@@ -122,7 +124,8 @@ fn add_user(typed: Vec<String>) -> ChangeFuture {
 
 /// Returns the commands that add a user and grant the role, if there is one.
 fn add_user_command(typed: &[String]) -> String {
-    let (user, role) = (typed_at(typed, 0), typed_at(typed, 2));
+    let user = typed_at(typed, 0);
+    let role = typed_at(typed, 2);
     let add = command(&user_with_password(typed));
     match command(&UserChange::GrantRole { user, role }) {
         grant if grant.is_empty() => add,
@@ -153,7 +156,8 @@ fn new_password(typed: &[String]) -> UserChange {
 /// Forms that add users and roles.
 #[component]
 pub(super) fn AddForms(again: RwSignal<u32>) -> impl IntoView {
-    let (name, password) = (FieldKind::Text, FieldKind::Password);
+    let name = FieldKind::Text;
+    let password = FieldKind::Password;
     view! {
         <section class="card">
             <h2>"Add users and roles"</h2>
@@ -278,7 +282,8 @@ fn missing_keys() -> ApiError {
 
 /// Returns the permission that is typed into the form; `None` if it does not say which keys it is for.
 fn granted(typed: &[String]) -> Option<UserChange> {
-    let (kind, key) = (typed_at(typed, 1), typed_at(typed, 2).into_bytes());
+    let kind = typed_at(typed, 1);
+    let key = typed_at(typed, 2).into_bytes();
     if (kind == ALL) != key.is_empty() {
         return None;
     }

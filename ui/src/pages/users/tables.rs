@@ -168,7 +168,8 @@ pub(super) const fn access(access: GrantedAccess) -> &'static str {
 
 /// Formats a range for a table: `/app/…` for a prefix.
 fn show_keys(keys: &KeyRange) -> String {
-    let (key, end) = (keys.key.bytes(), keys.range_end.as_ref());
+    let key = keys.key.bytes();
+    let end = keys.range_end.as_ref();
     match end.map(ByteString::bytes) {
         Some(end) if key != [0] && end == prefix_end(&key) => format!("{}…", escaped(&key)),
         // A key that ends with an ellipsis must not look like a prefix.

@@ -21,7 +21,8 @@ pub(super) fn Clients(address: Memo<WatchesUrl>) -> impl IntoView {
     let again = RwSignal::new(0);
     let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::watches());
     repeat_while_open(again, EVERY_MS);
-    let (status, answer) = (last_answer::status(state), last_answer::answer(state));
+    let status = last_answer::status(state);
+    let answer = last_answer::answer(state);
     let cluster = Memo::new(move |before: Option<&Option<ClusterWatches>>| {
         let before = before.and_then(Option::as_ref);
         let answer = answer.get();

@@ -126,7 +126,8 @@ impl ClusterWatches {
 
 impl ClientWatches {
     fn add(&mut self, other: &mut Self) {
-        let (all, more) = (&mut self.totals, &other.totals);
+        let all = &mut self.totals;
+        let more = &other.totals;
         all.streams += more.streams;
         all.watches += more.watches;
         all.late += more.late;
@@ -170,7 +171,8 @@ impl WatchLine {
     }
 
     fn rate(&self, before: &Self) -> Option<f64> {
-        let (now, then) = (&self.watch, &before.watch);
+        let now = &self.watch;
+        let then = &before.watch;
         match now.age_ms.saturating_sub(then.age_ms) {
             0..RATE_MS_MIN => before.events_per_s,
             passed_ms => {

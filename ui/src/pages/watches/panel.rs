@@ -139,8 +139,10 @@ fn cancellation(client: &ClientOrigin, line: &WatchLine) -> Confirmation {
         0 => String::new(),
         port => format!(", port {port},"),
     };
-    let (member, age) = (&line.member_name, format::duration(line.watch.age_ms));
-    let (member_id, id) = (line.member_id.clone(), line.watch.id.clone());
+    let member = &line.member_name;
+    let age = format::duration(line.watch.age_ms);
+    let member_id = line.member_id.clone();
+    let id = line.watch.id.clone();
     Confirmation::new(
         format!("End the watch on {range}?"),
         format!(

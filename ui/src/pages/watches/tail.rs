@@ -55,7 +55,8 @@ impl TailState {
             again: RwSignal::new(0),
         };
         let stream = StoredValue::new_local(None);
-        let (hidden, auth) = (use_hidden(), use_auth());
+        let hidden = use_hidden();
+        let auth = use_auth();
         Effect::new(move |before: Option<TailRange>| {
             state.again.track();
             let range = range.get();

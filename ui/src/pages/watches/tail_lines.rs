@@ -123,7 +123,8 @@ pub(super) fn both_values(event: &TailEvent) -> (String, String) {
         let value = value.as_ref();
         value.map_or_else(Vec::new, |value| value.start.bytes())
     };
-    let (before, after) = (value(&event.previous), value(&event.value));
+    let before = value(&event.previous);
+    let after = value(&event.value);
     let notations = [Notation::of(&before), Notation::of(&after)];
     let notation = if notations.contains(&Notation::Hex) {
         Notation::Hex

@@ -86,7 +86,8 @@ pub(super) fn object(bytes: &[u8], budget: &mut Budget) -> Node {
         Some([Wire::Bytes(bytes), ..]) => *bytes,
         _ => &[],
     };
-    let (type_meta, content) = (part(1), part(2));
+    let type_meta = part(1);
+    let content = part(2);
     let mut members = message(type_meta, "TypeMeta", budget);
     let kind = members.iter().find_map(|(name, value)| match value {
         Node::Text(kind) if name == "kind" => Some(kind.clone()),

@@ -17,7 +17,8 @@ fn shown(decision: Option<AccessDecision<'_>>) -> String {
     };
     let named = named.iter().map(|it| {
         let permission = it.permission;
-        let (key, end) = (&permission.key, &permission.range_end);
+        let key = &permission.key;
+        let end = &permission.range_end;
         let [key, end] = [key, end].map(|bytes| bytes.escape_ascii().to_string());
         format!(" {}:{}:{key}:{end}", it.role, permission.perm_type)
     });
@@ -35,7 +36,8 @@ fn a_decision_names_the_permission_that_decides_or_comes_nearest() {
         .with_user("bob", &["reader"])
         .with_user("eve", &[])
         .with_user("root", &["root"]);
-    let (read, write) = (KeyAccess::Read, KeyAccess::Write);
+    let read = KeyAccess::Read;
+    let write = KeyAccess::Write;
     for (user, access, key, end, wanted) in [
         ("ada", write, "app/x", "", "allowed app:2:app/:app0"),
         ("ada", read, "app/", "app0", "allowed app:2:app/:app0"),

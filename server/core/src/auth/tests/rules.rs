@@ -14,7 +14,8 @@ const DISABLE: Op = Op::Disable(kvorumpb::AuthDisable {});
 /// Applies a change and checks the error, or by how much the auth revision grows.
 fn check(mut tables: Tables, op: Op, wanted: Result<u64, Error>) {
     let before = tables.auth.revision();
-    let (was, shown) = (tables.auth.clone(), format!("{op:?}"));
+    let was = tables.auth.clone();
+    let shown = format!("{op:?}");
     let changed = tables.change(op);
     let grown = changed.map(|_| tables.auth.revision() - before);
     assert_eq!(grown, wanted, "{shown}");
@@ -307,10 +308,8 @@ fn adjacent_grants_cover_intervals_across_them() {
 #[test]
 fn insufficient_credentials_have_specific_errors() {
     let mut on = Tables::default().with_user("u", &[]).enabled();
-    let (key, admin) = (
-        RequiredPermission::read(b"k", b""),
-        RequiredPermission::RootRole,
-    );
+    let key = RequiredPermission::read(b"k", b"");
+    let admin = RequiredPermission::RootRole;
     for (caller, need, wanted) in [
         (AuthInfo::anonymous(), key, Err(Error::UserEmpty)),
         (AuthInfo::anonymous(), admin, Err(Error::UserEmpty)),

@@ -92,7 +92,8 @@ fn all_pages(store: &MvccStore, mut request: PrefixListingRequest) -> Vec<Prefix
 
 /// Returns the outline, and the number of locked sections it took.
 fn outlined(store: &MvccStore, request: &PrefixListingRequest) -> (ListingOutline, usize) {
-    let (prefix, delimiter) = (&request.prefix, &request.delimiter);
+    let prefix = &request.prefix;
+    let delimiter = &request.delimiter;
     let outline = OutlineScan::new(store, prefix, delimiter, request.revision);
     let mut outline = outline.expect("the revision is readable");
     let mut holds = 1;
@@ -329,7 +330,8 @@ fn a_jump_anywhere_among_a_million_keys_visits_few_of_them() {
     for _ in 0..300 {
         let position = numbers.below(KEYS as usize);
         let (page, holds) = listed(&store, &jump(&outline, &flat, position));
-        let (part, number) = (position / 100_000, position % 100_000);
+        let part = position / 100_000;
+        let number = position % 100_000;
         let first = format!("k{part}/{number:07}");
         assert_eq!(names(&page.entries)[0], first.as_bytes());
         let visited_max = outline.distance as usize + 100 + PAGE_KEYS;

@@ -185,7 +185,8 @@ fn cve_2023_32082_the_keys_of_a_lease_are_shown_to_their_readers_only() {
     let (mut cluster, leader) = cluster();
     for member in [leader, cluster.other_than(leader)] {
         let u = known(&cluster, member, "u");
-        let (root, nobody) = (known(&cluster, member, "root"), AuthInfo::anonymous());
+        let root = known(&cluster, member, "root");
+        let nobody = AuthInfo::anonymous();
         let mut keys = |of, caller| {
             let left = left(&mut cluster, member, of, caller)?;
             Ok(left.map(|left| left.keys.len()))

@@ -315,7 +315,8 @@ impl Cluster {
     ) -> Result<(), MessageError> {
         let voters = self.members.keys().copied().collect();
         let m = self.members.get_mut(&to).expect("it is a member");
-        let (from, term) = (m.replica.leadership().leader, m.replica.leadership().term.0);
+        let from = m.replica.leadership().leader;
+        let term = m.replica.leadership().term.0;
         let conf_state = Some(kvorumpb::ConfState {
             voters,
             ..Default::default()

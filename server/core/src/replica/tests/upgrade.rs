@@ -129,7 +129,8 @@ fn unknown_commands() -> [Vec<u8>; 2] {
     }
     .encode_to_vec();
 
-    let (mut operation, mut field) = (head.clone(), head);
+    let mut operation = head.clone();
+    let mut field = head;
     add_field(99, &put, &mut operation);
     add_field(99, &b"new".to_vec(), &mut put);
     add_field(2, &put, &mut field);
@@ -142,10 +143,8 @@ fn an_entry_with_an_unknown_command_stops_the_member_before_any_of_it_is_applied
         let mut cluster = Cluster::new(&[1, 2, 3]);
         let leader = cluster.elect();
         let follower = cluster.other_than(leader);
-        let (applied, revision) = (
-            cluster.replica(follower).applied(),
-            cluster.revision(follower),
-        );
+        let applied = cluster.replica(follower).applied();
+        let revision = cluster.revision(follower);
         let term = cluster.replica(leader).leadership().term.0;
 
         let put = pb::PutRequest {

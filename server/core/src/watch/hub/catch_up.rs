@@ -142,7 +142,8 @@ impl WatchHub {
             let Some(w) = self.watchers.get(&key) else {
                 continue;
             };
-            let (stream, id) = (w.stream, w.id);
+            let stream = w.stream;
+            let id = w.id;
             self.remove(key);
             self.push_control_response(
                 stream,

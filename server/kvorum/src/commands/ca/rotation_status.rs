@@ -72,10 +72,8 @@ pub(super) fn may_end_grace(stage: RotationStage) -> Result<(), String> {
 }
 
 fn of_certificate(certificate: &CertificateEntry, old: &OldRootCertificate, ends: bool) -> String {
-    let (user, serial) = (
-        &certificate.subject,
-        Serial::from_bytes(&certificate.serial),
-    );
+    let user = &certificate.subject;
+    let serial = Serial::from_bytes(&certificate.serial);
     let kind = match certificate.kind() {
         CertificateKind::Admin => "admin",
         _ => "client",

@@ -49,7 +49,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
         None => users_in(&dir)?,
     };
 
-    let (mut lines, mut has_failed) = (Vec::new(), false);
+    let mut lines = Vec::new();
+    let mut has_failed = false;
     for user in users {
         let renewed = OutputFiles::of(&dir, &user)
             .and_then(|output| renew(matches, &output, named.is_some()));
@@ -91,7 +92,8 @@ fn users_in(dir: &Path) -> Result<Vec<String>, String> {
 /// between two writes still gets a matching pair.
 pub(super) fn next_key(matches: &ArgMatches, output: &OutputFiles) -> Result<KeyPair, String> {
     if !output.is_taken() {
-        let (file, user) = (output.key.display(), operand(&output.user));
+        let file = output.key.display();
+        let user = operand(&output.user);
         return Err(format!(
             "{file} does not exist: `kvorum cert client {user}` creates it"
         ));
@@ -140,7 +142,8 @@ fn renew(matches: &ArgMatches, output: &OutputFiles, is_forced: bool) -> Result<
     endpoints.extend(others);
     output.write_endpoints(&endpoints)?;
 
-    let (roots, cert) = (certificates(granted.bundle_der), output.cert.display());
+    let roots = certificates(granted.bundle_der);
+    let cert = output.cert.display();
     if granted.chain_der.is_empty() {
         output.write_roots(&roots)?;
         return Ok(format!(

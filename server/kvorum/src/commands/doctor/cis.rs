@@ -123,7 +123,8 @@ fn config_mode(subject: &CheckInput<'_>) -> Verdict {
     let Some(path) = &subject.config else {
         return Ok("there is no such file".into());
     };
-    let (shown, found) = (path.display(), look(path)?);
+    let shown = path.display();
+    let found = look(path)?;
     let mode = mode(&found);
     match mode & (OTHERS | 0o111) {
         0 => Ok(format!("{shown} has mode {mode:o}")),
@@ -142,8 +143,10 @@ fn config_owner(subject: &CheckInput<'_>) -> Verdict {
     let Some(path) = &subject.config else {
         return Ok("there is no such file".into());
     };
-    let (shown, found) = (path.display(), look(path)?);
-    let (uid, gid) = (found.uid(), found.gid());
+    let shown = path.display();
+    let found = look(path)?;
+    let uid = found.uid();
+    let gid = found.gid();
     let owner = format!("{}:{}", user(uid), group(gid));
     let (member, members_group) = members_ids(subject).unwrap_or_default();
     if [0, member].contains(&uid) && [0, members_group].contains(&gid) {
@@ -170,7 +173,8 @@ fn data_mode(subject: &CheckInput<'_>) -> Verdict {
             Err(_) if path.ends_with(PKI) && !path.exists() => continue,
             found => found?,
         };
-        let (shown, mode) = (path.display(), mode(&found));
+        let shown = path.display();
+        let mode = mode(&found);
         if mode & OTHERS != 0 {
             return Err(format!(
                 "{shown} has mode {mode:o}: chmod 700 {}",
@@ -185,7 +189,8 @@ fn data_mode(subject: &CheckInput<'_>) -> Verdict {
 fn data_owner(subject: &CheckInput<'_>) -> Verdict {
     let dir = &subject.settings.data_dir;
     let found = look(dir)?;
-    let (shown, owner) = (dir.display(), user(found.uid()));
+    let shown = dir.display();
+    let owner = user(found.uid());
     if found.uid() == 0 {
         return Err(format!(
             "{shown} is root's: run the member as a user of its own, and chown -R that user {}",
@@ -243,7 +248,8 @@ fn certificate(subject: &CheckInput<'_>, named: Option<&TlsFilePaths>, dials: bo
     };
     let pem = fs::read(cert).map_err(|error| format!("{}: {error}", cert.display()))?;
     check_leaf(&pem, dials).map_err(|reason| format!("{} {reason}", cert.display()))?;
-    let (shown, mode) = (key.display(), mode(&look(key)?));
+    let shown = key.display();
+    let mode = mode(&look(key)?);
     match mode & OTHERS {
         0 => Ok(format!("{} and its key {shown}", cert.display())),
         _ => Err(format!(

@@ -236,7 +236,8 @@ fn a_certificate_in_its_last_sixth_fails_by_its_file() {
     let settings = config::read(flags, std::iter::empty()).expect("is accepted");
     fs::create_dir(scratch.0.join("data/pki")).expect("makes a directory");
     let domain = TrustDomain::generate().expect("random");
-    let (begin, life_s) = (crate::commands::output::time::now(), 3653 * DAY_S);
+    let begin = crate::commands::output::time::now();
+    let life_s = 3653 * DAY_S;
     let root =
         RootCa::generate(&domain, kvorum_pki::Validity::from_now(begin, life_s)).expect("a root");
     let ca = scratch.write(

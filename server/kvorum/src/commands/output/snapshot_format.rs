@@ -108,7 +108,9 @@ fn table(fields: &[Field]) -> String {
             format!("| {:>width$} ", field.shown),
         )
     });
-    let (mut rule, mut head, mut values) = (String::new(), String::new(), String::new());
+    let mut rule = String::new();
+    let mut head = String::new();
+    let mut values = String::new();
     for column in columns {
         rule += &column.0;
         head += &column.1;

@@ -102,10 +102,8 @@ pub(crate) fn read_peers(
     files.allowed_cns = reader.names(options::PEER_CERT_ALLOWED_CN)?;
     files.allowed_hostnames = reader.names(options::PEER_CERT_ALLOWED_HOSTNAME)?;
 
-    let (cert, key) = (
-        options::PEER_CLIENT_CERT_FILE,
-        options::PEER_CLIENT_KEY_FILE,
-    );
+    let cert = options::PEER_CLIENT_CERT_FILE;
+    let key = options::PEER_CLIENT_KEY_FILE;
     if all_or_none(reader, &[cert, key]) && reader.is_set(cert) {
         files.client_pem = Some((read(reader, cert)?, read(reader, key)?));
         paths
@@ -138,7 +136,8 @@ fn all_or_none(reader: &mut ConfigParser, keys: &[&'static str]) -> bool {
     let (given, missing): (Vec<&str>, Vec<&str>) = keys.iter().partition(|key| reader.is_set(key));
     let is_consistent = given.is_empty() || missing.is_empty();
     if !is_consistent {
-        let (given, missing) = (given.join(" and "), missing.join(", "));
+        let given = given.join(" and ");
+        let missing = missing.join(", ");
         reader.problems.push(ConfigError::new(format!(
             "{missing}: missing: needed with {given}"
         )));
@@ -337,7 +336,8 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 fn check_validity(leaf: &X509Certificate<'_>) -> Result<(), String> {
-    let (validity, now) = (leaf.validity(), ASN1Time::now());
+    let validity = leaf.validity();
+    let now = ASN1Time::now();
     if now > validity.not_after {
         return Err(format!("expired on {}: renew it", validity.not_after));
     }

@@ -122,10 +122,8 @@ impl Side {
         }
 
         for (key, path) in self.cert_and_key.into_iter().zip(paths) {
-            let (value, source) = (
-                path.display().to_string(),
-                ConfigSource::Flag(self.auto_tls),
-            );
+            let value = path.display().to_string();
+            let source = ConfigSource::Flag(self.auto_tls);
             merged.insert(key, RawValue { value, source });
         }
         // No CA has signed the certificates of the other members.

@@ -62,7 +62,8 @@ impl EtcdDir {
     /// Moves the converted files into place, or discards an incomplete set.
     pub(super) fn finish_conversion(&self) -> Result<(), String> {
         let staging = self.member_dir().join(CONVERTING);
-        let (database, wal) = (staging.join("db"), staging.join(FIRST_WAL_FILE));
+        let database = staging.join("db");
+        let wal = staging.join(FIRST_WAL_FILE);
 
         if files::exists(&database)? && !files::exists(&self.data_dir())? {
             // The WAL may be on another file system.

@@ -36,7 +36,8 @@ const OWN_ENTRIES: [&str; 15] = [
 
 impl EtcdDir {
     pub(super) fn migrate_earlier_layout(&self) -> Result<(), String> {
-        let (staging, nested) = (self.member_dir().join(MIGRATING), self.root.join("kvorum"));
+        let staging = self.member_dir().join(MIGRATING);
+        let nested = self.root.join("kvorum");
         let is_flat = files::exists(&self.root.join(MEMBER))? || files::exists(&staging)?;
         let old = match (is_flat, nested.join(MEMBER).exists()) {
             (false, false) => return check_restored(&self.root),

@@ -70,7 +70,8 @@ pub(super) fn write(path: &Path, content: &[u8]) -> Result<(), String> {
 
 /// Returns `dir/name`, or `dir/name.2` and so on if that exists.
 pub(super) fn unused_path(dir: &Path, name: &str) -> PathBuf {
-    let (mut path, mut number) = (dir.join(name), 1);
+    let mut path = dir.join(name);
+    let mut number = 1;
     while path.exists() {
         number += 1;
         path = dir.join(format!("{name}.{number}"));

@@ -96,12 +96,16 @@ impl EtcdDir {
 
     /// Rejects the result of a restore or wipe that replaced only the files that etcd has.
     pub(super) fn check_unambiguous(&self) -> Result<(), String> {
-        let (own, snap, wal) = (self.data_dir(), self.snap_dir(), self.wal_dir());
+        let own = self.data_dir();
+        let snap = self.snap_dir();
+        let wal = self.wal_dir();
         let has_member = files::exists(&own.join(MEMBER))?;
         let has_etcd_files = self.has_etcd_database()? || !self.etcd_wal_files()?.is_empty();
         let is_wiped = files::list(&snap)?.is_empty() && !files::exists(&self.wal_placeholder())?;
 
-        let (own, snap, wal) = (own.display(), snap.display(), wal.display());
+        let own = own.display();
+        let snap = snap.display();
+        let wal = wal.display();
         match (has_member, has_etcd_files) {
             (true, true) => Err(format!(
                 "{} has data of both etcd and kvorum\nTo use etcd's, move {own} away. To keep kvorum's, empty {snap} \

@@ -90,7 +90,8 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError
         None => JWT_TTL,
         Some(text) => duration(text).ok_or_else(|| TokenConfigError::Ttl(text.to_owned()))?,
     };
-    let (public, private) = (read(public)?, read(private)?);
+    let public = read(public)?;
+    let private = read(private)?;
     Ok(Jwt::new(
         method,
         public.as_deref(),

@@ -89,7 +89,8 @@ fn founders_agree_on_all_ids() {
         )
         .expect("founded")
     };
-    let (a, b) = (at("a", A), at("b", B));
+    let a = at("a", A);
+    let b = at("b", B);
     assert_eq!(a.cluster_id, b.cluster_id);
     assert_eq!(a.members, b.members);
     assert_eq!(a.members[1].id, b.member_id);

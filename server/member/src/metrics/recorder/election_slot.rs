@@ -51,17 +51,21 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
 pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
     let mut rest = &slot[..];
     let rest = &mut rest;
-    let (term, unix_ms) = (rest.get_u64_le(), rest.get_u64_le());
-    let (leader, previous) = (rest.get_u64_le(), rest.get_u64_le());
+    let term = rest.get_u64_le();
+    let unix_ms = rest.get_u64_le();
+    let leader = rest.get_u64_le();
+    let previous = rest.get_u64_le();
     let leaderless_ms = rest.get_u32_le();
-    let (code, silent_ms) = (rest.get_u8(), rest.get_u32_le().into());
+    let code = rest.get_u8();
+    let silent_ms = rest.get_u32_le().into();
     let mut name = || {
         let (len, after) = rest.split_first()?;
         let (name, after) = after.split_at_checked(usize::from(*len))?;
         *rest = after;
         Some(String::from_utf8_lossy(name).into_owned())
     };
-    let (leader, previous) = ((leader, name()?), (previous, name()?));
+    let leader = (leader, name()?);
+    let previous = (previous, name()?);
     let by = name()?;
     let cause = match code {
         1 => LeaderChangeCause::Started,

@@ -67,8 +67,10 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
     }
     let is_leader = rest.get_u8() != 0;
     let rest = &mut rest;
-    let (puts_per_s, gets_per_s) = (rest.get_f32_le().into(), rest.get_f32_le().into());
-    let (watchers, revision) = (rest.get_u32_le(), rest.get_i64_le());
+    let puts_per_s = rest.get_f32_le().into();
+    let gets_per_s = rest.get_f32_le().into();
+    let watchers = rest.get_u32_le();
+    let revision = rest.get_i64_le();
     let commit = latency(rest);
     let stages = CommitStages {
         waiting: latency(rest),
@@ -102,7 +104,8 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
 }
 
 fn latency(rest: &mut &[u8]) -> Option<LatencyQuantiles> {
-    let (p50, p99) = (rest.get_f32_le(), rest.get_f32_le());
+    let p50 = rest.get_f32_le();
+    let p99 = rest.get_f32_le();
     (p99 > 0.0).then_some(LatencyQuantiles {
         p50_ms: p50.into(),
         p99_ms: p99.into(),

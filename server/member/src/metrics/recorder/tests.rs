@@ -47,7 +47,9 @@ fn write(recorder: &mut Recorder, file: &SlotFile) {
 fn a_restart_loses_only_the_time_that_it_takes() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, file) = Recorder::open(&disk);
-    let (off, on, end) = (BEGIN + 8 * 3600, BEGIN + 8 * 3600 + 300, BEGIN + 9 * 3600);
+    let off = BEGIN + 8 * 3600;
+    let on = BEGIN + 8 * 3600 + 300;
+    let end = BEGIN + 9 * 3600;
     record(&mut recorder, BEGIN + 1..off + 1);
     write(&mut recorder, &file.expect("the disk works"));
     let (mut recorder, _) = Recorder::open(&disk);

@@ -65,7 +65,8 @@ impl std::fmt::Debug for ConvertedMember {
 /// or members.
 pub fn convert_to_etcd(data_dir: &Path, to: &Path) -> Result<ConvertedMember, OfflineError> {
     let files = OfflineMember::open(data_dir)?;
-    let (member_id, cluster_id) = (files.identity.member_id, files.identity.cluster_id);
+    let member_id = files.identity.member_id;
+    let cluster_id = files.identity.cluster_id;
 
     let mut replay = Replay::new(&files)?;
     let (applied, applied_term) = replay.store.applied();

@@ -123,7 +123,8 @@ impl StoppedEtcd {
 
     /// Returns the term of that entry, if the files have it.
     pub(super) fn applied_term(&self) -> Option<u64> {
-        let (applied, wal) = (self.applied(), &self.wal);
+        let applied = self.applied();
+        let wal = &self.wal;
         if wal.snapshot.index == applied {
             return Some(wal.snapshot.term);
         }

@@ -31,7 +31,8 @@ impl StoppedEtcd {
     /// # Errors
     /// Returns an error if the member was removed, its files do not fit together, or a write fails.
     pub fn take_over(&self, data_dir: &Path, lease_ttl_min_s: i64) -> Result<(), OfflineError> {
-        let (members, member_id) = (self.members(), self.wal.member_id);
+        let members = self.members();
+        let member_id = self.wal.member_id;
         let removed: Vec<_> = self
             .tables
             .members_removed
@@ -124,7 +125,8 @@ impl StoppedEtcd {
     }
 
     fn translate_unapplied(&self, lease_ttl_min_s: i64) -> Result<Vec<Entry>, OfflineError> {
-        let (applied, unapplied) = (self.applied(), self.unapplied());
+        let applied = self.applied();
+        let unapplied = self.unapplied();
         let has_gap = (applied + 1..)
             .zip(unapplied)
             .any(|(index, entry)| entry.index != index);

@@ -48,7 +48,8 @@ async fn a_changed_bit_is_always_found() {
 
 #[tokio::test]
 async fn a_lost_repeated_or_moved_message_is_found() {
-    let (one, both) = (encoded(&[1]).await, encoded(&[1, 2]).await);
+    let one = encoded(&[1]).await;
+    let both = encoded(&[1, 2]).await;
     let second = &both[one.len()..];
     for (bytes, before) in [
         (second.to_vec(), 0),

@@ -37,7 +37,8 @@ fn both_lanes_keep_their_order_and_lose_nothing_while_all_is_well() {
         one.send(2, PeerChannel::Control, 1000 + number, 20);
         one.send(2, PeerChannel::Append, (2 << 32) + number, 200);
     }
-    let (mut control, mut append) = (Vec::new(), Vec::new());
+    let mut control = Vec::new();
+    let mut append = Vec::new();
     while control.len() + append.len() < 10_000 {
         match two.wait_number() {
             number if number >= 2 << 32 => append.push(number - (2 << 32)),
@@ -149,10 +150,8 @@ fn an_idle_connection_stays() {
 
 #[test]
 fn all_addresses_of_a_peer_are_tried_and_new_ones_taken_up() {
-    let (one, two) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let dead = format!("http://{}", nobody.local_addr().expect("bound"));
     drop(nobody);
@@ -171,10 +170,8 @@ fn all_addresses_of_a_peer_are_tried_and_new_ones_taken_up() {
 
 #[test]
 fn a_member_that_nobody_announced_gets_its_answers() {
-    let (one, two) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
     one.knows(&[(1, one.url()), (2, two.url())]);
     two.knows(&[(2, two.url())]);
     two.wait_connected(1);

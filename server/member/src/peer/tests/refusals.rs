@@ -46,10 +46,8 @@ fn rejected(
 
 #[test]
 fn each_wrong_handshake_is_rejected_with_its_reason() {
-    let (one, two) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
     two.knows_and_removed(&[(2, two.url())], &[9]);
     type Change = fn(&mut HandshakeRequest);
     let cases: [(Change, Option<Reason>); 8] = [
@@ -69,7 +67,8 @@ fn each_wrong_handshake_is_rejected_with_its_reason() {
 
 #[test]
 fn a_member_of_another_cluster_never_gets_through() {
-    let (one, mut other) = (TestMemberConfig::of(1).live(), TestMemberConfig::of(2));
+    let one = TestMemberConfig::of(1).live();
+    let mut other = TestMemberConfig::of(2);
     other.cluster = 8;
     let other = other.live();
     one.knows(&[(2, other.url())]);
@@ -83,11 +82,9 @@ fn a_member_of_another_cluster_never_gets_through() {
 
 #[test]
 fn a_swapped_address_is_noticed() {
-    let (one, two, three) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-        TestMemberConfig::of(3).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
+    let three = TestMemberConfig::of(3).live();
     one.knows(&[(2, three.url()), (3, two.url())]);
     std::thread::sleep(Duration::from_millis(300));
     assert!(!one.is_connected(2) && !one.is_connected(3));
@@ -99,10 +96,8 @@ fn a_swapped_address_is_noticed() {
 
 #[test]
 fn a_removed_member_learns_it_at_once_and_at_every_dial() {
-    let (one, two) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
     let removed = |event| matches!(event, PeerEvent::Removed { by } if by.0 == 1).then_some(());
     one.knows(&[(1, one.url()), (2, two.url())]);
     two.knows(&[(1, one.url()), (2, two.url())]);
@@ -169,10 +164,8 @@ fn somebody_without_a_cluster_may_ask_who_the_members_are() {
 
 #[test]
 fn strangers_can_fill_neither_memory_nor_log() {
-    let (one, two) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
     let large = PeerReplaceRequest {
         name: "n".repeat(2 << 20),
         ..PeerReplaceRequest::default()

@@ -99,7 +99,8 @@ impl Scene {
     fn new(shelf: Shelf) -> Self {
         let mut config = TestMemberConfig::of(2);
         config.staging = shelf.clone().staging();
-        let (sender, receiver) = (TestMemberConfig::of(1).live(), config.live());
+        let sender = TestMemberConfig::of(1).live();
+        let receiver = config.live();
         let proxy = FaultyProxy::before(receiver.address);
         sender.knows(&[(2, proxy.url())]);
         receiver.knows(&[(1, sender.url())]);

@@ -33,10 +33,8 @@ fn closed_after(to: SocketAddr, bytes: &[u8]) -> (Vec<u8>, Duration) {
 
 /// Returns what member 1 sends to member 2 on an append stream with five messages.
 fn recorded() -> Vec<u8> {
-    let (one, two) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
     let proxy = FaultyProxy::before(two.address);
     one.knows(&[(2, proxy.url())]);
     let mut next = 0;
@@ -135,10 +133,8 @@ fn silence_and_dripping_end_with_the_deadline() {
 
 #[test]
 fn a_crowd_without_calls_keeps_no_member_out() {
-    let (one, two) = (
-        TestMemberConfig::of(1).live(),
-        TestMemberConfig::of(2).live(),
-    );
+    let one = TestMemberConfig::of(1).live();
+    let two = TestMemberConfig::of(2).live();
     let crowd: Vec<_> = (0..300).map(|_| connect(one.address)).collect();
     two.knows(&[(1, one.url())]);
     two.wait_connected(1);

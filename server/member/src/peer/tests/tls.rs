@@ -53,14 +53,16 @@ fn member(id: u64, options: &CertificateFiles) -> TestMember {
 
 /// Checks that the first transport can connect to the second.
 fn gets_in(one: &CertificateFiles, two: &CertificateFiles) {
-    let (one, two) = (member(1, one), member(2, two));
+    let one = member(1, one);
+    let two = member(2, two);
     one.knows(&[(2, two.url())]);
     one.wait_connected(2);
 }
 
 /// Returns `true` if the first transport cannot connect to the second for some attempts.
 fn is_kept_out(one: &CertificateFiles, two: &CertificateFiles) -> bool {
-    let (one, two) = (member(1, one), member(2, two));
+    let one = member(1, one);
+    let two = member(2, two);
     one.knows(&[(2, two.url())]);
     std::thread::sleep(Duration::from_millis(700));
     !one.is_connected(2) && two.told().is_empty()
@@ -75,7 +77,8 @@ fn members_of_one_authority_find_each_other() {
 #[test]
 fn whoever_lacks_the_right_certificate_is_kept_out() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-    let (authority, other) = (Authority::new(), Authority::new());
+    let authority = Authority::new();
+    let other = Authority::new();
     let good = authority.good();
     let mut foreign = other.good();
     foreign.trusted_ca.clone_from(&good.trusted_ca);
@@ -115,7 +118,8 @@ fn an_open_connection_ends_when_its_authority_is_no_longer_trusted() {
     let tls = PeerTls::new(&files).expect("usable files");
     let mut config = TestMemberConfig::of(2);
     config.tls = Some(tls.clone());
-    let (one, two) = (member(1, &authority.good()), config.live());
+    let one = member(1, &authority.good());
+    let two = config.live();
     one.knows(&[(2, two.url())]);
     one.wait_connected(2);
     files.trusted_ca = Authority::new().good().trusted_ca;
@@ -199,7 +203,8 @@ fn messages_pass_whenever_a_certificate_is_renewed() {
 #[test]
 fn plain_and_tls_do_not_mix() {
     let authority = Authority::new();
-    let (plain, secure) = (TestMemberConfig::of(1).live(), member(2, &authority.good()));
+    let plain = TestMemberConfig::of(1).live();
+    let secure = member(2, &authority.good());
     plain.knows(&[(2, format!("http://{}", secure.address))]);
     secure.knows(&[(1, format!("https://{}", plain.address))]);
     std::thread::sleep(Duration::from_millis(400));

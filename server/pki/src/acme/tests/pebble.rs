@@ -60,7 +60,8 @@ impl Pebble {
 
         let [listen, manage, tls_port, dns, dns_manage] = free_ports();
         let (own, ca_pem) = server(&["localhost", "127.0.0.1"], 3600);
-        let (cert, key) = (dir.0.join("ca.crt"), dir.0.join("ca.key"));
+        let cert = dir.0.join("ca.crt");
+        let key = dir.0.join("ca.key");
         std::fs::write(&cert, own.chain.to_pem()).expect("written");
         std::fs::write(&key, own.key.to_pem().as_bytes()).expect("written");
         let config = serde_json::json!({ "pebble": {

@@ -161,10 +161,8 @@ fn a_cross_signed_chain_is_good_by_the_old_root_and_by_both() {
     };
     let old = cluster();
     let mut rotated = old.rotated();
-    let (old_root, new) = (
-        old.root.certificate.clone(),
-        rotated.root.certificate.clone(),
-    );
+    let old_root = old.root.certificate.clone();
+    let new = rotated.root.certificate.clone();
     let chain = rotated.chain(&member_subject(1));
     for roots in [vec![old_root.clone()], vec![old_root.clone(), new.clone()]] {
         let (accepted, text) = accepts(&dir, &roots, &chain, "sslserver");
@@ -190,7 +188,8 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
         ("ec", "ec_paramgen_curve:P-256"),
         ("rsa", "rsa_keygen_bits:2048"),
     ] {
-        let (key, request) = (dir.0.join("key"), dir.0.join("request"));
+        let key = dir.0.join("key");
+        let request = dir.0.join("request");
         let (made, text) = openssl(&[
             "req",
             "-new",
@@ -240,10 +239,8 @@ fn a_revoked_certificate_is_found_in_the_list() {
         return;
     };
     let cluster = cluster();
-    let (bad, good) = (
-        cluster.chain(&client("bad")),
-        cluster.chain(&client("good")),
-    );
+    let bad = cluster.chain(&client("bad"));
+    let good = cluster.chain(&client("good"));
     let serial = crate::Serial::from_certificate(&bad[0]).expect("a serial");
     let revoked = (serial, NOW);
     let list = cluster

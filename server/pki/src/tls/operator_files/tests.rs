@@ -27,7 +27,8 @@ fn files_without_pem_are_named() {
 
 #[test]
 fn an_authority_is_accepted_exactly_where_another_certificate_would_be() {
-    let (trusted, other) = (root(), root());
+    let trusted = root();
+    let other = root();
     let files = CertificateFiles {
         trusted_ca: TrustedCa::Pem(trusted.pem().into()),
         ..CertificateFiles::default()

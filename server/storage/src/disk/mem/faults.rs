@@ -190,7 +190,8 @@ mod tests {
             }
             disk
         };
-        let (one, two) = (make(), make());
+        let one = make();
+        let two = make();
         let flipped = one.flip_random_bits(7, 40);
         assert_eq!(flipped, two.flip_random_bits(7, 40));
         assert_eq!(one.dump(), two.dump());

@@ -179,7 +179,8 @@ impl SnapshotWriter {
     }
 
     fn records(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
-        let (path, txn) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(RECORDS)
             .map_err(|e| describe(&path, "open", e.into()))?;
@@ -209,7 +210,8 @@ impl SnapshotWriter {
     }
 
     fn leases(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
-        let (path, txn) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(LEASES)
             .map_err(|e| describe(&path, "open", e.into()))?;
@@ -234,7 +236,8 @@ impl SnapshotWriter {
     }
 
     fn metas(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
-        let (path, txn) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(META)
             .map_err(|e| describe(&path, "open", e.into()))?;
@@ -263,11 +266,13 @@ impl SnapshotWriter {
 
     /// Sets the applied index, and the base to which the receiver's log must be reset.
     fn write_marks(&mut self, head: &SnapshotHeader) -> Result<(), SnapshotChunkError> {
-        let (path, txn) = (self.staging.path(), self.staging.txn()?);
+        let path = self.staging.path();
+        let txn = self.staging.txn()?;
         let mut marks = txn
             .open_table(MARKS)
             .map_err(|e| describe(&path, "open", e.into()))?;
-        let (index, term) = (head.index.0, head.term.0);
+        let index = head.index.0;
+        let term = head.term.0;
         let values = [
             (MARK_APPLIED, index),
             (MARK_TERM, term),

@@ -122,7 +122,8 @@ fn a_copy_that_is_given_up_or_overtaken_leaves_nothing() {
 
 #[test]
 fn a_disk_that_fails_or_fills_gives_up_the_copy_alone() {
-    let (mut failures, mut retired) = (0, 0);
+    let mut failures = 0;
+    let mut retired = 0;
     for n in 0..20 {
         for fault in 0..3 {
             let (disk, store) = sparse();
@@ -209,7 +210,8 @@ fn history(seed: u64) -> bool {
     let mut model = model_of(&store);
     // Possible states after a crash: the last flush, with or without later removals.
     let mut allowed = vec![model.clone()];
-    let (mut next, mut replaced) = (200, false);
+    let mut next = 200;
+    let mut replaced = false;
     let mut shrink = None;
     for turn in 3..80 {
         let mut after = model.clone();
@@ -281,6 +283,7 @@ fn churn_uses_freed_pages_again_and_does_not_grow_the_file() {
         store.remove(&gone).expect("remove");
         sizes.push(store.file_bytes().expect("length"));
     }
-    let (settled, last) = (sizes[20], sizes[59]);
+    let settled = sizes[20];
+    let last = sizes[59];
     assert!(last <= settled + settled / 8, "{settled} grew to {last}");
 }

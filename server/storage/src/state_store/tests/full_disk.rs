@@ -19,7 +19,8 @@ fn a_flush_waits_for_space_while_reads_continue() {
         let before = all(&store);
 
         let (events, received) = mpsc::channel();
-        let (waits, (resume, resumed)) = (events.clone(), mpsc::channel());
+        let waits = events.clone();
+        let (resume, resumed) = mpsc::channel();
         let resumed = Mutex::new(resumed);
         store.set_full_disk_wait(FullDiskWait(Arc::new(move || {
             waits.send(true).expect("the test listens");

@@ -99,7 +99,8 @@ fn no_flipped_bit_in_the_state_file_makes_a_lookup_miss_a_record() {
     let mut not_opened = 0;
     for _ in 0..400 {
         let copy = disk.killed();
-        let (offset, bit) = (rng.below(len), rng.below(8) as u8);
+        let offset = rng.below(len);
+        let bit = rng.below(8) as u8;
         copy.flip_bit(FILE, offset, bit).expect("flip");
         let context = format!("bit {bit} of byte {offset}");
         let seed = rng.below(u64::MAX);

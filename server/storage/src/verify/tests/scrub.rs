@@ -111,7 +111,8 @@ fn append(log: &mut RaftLog, index: u64, bytes: usize) {
 #[test]
 fn what_is_appended_behind_the_scrubber_is_no_damage() {
     for steps in 0..12 {
-        let (state, disk) = (MemDisk::new(), MemDisk::new());
+        let state = MemDisk::new();
+        let disk = MemDisk::new();
         let (store, _) = StateStore::open(Arc::new(state), OPTIONS).expect("open");
         let (mut log, _) = RaftLog::open(Arc::new(disk.clone()), LOG_OPTIONS).expect("open");
         append(&mut log, 1, 100);
@@ -140,13 +141,15 @@ fn what_is_appended_behind_the_scrubber_is_no_damage() {
 
 #[test]
 fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
-    let (state, log_disk) = (MemDisk::new(), MemDisk::new());
+    let state = MemDisk::new();
+    let log_disk = MemDisk::new();
     let (store, _) = StateStore::open(Arc::new(state), OPTIONS).expect("open");
     let store = Arc::new(store);
     let (mut log, _) = RaftLog::open(Arc::new(log_disk.clone()), LOG_OPTIONS).expect("open");
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let (rounds, done) = (&store, &done);
+        let rounds = &store;
+        let done = &done;
         let scrubs = scope.spawn(move || {
             let mut count = 0;
             while !done.load(Ordering::Relaxed) || count < 5 {

@@ -20,7 +20,8 @@ use super::{MESSAGE_DEPTH_MAX, Malformed};
 const EXACT_MAX: f64 = (1_u64 << 53) as f64;
 
 pub(super) fn message(json: &[u8], shape: &MessageDescriptor) -> Result<Vec<u8>, Malformed> {
-    let (at, depth) = (0, 0);
+    let at = 0;
+    let depth = 0;
     Reader { json, at, depth }.message(shape)
 }
 
@@ -47,7 +48,9 @@ impl<'a> Reader<'a> {
         }
         self.depth += 1;
         self.open(b"{")?;
-        let (mut out, mut seen, mut chosen) = (Vec::new(), Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut seen = Vec::new();
+        let mut chosen = Vec::new();
         loop {
             let token = self.token()?;
             let Some(name) = &token.text else {
@@ -101,7 +104,8 @@ impl<'a> Reader<'a> {
                 Kind::Enum(_) => "enum".to_owned(),
                 other => format!("{other:?}"),
             };
-            let (name, raw) = (field.json_name(), String::from_utf8_lossy(token.raw));
+            let name = field.json_name();
+            let raw = String::from_utf8_lossy(token.raw);
             let text = format!("invalid value for {kind} field {name}: {raw}");
             self.fault("", token.at, &text)
         })
@@ -145,7 +149,8 @@ impl<'a> Reader<'a> {
 
     fn token(&mut self) -> Result<Token<'a>, Malformed> {
         let first = self.peek();
-        let (at, rest) = (self.at, self.rest());
+        let at = self.at;
+        let rest = self.rest();
         let mut escaped = false;
         let is_last = |byte: &u8| match first {
             Some(b'"') => {

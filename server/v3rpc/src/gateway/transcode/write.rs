@@ -56,7 +56,8 @@ impl Serialize for Encoded<'_> {
                     object.serialize_entry(field.name(), &List(records, shape))?;
                 }
                 Some((field, Kind::Message(shape))) => {
-                    let (wire, shape) = (last.content, &shape);
+                    let wire = last.content;
+                    let shape = &shape;
                     object.serialize_entry(field.name(), &Encoded { wire, shape })?;
                 }
                 _ => {

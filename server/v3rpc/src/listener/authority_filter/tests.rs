@@ -120,7 +120,8 @@ fn urls_and_lists_are_replaced_and_broken_frames_pass() {
         );
     }
     let named = |value: &[u8]| [b"\x40\x0a:authority", value].concat();
-    let (several, replaced) = (named(b"\x07a:1,b:2"), named(REPLACEMENT));
+    let several = named(b"\x07a:1,b:2");
+    let replaced = named(REPLACEMENT);
     assert_eq!(fed(&prelude(&several), 4096).0, prelude(&replaced));
     let wrong = [
         // Too much padding, a missing priority, an empty frame, a frame that is too large.

@@ -105,7 +105,8 @@ fn a_public_key_verifies_and_does_not_sign() {
 #[test]
 fn keys_that_cannot_serve_are_refused() {
     let load = |method, public, private| Jwt::new(method, public, private, TTL).err();
-    let (rs, es) = (SignMethod::Rs256, SignMethod::Es256);
+    let rs = SignMethod::Rs256;
+    let es = SignMethod::Es256;
     assert_eq!(load(rs, None, None), Some(KeyError::Missing));
     assert_eq!(
         load(SignMethod::Hs256, Some(RSA_PUBLIC), None),

@@ -38,7 +38,8 @@ fn hard_state(commit: u64) -> HardState {
 
 /// Returns a member that has applied 8 of its 60 entries. The last 40 entries are not in the leader's log.
 fn behind() -> (MemDisk, MemDisk) {
-    let (state, log_disk) = (MemDisk::new(), MemDisk::new());
+    let state = MemDisk::new();
+    let log_disk = MemDisk::new();
     let (store, mut log, _) = start(&state, &log_disk).expect("start");
     for first in (1..=60).step_by(4) {
         let entry = |index| Entry {
@@ -97,24 +98,29 @@ fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits
     let (_, sender) = store_with(400, 300);
     let sent = chunks(&mut SnapshotReader::new(sender, 7).expect("source"));
     let (state, log_disk) = behind();
-    let (whole_state, whole_log) = (state.killed(), log_disk.killed());
+    let whole_state = state.killed();
+    let whole_log = log_disk.killed();
     let (store, mut log, _) = start(&whole_state, &whole_log).expect("start");
-    let (before, before_log) = (whole_state.ops(), whole_log.ops());
+    let before = whole_state.ops();
+    let before_log = whole_log.ops();
     catch_up(&whole_state, &store, &mut log, &sent).expect("no faults");
     let expected = content(&store).1;
     let ops = (whole_state.ops() - before).max(whole_log.ops() - before_log);
     assert!(ops > 15, "{ops}");
-    let (mut old, mut new) = (0, 0);
+    let mut old = 0;
+    let mut new = 0;
     for op in 0..ops + 1 {
         for seed in 0..6 {
             for cut_log in [false, true] {
                 let context = format!("op {op} seed {seed} log {cut_log}");
-                let (state, log_disk) = (state.killed(), log_disk.killed());
+                let state = state.killed();
+                let log_disk = log_disk.killed();
                 let (store, mut log, _) = start(&state, &log_disk).expect("start");
                 let cut = if cut_log { &log_disk } else { &state };
                 cut.cut_power_at(op);
                 let done = catch_up(&state, &store, &mut log, &sent).is_ok();
-                let (state, log_disk) = (state.crash(seed), log_disk.crash(seed + 77));
+                let state = state.crash(seed);
+                let log_disk = log_disk.crash(seed + 77);
                 let (store, log, recovered) =
                     start(&state, &log_disk).unwrap_or_else(|e| panic!("{context}: {e}"));
                 assert!(incoming(&state).is_empty(), "{context}");
