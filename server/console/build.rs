@@ -20,6 +20,7 @@ fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=build");
     println!("cargo:rerun-if-changed=../../assets");
     println!("cargo:rerun-if-changed=src/placeholder.html");
+
     let dist = dist()?;
     println!("cargo:rerun-if-changed={}", dist.display());
     let files = if dist.join("index.html").exists() {
@@ -30,10 +31,12 @@ fn main() -> io::Result<()> {
             from_manifest("src/placeholder.html"),
         )]
     };
+
     let mut code = String::from("const ASSETS: &[Asset] = &[\n");
     for (name, path) in files {
         code.push_str(&asset(&name, &path)?);
     }
+
     code.push_str("];\nconst MANUAL: &[Asset] = &[\n");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let manual = out.join("manual");
@@ -44,6 +47,7 @@ fn main() -> io::Result<()> {
         compress(&bytes, &path)?;
         code.push_str(&asset(&name, &path)?);
     }
+
     code.push_str("];\n");
     fs::write(out.join("assets.rs"), code)
 }
@@ -87,6 +91,7 @@ fn files_of(dist: &Path) -> io::Result<Vec<(String, PathBuf)>> {
             files.push((name, path));
         }
     }
+
     files.sort();
     Ok(files)
 }

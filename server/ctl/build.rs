@@ -10,6 +10,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut builder = tonic_prost_build::configure()
         .build_server(false)
         .build_transport(false);
+
     for package in [
         "authpb",
         "etcdserverpb",
@@ -19,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     ] {
         builder = builder.extern_path(format!(".{package}"), format!("::kvorum_proto::{package}"));
     }
+
     builder.compile_fds(descriptors)?;
     Ok(())
 }

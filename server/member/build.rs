@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for package in ["authpb", "etcdserverpb", "kvorumpb", "mvccpb"] {
         builder = builder.extern_path(format!(".{package}"), format!("::kvorum_proto::{package}"));
     }
+
     builder.compile_fds(descriptors)?;
     Ok(())
 }

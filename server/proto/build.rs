@@ -31,11 +31,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     fs::write(out.join("methods.rs"), methods(&pool)?)?;
+
     let mut embedded = descriptors.clone();
     for file in &mut embedded.file {
         // Comments.
         file.source_code_info = None;
     }
+
     fs::write(out.join("descriptors.bin"), embedded.encode_to_vec())?;
     prost_build::Config::new()
         .enable_type_names()
@@ -66,6 +68,7 @@ fn methods(pool: &DescriptorPool) -> Result<String, std::fmt::Error> {
             )?;
         }
     }
+
     table.push_str("];\n");
     Ok(table)
 }

@@ -34,6 +34,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         file.service
             .retain(|service| !service.method.is_empty() && service.name() != BY_HAND);
     }
+
     let mut builder = tonic_prost_build::configure()
         .build_client(false)
         .build_transport(false)
@@ -41,6 +42,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for (package, module) in MESSAGES {
         builder = builder.extern_path(format!(".{package}"), format!("::kvorum_proto::{module}"));
     }
+
     builder.compile_fds(descriptors)?;
     Ok(())
 }

@@ -269,6 +269,7 @@ pub(super) fn check(metadata: &Value) -> Result<Vec<String>, String> {
             )),
         }
     }
+
     Ok(findings)
 }
 
@@ -283,6 +284,7 @@ fn check_one(
         let Some(named) = packages.get(target) else {
             continue;
         };
+
         let name = named.name.as_str();
         let refused = if named.member {
             let is_test_support = *purpose == Purpose::Tests && TEST_SUPPORT.contains(&name);
@@ -326,6 +328,7 @@ fn below<'a>(id: &str, packages: &'a BTreeMap<String, Package>) -> BTreeSet<&'a 
             }
         }
     }
+
     names
 }
 
@@ -336,10 +339,12 @@ fn packages(metadata: &Value) -> Option<BTreeMap<String, Package>> {
         .iter()
         .filter_map(Value::as_str)
         .collect();
+
     let mut names = BTreeMap::new();
     for package in metadata.get("packages")?.as_array()? {
         names.insert(package.get("id")?.as_str()?, package.get("name")?.as_str()?);
     }
+
     let mut packages = BTreeMap::new();
     for node in metadata.get("resolve")?.get("nodes")?.as_array()? {
         let id = node.get("id")?.as_str()?;
@@ -348,6 +353,7 @@ fn packages(metadata: &Value) -> Option<BTreeMap<String, Package>> {
             let kinds = edge.get("dep_kinds")?.as_array()?;
             edges.push((edge.get("pkg")?.as_str()?.to_owned(), purpose(kinds)));
         }
+
         let name = (*names.get(id)?).to_owned();
         packages.insert(
             id.to_owned(),
@@ -358,6 +364,7 @@ fn packages(metadata: &Value) -> Option<BTreeMap<String, Package>> {
             },
         );
     }
+
     Some(packages)
 }
 
@@ -391,6 +398,7 @@ mod tests {
             .iter()
             .filter(|name| name.starts_with("kvorum"))
             .collect();
+
         let nodes: Vec<Value> = names
             .iter()
             .map(|name| {

@@ -40,6 +40,7 @@ fn cargo(arguments: &[&str]) -> String {
         .current_dir(repo_path(""))
         .args(arguments)
         .arg("--locked");
+
     let output = cargo.output().expect("cargo starts");
 
     assert!(

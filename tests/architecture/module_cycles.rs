@@ -25,6 +25,7 @@ pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
             crates.entry(name).or_default().push((path, text));
         }
     }
+
     crates
         .values()
         .flat_map(|files| find_cycles(files))
@@ -80,6 +81,7 @@ fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
             reader.visit_file(&parsed);
         }
     }
+
     let arrows = modules.arrows();
     let mut seen = BTreeSet::new();
     let mut findings = Vec::new();
@@ -90,6 +92,7 @@ fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
         let Some(back) = shortest_path(&arrows, to, from) else {
             continue;
         };
+
         let cycle: Vec<&String> = std::iter::once(from).chain(back).collect();
         let mut uses = Vec::new();
         for pair in cycle.windows(2) {
@@ -101,6 +104,7 @@ fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
                 uses.push(place.as_str());
             }
         }
+
         let names: Vec<&str> = cycle.iter().map(|name| name.as_str()).collect();
         findings.push(format!(
             "module cycle {}: {}; move what they share to a module below both",
@@ -108,6 +112,7 @@ fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
             uses.join(", ")
         ));
     }
+
     findings
 }
 
@@ -129,6 +134,7 @@ fn shortest_path<'a>(
             {
                 path.push(previous);
             }
+
             path.reverse();
             return Some(path);
         }
@@ -139,6 +145,7 @@ fn shortest_path<'a>(
             }
         }
     }
+
     None
 }
 
@@ -194,6 +201,7 @@ impl Modules {
                 }
             }
         }
+
         arrows
     }
 
@@ -211,6 +219,7 @@ impl Modules {
             let Some(import) = import else {
                 return Some(module.to_vec());
             };
+
             // Reexport of another crate's item, or an import of itself.
             let Some(mut target) = self
                 .absolute(module, import)
@@ -218,9 +227,11 @@ impl Modules {
             else {
                 return Some(module.to_vec());
             };
+
             target.extend_from_slice(rest.get(1..).unwrap_or_default());
             path = target;
         }
+
         None
     }
 
@@ -245,6 +256,7 @@ impl Modules {
                 }
             }
         }
+
         path.extend_from_slice(rest);
         Some(path)
     }
@@ -299,6 +311,7 @@ impl Reader<'_> {
                 _ => continue,
             };
             let mut segments = vec![first.to_string()];
+
             while let Some(TokenTree::Punct(_)) = tokens.peek() {
                 tokens.next();
                 if let Some(TokenTree::Ident(ident)) = tokens.peek() {
@@ -306,6 +319,7 @@ impl Reader<'_> {
                     tokens.next();
                 }
             }
+
             self.add(segments, first.span().start().line);
         }
     }
@@ -345,6 +359,7 @@ impl<'ast> Visit<'ast> for Reader<'_> {
             }
             (false, None) => {}
         }
+
         self.path.pop();
     }
 
@@ -433,6 +448,7 @@ mod tests {
         let [cycle] = &found[..] else {
             panic!("one cycle: {found:?}");
         };
+
         for part in [
             "a → b → c → a",
             "server/x/src/a.rs:2 uses crate::b::B",
@@ -453,6 +469,7 @@ mod tests {
             below,
         ]);
         assert_eq!(found.len(), 1, "{found:?}");
+
         let found = cycles(&[
             ("lib", "mod a; mod b; mod c;"),
             (

@@ -125,6 +125,7 @@ impl Args {
                 args.clients = vec![16, 256];
             }
         }
+
         args.check_values()?;
         Ok(args)
     }
@@ -145,6 +146,7 @@ impl Args {
             self.clients.iter().all(|clients| *clients > 0),
             "--clients 0: at least 1"
         );
+
         for row in self.rows() {
             ensure!(
                 (1..=row.clients).contains(&row.connections),
@@ -160,6 +162,7 @@ impl Args {
                 );
             }
         }
+
         let known = self
             .alone
             .as_deref()
@@ -169,6 +172,7 @@ impl Args {
             [1, 3, 5, 7].contains(&self.members),
             "--members: 1, 3, 5 or 7"
         );
+
         let known = self
             .via
             .iter()
@@ -211,6 +215,7 @@ impl Args {
                 }
             }));
         }
+
         rows
     }
 
@@ -279,9 +284,11 @@ mod tests {
         };
         let picked = rows(&["--only", "put,get", "--clients", "1,16"]);
         assert_eq!(names(picked), ["put 1", "put 16", "get 1", "get 16"]);
+
         let by_name = rows(&["--only", "range1000"]);
         assert_eq!(by_name.len(), 4, "asked for by name: every client count");
         assert_eq!(rows(&[]).len(), 32);
+
         let three = [
             "--members",
             "3",
@@ -297,6 +304,7 @@ mod tests {
             .map(|row| (row.through, row.connections))
             .collect();
         assert_eq!(shape, [(TargetMembers::Leader, 1), (TargetMembers::All, 3)]);
+
         assert_eq!(
             rows(&["--connections", "1", "--clients", "256"])[0].connections,
             1

@@ -80,6 +80,7 @@ mod tests {
         for latency_us in 1..=1000 {
             tally.record(latency_us * 1000);
         }
+
         tally.fail("no");
         tally.phase = Phase::Drain;
         tally.record(5_000);

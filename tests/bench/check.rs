@@ -48,6 +48,7 @@ pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
         "{} keys",
         reply.kvs.len()
     );
+
     for (at, kv) in (0..).zip(&reply.kvs) {
         let expected = asked.first.plus(at).key();
         ensure!(kv.key == expected[..], "key {at} is {:?}", kv.key);
@@ -60,11 +61,13 @@ pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
             kv.version > 0 && kv.create_revision > 0,
             "key never created: {kv:?}"
         );
+
         ensure!(
             kv.mod_revision >= kv.create_revision,
             "revisions out of order: {kv:?}"
         );
     }
+
     let revision = revision(reply.header)?;
     let newest = reply
         .kvs
@@ -114,6 +117,7 @@ pub(crate) fn watch(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Revision)>> {
         let kv = event.kv.context("event without a key-value pair")?;
         changes.push((kv.value.to_vec(), Revision(kv.mod_revision)));
     }
+
     revision(reply.header)?;
     Ok(changes)
 }

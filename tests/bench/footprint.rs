@@ -47,6 +47,7 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Table> {
                 Server::start(installed.clone(), &folder, 1, args.tls)?,
             )?;
             let brand = installed.brand;
+
             for (name, value) in NAMES.iter().zip(found) {
                 eprintln!(
                     "round {round} of {}: {brand}: {name}: {}",
@@ -54,10 +55,12 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Table> {
                     figure(value)
                 );
             }
+
             figures.push(found);
         }
         work_dir.clear()?;
     }
+
     Ok(table(programs, &figures))
 }
 
@@ -76,6 +79,7 @@ fn one(args: &Args, mut server: Server) -> Result<Figures> {
         args.key_count()
     );
     rest(&server)?;
+
     let rested = Memory::of(server.first_pid())?;
     Ok([
         rate,
@@ -106,6 +110,7 @@ fn table(programs: &[ServerBinary], figures: &[Vec<Figures>]) -> Table {
     if programs.len() == 2 {
         head.push("ratio".to_owned());
     }
+
     let mut lines = vec![head];
     for (at, name) in NAMES.iter().enumerate() {
         let medians: Vec<_> = figures
@@ -114,6 +119,7 @@ fn table(programs: &[ServerBinary], figures: &[Vec<Figures>]) -> Table {
             .collect();
         let mut line = vec![(*name).to_owned()];
         line.extend(medians.iter().map(|value| figure(*value)));
+
         if let [etcd, kvorum] = medians[..] {
             let better = if at < FIRST_LOWER_BETTER {
                 Better::Higher
@@ -122,7 +128,9 @@ fn table(programs: &[ServerBinary], figures: &[Vec<Figures>]) -> Table {
             };
             line.push(Ratio::new(etcd, kvorum, better).to_string());
         }
+
         lines.push(line);
     }
+
     Table { lines }
 }

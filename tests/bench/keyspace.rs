@@ -46,6 +46,7 @@ impl KeyNumber {
             *digit = b'0' + (rest % 10) as u8;
             rest /= 10;
         }
+
         key
     }
 

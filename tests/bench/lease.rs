@@ -52,6 +52,7 @@ impl Leases {
             on.call(slot, &self.keep_alive, &message, false);
             holder.streaming = true;
         }
+
         holder.sent = now;
         self.tally.in_flight += 1;
     }
@@ -78,16 +79,19 @@ impl LoadDriver for Leases {
                     holder.lease = response::lease_grant(bytes)?;
                     return Ok(());
                 }
+
                 let mut verdict = response::lease_keep_alive(bytes, holder.lease);
                 if self.check {
                     let full = check::lease_keep_alive(bytes, holder.lease);
                     verdict = check::compare(verdict, full);
                 }
+
                 self.tally.in_flight -= 1;
                 match verdict {
                     Ok(()) => self.tally.record(now.since(holder.sent)),
                     Err(error) => self.tally.fail(&format!("{error:#}")),
                 }
+
                 if self.tally.issues() {
                     self.send(at, slot, on, now);
                 }

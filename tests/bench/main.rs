@@ -50,12 +50,14 @@ fn main() -> Result<()> {
         let about = about(&args, vec![format!("the server at {address}")]);
         return finish(&args, &about, &report::table(&series), &series);
     }
+
     let programs = side_by_side::installed(&args)?;
     let servers = programs.iter().map(name).collect();
     if args.footprint {
         let table = footprint::run(&args, &programs)?;
         return show(&args, &about(&args, servers), &table);
     }
+
     let series = side_by_side::run(&args, &programs)?;
     let mut about = about(&args, servers);
     about.compares_builds = side_by_side::are_builds(&programs);
@@ -76,6 +78,7 @@ fn finish(args: &Args, about: &ReportHeader, table: &Table, series: &[Series]) -
     if let Some(path) = &args.csv {
         write(path, &report::csv(series, &about.servers))?;
     }
+
     show(args, about, table)?;
     let cells = series
         .iter()
@@ -84,6 +87,7 @@ fn finish(args: &Args, about: &ReportHeader, table: &Table, series: &[Series]) -
     if errors > 0 {
         bail!("{errors} errors; they are told above and do not count as operations");
     }
+
     Ok(())
 }
 

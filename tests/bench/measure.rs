@@ -110,6 +110,7 @@ pub(crate) fn measure(
     let before = runs.iter_mut().map(|run| run.enter(Phase::Measure));
     let before: Vec<Counters> = before.collect::<Result<_>>()?;
     take_turns(&mut runs, spans.measured)?;
+
     let after = runs.iter_mut().map(|run| run.enter(Phase::Drain));
     let after: Vec<Counters> = after.collect::<Result<_>>()?;
     let counters = before.iter().zip(&after);
@@ -155,6 +156,7 @@ impl<'a> Run<'a> {
             Workload::Lease => Box::new(Leases::new(plan.check, &slots)?),
             _ => Box::new(Unary::new(plan, &slots)?),
         };
+
         let mut pool = Pool::connect(&target.dials, &all_slots)?;
         begin_all(&mut pool, &mut *load, &slots)?;
         Ok(Self {
@@ -225,6 +227,7 @@ fn cell(
         }),
         _ => None,
     };
+
     Measurement {
         per_second: tally.operations as f64 / seconds,
         p50_us: tally.latency_us(0.5),
@@ -249,18 +252,21 @@ pub(crate) fn fill(dial: &ConnectOptions, plan: RunOptions) -> Result<f64> {
     let mut load = Unary::new(plan, &slots)?;
     let mut pool = Pool::connect(std::slice::from_ref(dial), &slots)?;
     load.tally.phase = Phase::Measure;
+
     let before = pool.now();
     begin_all(&mut pool, &mut load, &slots)?;
     while load.tally.in_flight > 0 {
         let deadline = pool.now().plus(Duration::from_secs(1));
         pool.turn(&mut load, deadline)?;
     }
+
     let seconds = pool.now().since(before) as f64 / 1e9;
     ensure!(
         load.tally.errors == 0,
         "loading keys: {}",
         load.tally.error_texts.join("; ")
     );
+
     let counted = count(dial)?;
     ensure!(
         counted == plan.keys,
@@ -308,6 +314,7 @@ fn call(dial: &ConnectOptions, path: &str, message: &[u8]) -> Result<Vec<u8>> {
         let deadline = pool.now().plus(Duration::from_secs(1));
         pool.turn(&mut once, deadline)?;
     }
+
     match once.outcome {
         Some(Err(text)) => anyhow::bail!("{path}: {text}"),
         _ => once

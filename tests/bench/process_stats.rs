@@ -28,6 +28,7 @@ impl Usage {
                 written_bytes: before.written_bytes + one.written_bytes,
             });
         }
+
         Ok(sum)
     }
 }
@@ -63,6 +64,7 @@ impl Memory {
                 anonymous_mib: before.anonymous_mib + one.anonymous_mib,
             });
         }
+
         Ok(sum)
     }
 
@@ -107,8 +109,10 @@ pub(crate) fn disk_mib(folder: &Path) -> Result<f64> {
                 entry.metadata()?.blocks()
             };
         }
+
         Ok(sum)
     }
+
     let blocks = blocks(folder).with_context(|| format!("read {}", folder.display()))?;
     Ok(blocks as f64 * 512.0 / f64::from(1 << 20))
 }

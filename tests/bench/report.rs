@@ -51,6 +51,7 @@ impl Table {
         };
         let widths: Vec<_> = (0..columns).map(|at| width(at).unwrap_or(0)).collect();
         let mut out = String::new();
+
         for line in &self.lines {
             for (at, (cell, width)) in line.iter().zip(&widths).enumerate() {
                 let gap = if at == 0 { "" } else { "  " };
@@ -61,6 +62,7 @@ impl Table {
             }
             out.push('\n');
         }
+
         out
     }
 
@@ -74,6 +76,7 @@ impl Table {
                 let _ = writeln!(out, "|{}|", rule.collect::<Vec<_>>().join("|"));
             }
         }
+
         out
     }
 }
@@ -117,6 +120,7 @@ pub(crate) fn table(series: &[Series]) -> Table {
             "remarks",
         ]
     };
+
     let mut lines = vec![heads.iter().map(|head| (*head).to_owned()).collect()];
     for series in series {
         let summaries: Vec<_> = series
@@ -130,6 +134,7 @@ pub(crate) fn table(series: &[Series]) -> Table {
             _ => vec![name(series.row)],
         });
     }
+
     Table { lines }
 }
 
@@ -156,6 +161,7 @@ fn compared(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
         Some((etcd, kvorum)) => pair(read(etcd), read(kvorum)),
         None => "-".to_owned(),
     };
+
     vec![
         name(row),
         figure(etcd.per_second),
@@ -179,6 +185,7 @@ fn alone(row: Row, only: &Summary) -> Vec<String> {
     let mut remarks = Vec::new();
     remarks.extend((only.errors > 0).then(|| format!("{} ERRORS", only.errors)));
     remarks.extend((only.client_cores > CLIENT_BOUND_CORES).then(|| "client-bound".to_owned()));
+
     vec![
         name(row),
         figure(only.per_second),
@@ -199,9 +206,11 @@ fn remarks(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
     for (side, summary) in [("etcd", etcd), ("kvorum", kvorum)] {
         remarks.extend((summary.errors > 0).then(|| format!("{side}: {} ERRORS", summary.errors)));
     }
+
     if kvorum.client_cores > CLIENT_BOUND_CORES {
         remarks.push("client-bound, kvorum could be faster".to_owned());
     }
+
     let rate = Ratio::new(etcd.per_second, kvorum.per_second, Better::Higher).value;
     if let (Some(rate), Some(floor)) = (rate, targets::rate(row))
         && rate < floor
@@ -211,12 +220,14 @@ fn remarks(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
             (1.0 - rate / floor) * 100.0
         ));
     }
+
     let p99 = Ratio::new(etcd.p99_us, kvorum.p99_us, Better::Lower).value;
     if let Some(p99) = p99
         && p99 > targets::p99(row)
     {
         remarks.push(format!("p99 above {}x", targets::p99(row)));
     }
+
     if let (Some((etcd, kvorum)), Some(limit)) = (etcd.server.zip(kvorum.server), targets::cpu(row))
     {
         let cpu = Ratio::new(etcd.cpu_us, kvorum.cpu_us, Better::Lower).value;
@@ -225,6 +236,7 @@ fn remarks(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
                 .map(|_| "CPU above a third".to_owned()),
         );
     }
+
     remarks
 }
 
@@ -266,6 +278,7 @@ pub(crate) fn preamble(about: &ReportHeader) -> Vec<String> {
             None => format!("Medians of {} rounds", about.rounds),
         },
     ];
+
     if about
         .servers
         .iter()
@@ -277,13 +290,16 @@ pub(crate) fn preamble(about: &ReportHeader) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     if about.compares_builds {
         lines.push(two_builds::LEGEND.to_owned());
         return lines;
     }
+
     if about.servers.len() == 2 {
         lines.push("LOST: kvorum is behind etcd in this figure".to_owned());
     }
+
     if about.servers.len() == 2 && about.seconds.is_some() {
         lines.push(
             "Rows alternate between the servers. Pairs are etcd : kvorum = kvorum/etcd; higher is \
@@ -293,6 +309,7 @@ pub(crate) fn preamble(about: &ReportHeader) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     lines
 }
 
@@ -328,6 +345,7 @@ pub(crate) fn csv(series: &[Series], servers: &[String]) -> String {
             }
         }
     }
+
     out
 }
 

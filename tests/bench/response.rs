@@ -52,6 +52,7 @@ impl<'a> Fields<'a> {
         if self.rest.is_empty() {
             return Ok(None);
         }
+
         let tag = self.number()?;
         let content = match tag & 7 {
             0 => Content::Number(self.number()?),
@@ -104,6 +105,7 @@ fn pair(bytes: &[u8]) -> Result<Pair<'_>> {
             _ => {}
         }
     }
+
     Ok(pair)
 }
 
@@ -136,6 +138,7 @@ pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
             _ => {}
         }
     }
+
     ensure!(
         pairs == asked.keys,
         "range reply has {pairs} keys instead of {}",
@@ -146,6 +149,7 @@ pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
         "range reply counts {count} keys instead of {}",
         asked.keys
     );
+
     match revision {
         Some(revision) => Ok(revision),
         None => bail!("range reply without a header"),
@@ -163,6 +167,7 @@ fn check_pair(pair: &Pair<'_>, asked: RangeExpectation, at: u64) -> Result<()> {
             String::from_utf8_lossy(&expected)
         );
     }
+
     let length = pair.value.len();
     ensure!(
         length == asked.value_bytes,
@@ -189,11 +194,13 @@ pub(crate) fn txn(bytes: &[u8]) -> Result<Revision> {
             _ => {}
         }
     }
+
     ensure!(
         succeeded,
         "txn took its failure branch although the key exists"
     );
     ensure!(puts == 1, "txn reply holds {puts} puts instead of 1");
+
     match revision {
         Some(revision) => Ok(revision),
         None => bail!("txn reply without a header"),
@@ -236,6 +243,7 @@ fn lease(bytes: &[u8]) -> Result<(LeaseId, i64)> {
             _ => {}
         }
     }
+
     Ok((id, ttl))
 }
 
@@ -272,6 +280,7 @@ pub(crate) fn watch<'a>(
             _ => {}
         }
     }
+
     if created {
         return Ok(WatchReply::Created);
     }
@@ -288,6 +297,7 @@ fn change(event: &[u8]) -> Result<Change<'_>> {
             _ => {}
         }
     }
+
     match change {
         Some(pair) => Ok(Change {
             value: pair.value,

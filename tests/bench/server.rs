@@ -69,12 +69,14 @@ impl ServerBinary {
             "{} --version failed: {text}",
             program.display()
         );
+
         let version = text.lines().next().unwrap_or_default().trim();
         let version = version
             .rsplit_once(' ')
             .map_or(version, |(_, number)| number)
             .to_owned();
         let is_kvorum = text.starts_with("kvorum");
+
         Ok(Self {
             brand,
             flags: if is_kvorum {
@@ -109,11 +111,13 @@ impl ServerBinary {
             ("--advertise-client-urls", &client),
             ("--quota-backend-bytes", QUOTA_BYTES),
         ];
+
         let peers = [
             ("--listen-peer-urls", listen.as_str()),
             ("--initial-advertise-peer-urls", &listen),
             ("--initial-cluster", &seat.cluster),
         ];
+
         match self.flags {
             ServerKind::Etcd => {
                 pairs.extend(peers);
@@ -140,6 +144,7 @@ impl ServerBinary {
                 }
             }
         }
+
         let files = seat.certified.iter().flat_map(TestCertificates::flags);
         let files = files.flat_map(|(flag, value)| [flag.to_owned(), value]);
         let command = match self.flags {
@@ -191,6 +196,7 @@ impl MemberSlot {
                 certified: certified.cloned(),
             })
             .collect();
+
         let all: Vec<_> = seats
             .iter()
             .map(|seat| format!("{}=http://{}", seat.name, seat.peer))
@@ -198,6 +204,7 @@ impl MemberSlot {
         for seat in &mut seats {
             seat.cluster = all.join(",");
         }
+
         Ok(seats)
     }
 
@@ -260,10 +267,12 @@ impl Server {
             let child = spawn(&installed, &seat)?;
             members.push(Process { seat, child });
         }
+
         let mut server = Self { installed, members };
         for number in 0..count {
             server.wait_until_it_answers(number)?;
         }
+
         Ok(server)
     }
 
@@ -357,6 +366,7 @@ fn spawn(installed: &ServerBinary, seat: &MemberSlot) -> Result<Child> {
         .append(true)
         .open(&path)
         .with_context(|| format!("open {}", path.display()))?;
+
     leashed(&installed.program)
         .args(installed.arguments(seat))
         .stdin(Stdio::null())
@@ -431,6 +441,7 @@ mod tests {
             assert!(line.contains("--quota-backend-bytes 8589934592"), "{line}");
             assert!(!line.contains("no-fsync"), "{line}");
             assert_eq!(line.starts_with("serve "), brand == ServerKind::Kvorum);
+
             let cluster = "--initial-cluster bench0=http://127.0.0.1:";
             assert_eq!(line.contains(cluster), brand == ServerKind::Etcd, "{line}");
             let has_grpc_only_port = line.contains("--listen-client-http-urls");

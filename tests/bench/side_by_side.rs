@@ -80,6 +80,7 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
             cells: vec![Vec::new(); programs.len()],
         })
         .collect();
+
     let work_dir = WorkDir::new(args)?;
     for round in 1..=args.rounds {
         let mut servers = Vec::new();
@@ -95,6 +96,7 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
             );
             servers.push(server);
         }
+
         let pids: Vec<_> = servers.iter().flat_map(Server::pids).collect();
         let mut rows: Vec<_> = table.iter_mut().collect();
         if are_builds(programs) {
@@ -102,6 +104,7 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
             let shift = (round as usize - 1) % rows.len().max(1);
             rows.rotate_left(shift);
         }
+
         for series in rows {
             // Whoever comes second is about 4 % slower, so they take turns. etcd begins.
             let mut order: Vec<_> = servers.iter_mut().zip(&mut series.cells).collect();
@@ -113,9 +116,11 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
                 measure_group(args, group, series.row, round)?;
             }
         }
+
         drop(servers);
         work_dir.clear()?;
     }
+
     Ok(table)
 }
 
@@ -140,6 +145,7 @@ fn measure_group(
         let place = format!("round {round} of {}: {brand}", args.rounds);
         all.push(told(&place, row, cell));
     }
+
     Ok(())
 }
 
@@ -171,12 +177,14 @@ fn told(place: &str, row: Row, cell: Measurement) -> Measurement {
         cell.client_cpu_us,
         cell.client_cores * 100.0
     );
+
     for text in &cell.error_texts {
         eprintln!(
             "{place}: {workload} {clients}: {} errors: {text}",
             cell.errors
         );
     }
+
     cell
 }
 
@@ -194,10 +202,12 @@ pub(crate) fn run_endpoint(args: &Args, target: Target) -> Result<Vec<Series>> {
             let measured = measured(args, std::slice::from_ref(&target), row);
             cells.extend(measured.into_iter().map(|cell| told(&place, row, cell)));
         }
+
         table.push(Series {
             row,
             cells: vec![cells],
         });
     }
+
     Ok(table)
 }

@@ -45,6 +45,7 @@ impl Summary {
                 anonymous_mib: over(|cost| cost.anonymous_mib),
             }
         });
+
         Self {
             per_second: over(|cell| cell.per_second),
             p50_us: over(|cell| cell.p50_us),
@@ -107,6 +108,7 @@ mod tests {
         assert_eq!(median([3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median([4.0, 1.0, 2.0, 3.0]), 2.5);
         assert_eq!(median([]), 0.0);
+
         let cell = |per_second, p99_us, cpu_us| Measurement {
             per_second,
             p99_us,

@@ -24,6 +24,7 @@ pub(crate) fn rate(row: Row) -> Option<f64> {
         (TargetMembers::All, _) => return None,
         (TargetMembers::Alone, _) => {}
     }
+
     match row.workload {
         Workload::Put => by_clients([1.15, 1.7, 2.4, 1.9]),
         Workload::Get => by_clients([1.6, 2.1, 3.5, 3.0]),

@@ -38,6 +38,7 @@ impl RequestTemplate {
         let keys_at = places(&message, &[KEY_MARK; KEY_BYTES]);
         let ends_at = places(&message, &[END_MARK; KEY_BYTES]);
         let values_at = places(&message, &vec![VALUE_MARK; value_bytes]);
+
         Self {
             path: Path::new(path),
             message,
@@ -86,6 +87,7 @@ impl RequestTemplate {
             target_union: Some(pb::compare::TargetUnion::Version(0)),
             ..Default::default()
         };
+
         let put = pb::request_op::Request::RequestPut(marked_put(value_bytes));
         let get = pb::RangeRequest {
             key: key(),
@@ -148,6 +150,7 @@ fn places(message: &[u8], mark: &[u8]) -> Vec<usize> {
             at += 1;
         }
     }
+
     found
 }
 
@@ -157,6 +160,7 @@ pub(crate) fn watch_create() -> Vec<u8> {
     if let Some(last) = range_end.last_mut() {
         *last += 1;
     }
+
     let create = pb::WatchCreateRequest {
         key: PREFIX.to_vec().into(),
         range_end: range_end.into(),
@@ -204,6 +208,7 @@ mod tests {
         let mut put = RequestTemplate::put(256);
         put.set_keys(KeyNumber(42), 1);
         put.set_value(&values, &mut random, b"stamp");
+
         let request: pb::PutRequest = decoded(&put);
         assert_eq!(request.key, KeyNumber(42).key()[..]);
         assert_eq!(request.value.len(), 256);
@@ -227,10 +232,12 @@ mod tests {
         let request: pb::TxnRequest = decoded(&txn);
         let key = &KeyNumber(7).key()[..];
         assert_eq!(request.compare[0].key, key);
+
         match &request.success[0].request {
             Some(pb::request_op::Request::RequestPut(put)) => assert_eq!(put.key, key),
             other => panic!("{other:?}"),
         }
+
         match &request.failure[0].request {
             Some(pb::request_op::Request::RequestRange(get)) => assert_eq!(get.key, key),
             other => panic!("{other:?}"),

@@ -35,6 +35,7 @@ impl TestCertificates {
         fs::set_permissions(folder, fs::Permissions::from_mode(0o700))?;
         let mut params = CertificateParams::new([])?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+
         let authority = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
         let signed = || -> Result<(String, CertificateDer<'static>, KeyPair)> {
             let mut params = CertificateParams::new([])?;
@@ -49,6 +50,7 @@ impl TestCertificates {
         write(&folder.join(CHAIN), &server_pem)?;
         write(&folder.join(KEY), &server_key.serialize_pem())?;
         write(&folder.join(AUTHORITY), &authority.pem())?;
+
         let mut roots = RootCertStore::empty();
         roots.add(authority.der().clone())?;
         let key = PrivateKeyDer::try_from(client_key.serialize_der());
@@ -59,6 +61,7 @@ impl TestCertificates {
             .with_root_certificates(roots)
             .with_client_auth_cert(vec![client_der], key)?;
         client.alpn_protocols = vec![b"h2".to_vec()];
+
         Ok(Self {
             folder: folder.to_path_buf(),
             client: Arc::new(client),
@@ -106,6 +109,7 @@ mod tests {
         let mut roots = RootCertStore::empty();
         let root = CertificateDer::from_pem_file(pem(AUTHORITY)).expect("a certificate");
         roots.add(root).expect("a root");
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let clients =
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
@@ -117,6 +121,7 @@ mod tests {
             .with_client_cert_verifier(clients.build().expect("roots"))
             .with_single_cert(chain, key)
             .expect("a pair");
+
         let (mut socket, _) = listener.accept().expect("a client");
         let mut tls = ServerConnection::new(Arc::new(config)).expect("a configuration");
         let mut stream = Stream::new(&mut tls, &mut socket);
@@ -139,6 +144,7 @@ mod tests {
         let server = std::thread::spawn(move || echo(&server, listener));
         let mut wire = ClientIo::open(&dial).expect("accepted");
         assert_eq!(wire.write(b"ping").expect("room"), 4);
+
         let mut heard = Vec::new();
         let begin = Instant::now();
         while heard.len() < 4 {
@@ -150,6 +156,7 @@ mod tests {
                 Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock, "{error}"),
             }
         }
+
         assert_eq!(heard, b"ping");
         server.join().expect("it checked the client");
         fs::remove_dir_all(&folder).expect("own folder");

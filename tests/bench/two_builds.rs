@@ -63,6 +63,7 @@ pub(crate) fn table(series: &[Series]) -> Table {
         }
         lines.push(line);
     }
+
     Table { lines }
 }
 
@@ -78,16 +79,19 @@ impl Figure {
         if ratios.is_empty() {
             return "-".to_owned();
         }
+
         let misses = |ratio: f64| match self.better {
             Better::Higher => ratio < self.limit,
             Better::Lower => ratio > self.limit,
         };
         ratios.sort_by(f64::total_cmp);
+
         let middle = median(ratios.iter().copied());
         let doubt = if misses(middle) { " ?" } else { "" };
         let Some(outside) = outside_of_interval(ratios.len()) else {
             return format!("{middle:.2}{doubt}");
         };
+
         let low = ratios[outside];
         let high = ratios[ratios.len() - 1 - outside];
         let is_lost = misses(low) && misses(high);

@@ -69,6 +69,7 @@ impl Unary {
             keys: 1,
             value_bytes: plan.value_bytes,
         };
+
         let flight = InFlightCall {
             call: Call::Put,
             asked,
@@ -76,6 +77,7 @@ impl Unary {
             verdict: None,
             seen: Revision(0),
         };
+
         Ok(Self {
             tally: CallStats::new()?,
             plan,
@@ -111,6 +113,7 @@ impl Unary {
             self.next_key += 1;
             return (key.0 < self.plan.keys).then_some((key, 1));
         }
+
         let keys = match self.plan.workload {
             Workload::Range(keys) => keys,
             _ => 1,
@@ -124,6 +127,7 @@ impl Unary {
         let Some((first, keys)) = self.pick_keys() else {
             return;
         };
+
         let template = match call {
             Call::Put => &mut self.put,
             Call::Range => &mut self.range,
@@ -132,6 +136,7 @@ impl Unary {
         template.set_keys(first, keys);
         template.set_value(&self.values, &mut self.random, &[]);
         on.call(slot, &template.path, template.message(), true);
+
         let flight = &mut self.flights[at.index()][slot.index()];
         flight.call = call;
         flight.asked.first = first;
@@ -169,6 +174,7 @@ fn in_order(flight: &mut InFlightCall, revision: Revision) -> Result<(), String>
     if fits {
         return Ok(());
     }
+
     Err(format!(
         "{:?} answered at {revision:?} after {seen:?}",
         flight.call
@@ -212,6 +218,7 @@ impl LoadDriver for Unary {
                     verdict =
                         check::compare(verdict, judge_in_full(flight.call, flight.asked, bytes));
                 }
+
                 flight.verdict = Some(match flight.verdict {
                     None => verdict.map_err(|error| format!("{error:#}")),
                     Some(_) => Err("more than one message in a unary reply".to_owned()),

@@ -60,6 +60,7 @@ impl Watch {
             plan.value_bytes >= STAMP_BYTES,
             "watch needs values of at least {STAMP_BYTES} bytes"
         );
+
         let mut random = SplitMix64::new(plan.seed);
         let values = Values::new(plan.value_bytes, &mut random);
         let mut all = Vec::new();
@@ -77,6 +78,7 @@ impl Watch {
             }));
             putter_slots.push((first..all.len()).collect());
         }
+
         let total = slots.iter().copied().map(u64::from).sum();
         Ok(Self {
             tally: CallStats::new()?,
@@ -112,6 +114,7 @@ impl Watch {
         putter.deliveries_left = self.total;
         putter.answered = false;
         putter.written = false;
+
         let mut stamp = [0; STAMP_BYTES];
         stamp[..8].copy_from_slice(&(number as u64).to_be_bytes());
         stamp[8..].copy_from_slice(&putter.round.to_be_bytes());
@@ -147,10 +150,12 @@ impl Watch {
             watcher.seen
         );
         watcher.seen = change.mod_revision;
+
         let (number, round) = stamp(change.value)?;
         let Some(putter) = self.putters.get_mut(number) else {
             bail!("event of an unknown putter {number}")
         };
+
         ensure!(
             putter.round == round,
             "event of put {round} during put {}",
@@ -181,10 +186,12 @@ impl Watch {
             })?;
             check::compare(Ok(quick), check::watch(bytes))?;
         }
+
         match response::watch(bytes, |change| self.take_change(at, slot, change, now))? {
             WatchReply::Created => self.unconfirmed -= 1,
             WatchReply::Changes(count) => ensure!(count > 0, "watch reply without events"),
         }
+
         Ok(())
     }
 

@@ -72,12 +72,14 @@ async fn nobody_without_an_administrators_certificate_asks_about_trust() {
     let nobody = cluster.rpc(None).await;
     let none = MetadataMap::new();
     all_refused(&nobody, &none, "shows no certificate").await;
+
     // While authentication is off, tokens say nothing.
     let token = with("token", "root");
     all_refused(&nobody, &token, "shows no certificate").await;
     let client = cluster.client("root").await;
     let client = cluster.rpc(Some(&client)).await;
     all_refused(&client, &none, "\"root\" is not an administrator's").await;
+
     let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
     all_pass(&admin, &none).await;
@@ -96,12 +98,14 @@ pub(crate) async fn add_user(rpc: &Rpc, name: &str, role: &str) {
         ..Default::default()
     };
     rpc.with(&none, add).await.expect("a new user");
+
     if role != "root" {
         let name = role.clone();
         rpc.with(&none, pb::AuthRoleAddRequest { name })
             .await
             .expect("a new role");
     }
+
     let grant = pb::AuthUserGrantRoleRequest { user, role };
     rpc.with(&none, grant).await.expect("granted");
 }
@@ -123,16 +127,20 @@ async fn with_users_the_role_root_is_as_good_and_a_token_decides() {
     let admin = cluster.rpc(Some(&admin)).await;
     add_user(&admin, "root", "root").await;
     add_user(&admin, "ann", "reader").await;
+
     let none = MetadataMap::new();
     let enable = pb::AuthEnableRequest {};
     admin.with(&none, enable).await.expect("root exists");
     all_refused(&nobody, &none, "or log in as a user").await;
+
     let root = log_in(&nobody, "root").await;
     let ann = log_in(&nobody, "ann").await;
     all_pass(&nobody, &root).await;
     all_refused(&nobody, &ann, "\"ann\" has not the role root").await;
+
     // There is no user of this name, and none is needed.
     all_pass(&admin, &none).await;
+
     // Whoever forwards others' calls does not lend them its own rights.
     all_refused(&admin, &ann, "\"ann\" has not the role root").await;
     let bad = with("token", "aaaaaaaaaaaaaaaa.1");
@@ -141,6 +149,7 @@ async fn with_users_the_role_root_is_as_good_and_a_token_decides() {
         let refused = answer.expect_err("a bad token");
         assert_eq!(refused.message(), "etcdserver: invalid auth token");
     }
+
     // A user by certificate, who has the role root.
     let client = cluster.client("root").await;
     let client = cluster.rpc(Some(&client)).await;
@@ -159,6 +168,7 @@ async fn while_authentication_is_off_only_administrators_make_users_and_roles() 
         "RoleGet",
         "RoleList",
     ];
+
     let cluster = Cluster::start().await;
     let none = MetadataMap::new();
     let nobody = cluster.rpc(None).await;
@@ -168,6 +178,7 @@ async fn while_authentication_is_off_only_administrators_make_users_and_roles() 
         .iter()
         .filter(|method| method.service == "etcdserverpb.Auth" && !OPEN.contains(&method.name));
     let mut asked = 0;
+
     for method in changes {
         for (caller, part) in [(&nobody, "no certificate"), (&client, "\"mallory\" is not")] {
             let answer: Result<Raw, Status> =
@@ -182,6 +193,7 @@ async fn while_authentication_is_off_only_administrators_make_users_and_roles() 
         }
         asked += 1;
     }
+
     assert_eq!(asked, 11);
     // Keys are open to everybody until authentication is on, as they are with etcd.
     let get = pb::RangeRequest {
@@ -209,6 +221,7 @@ async fn change_user_and_role(admin: &Rpc, none: &MetadataMap) {
         ..Default::default()
     };
     admin.with(none, change).await.expect("a new password");
+
     let add = pb::AuthRoleAddRequest { name: role() };
     admin.with(none, add).await.expect("a new role");
     let grant = pb::AuthRoleGrantPermissionRequest {
@@ -219,22 +232,26 @@ async fn change_user_and_role(admin: &Rpc, none: &MetadataMap) {
         }),
     };
     admin.with(none, grant).await.expect("a permission");
+
     let grant = pb::AuthUserGrantRoleRequest {
         user: user(),
         role: role(),
     };
     admin.with(none, grant).await.expect("the role is there");
+
     let revoke = pb::AuthUserRevokeRoleRequest {
         name: user(),
         role: role(),
     };
     admin.with(none, revoke).await.expect("it was granted");
+
     let revoke = pb::AuthRoleRevokePermissionRequest {
         role: role(),
         key: "hush/".into(),
         ..Default::default()
     };
     admin.with(none, revoke).await.expect("it was given");
+
     let delete = pb::AuthRoleDeleteRequest { role: role() };
     admin.with(none, delete).await.expect("the role is there");
     let delete = pb::AuthUserDeleteRequest { name: user() };
@@ -256,6 +273,7 @@ async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
     let refused: Result<RevokeCertificateResponse, _> =
         client.call_with(path, revoke(), none.clone()).await;
     refused.expect_err("no administrator");
+
     let done: Result<RevokeCertificateResponse, _> =
         admin.call_with(path, revoke(), none.clone()).await;
     done.expect("an administrator");
@@ -264,6 +282,7 @@ async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
         .call_with("/kvorumpb.Trust/TokenRevoke", unknown, none.clone())
         .await;
     refused.expect_err("there is no such token");
+
     let add = pb::AuthUserAddRequest {
         name: "ann".into(),
         password: "hush-hush".into(),
@@ -271,6 +290,7 @@ async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
     };
     admin.with(&none, add).await.expect("a new user");
     change_user_and_role(&admin, &none).await;
+
     let told: Vec<_> = events(&cluster)
         .into_iter()
         .map(|e| (e.who, e.from, e.what, e.result, e.detail))
@@ -280,6 +300,7 @@ async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
             ["boss", "127.0.0.1", what, "ok", detail].map(str::to_owned);
         (who, from, what, ok, detail)
     };
+
     assert_eq!(
         told,
         [
@@ -305,6 +326,7 @@ async fn wrong_passwords_from_one_place_are_limited() {
     let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
     add_user(&admin, "root", "root").await;
+
     let enable = pb::AuthEnableRequest {};
     admin.with(&none, enable).await.expect("root exists");
     let nobody = cluster.rpc(None).await;
@@ -313,6 +335,7 @@ async fn wrong_passwords_from_one_place_are_limited() {
         password: password.into(),
     };
     let mut wrong = 0;
+
     let refused = loop {
         let refused = nobody.with(&none, request("guess")).await;
         let refused = refused.expect_err("a guess");
@@ -323,6 +346,7 @@ async fn wrong_passwords_from_one_place_are_limited() {
     };
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     assert_eq!(refused.message(), "etcdserver: too many requests");
+
     // Some come back while bcrypt computes.
     assert!((20..60).contains(&wrong), "{wrong}");
     let elsewhere = Some("192.0.2.1".parse().expect("an address"));
@@ -352,6 +376,7 @@ async fn root_is_not_revoked_as_a_whole() {
     let refused = refused.expect_err("no administrator could undo that");
     assert_eq!(refused.code(), Code::InvalidArgument);
     assert!(refused.message().contains("serial numbers"), "{refused}");
+
     // Whoever revokes the own certificate still hears that it was done.
     let own = Subject::Serial(admin.serial.clone().into());
     revoke(own).await.expect("the answer comes before the end");

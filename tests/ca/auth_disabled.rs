@@ -66,6 +66,7 @@ async fn while_authentication_is_off_only_what_is_the_authoritys_asks_who_calls(
     let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
     let mut wrong = Vec::new();
+
     for method in METHODS {
         for (who, rpc, is_admin) in [
             ("nobody", &nobody, false),
@@ -79,6 +80,7 @@ async fn while_authentication_is_off_only_what_is_the_authoritys_asks_who_calls(
             }
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     println!("authentication off: {} calls as 3 callers", METHODS.len());
 }
@@ -93,6 +95,7 @@ async fn a_watch_goes_on_with_authentication_if_its_certificate_may_read() {
     for name in ["root", "app", "stranger"] {
         add_user(&admin, name, name).await;
     }
+
     let permission = authpb::Permission {
         perm_type: authpb::permission::Type::Read.into(),
         key: "k".into(),
@@ -103,6 +106,7 @@ async fn a_watch_goes_on_with_authentication_if_its_certificate_may_read() {
         perm: Some(permission),
     };
     admin.with(&none, grant).await.expect("the role exists");
+
     let mut watches = Vec::new();
     for name in ["app", "stranger"] {
         let rpc = cluster.rpc(Some(&cluster.client(name).await)).await;
@@ -115,6 +119,7 @@ async fn a_watch_goes_on_with_authentication_if_its_certificate_may_read() {
         assert!(watch.next().await.expect("a response").created);
         watches.push((rpc, watch));
     }
+
     let enable = pb::AuthEnableRequest {};
     admin.with(&none, enable).await.expect("root exists");
     let put = pb::PutRequest {
@@ -122,10 +127,12 @@ async fn a_watch_goes_on_with_authentication_if_its_certificate_may_read() {
         ..Default::default()
     };
     admin.with(&none, put).await.expect("root may");
+
     let mut first = Vec::new();
     for (_, watch) in &mut watches {
         let response = watch.next().await.expect("a response");
         first.push((response.events.len(), response.canceled));
     }
+
     assert_eq!(first, [(1, false), (0, true)]);
 }

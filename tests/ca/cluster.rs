@@ -76,6 +76,7 @@ impl Cluster {
             log_segment_bytes: 1 << 20,
             ..MemberOptions::default()
         };
+
         let peers = Peers::start(PeerOptions::default()).expect("a thread");
         let member = Member::start(options, peers).expect("a member starts");
         let handle = member.handle().expect("a port");
@@ -94,6 +95,7 @@ impl Cluster {
             clock: kvorum_member::WallClock::default(),
         };
         create_ca(&options, "a").expect("a CA");
+
         let keeper = CertificateManager::open(options);
         let keeper = keeper.expect("the files are in order");
         let mut addresses = Vec::new();
@@ -112,6 +114,7 @@ impl Cluster {
                 scope,
             }
         });
+
         let options = ServerOptions {
             client_authenticator: Some(keeper.listeners.authenticator.clone()),
             ..ServerOptions::default()
@@ -119,11 +122,13 @@ impl Cluster {
         keeper
             .run(member.handle().expect("a handle"))
             .expect("a thread");
+
         let handles = (0..2).map(|_| member.handle().expect("a port")).collect();
         let front = ClientServer::start(listeners.into(), handles, options).expect("threads");
         tokio::spawn(handle.run());
         member.ready().await;
         wait_for_authority(&handle).await;
+
         Self {
             address: addresses[0],
             others: [addresses[1], addresses[2]],
@@ -154,6 +159,7 @@ impl Cluster {
         let issued = self.handle.issue_certificate("test", &request).await;
         let issued = issued.expect("signed");
         let key = PrivateKeyDer::try_from(key.pkcs8().to_vec()).expect("a key");
+
         ClientCredentials {
             chain: issued.chain_der.iter().map(|c| c.to_vec().into()).collect(),
             key,
@@ -186,6 +192,7 @@ impl Cluster {
             let root = CertificateDer::from(root.der.to_vec());
             roots.add(root).expect("a root");
         }
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

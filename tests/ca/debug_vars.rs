@@ -36,6 +36,7 @@ async fn the_command_line_is_for_administrators_and_for_a_metrics_listener_on_lo
         assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
         assert!(answer.contains("\"cmdline\": ["), "{answer}");
     }
+
     let answer = ask(&cluster, metrics, None).await;
     assert!(answer.contains("\"cmdline\": ["), "{answer}");
 }

@@ -75,12 +75,14 @@ async fn by_gateway(
         request.extend_from_slice(create);
         request.extend_from_slice(b"\r\n");
     }
+
     socket.write_all(&request).await.expect("written");
     let mut heard = Vec::new();
     while !String::from_utf8_lossy(&heard).contains("created") {
         let count = socket.read_buf(&mut heard).await.expect("open");
         assert!(count > 0, "{}", String::from_utf8_lossy(&heard));
     }
+
     async move {
         // An end or a reset, as it comes.
         while matches!(socket.read_buf(&mut heard).await, Ok(1..)) {}
@@ -111,6 +113,7 @@ async fn everything_ends(by_user: bool) {
     let bob_rpc = cluster.rpc(Some(&bob)).await;
     let also_rpc = cluster.rpc(Some(&also_ann)).await;
     lock(&bob_rpc).await.expect("nobody else has it");
+
     let lease = pb::LeaseGrantRequest { ttl: 600, id: 7 };
     bob_rpc.call(lease).await.expect("granted");
     let mut watch = watching(&ann_rpc, MetadataMap::new()).await;
@@ -118,6 +121,7 @@ async fn everything_ends(by_user: bool) {
     let mut alive = ann_rpc.open::<pb::LeaseKeepAliveRequest>();
     alive.send(pb::LeaseKeepAliveRequest { id: 7 }).await;
     alive.next().await.expect("renewed");
+
     let waiter = ann_rpc.clone();
     let waiter = tokio::spawn(async move { lock(&waiter).await });
     let stream = by_gateway(&cluster, &ann, false).await;
@@ -130,11 +134,13 @@ async fn everything_ends(by_user: bool) {
     } else {
         cluster.deny_badge(&ann).await
     }
+
     bob_rpc.call(put()).await.expect("bob goes on");
     let refused = |status: Status| {
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
         assert!(status.message().contains("was revoked"), "{status}");
     };
+
     // The first that it hears of is the end, and not bob's change.
     refused(ends("a watch", watch.next()).await.expect_err("no event"));
     refused(ends("a renewal", alive.next()).await.expect_err("ended"));
@@ -151,12 +157,14 @@ async fn everything_ends(by_user: bool) {
         panic!("served");
     })
     .await;
+
     let took = begin.elapsed();
     println!("by user {by_user}: all open streams ended after {took:?}");
 
     assert_eq!(also_rpc.call(put()).await.is_ok(), !by_user);
     let event = stays.next().await.expect("bob's watch goes on");
     assert!(!event.events.is_empty(), "{event:?}");
+
     wait_for_queue(&bob_rpc, 1).await;
     comes_in_no_more(&cluster, &ann).await;
 }
@@ -185,12 +193,14 @@ async fn is_served(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
     if socket.write_all(request).await.is_err() {
         return false;
     }
+
     let mut heard = Vec::new();
     while !heard.ends_with(b"}") {
         if !matches!(socket.read_buf(&mut heard).await, Ok(1..)) {
             return false;
         }
     }
+
     heard.starts_with(b"HTTP/1.1 200")
 }
 
@@ -205,6 +215,7 @@ async fn ghsa_3wh4_j44w_pg92_each_listener_refuses_a_revoked_certificate() {
     let bob_tls = tls(&bob);
     let all = [cluster.address, cluster.others[0], cluster.others[1]];
     let mut open = Vec::new();
+
     for address in all {
         let mut socket = Cluster::raw_at(address, ann_tls.clone())
             .await
@@ -212,6 +223,7 @@ async fn ghsa_3wh4_j44w_pg92_each_listener_refuses_a_revoked_certificate() {
         assert!(is_served(&mut socket).await, "{address}");
         open.push(socket);
     }
+
     cluster.deny_badge(&ann).await;
     for (address, mut socket) in all.into_iter().zip(open) {
         let served = ends("a connection", is_served(&mut socket)).await;
@@ -245,10 +257,12 @@ async fn no_request_is_served_after_the_revocation_is_applied() {
 async fn a_denial_that_is_taken_back_lets_in_again() {
     use kvorum_member::ca::CaChange;
     use kvorum_proto::kvorumpb::revocation::Subject;
+
     let cluster = Cluster::start().await;
     let badge = cluster.client("ann").await;
     cluster.deny_user("ann").await;
     comes_in_no_more(&cluster, &badge).await;
+
     let allowed = CaChange::Unrevoke(Subject::User("ann".into()));
     let allowed = cluster.handle.change_ca("test", allowed).await;
     allowed.expect("allowed");

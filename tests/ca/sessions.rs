@@ -14,6 +14,7 @@ async fn visit(cluster: &Cluster, config: &Arc<ClientConfig>) -> Option<Handshak
     let request = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     socket.write_all(request).await.ok()?;
     let mut answer = Vec::new();
+
     // To the end: what makes a session comes with the answer. How the end is told does not matter.
     let _ = socket.read_to_end(&mut answer).await;
     let served = String::from_utf8_lossy(&answer).starts_with("HTTP/1.1 200");
@@ -33,8 +34,10 @@ async fn a_session_is_no_way_back_in() {
         assert_eq!(visit(&cluster, tls).await, Some(HandshakeKind::Full));
         assert_eq!(visit(&cluster, tls).await, Some(HandshakeKind::Resumed));
     }
+
     let known = cluster.handle.clone();
     cluster.deny_badge(&ann).await;
+
     // At once: the session of the configuration before is judged like a certificate.
     assert_eq!(visit(&cluster, &ann_tls).await, None);
     until_async(async || match known.ca_state().revoked_serials().count() {
@@ -42,6 +45,7 @@ async fn a_session_is_no_way_back_in() {
         count => Err(count),
     })
     .await;
+
     // As soon as the member has swapped its configuration no session of before is resumed at all.
     loop {
         match visit(&cluster, &bob_tls).await {
@@ -52,6 +56,7 @@ async fn a_session_is_no_way_back_in() {
             }
         }
     }
+
     for _ in 0..3 {
         assert_eq!(visit(&cluster, &ann_tls).await, None);
     }

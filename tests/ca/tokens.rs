@@ -32,6 +32,7 @@ async fn switch_on(cluster: &Cluster, users: &[&str]) {
     let none = MetadataMap::new();
     let role = |name: &str| pb::AuthRoleAddRequest { name: name.into() };
     rpc.with(&none, role("all")).await.expect("a role");
+
     let perm = authpb::Permission {
         perm_type: authpb::permission::Type::Readwrite.into(),
         key: "\0".into(),
@@ -42,6 +43,7 @@ async fn switch_on(cluster: &Cluster, users: &[&str]) {
         perm: Some(perm),
     };
     rpc.with(&none, grant).await.expect("a permission");
+
     for (user, role) in users
         .iter()
         .map(|user| (*user, "all"))
@@ -53,12 +55,14 @@ async fn switch_on(cluster: &Cluster, users: &[&str]) {
             ..Default::default()
         };
         rpc.with(&none, add).await.expect("a user");
+
         let grant = pb::AuthUserGrantRoleRequest {
             user: user.into(),
             role: role.into(),
         };
         rpc.with(&none, grant).await.expect("granted");
     }
+
     let enable = pb::AuthEnableRequest {};
     rpc.with(&none, enable).await.expect("root exists");
 }
@@ -82,6 +86,7 @@ async fn a_revoked_user_is_refused_by_token_and_password_while_others_go_on() {
     let mut ends_soon = watching(&rpc, ann.clone()).await;
     let mut stays = watching(&rpc, bob.clone()).await;
     rpc.with(&ann, get()).await.expect("she may");
+
     let begin = Instant::now();
     cluster.deny_user("ann").await;
     let refused = rpc.with(&ann, get()).await.expect_err("revoked");
@@ -90,6 +95,7 @@ async fn a_revoked_user_is_refused_by_token_and_password_while_others_go_on() {
         refused.message().contains("this user was revoked"),
         "{refused}"
     );
+
     let refused = ends("a watch", ends_soon.next()).await;
     let refused = refused.expect_err("ended");
     assert_eq!(refused.code(), Code::PermissionDenied);
@@ -97,12 +103,14 @@ async fn a_revoked_user_is_refused_by_token_and_password_while_others_go_on() {
         refused.message().contains("this user was revoked"),
         "{refused}"
     );
+
     println!("a watch by token ended after {:?}", begin.elapsed());
     let refused = log_in(&rpc, "ann").await.expect_err("revoked");
     assert!(
         refused.message().contains("this user was revoked"),
         "{refused}"
     );
+
     // A wrong password tells a stranger nothing.
     let wrong = pb::AuthenticateRequest {
         name: "ann".into(),
@@ -114,6 +122,7 @@ async fn a_revoked_user_is_refused_by_token_and_password_while_others_go_on() {
         refused.message().contains("authentication failed"),
         "{refused}"
     );
+
     let put = pb::PutRequest {
         key: "k".into(),
         ..Default::default()

@@ -163,11 +163,13 @@ pub(crate) const LIST: &[AllowedDifference] = &[
 fn broken_message(exchange: &mut Exchange<'_>) -> MatchResult {
     const UNARY: &str = "grpc: error unmarshalling request: ";
     const STREAM: &str = "grpc: failed to unmarshal the received message";
+
     let common = |ours: &str, theirs: &str| {
         [UNARY, STREAM]
             .iter()
             .any(|words| ours.starts_with(words) && theirs.starts_with(words))
     };
+
     match (&mut exchange.kvorum, &exchange.etcd) {
         (
             Outcome::Refused {
@@ -189,17 +191,20 @@ fn broken_message(exchange: &mut Exchange<'_>) -> MatchResult {
 fn impossible_alarm(exchange: &mut Exchange<'_>) -> MatchResult {
     const WORDS: &str =
         "kvorum: alarm types are NONE, NOSPACE and CORRUPT, actions GET, ACTIVATE and DEACTIVATE";
+
     let RequestKind::Call(Rpc::Alarm, request) = exchange.asked else {
         return MatchResult::No;
     };
     let Ok(request) = pb::AlarmRequest::decode(request.clone()) else {
         return MatchResult::No;
     };
+
     let numbers = !(0..=2).contains(&request.alarm) || !(0..=2).contains(&request.action);
     let refused = exchange.kvorum.is_refused(INVALID_ARGUMENT, WORDS) && numbers
         || exchange
             .kvorum
             .is_refused(NOT_FOUND, "etcdserver: member not found");
+
     // An action that it does not know ends etcd's process.
     let parts = match &exchange.etcd {
         Outcome::Answer(Answer::Alarm(taken)) => !taken.alarms.is_empty(),
@@ -208,6 +213,7 @@ fn impossible_alarm(exchange: &mut Exchange<'_>) -> MatchResult {
     if !refused || !(parts || exchange.etcd.answer().is_some()) {
         return MatchResult::No;
     }
+
     exchange.kvorum = exchange.etcd.clone();
     if parts {
         MatchResult::Parted
@@ -237,6 +243,7 @@ fn alarm_spacing(exchange: &mut Exchange<'_>) -> MatchResult {
     else {
         return MatchResult::No;
     };
+
     let is_same =
         |(ours, theirs): (&String, &String)| ours.split_whitespace().eq(theirs.split_whitespace());
     if ours.errors.len() != theirs.errors.len()
@@ -279,6 +286,7 @@ fn keys_only_lease(exchange: &mut Exchange<'_>) -> MatchResult {
     let RequestKind::Call(_, request) = exchange.asked else {
         return MatchResult::No;
     };
+
     let before = exchange.kvorum.clone();
 
     match &mut exchange.kvorum {
@@ -339,6 +347,7 @@ fn hash_at_compaction(exchange: &mut Exchange<'_>) -> MatchResult {
     let Some(Answer::HashKv(theirs)) = exchange.etcd.answer() else {
         return MatchResult::No;
     };
+
     // A compaction at 0, which an empty history allows, leaves such a hash for revision 0 too.
     let cached = request.revision >= 0
         && theirs.hash_revision == request.revision
@@ -353,6 +362,7 @@ fn hash_at_compaction(exchange: &mut Exchange<'_>) -> MatchResult {
     if !(cached && ours_is_later) {
         return MatchResult::No;
     }
+
     exchange.kvorum = exchange.etcd.clone();
     MatchResult::Yes
 }
@@ -361,6 +371,7 @@ fn deleted_before(exchange: &mut Exchange<'_>) -> MatchResult {
     let RequestKind::Call(Rpc::Txn, _) = exchange.asked else {
         return MatchResult::No;
     };
+
     let deletes = exchange
         .kvorum
         .answer()
@@ -368,6 +379,7 @@ fn deleted_before(exchange: &mut Exchange<'_>) -> MatchResult {
     if !(deletes && exchange.etcd.is_gone()) {
         return MatchResult::No;
     }
+
     exchange.kvorum = exchange.etcd.clone();
     MatchResult::Parted
 }
@@ -388,6 +400,7 @@ fn overlong(exchange: &mut Exchange<'_>) -> MatchResult {
     else {
         return MatchResult::No;
     };
+
     // The words for a number that is too long are those for one that is cut off.
     let ours = matches!(&exchange.kvorum, Outcome::Refused { code: INTERNAL, text }
         if text.contains("invalid key value")
@@ -395,6 +408,7 @@ fn overlong(exchange: &mut Exchange<'_>) -> MatchResult {
     if !(ours && was_taken(&exchange.etcd)) {
         return MatchResult::No;
     }
+
     exchange.kvorum = exchange.etcd.clone();
     MatchResult::Parted
 }
@@ -424,12 +438,14 @@ fn hash_of_renewed(exchange: &mut Exchange<'_>) -> MatchResult {
     else {
         return MatchResult::No;
     };
+
     let all = Selection {
         interval: Interval::all(),
         no_put: true,
         no_delete: false,
         prev_kv: false,
     };
+
     let at = exchange.model.revision();
     let deleted = exchange.model.recorded(&all, at, at);
     let renewed = exchange.model.current().iter().all(|kv| {
@@ -441,6 +457,7 @@ fn hash_of_renewed(exchange: &mut Exchange<'_>) -> MatchResult {
     if !(renewed && ours.hash_revision == at && ours.compact_revision > 0) {
         return MatchResult::No;
     }
+
     ours.hash = theirs.hash;
     MatchResult::Yes
 }

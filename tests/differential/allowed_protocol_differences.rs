@@ -47,11 +47,13 @@ pub(crate) fn plain_http2(exchange: &mut Exchange<'_>) -> MatchResult {
     let RequestKind::Odd(head) = exchange.asked else {
         return MatchResult::No;
     };
+
     let refused = matches!(&exchange.etcd, Outcome::Odd(reply) if reply.http_status == 415);
     let page = matches!(&exchange.kvorum, Outcome::Odd(reply) if reply.http_status == 404);
     if is_grpc(head) || !refused || !page {
         return MatchResult::No;
     }
+
     exchange.kvorum = exchange.etcd.clone();
     MatchResult::Yes
 }
@@ -60,6 +62,7 @@ pub(crate) fn large_headers(exchange: &mut Exchange<'_>) -> MatchResult {
     let RequestKind::Odd(head) = exchange.asked else {
         return MatchResult::No;
     };
+
     let large = head
         .headers
         .iter()
@@ -68,6 +71,7 @@ pub(crate) fn large_headers(exchange: &mut Exchange<'_>) -> MatchResult {
     if !(large && refused) {
         return MatchResult::No;
     }
+
     exchange.kvorum = exchange.etcd.clone();
     MatchResult::Yes
 }
@@ -76,11 +80,13 @@ pub(crate) fn gzip(exchange: &mut Exchange<'_>) -> MatchResult {
     let RequestKind::Odd(head) = exchange.asked else {
         return MatchResult::No;
     };
+
     let asked = header(head, "grpc-encoding").is_some_and(|value| value == "gzip");
     let compressed = matches!(&exchange.etcd, Outcome::Odd(reply) if reply.code == Some(0));
     if !(asked && compressed && exchange.kvorum.answer().is_some()) {
         return MatchResult::No;
     }
+
     exchange.kvorum = exchange.etcd.clone();
     MatchResult::Yes
 }

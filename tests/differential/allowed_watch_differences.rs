@@ -53,6 +53,7 @@ pub(crate) fn superseded(logs: &mut [WatchLog; 2], model: &Model) -> Option<&'st
         let Some(theirs) = etcd.events.get(id) else {
             continue;
         };
+
         let mut mended = events.clone();
         let later = events.clone();
         let mut place = 0;
@@ -61,6 +62,7 @@ pub(crate) fn superseded(logs: &mut [WatchLog; 2], model: &Model) -> Option<&'st
             let (Some(kv), rest) = (&event.kv, &later[place..]) else {
                 return true;
             };
+
             let again = |other: &kvorum_proto::mvccpb::Event| {
                 other.kv.as_ref().is_some_and(|other| {
                     other.key == kv.key && other.mod_revision == kv.mod_revision
@@ -68,10 +70,12 @@ pub(crate) fn superseded(logs: &mut [WatchLog; 2], model: &Model) -> Option<&'st
             };
             !(kv.mod_revision == compacted && rest.iter().any(again))
         });
+
         if mended.len() < events.len() && mended == *theirs {
             *events = mended;
             left_out = true;
         }
     }
+
     left_out.then_some(SUPERSEDED)
 }

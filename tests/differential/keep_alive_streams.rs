@@ -40,12 +40,14 @@ impl Renewals {
             duplex.send(request);
             outcomes.push(answer(duplex, side).await?);
         }
+
         if outcomes
             .iter()
             .any(|outcome| !matches!(outcome, Outcome::Odd(reply) if reply.code.is_none()))
         {
             *self = Self::open(pair).await;
         }
+
         let etcd = outcomes.pop().ok_or("two sides")?;
         let kvorum = outcomes.pop().ok_or("two sides")?;
         Ok([kvorum, etcd])
@@ -61,6 +63,7 @@ impl Renewals {
             duplex.half_close();
             ends.push(answer(duplex, side).await?);
         }
+
         *self = Self::open(pair).await;
         if ends[0] == ends[1] {
             Ok(())
@@ -120,6 +123,7 @@ async fn answer(duplex: &Duplex, side: &TestedServer) -> Result<Outcome, String>
     let Ok((messages, end)) = timeout(PATIENCE, next).await else {
         return Err("no answer to a renewal".to_owned());
     };
+
     match (messages.as_slice(), end) {
         ([message], None) => {
             let mut answer = pb::LeaseKeepAliveResponse::decode(message.clone())
@@ -127,10 +131,12 @@ async fn answer(duplex: &Duplex, side: &TestedServer) -> Result<Outcome, String>
             if answer.encoded_len() != message.len() {
                 return Err(format!("a field of its own: {message:?}"));
             }
+
             let header = answer.header.as_mut().ok_or("no header")?;
             if header.raft_term != side.term {
                 return Err(format!("term {} where {} is", header.raft_term, side.term));
             }
+
             header.raft_term = 1;
             // Still open: told from an end by the missing code.
             Ok(Outcome::Odd(Reply {

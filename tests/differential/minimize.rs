@@ -32,6 +32,7 @@ pub(crate) async fn shortest(mut found: Finding) -> String {
     let mut piece = found.steps.len().div_ceil(2);
     let mut again = shows(&found.steps, found.tight).await.is_some();
     let repeatable = again;
+
     while again && piece > 0 && Instant::now() < until {
         let mut at = 0;
         while at < found.steps.len() && Instant::now() < until {
@@ -47,25 +48,31 @@ pub(crate) async fn shortest(mut found: Finding) -> String {
                 _ => at = end,
             }
         }
+
         again = piece > 1;
         piece = piece.div_ceil(2).min(piece - 1);
     }
+
     told(&found, repeatable)
 }
 
 fn told(found: &Finding, repeatable: bool) -> String {
     const LAST: usize = 60;
+
     let mut text = format!("seed {}", found.seed);
     if found.tight {
         text.push_str(", on a small store");
     }
+
     if !repeatable {
         text.push_str(" (not shown again when played a second time)");
     }
+
     let skipped = found.steps.len().saturating_sub(LAST);
     if skipped > 0 {
         let _infallible = write!(text, ", after {skipped} steps");
     }
+
     for step in &found.steps[skipped..] {
         let _infallible = write!(text, "\n  {step}");
     }

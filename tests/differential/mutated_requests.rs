@@ -43,6 +43,7 @@ fn flip(dice: &mut SeededRandom, bytes: &mut [u8]) {
     if bytes.is_empty() {
         return;
     }
+
     let at = dice.index(bytes.len());
     bytes[at] = match dice.below(4) {
         0 => 0,
@@ -98,6 +99,7 @@ fn unknown_field(dice: &mut SeededRandom) -> Vec<u8> {
             field.extend([0, 0]);
         }
     }
+
     field
 }
 
@@ -118,5 +120,6 @@ fn known_field(dice: &mut SeededRandom) -> Vec<u8> {
             &mut field,
         );
     }
+
     field
 }

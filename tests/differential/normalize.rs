@@ -37,6 +37,7 @@ pub(crate) fn normalize(
         }
         own(answer, term)?;
     }
+
     between(kvorum, etcd);
     match asked {
         RequestKind::Call(Rpc::LeaseGrant, request) => chosen_id(request, kvorum, etcd),
@@ -45,6 +46,7 @@ pub(crate) fn normalize(
         }
         _ => {}
     }
+
     Ok(())
 }
 
@@ -89,6 +91,7 @@ fn status(reply: &mut pb::StatusResponse, term: u64) -> Result<(), String> {
             reply.db_size, reply.db_size_in_use
         ));
     }
+
     let indexes = reply.raft_applied_index > 0 && reply.raft_applied_index <= reply.raft_index;
     if !indexes || reply.raft_term != term {
         return Err(format!(
@@ -96,6 +99,7 @@ fn status(reply: &mut pb::StatusResponse, term: u64) -> Result<(), String> {
             reply.raft_index, reply.raft_applied_index, reply.raft_term
         ));
     }
+
     (reply.db_size, reply.db_size_in_use) = (1, 1);
     (reply.raft_index, reply.raft_applied_index) = (1, 1);
     reply.raft_term = 1;

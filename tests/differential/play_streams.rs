@@ -23,6 +23,7 @@ impl ScenarioRunner {
         if self.streams[stream].half_closed {
             self.reconnect(stream).await?;
         }
+
         self.tally.requests += 1;
         let union = match pb::WatchRequest::decode(request.clone()) {
             Err(_) => return self.watch_broken(stream, request).await,
@@ -46,6 +47,7 @@ impl ScenarioRunner {
             }
             Some(RequestUnion::ProgressRequest(_)) => self.watch_progress(stream, request).await?,
         }
+
         Ok(StepOutcome::Go)
     }
 
@@ -85,11 +87,13 @@ impl ScenarioRunner {
         if create.start_revision > 0 && create.start_revision <= self.model.revision() {
             watching.starts_behind();
         }
+
         if answer.canceled {
             watching.answered().await?;
         } else {
             self.end_behind_compaction(stream).await?;
         }
+
         Ok(StepOutcome::Go)
     }
 
@@ -102,6 +106,7 @@ impl ScenarioRunner {
         if ended.is_empty() {
             return Ok(());
         }
+
         self.settle(stream).await?;
         for response in ended {
             let watch_id = response.watch_id;
@@ -110,6 +115,7 @@ impl ScenarioRunner {
                     watch_id,
                 })),
             };
+
             let watching = &mut self.streams[stream];
             watching.send(&cancel.encode_to_vec().into());
             watching.model.cancel(&self.model, watch_id);
@@ -118,6 +124,7 @@ impl ScenarioRunner {
             self.settle_with(stream, differences::ended_watcher_is_gone)
                 .await?;
         }
+
         Ok(())
     }
 
@@ -172,6 +179,7 @@ impl ScenarioRunner {
             .values()
             .map(|events| events.len() as u64)
             .sum::<u64>();
+
         for mend in [expected, differences::superseded] {
             if logs[0] != logs[1]
                 && let Some(name) = mend(&mut logs, &self.model)
@@ -179,6 +187,7 @@ impl ScenarioRunner {
                 self.listed(name);
             }
         }
+
         if logs[0] != logs[1] {
             return Err(format!(
                 "watch stream {stream}, {}",
@@ -191,6 +200,7 @@ impl ScenarioRunner {
                 logs[0].end
             ));
         }
+
         if !all {
             self.tally.model_off += 1;
         }

@@ -62,6 +62,7 @@ pub(crate) fn odd(dice: &mut SeededRandom) -> Step {
         )),
         _ => head.method = dice.pick(&["GET", "PUT", "OPTIONS"]),
     }
+
     Step::Odd { head, body }
 }
 

@@ -55,6 +55,7 @@ impl RunStats {
                 *all.entry(name.clone()).or_default() += count;
             }
         }
+
         for (name, count) in &other.listed {
             *self.listed.entry(name).or_default() += count;
         }
@@ -88,10 +89,12 @@ impl ScenarioRunner {
         for _ in 0..STREAMS {
             streams.push(WatchPair::open(&pair).await);
         }
+
         let limits = Limits {
             max_txn_ops: MAX_TXN_OPS,
             min_lease_ttl_s: MIN_LEASE_TTL_S,
         };
+
         Self {
             renewals: Renewals::open(&pair).await,
             pair,
@@ -111,6 +114,7 @@ impl ScenarioRunner {
             self.listed(allowed_differences::NOT_ASKED);
             return Ok(StepOutcome::Go);
         }
+
         match step {
             Step::Call(rpc, request) => self.call(*rpc, request).await,
             Step::KeepAlive(request) => self.keep_alive(request).await,
@@ -146,6 +150,7 @@ impl ScenarioRunner {
                 stream.in_step().await;
             }
         }
+
         let replies = self.both(&Head::grpc(rpc.path()), framed(request)).await;
         let [kvorum, etcd] = replies.map(|reply| Outcome::of(rpc, reply));
         let kept = [kvorum.clone(), etcd.clone()];
@@ -154,9 +159,11 @@ impl ScenarioRunner {
             if kept[1].answer().is_some() {
                 self.tell(rpc, request);
             }
+
             if kept[1].is_refused(RESOURCE_EXHAUSTED, NO_SPACE) {
                 self.tell_full();
             }
+
             if rpc == Rpc::LeaseGrant {
                 self.end_short_lease(&kept).await?;
             }
@@ -164,6 +171,7 @@ impl ScenarioRunner {
                 self.ended_by_compaction().await?;
             }
         }
+
         Ok(flow)
     }
 
@@ -172,6 +180,7 @@ impl ScenarioRunner {
         fn read<M: Message + Default>(request: &Bytes) -> Option<M> {
             M::decode(request.clone()).ok()
         }
+
         let model = &mut self.model;
         let agreed = match rpc {
             Rpc::Put => read(request).map(|request| model.put(&request).is_ok()),
@@ -214,6 +223,7 @@ impl ScenarioRunner {
         if let (Outcome::Answer(kvorum), Outcome::Answer(etcd)) = (&mut kvorum, &mut etcd) {
             normalize::normalize(asked, kvorum, etcd, terms)?;
         }
+
         self.count_outcome(asked, &etcd);
         let mut exchange = Exchange {
             asked,
@@ -221,19 +231,23 @@ impl ScenarioRunner {
             etcd,
             model: &self.model,
         };
+
         let mut flow = StepOutcome::Go;
         for entry in LIST {
             if exchange.kvorum == exchange.etcd {
                 break;
             }
+
             let mended = (entry.mend)(&mut exchange);
             if mended != MatchResult::No {
                 *self.tally.listed.entry(entry.name).or_default() += 1;
             }
+
             if mended == MatchResult::Parted {
                 flow = StepOutcome::Parted;
             }
         }
+
         if exchange.kvorum == exchange.etcd {
             Ok(flow)
         } else {
@@ -252,6 +266,7 @@ impl ScenarioRunner {
             RequestKind::Watch(_) => "Watch".to_owned(),
             RequestKind::Odd(_) => "odd".to_owned(),
         };
+
         let how = match etcd {
             Outcome::Answer(_) => "answered".to_owned(),
             Outcome::Refused { code, text } => {
@@ -262,6 +277,7 @@ impl ScenarioRunner {
             }
             Outcome::Odd(reply) => format!("HTTP {}, code {:?}", reply.http_status, reply.code),
         };
+
         *self
             .tally
             .outcomes
@@ -292,6 +308,7 @@ impl ScenarioRunner {
         if kvorum == etcd && ttl >= LASTING_TTL_S {
             return Ok(());
         }
+
         let head = Head::grpc(Rpc::LeaseRevoke.path());
         self.tally.requests += 1;
         let mut outcomes = Vec::new();
@@ -300,11 +317,13 @@ impl ScenarioRunner {
             let reply = side.connection.call(&head, request).await;
             outcomes.push(Outcome::of(Rpc::LeaseRevoke, reply));
         }
+
         if kvorum == etcd {
             let _ = self
                 .model
                 .lease_revoke(&pb::LeaseRevokeRequest { id: kvorum });
         }
+
         let asked = RequestKind::Call(Rpc::LeaseRevoke, &Bytes::new());
         let etcd = outcomes.pop().expect("two sides");
         let kvorum = outcomes.pop().expect("two sides");
@@ -326,6 +345,7 @@ impl ScenarioRunner {
         if !granted {
             return Ok(StepOutcome::Go);
         }
+
         let _ = self.model.lease_grant(&grant);
         for key in keys {
             let put = pb::PutRequest {
@@ -335,6 +355,7 @@ impl ScenarioRunner {
             };
             Box::pin(self.call(Rpc::Put, &put.encode_to_vec().into())).await?;
         }
+
         self.renewals.wait_gone(&self.pair, lease).await?;
         let _ = self
             .model
@@ -352,6 +373,7 @@ impl ScenarioRunner {
 /// Both sides, in words.
 pub(crate) fn apart(kvorum: &impl std::fmt::Debug, etcd: &impl std::fmt::Debug) -> String {
     const LENGTH: usize = 1_500;
+
     let kvorum = format!("{kvorum:?}");
     let etcd = format!("{etcd:?}");
     let common = kvorum
@@ -360,11 +382,13 @@ pub(crate) fn apart(kvorum: &impl std::fmt::Debug, etcd: &impl std::fmt::Debug) 
         .take_while(|(one, other)| one == other)
         .count();
     let from = common.saturating_sub(300);
+
     let cut = |text: &str| {
         let bytes = text.as_bytes();
         let end = bytes.len().min(from + LENGTH);
         String::from_utf8_lossy(bytes.get(from..end).unwrap_or_default()).into_owned()
     };
+
     format!(
         "from byte {from} on\n  kvorum {}\n  etcd   {}",
         cut(&kvorum),

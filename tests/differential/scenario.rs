@@ -48,6 +48,7 @@ impl Scenario {
             foreign_alarms: dice.one_in(8) && !tight,
             tight,
         };
+
         Self {
             generator: Generator::new(seed, MAX_TXN_OPS),
             dice,
@@ -61,6 +62,7 @@ impl Scenario {
         if let Some(compaction) = self.generator.compaction(model) {
             return Step::of(compaction).expect("a compaction is a request");
         }
+
         let roll = self.dice.below(1_000);
         let habits = &self.habits;
         let odd_until = habits.odd;
@@ -74,9 +76,11 @@ impl Scenario {
         if habits.tight && self.dice.one_in(25) {
             return self.too_much();
         }
+
         if roll >= 970 {
             return self.rare();
         }
+
         let step = self.operation(model, streams);
         if roll < expire_until + self.habits.mutations {
             self.mutated(step)
@@ -94,6 +98,7 @@ impl Scenario {
             {
                 request.member_id = FIRST_MEMBER;
             }
+
             if let Some(step) = Step::of(operation) {
                 return step;
             }
@@ -163,6 +168,7 @@ impl Scenario {
         if self.dice.one_in(2) {
             return Step::Call(Rpc::Put, put.encode_to_vec().into());
         }
+
         let txn = pb::TxnRequest {
             success: vec![pb::RequestOp {
                 request: Some(pb::request_op::Request::RequestPut(put)),
@@ -190,6 +196,7 @@ impl Scenario {
             range_end: "\0".into(),
             ..Default::default()
         };
+
         let mut steps = vec![
             Step::Settle,
             call(Rpc::Range, all.encode_to_vec()),
@@ -201,6 +208,7 @@ impl Scenario {
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
             steps.push(call(Rpc::LeaseTimeToLive, request.encode_to_vec()));
         }
+
         steps
     }
 }

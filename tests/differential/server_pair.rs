@@ -38,6 +38,7 @@ impl TestedServer {
         let [message] = reply.messages.as_slice() else {
             panic!("no status: {reply:?}")
         };
+
         let status = StatusResponse::decode(message.clone()).expect("a status");
         Self {
             connection,
@@ -64,12 +65,14 @@ impl ServerPair {
             shared.push(format!("--quota-backend-bytes={TIGHT_QUOTA_BYTES}"));
             shared.push("--auto-compaction-retention=0".to_owned());
         }
+
         let mut options = ServerOptions::new(&dir)
             .flag("--heartbeat-interval=10ms")
             .flag("--election-timeout=100ms");
         for flag in &shared {
             options = options.flag(flag);
         }
+
         // The ids of cluster and member come from the peer URL: with kvorum's own, both sides have the same.
         let mut flags = vec![
             "--unsafe-no-fsync",
@@ -79,6 +82,7 @@ impl ServerPair {
             "--initial-cluster=default=http://localhost:2380",
         ];
         flags.extend(shared.iter().map(String::as_str));
+
         let binary = reference::etcd().expect("the suite looked for it first");
         let etcd = TestedServer::new(start_etcd(&binary, &dir, &flags)).await;
         let kvorum = TestedServer::new(options.start()).await;

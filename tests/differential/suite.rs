@@ -54,6 +54,7 @@ async fn tell(seed: u64, tally: &mut RunStats) -> Result<(), Box<Finding>> {
     let mut steps = Vec::new();
     let outcome = run(&mut play, &mut story, tight, &mut steps).await;
     tally.add(&play.tally);
+
     outcome.map_err(|what| {
         Box::new(Finding {
             seed,
@@ -82,10 +83,12 @@ async fn run(
             play.step(&Step::Call(Rpc::HashKv, Bytes::new())).await?;
         }
     }
+
     for step in Scenario::last_look(&play.model) {
         steps.push(step.clone());
         play.step(&step).await?;
     }
+
     Ok(())
 }
 
@@ -109,6 +112,7 @@ fn play_all(requests: u64, seed: u64, pairs: u64) -> (RunStats, Vec<Finding>) {
                     let mut tally = RunStats::default();
                     let told = runtime().block_on(tell(seed, &mut tally));
                     sent.fetch_add(tally.requests, Ordering::Relaxed);
+
                     let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
                     all.0.add(&tally);
                     if let Err(found) = told {
@@ -132,10 +136,12 @@ fn report(tally: &RunStats) {
     for (kind, count) in &tally.kinds {
         println!("  {count:>8}  {kind}");
     }
+
     println!("answers:");
     for (outcome, count) in &tally.outcomes {
         println!("  {count:>8}  {outcome}");
     }
+
     println!("listed differences:");
     let of_streams = allowed_watch_differences::LIST.iter().copied();
     let of_calls = allowed_differences::LIST
@@ -145,6 +151,7 @@ fn report(tally: &RunStats) {
         let count = tally.listed.get(name).copied().unwrap_or(0);
         println!("  {count:>8}  {name}: {reason}");
     }
+
     println!("the model expected otherwise {} times", tally.model_off);
 }
 
@@ -170,6 +177,7 @@ fn generated_requests_get_the_answers_that_etcd_gives() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let requests = number("KVORUM_TEST_DIFF_REQUESTS", USUAL_REQUESTS);
     let seed = number("KVORUM_TEST_DIFF_SEED", 1);
     let pairs = number("KVORUM_TEST_DIFF_PAIRS", 4);
@@ -177,6 +185,7 @@ fn generated_requests_get_the_answers_that_etcd_gives() {
     println!("beside {}:", etcd.display());
     report(&tally);
     tell_found(found);
+
     for rpc in Rpc::ALL {
         let name = format!("{rpc:?}");
         assert!(tally.kinds.contains_key(&name), "{name} was never asked");

@@ -52,12 +52,14 @@ fn range(request: &pb::RangeRequest, reply: &mut pb::RangeResponse) {
     if request.sort_target == 0 || reply.count <= STABLE_UP_TO {
         return;
     }
+
     let by = |kv: &KeyValue| match request.sort_target {
         1 => kv.version,
         2 => kv.create_revision,
         3 => kv.mod_revision,
         _ => 0,
     };
+
     // Values that are not told cannot be told apart either: all pairs count as equal then.
     let value = |kv: &KeyValue| match request.sort_target {
         4 => kv.value.clone(),
@@ -72,6 +74,7 @@ fn range(request: &pb::RangeRequest, reply: &mut pb::RangeResponse) {
             .take_while(|kv| sorted_by(kv) == first);
         let to = from + group.count();
         reply.kvs[from..to].sort_by(|one, other| one.key.cmp(&other.key));
+
         if to == reply.kvs.len() && reply.more {
             for kv in &mut reply.kvs[from..] {
                 *kv = KeyValue {
@@ -81,6 +84,7 @@ fn range(request: &pb::RangeRequest, reply: &mut pb::RangeResponse) {
                 };
             }
         }
+
         from = to;
     }
 }

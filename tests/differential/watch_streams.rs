@@ -68,6 +68,7 @@ impl WatchSide {
             }
             self.note(response)?;
         }
+
         self.log.end = end;
         Ok(())
     }
@@ -77,6 +78,7 @@ impl WatchSide {
         if header.raft_term != self.term {
             return Err(format!("term {} where {} is", header.raft_term, self.term));
         }
+
         header.raft_term = 1;
         if response.created || response.canceled || response.events.is_empty() {
             if response.created {
@@ -85,6 +87,7 @@ impl WatchSide {
             self.log.control.push(response);
             return Ok(());
         }
+
         self.check_grouping(&response)?;
         let events = self.log.events.entry(response.watch_id).or_default();
         events.extend(response.events);
@@ -99,6 +102,7 @@ impl WatchSide {
         if at < last {
             return Err(format!("header at {at}, events up to {last}"));
         }
+
         let before = self
             .newest
             .insert(response.watch_id, (last, response.fragment));
@@ -270,6 +274,7 @@ impl WatchPair {
                 watcher.next_revision = from.max(model.revision() + 1);
             }
         }
+
         let due = self.control_due;
         let events_due = std::mem::take(&mut self.events_due);
         let came = self.wait(|side, half| half.has(due[side], &events_due));
@@ -279,6 +284,7 @@ impl WatchPair {
         for (half, due) in self.halves.iter_mut().zip(self.control_due) {
             half.forget_repeated(due);
         }
+
         self.control_due = [0; 2];
         let [kvorum, etcd] = &mut self.halves;
         let logs = [

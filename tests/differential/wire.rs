@@ -84,6 +84,7 @@ impl Connection {
             .await
             .expect("the server accepts connections");
         socket.set_nodelay(true).expect("TCP has the option");
+
         let (requests, connection) = h2::client::Builder::new()
             .initial_window_size(1 << 24)
             .initial_connection_window_size(1 << 28)
@@ -92,6 +93,7 @@ impl Connection {
             .await
             .expect("the server speaks HTTP/2");
         tokio::spawn(connection);
+
         Self {
             requests,
             authority,
@@ -155,6 +157,7 @@ async fn read(response: Response<RecvStream>, reply: &mut Reply) -> Result<(), h
     reply.http_status = parts.status.as_u16();
     reply.content_type = text_of(&parts.headers, "content-type").unwrap_or_default();
     take_status(&parts.headers, reply);
+
     let mut frames = Frames::default();
     while let Some(chunk) = body.data().await {
         let chunk = chunk?;
@@ -164,12 +167,14 @@ async fn read(response: Response<RecvStream>, reply: &mut Reply) -> Result<(), h
             reply.messages.push(message);
         }
     }
+
     if !frames.0.is_empty() {
         reply.broken = Some(format!("{} bytes are no message", frames.0.len()));
     }
     if let Some(trailers) = body.trailers().await? {
         take_status(&trailers, reply);
     }
+
     Ok(())
 }
 
@@ -180,6 +185,7 @@ async fn fill(response: Response<RecvStream>, inbox: &Inbox) -> Result<(), h2::E
         ..Reply::default()
     };
     take_status(&parts.headers, &mut end);
+
     let mut frames = Frames::default();
     while let Some(chunk) = body.data().await {
         let chunk = chunk?;
@@ -189,6 +195,7 @@ async fn fill(response: Response<RecvStream>, inbox: &Inbox) -> Result<(), h2::E
             inbox.push(message);
         }
     }
+
     if let Some(trailers) = body.trailers().await? {
         take_status(&trailers, &mut end);
     }
@@ -221,6 +228,7 @@ fn percent_decoded(text: &[u8]) -> String {
         decoded.push(value.unwrap_or(byte));
         rest = if value.is_some() { &after[2..] } else { after };
     }
+
     String::from_utf8_lossy(&decoded).into_owned()
 }
 

@@ -135,6 +135,7 @@ fn check_from(
         }
         check_reads(&mut model, &reads)?;
     }
+
     let lost = |(revision, call): (i64, &Call)| Violation::WriteLost {
         revision,
         call: format!("{call:?}"),
@@ -162,6 +163,7 @@ fn by_revision(
             return Err(Violation::RevisionTwice(revision));
         }
     }
+
     Ok((writes, reads))
 }
 
@@ -172,12 +174,14 @@ fn end_lease(model: &mut Model, revision: i64, events: &[Event]) -> bool {
     let Some(id) = held.map(|held| held.lease).filter(|id| *id != 0) else {
         return false;
     };
+
     let mut next = model.clone();
     let revoked = next.lease_revoke(&pb::LeaseRevokeRequest { id });
     let is_it = revoked.is_ok() && written(&next, revision) == events;
     if is_it {
         *model = next;
     }
+
     is_it
 }
 
@@ -198,6 +202,7 @@ fn replay(
     if reply.as_ref().ok() != call.reply.as_ref() {
         return Err(wrong(call, revision, &reply));
     }
+
     Ok(())
 }
 
@@ -211,10 +216,12 @@ fn adopt(
     if end_lease(model, revision, events) {
         return Ok(());
     }
+
     for (place, call) in unknown.iter().enumerate() {
         if !call.request.may_cause(events) {
             continue;
         }
+
         let mut next = model.clone();
         let done = call.request.run(&mut next).is_ok();
         if done && next.revision() == revision && written(&next, revision) == events {
@@ -223,6 +230,7 @@ fn adopt(
             return Ok(());
         }
     }
+
     Err(Violation::Ghost(revision))
 }
 
@@ -259,12 +267,14 @@ fn real_time(calls: &[Call]) -> Result<(), Violation> {
     let mut by_return = by_call.clone();
     by_call.sort_by_key(|call| call.called);
     by_return.sort_by_key(|call| call.returned);
+
     let mut returned = by_return.into_iter().peekable();
     let mut seen = 0;
     for call in by_call {
         while let Some(earlier) = returned.next_if(|earlier| earlier.returned < call.called) {
             seen = seen.max(earlier.reply.as_ref().map_or(0, Reply::revision));
         }
+
         let Some(reply) = &call.reply else { continue };
         let revision = reply.revision();
         let too_old = if reply.wrote() {
@@ -280,6 +290,7 @@ fn real_time(calls: &[Call]) -> Result<(), Violation> {
             });
         }
     }
+
     Ok(())
 }
 

@@ -80,6 +80,7 @@ pub fn check(calls: &[Call], steps_max: usize) -> Result<CheckResult, NotLineari
             }
         }
     }
+
     Ok(if unknown.is_empty() {
         CheckResult::Linearizable
     } else {
@@ -105,6 +106,7 @@ fn keys(calls: &[Call]) -> BTreeSet<Bytes> {
             Request::Range(_) | Request::DeleteRange(_) => {}
         }
     }
+
     keys
 }
 
@@ -120,6 +122,7 @@ fn steps_of(calls: &[Call], key: &Bytes) -> Vec<Step> {
             });
         }
     }
+
     let seen: BTreeSet<Value> = steps
         .iter()
         .filter_map(|step| step.action.requires.clone())
@@ -174,6 +177,7 @@ fn read(request: &pb::RangeRequest, reply: &pb::RangeResponse, key: &Bytes) -> O
     if !plain || !Interval::new(&request.key, &request.range_end).contains(key) {
         return None;
     }
+
     let shown = reply.kvs.iter().find(|kv| kv.key == key);
     Some(RegisterOp {
         requires: Some(shown.map(|kv| kv.value.clone())),
@@ -200,6 +204,7 @@ fn known_txn(request: &pb::TxnRequest, reply: &pb::TxnResponse, key: &Bytes) -> 
         }
         action.sets = written(op, key).or(action.sets.take());
     }
+
     (action != RegisterOp::default()).then_some(action)
 }
 
@@ -243,12 +248,14 @@ fn compared(request: &pb::TxnRequest, succeeded: bool, key: &Bytes) -> RegisterO
         let Some(value) = value_named(compare) else {
             continue;
         };
+
         if succeeded {
             action.requires = Some(value);
         } else if alone {
             action.forbids = Some(value);
         }
     }
+
     action
 }
 
@@ -274,6 +281,7 @@ fn numbered(steps: &[Step]) -> (Vec<search::IndexedOp>, usize) {
         let next = u32::try_from(numbers.len()).unwrap_or(u32::MAX);
         Some(*numbers.entry(value.clone()).or_insert(next))
     };
+
     let list = steps
         .iter()
         .map(|step| search::IndexedOp {

@@ -96,6 +96,7 @@ impl WatcherLog {
             }
             unfinished = response.fragment;
         }
+
         batches
     }
 }
@@ -117,6 +118,7 @@ pub fn check(received: &WatcherLog, model: &Model) -> Result<(), GuaranteeViolat
     atomic(received)?;
     bookmarkable(received)?;
     resumable(received, &expected)?;
+
     let matched = reliable(received, &expected)?;
     prev_kv(received, &matched, model.compact_revision())?;
     is_create(&matched)
@@ -147,6 +149,7 @@ fn unique(received: &WatcherLog, expected: &[Recorded]) -> Result<(), GuaranteeV
     for recorded in expected {
         *left.entry(of(&recorded.event)).or_default() += 1;
     }
+
     let mut seen: BTreeMap<_, usize> = BTreeMap::new();
     for event in received.events() {
         let times = seen.entry(of(event)).or_default();
@@ -154,6 +157,7 @@ fn unique(received: &WatcherLog, expected: &[Recorded]) -> Result<(), GuaranteeV
         let allowed = left.get(&of(event)).copied().unwrap_or(0).max(1);
         ensure(*times <= allowed, Guarantee::Unique, event)?;
     }
+
     Ok(())
 }
 
@@ -190,6 +194,7 @@ fn bookmarkable(received: &WatcherLog) -> Result<(), GuaranteeViolation> {
             progress = told;
         }
     }
+
     Ok(())
 }
 
@@ -224,6 +229,7 @@ fn reliable<'a>(
             .ok_or_else(|| broken(Guarantee::Reliable, (event, next)))?;
         matched.push((event, next));
     }
+
     match expected.find(|recorded| !recorded.superseded) {
         Some(missing) => Err(broken(Guarantee::Reliable, missing)),
         None => Ok(matched),

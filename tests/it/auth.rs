@@ -40,6 +40,7 @@ impl AuthTestServer {
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let server = Server::spawn_on(command(dir.path(), port, flags), "kvorum", port);
         assert!(server.wait_ready_or_end(), "{}", server.log());
+
         Self {
             server,
             address,
@@ -69,6 +70,7 @@ fn command(dir: &Path, port: u16, flags: &[&str]) -> Command {
     for (flag, file) in certificates::FILES {
         command.arg(flag).arg(dir.join(file));
     }
+
     command.args(["--bcrypt-cost", "4"]).args(flags);
     command
 }
@@ -108,6 +110,7 @@ pub(crate) async fn add_user(rpc: &Rpc, root: &MetadataMap, name: &str, grants: 
         let add = pb::AuthRoleAddRequest { name: role.clone() };
         rpc.with(root, add).await.expect("a new role");
     }
+
     for (key, range_end) in grants {
         let permission = authpb::Permission {
             perm_type: authpb::permission::Type::Readwrite.into(),
@@ -120,6 +123,7 @@ pub(crate) async fn add_user(rpc: &Rpc, root: &MetadataMap, name: &str, grants: 
         };
         rpc.with(root, grant).await.expect("a new permission");
     }
+
     let grant = pb::AuthUserGrantRoleRequest { user, role };
     rpc.with(root, grant).await.expect("both exist");
 }

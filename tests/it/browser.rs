@@ -17,6 +17,7 @@ fn tour() {
     let Some(scripts) = Scripts::install() else {
         return;
     };
+
     let dir = TestDir::new("browser-tour");
     let member = ServerOptions::new(&dir).flag("--console-login=off").start();
     scripts.seed(&member);
@@ -37,6 +38,7 @@ fn every_page_is_accessible() {
     let Some(scripts) = Scripts::install() else {
         return;
     };
+
     let dir = TestDir::new("browser-pages");
     let member = ServerOptions::new(&dir).flag(LOGIN).start();
     scripts.seed(&member);
@@ -53,6 +55,7 @@ fn setup_and_login() {
     let Some(scripts) = Scripts::install() else {
         return;
     };
+
     let dir = TestDir::new("browser-login");
     let member = ServerOptions::new(&dir).flag(LOGIN).start();
 
@@ -68,6 +71,7 @@ fn cluster_ca_pages() {
     let Some(scripts) = Scripts::install() else {
         return;
     };
+
     let dir = TestDir::new("browser-ca");
     let mut command = Command::new(kvorum_bin());
     command
@@ -77,6 +81,7 @@ fn cluster_ca_pages() {
     for listener in ["client-urls", "peer-urls", "console-url"] {
         command.arg(format!("--listen-{listener}=https://127.0.0.1:0"));
     }
+
     let member = Server::spawn_on(command, "kvorum", 0);
 
     let mut node = scripts.node("authority.mjs");
@@ -114,6 +119,7 @@ impl Scripts {
             skip("console", "it is not built; `cargo xtask test` builds it");
             return None;
         }
+
         program_or_skip("node")?;
         let npm = program_or_skip("npm")?;
         let chromium = program_or_skip("chromium")?;
@@ -181,6 +187,7 @@ fn run(command: &mut Command) {
         "{}",
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
     );
+
     assert!(
         output.status.success(),
         "{:?} failed",

@@ -120,10 +120,12 @@ impl MemberFlags {
             let at = settings.iter().position(|known| known == flag);
             settings[at.expect("is said") + 1] = format!("https://127.0.0.1:{port}");
         }
+
         let mut command = Command::new(kvorum_bin());
         command
             .args(["serve", "--log-format", "json"])
             .args(settings);
+
         let server = Server::spawn_on(command, "kvorum", self.client_port);
         assert!(server.wait_ready_or_end(), "{}", server.log());
         Member {

@@ -31,12 +31,14 @@ fn go_with_jwts() {
     let dir = TestDir::new("go-client-jwt-key");
     let public = key("rsa_test_public.pem");
     let private = dir.path().join("key.pem");
+
     // A member takes no key that others can read, as this one in a clone is.
     let secret = std::fs::read(key("rsa_test_key.pem")).expect("it is in the repository");
     kvorum_tests::process::write_private(&private, &secret);
     let private = private.display();
     let token = format!("jwt,pub-key={public},priv-key={private},sign-method=RS256");
     let Some(program) = go_client() else { return };
+
     on_both_with("go-client-jwt", &["--auth-token", &token], || {
         let mut command = Command::new(&program);
         command.args(["only", "auth"]);
@@ -52,11 +54,13 @@ pub(crate) fn go_client() -> Option<PathBuf> {
 
     let (dir, _lock) = lock_tool_dir("go-client");
     let program = dir.join("go-client");
+
     // As in the build of etcd, so that Go reuses the packages that both need.
     go.env("CGO_ENABLED", "0");
     go.current_dir(clients("go"))
         .args(["build", "-buildvcs=false", "-o"])
         .arg(&program);
+
     let (success, printed) = output(&mut go);
     assert!(success, "go build: {printed}");
     Some(program)
@@ -108,6 +112,7 @@ pub(crate) fn python_with(folder: &str) -> Option<PathBuf> {
     install
         .args(["-m", "pip", "install", "--quiet", "-r"])
         .arg(&requirements);
+
     for mut command in [create, install] {
         let (success, printed) = output(&mut command);
         if !success {
@@ -138,6 +143,7 @@ pub(crate) fn rust_client() -> Option<PathBuf> {
     cargo
         .args(["build", "--quiet", "--locked", "--target-dir"])
         .arg(&dir);
+
     let (success, printed) = output(&mut cargo);
     assert!(success, "cargo build of the Rust client: {printed}");
     Some(dir.join("debug/rust-client"))
@@ -191,6 +197,7 @@ fn output(command: &mut Command) -> (bool, String) {
         .output()
         .unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let printed = [stdout, stderr].concat();
+
     (
         status.success(),
         String::from_utf8_lossy(&printed).into_owned(),

@@ -99,6 +99,7 @@ impl Browser {
         );
         socket.write_all(request.as_bytes()).expect("is open");
         socket.write_all(body).expect("is open");
+
         let mut answer = Vec::new();
         socket.read_to_end(&mut answer).expect("answers");
         answer
@@ -139,6 +140,7 @@ fn ask_at_the_machine(data_dir: &Path, request: &Value) -> Value {
     socket
         .write_all(format!("{request}\n").as_bytes())
         .expect("is open");
+
     let mut line = String::new();
     BufReader::new(socket)
         .read_line(&mut line)
@@ -168,9 +170,11 @@ fn an_administrator_signs_in_survives_a_crash_and_is_reset_at_the_machine() {
     let code = invitation(&server);
     let mut browser = Browser::of(&server);
     assert_eq!(browser.get("/admin/v1/overview").status, 401);
+
     let setup = json!({"code": code, "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
     assert_eq!(browser.get("/admin/v1/overview").status, 200);
+
     let again = browser.post("/admin/v1/setup", &setup);
     assert_eq!(
         (again.status, again.body["code"].as_str()),
@@ -184,6 +188,7 @@ fn an_administrator_signs_in_survives_a_crash_and_is_reset_at_the_machine() {
     after.cookie.clone_from(&browser.cookie);
     assert_eq!(after.get("/admin/v1/overview").status, 200);
     assert!(!server.log().contains(INVITED), "there is an administrator");
+
     let session = after.cookie.split_once('=').expect("a pair").1;
     for secret in [PASSWORD, code.as_str(), session] {
         assert!(
@@ -199,9 +204,11 @@ fn an_administrator_signs_in_survives_a_crash_and_is_reset_at_the_machine() {
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
+
     let reset = ask_at_the_machine(&options.data_dir, &json!({"do": "reset"}));
     let link = reset["link"]["url"].as_str().expect("a link");
     assert_eq!(after.get("/admin/v1/overview").status, 401);
+
     let setup = json!({"code": code_of(link), "password": "neun blaue Segel"});
     assert_eq!(after.post("/admin/v1/setup", &setup).status, 200);
     let login = json!({"user": "root", "password": PASSWORD});
@@ -209,6 +216,7 @@ fn an_administrator_signs_in_survives_a_crash_and_is_reset_at_the_machine() {
         Browser::of(&server).post("/admin/v1/login", &login).status,
         401
     );
+
     let audit = after.get("/admin/v1/audit").body;
     let told: Vec<_> = audit["events"].as_array().expect("events").iter().collect();
     assert!(
@@ -233,6 +241,7 @@ fn add_bob(server: &Server) {
         json!({"name": "bob", "password": PASSWORD}),
     );
     call("/v3/auth/role/add", json!({"name": "app"}));
+
     let permission = json!({"permType": "READWRITE", "key": "YXBwLw==", "range_end": "YXBwMA=="});
     call(
         "/v3/auth/role/grant",
@@ -249,10 +258,12 @@ fn users_of_the_store_sign_in_and_their_roles_hold_with_authentication_off() {
     let mut root = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
+
     add_bob(&server);
     let mut bob = Browser::of(&server);
     let login = json!({"user": "bob", "password": PASSWORD});
     assert_eq!(bob.post("/admin/v1/login", &login).status, 200);
+
     let put = |key64: &str| json!({"key": {"base64": key64}, "value": {"base64": ""}, "seen_revision": 0});
     let allowed = put("YXBwL2E=");
     let other = put("b3RoZXI=");
@@ -280,6 +291,7 @@ fn users_of_the_store_sign_in_and_their_roles_hold_with_authentication_off() {
         401,
         "the old session lives on"
     );
+
     for request in [
         json!({"do": "login_link", "user": "nobody"}),
         json!({"do": "more"}),
@@ -296,12 +308,14 @@ fn the_command_of_the_machine_prints_a_link_and_says_where_no_member_runs() {
     let mut options = options(&dir);
     options.data_dir = dir.path().join("long".repeat(30)).join("member");
     std::fs::create_dir(dir.path().join("long".repeat(30))).expect("can be made");
+
     let server = options.start();
     let ask = |words: &[&str], data_dir: &Path| {
         let mut command = Command::new(kvorum_bin());
         command.args(words).arg("--data-dir").arg(data_dir);
         command.output().expect("the binary starts")
     };
+
     let url = server.ready["console_url"].as_str().expect("has a console");
     for words in [&["admin", "login-link"][..], &["admin", "reset"]] {
         let output = ask(words, &options.data_dir);
@@ -310,6 +324,7 @@ fn the_command_of_the_machine_prints_a_link_and_says_where_no_member_runs() {
         assert!(said.starts_with(&format!("{url}/setup#")), "{said}");
         assert!(said.contains("\nworks once, until "), "{said}");
     }
+
     let nobody = ask(&["admin", "login-link"], &dir.path().join("empty"));
     let said = String::from_utf8_lossy(&nobody.stderr);
     assert_eq!(nobody.status.code(), Some(7), "{said}");

@@ -41,6 +41,7 @@ fn etcdctl_3_4_prints_the_same_for_kvorum_and_etcd() {
     let Some(etcdctl) = program_or_skip("etcdctl") else {
         return;
     };
+
     let version = Command::new(&etcdctl)
         .arg("version")
         .output()
@@ -67,10 +68,12 @@ fn prints_the_same(name: &str, etcdctl: &Path, script: &[Step]) {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new(name);
     let member = ServerOptions::new(&dir).start();
     let kvorum = run(Shell::new(etcdctl, &member), script);
     drop(member);
+
     let etcd = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
     let etcd = run(Shell::new(etcdctl, &etcd), script);
     assert_same(name, script, &kvorum, &etcd);
@@ -81,6 +84,7 @@ fn kvorum_ctl_prints_the_same_as_etcdctl() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;
     };
+
     let script = without_lease_comparisons(SCRIPT);
     let different: Vec<Step> = DIFFERENT_TEXT.iter().map(|(step, _)| *step).collect();
     let scripts = [COMMANDS, &script, USERS, &different];
@@ -100,6 +104,7 @@ fn kvorum_ctl_prints_the_same_as_etcdctl() {
                 script,
             )
         };
+
         let (ours, theirs) = thread::scope(|scope| {
             let ours = scope.spawn(|| print(&kvorum_bin(), &["ctl"]));
             let theirs: Vec<_> = print(&etcdctl, &[])
@@ -123,6 +128,7 @@ fn kvorum_ctl_prints_the_same_as_etcdctl() {
             assert_same(&name, script, &ours, &theirs);
         }
     }
+
     println!("kvorum ctl: {total} commands compared with etcdctl");
 }
 
@@ -217,20 +223,24 @@ impl Shell {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
+
         let mut child = command.spawn().expect("etcdctl starts");
         let mut stdin = child.stdin.take().expect("piped");
+
         // A command that reads nothing may be gone already.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
         let output = child.wait_with_output().expect("etcdctl ends");
         let stdout = String::from_utf8_lossy(&output.stdout);
         let stderr = String::from_utf8_lossy(&output.stderr);
+
         // After an error of the command line, etcdctl prints its options there, and kvorum behind an empty line.
         let stdout = if stdout.starts_with("NAME:\n") {
             "".into()
         } else {
             stdout
         };
+
         let is_log = |line: &&str| line.starts_with("{\"level\"");
         let lines = stderr.lines().filter(|line| !is_log(line));
         let errors: Vec<&str> = if self.is_strict {
@@ -238,6 +248,7 @@ impl Shell {
         } else {
             lines.filter(|line| line.starts_with("Error: ")).collect()
         };
+
         let code = output.status.code().unwrap_or(-1);
         let printed = format!("{code} {}{}", stdout, errors.join("\n"));
         self.normal.normalise(&printed)
@@ -263,6 +274,7 @@ impl Shell {
         for change in changes {
             self.run(change, "");
         }
+
         let mut text = String::new();
         for _ in 0..lines {
             match printed.recv_timeout(Duration::from_secs(30)) {
@@ -274,6 +286,7 @@ impl Shell {
             }
             text.push('\n');
         }
+
         child.kill().expect("an own child can be killed");
         child.wait().expect("an own child can be waited for");
         self.normal.normalise(&text)

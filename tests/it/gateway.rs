@@ -32,6 +32,7 @@ impl Asked {
             .fold(ServerOptions::new(&dir), |options, flag| {
                 options.flag(*flag)
             });
+
         Self {
             side: ServerKind::Kvorum,
             server: options.start(),

@@ -16,6 +16,7 @@ async fn the_hash_of_a_history_is_the_number_etcd_gives() {
         for (key, value) in [("a", "1"), ("a", "2"), ("b/1", "x")] {
             rpc.call(put(key, value)).await.expect("put");
         }
+
         rpc.call(delete("b/1")).await.expect("delete");
         rpc.call(put("b/1", "y")).await.expect("put");
         rpc.call(put("c", "z")).await.expect("put");
@@ -26,6 +27,7 @@ async fn the_hash_of_a_history_is_the_number_etcd_gives() {
         rpc.call(compact).await.expect("compaction");
         rpc.call(put("d", "3")).await.expect("put");
         rpc.call(delete("a")).await.expect("delete");
+
         let hash = async |revision| {
             let answer = rpc
                 .call(pb::HashKvRequest { revision })
@@ -45,6 +47,7 @@ async fn revisions_out_of_bounds_are_answered_as_etcd_does() {
         for value in ["1", "2", "3"] {
             rpc.call(put("a", value)).await.expect("put");
         }
+
         let hash = async |revision| rpc.call(pb::HashKvRequest { revision }).await;
         let never = hash(0).await.expect("hash");
         assert_eq!(
@@ -52,11 +55,13 @@ async fn revisions_out_of_bounds_are_answered_as_etcd_does() {
             (-1, 4),
             "{side:?}"
         );
+
         let compact = pb::CompactionRequest {
             revision: 3,
             physical: true,
         };
         rpc.call(compact).await.expect("compaction");
+
         // Below zero nothing is refused and nothing is hashed but the name of the bucket.
         for revision in [-1, -7, i64::MIN] {
             let answer = hash(revision).await.expect("hash");
@@ -64,6 +69,7 @@ async fn revisions_out_of_bounds_are_answered_as_etcd_does() {
             assert_eq!(told, (1_084_519_789, 3, revision), "{side:?}");
             assert_eq!(answer.header.expect("header").revision, 4);
         }
+
         let text = "etcdserver: mvcc: required revision has been compacted";
         refused(hash(2).await, Code::OutOfRange, text);
         let text = "etcdserver: mvcc: required revision is a future revision";
@@ -198,6 +204,7 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
     let Some(binary) = reference::etcd() else {
         return;
     };
+
     let seed = number_from_env("KVORUM_TEST_HASH_SEED", 7);
     let steps = number_from_env("KVORUM_TEST_HASH_STEPS", 600);
     let dir = TestDir::new("hash-histories");
@@ -205,12 +212,14 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
     let etcd = start_etcd(&binary, &dir, &["--unsafe-no-fsync"]);
     let ours = Rpc::connect(&ours.url()).await.expect("connects");
     let etcd = Rpc::connect(&etcd.url()).await.expect("connects");
+
     let mut history = History {
         dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1)),
         revision: 1,
         compacted: 1,
         leases: Vec::new(),
     };
+
     let mut compared = 0;
     for number in 0..steps {
         let step = history.step();
@@ -220,10 +229,12 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
             carry_out(&etcd, &step).await,
             "seed {seed}, step {number}"
         );
+
         history.revision = revision;
         if let Step::Grant(id) = step {
             history.leases.push(id);
         }
+
         let span = (revision - history.compacted).max(1) as u64;
         let some = [
             0,
@@ -237,6 +248,7 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
             if revision == 0 && history.compacted == history.revision {
                 continue;
             }
+
             let ask = pb::HashKvRequest { revision };
             let left = ours.call(ask).await.expect("hash");
             let right = etcd.call(ask).await.expect("hash");
@@ -249,6 +261,7 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
             compared += 1;
         }
     }
+
     println!("HashKV: {compared} hashes are equal on both, seed {seed}");
     assert!(compared > steps);
 }

@@ -20,6 +20,7 @@ fn full_pipe() -> (PipeReader, PipeWriter, usize) {
             filled += count;
         }
     }
+
     rustix::io::ioctl_fionbio(&writer, false).expect("a pipe");
     (reader, writer, filled)
 }
@@ -75,6 +76,7 @@ async fn issue_22214_a_member_serves_while_nobody_reads_its_log() {
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(writer);
+
     let mut member = Member(command.spawn().expect("the binary starts"));
     drop(command); // Its end of the pipe must close, or the log never ends.
     let rpc = connect(&url, &mut member).await;
@@ -87,14 +89,17 @@ async fn issue_22214_a_member_serves_while_nobody_reads_its_log() {
         let found = rpc.call(range).await.expect("is served");
         assert_eq!(found.count, 1);
     }
+
     // Whoever reads again misses nothing, up to the last line before the end.
     let pid = member.0.id().to_string();
     let told = Command::new("kill").args(["-s", "TERM", &pid]).status();
     assert!(told.is_ok_and(|status| status.success()));
+
     let mut log = Vec::new();
     reader.read_to_end(&mut log).expect("readable");
     let status = member.0.wait().expect("an own child");
     assert!(status.success(), "{status}");
+
     let log = String::from_utf8(log.split_off(filled)).expect("is text");
     let lines: Vec<Value> = log
         .lines()
@@ -108,6 +113,7 @@ async fn issue_22214_a_member_serves_while_nobody_reads_its_log() {
     assert!(place(READY) > Some(0), "{log}");
     assert_eq!(place("stopped"), Some(lines.len() - 1), "{log}");
     assert_eq!(place("were dropped"), None, "{log}");
+
     let times: Vec<&str> = lines
         .iter()
         .filter_map(|line| line["ts"].as_str())

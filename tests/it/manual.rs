@@ -85,8 +85,10 @@ fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus 
     let kvorum = kvorum_bin().canonicalize().expect("kvorum is built");
     symlink(kvorum, bin.join("kvorum")).expect("the link is new");
     fs::write(dir.join(page), script).expect("the test directory is writable");
+
     let output = File::create(dir.join("output")).expect("the test directory is writable");
     let stderr = output.try_clone().expect("a file can be duplicated");
+
     // All processes end with the first one of their namespace.
     Command::new("timeout")
         .args(["--signal=KILL", TIMEOUT_S])
@@ -117,6 +119,7 @@ fn host_can_run_pages() -> bool {
     if !works {
         skip("network namespaces", "this user cannot create them");
     }
+
     works
 }
 
@@ -131,10 +134,12 @@ fn the_commands_of_each_page_work() {
         if script.trim().is_empty() {
             continue;
         }
+
         let dir = TestDir::new("manual");
         let status = run_script(dir.path(), &page, &script, &path);
         let read = |name: &str| fs::read(dir.path().join(name)).unwrap_or_default();
         let commands = String::from_utf8_lossy(&read("commands")).into_owned();
+
         assert!(
             status.success(),
             "{page} ended with {status} after the command at {}\nIts output:\n{}",

@@ -63,10 +63,12 @@ async fn work(rpc: &Rpc) {
     for key in ["a", "b"] {
         rpc.call(put(key, "1")).await.expect("put");
     }
+
     rpc.call(get("a")).await.expect("range");
     let group = txn(vec![op(put("a", "2")), op(put("c", "3")), op(get("a"))]);
     rpc.call(group).await.expect("txn");
     rpc.call(delete("b")).await.expect("delete");
+
     let lease = pb::LeaseGrantRequest { ttl: 60, id: 7 };
     rpc.call(lease).await.expect("grant");
     let compact = pb::CompactionRequest {
@@ -74,6 +76,7 @@ async fn work(rpc: &Rpc) {
         physical: true,
     };
     rpc.call(compact).await.expect("compaction");
+
     let hash = pb::HashKvRequest { revision: 0 };
     rpc.call(hash).await.expect("hash");
     watched(rpc).await;
@@ -102,12 +105,14 @@ async fn every_metric_is_listed_and_every_listed_one_is_there() {
     let rpc = Rpc::connect(&server.url()).await.expect("connects");
     work(&rpc).await;
     fetch(&server.address(), "/readyz");
+
     let raise = pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Activate.into(),
         member_id: 0,
         alarm: pb::AlarmType::Nospace.into(),
     };
     rpc.call(raise).await.expect("raised");
+
     let scrape = Scrape::of(&server.address());
     let listed = listed();
     let mut wrong = Vec::new();
@@ -121,6 +126,7 @@ async fn every_metric_is_listed_and_every_listed_one_is_there() {
             )),
         }
     }
+
     let unlisted = scrape
         .families
         .keys()
@@ -128,6 +134,7 @@ async fn every_metric_is_listed_and_every_listed_one_is_there() {
         .filter(|name| !listed.iter().any(|row| row.name == *name));
     wrong.extend(unlisted.map(|name| format!("{name}: not in the list")));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+
     let read_by_mixin = listed.iter().filter(|row| row.marks.contains('M')).count();
     println!(
         "{} metrics of etcd 3.6, {} of them without a series here; {read_by_mixin} are read by etcd-mixin",
@@ -141,6 +148,7 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new("metrics-etcd");
     let flags = ["--metrics=extensive", "--unsafe-no-fsync"];
     let theirs = start_etcd(&etcd, &dir, &flags);
@@ -151,9 +159,11 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
         work(&rpc).await;
         scrapes.push(Scrape::of(&server.address()));
     }
+
     let [theirs, ours] = &scrapes[..] else {
         unreachable!("two servers")
     };
+
     let mut wrong = Vec::new();
     let mut compared = 0;
     for (name, family) in &theirs.families {
@@ -165,6 +175,7 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
             }
         }
     }
+
     // The same work must have been counted alike.
     for series in [
         "etcd_mvcc_put_total",
@@ -184,6 +195,7 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
             wrong.push(format!("{series}: {ours}, etcd {theirs}"));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     println!("{compared} metrics are shaped like etcd's");
 }
@@ -249,6 +261,7 @@ async fn our_alerts_and_dashboard_name_metrics_that_exist() {
         console_url: "https://127.0.0.1:0".to_owned(),
         ..ServerOptions::new(&dir)
     };
+
     let backups = dir.path().join("backups");
     std::fs::create_dir(&backups).expect("a new directory");
     let server = options
@@ -262,6 +275,7 @@ async fn our_alerts_and_dashboard_name_metrics_that_exist() {
             // Exported only once a client has presented a certificate; `unattended::alerts` covers it.
             || family == "kvorum_client_certificate_expiry_seconds"
     };
+
     for file in ["alerts.yaml", "grafana.json"] {
         let path = kvorum_tests::process::repo_path("packaging").join(file);
         let text = std::fs::read_to_string(path).expect("a file of the package");
@@ -282,18 +296,22 @@ async fn values_move_by_what_was_done_and_are_written_as_etcds_suites_expect() {
     for key in ["a", "b"] {
         rpc.call(put(key, "1")).await.expect("put");
     }
+
     for key in ["a", "nothing", "nothing"] {
         rpc.call(delete(key)).await.expect("delete");
     }
+
     for _ in 0..6 {
         watched(&rpc).await;
     }
+
     let id = before
         .samples
         .keys()
         .find_map(|series| series.strip_prefix("etcd_server_id"));
     let id = id.expect("an id").to_owned();
     let text = scrape_until(&server.address(), |text| text.contains(CANCELED)).await;
+
     for line in [
         "etcd_mvcc_put_total 2",
         "etcd_debugging_mvcc_keys_total 1",
@@ -312,10 +330,12 @@ async fn values_move_by_what_was_done_and_are_written_as_etcds_suites_expect() {
     ] {
         assert!(text.lines().any(|shown| shown == line), "{line}\n{text}");
     }
+
     assert!(!text.contains("grpc_server_handling_seconds"));
     let after = Scrape::of(&server.address());
     let syncs = "etcd_disk_wal_fsync_duration_seconds_count";
     assert!(after.value(syncs) >= before.value(syncs) + 4.0);
+
     let bytes = "etcd_disk_wal_write_bytes_total";
     assert!(after.value(bytes) > before.value(bytes));
     let applied = "etcd_server_proposals_applied_total";
@@ -343,11 +363,13 @@ async fn a_refused_write_and_an_alarm_are_seen() {
     let rpc = Rpc::connect(&server.url()).await.expect("connects");
     let value = "x".repeat(60_000);
     rpc.call(put("k", &value)).await.expect_err("too much");
+
     let keep = pb::PutRequest {
         ignore_value: true,
         ..put("no such key", "")
     };
     rpc.call(keep).await.expect_err("nothing to keep");
+
     let scrape = Scrape::of(&server.address());
     let alarm = scrape
         .samples
@@ -358,6 +380,7 @@ async fn a_refused_write_and_an_alarm_are_seen() {
         scrape.value("etcd_mvcc_put_total").to_bits(),
         0.0_f64.to_bits()
     );
+
     let health = "etcd_server_health_failures";
     assert_eq!(
         ask(&server.address(), "/health"),
@@ -366,6 +389,7 @@ async fn a_refused_write_and_an_alarm_are_seen() {
             "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n".to_owned()
         )
     );
+
     fetch(&server.address(), "/health?exclude=NOSPACE");
     let scrape = Scrape::of(&server.address());
     assert_eq!(

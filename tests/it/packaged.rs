@@ -78,6 +78,7 @@ async fn on_debian(release: &str) {
             .arg(root.path())
             .status();
         assert!(copied.expect("cp starts").success());
+
         fs::write(
             root.path().join("etc/nsswitch.conf"),
             format!("{hosts_line}\n"),
@@ -126,6 +127,7 @@ fn debian_root(release: &str) -> Option<PathBuf> {
         .arg(format!("--aptopt=APT::Default-Release {release}"))
         .arg("--include=libc6,libnss-myhostname,libnss-mdns,libnss-resolve")
         .arg(&unpacked);
+
     let output = mmdebstrap.output().expect("mmdebstrap starts");
     if !output.status.success() {
         println!("{}", String::from_utf8_lossy(&output.stderr));
@@ -165,6 +167,7 @@ async fn forms_a_cluster(root: &Path) {
     a.kill();
     b.kill();
     dns.set("b", Ipv4Addr::new(127, 0, 0, 4).into());
+
     let mut b = cluster.start("b", "127.0.0.4");
     write_through(&c).await;
 

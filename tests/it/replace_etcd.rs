@@ -56,11 +56,13 @@ fn every_flag_of_etcd_is_known() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new("etcd-flags");
     let program = under_the_name_etcd(&dir);
     let theirs = flags(&etcd);
     let ours = flags(&program);
     assert!(theirs.len() > 60, "{theirs:?}");
+
     for (name, default) in theirs {
         // The version is printed once all words before it have been understood.
         let known = Command::new(&program)
@@ -68,6 +70,7 @@ fn every_flag_of_etcd_is_known() {
             .arg("--version")
             .output();
         assert!(known.expect("it starts").status.success(), "{name}");
+
         let same = ours.get(&name);
         // A switch is off if the text says nothing.
         let is_same = same.is_none_or(|ours| *ours == default || default.is_empty());
@@ -122,9 +125,11 @@ async fn write_until_refused(url: String, writer: usize) -> BTreeMap<String, Str
             Ok(()) => drop(acknowledged.insert(key, value)),
             Err(_) => break,
         }
+
         // An etcd must be able to copy it as fast.
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     acknowledged
 }
 
@@ -132,11 +137,13 @@ async fn write_until_refused(url: String, writer: usize) -> BTreeMap<String, Str
 async fn end_large_lease(server: &Server) {
     let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
     let id = 4711;
+
     // The server chooses an id instead of 0.
     for id in [id, 0] {
         let grant = pb::LeaseGrantRequest { id, ttl: 5000 };
         rpc.call(grant).await.expect("grant");
     }
+
     for number in 0..400 {
         let leased = pb::PutRequest {
             lease: if number % 2 == 0 { id } else { 0 },
@@ -144,6 +151,7 @@ async fn end_large_lease(server: &Server) {
         };
         rpc.call(leased).await.expect("put");
     }
+
     let revoke = pb::LeaseRevokeRequest { id };
     rpc.call(revoke).await.expect("revoked");
 }
@@ -160,12 +168,15 @@ fn move_after_another(words: &[String]) -> String {
         from.read_line(&mut line).expect("a text");
         line
     };
+
     let mut first = start(&[]);
     let mut printed = BufReader::new(first.stdout.take().expect("is piped"));
     assert!(line(&mut printed).contains("identical"));
+
     let mut second = start(&["--cut-over", "--", "true"]);
     let mut errors = BufReader::new(second.stderr.take().expect("is piped"));
     assert!(line(&mut errors).contains("waiting for its end"));
+
     kill_process(Pid::from_child(&first), Signal::INT).expect("it runs");
     first.wait().expect("it ends");
     let moved = second.wait_with_output().expect("it ends");
@@ -182,6 +193,7 @@ async fn moves(source: &Server, target: &Server, way: &str) {
         _ => (target.url(), source.url()),
     };
     end_large_lease(source).await;
+
     let writers: Vec<_> = (0..3)
         .map(|writer| tokio::spawn(write_until_refused(source.url(), writer)))
         .collect();
@@ -189,6 +201,7 @@ async fn moves(source: &Server, target: &Server, way: &str) {
     let moving = tokio::task::spawn_blocking(move || move_after_another(&words));
     let printed = moving.await.expect("it ends well");
     assert!(printed.contains("moved at revision"), "{printed}");
+
     let rpc = Rpc::connect(&target.url()).await.expect("it is ready");
     let (_, pairs) = everything(&rpc, 0).await;
     for writer in writers {
@@ -201,6 +214,7 @@ async fn moves(source: &Server, target: &Server, way: &str) {
             );
         }
     }
+
     assert_eq!(content(target).await, content(source).await);
     rpc.call(put("after", "1"))
         .await
@@ -212,11 +226,13 @@ async fn clients_move_to_a_copy_under_load_and_back_and_lose_nothing() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
+
     let [first, second, third] =
         ["one", "two", "three"].map(|name| TestDir::new(&format!("move-{name}")));
     let program = under_the_name_etcd(&first);
     let old = start_etcd(&etcd, &first, &["--unsafe-no-fsync"]);
     mixed(&Rpc::connect(&old.url()).await.expect("it is ready")).await;
+
     let path = |dir: &TestDir, name: &str| dir.path().join(name).display().to_string();
     run(&["import", &old.url(), "--data-dir", &path(&second, "etcd")]);
     let new = start_etcd(&program, &second, &[]);
@@ -245,6 +261,7 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let first = TestDir::new("differ-1");
     let second = TestDir::new("differ-2");
     let source = start_etcd(&etcd, &first, &["--unsafe-no-fsync"]);
@@ -258,6 +275,7 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
                 .expect("put");
         }
     }
+
     let words = [
         "shadow",
         "--from",
@@ -291,10 +309,12 @@ async fn a_failed_move_leaves_the_alarms_of_the_source_as_they_were() {
         };
         rpc.call(request).await.expect("alarm").alarms
     };
+
     for is_raised in [false, true] {
         if is_raised {
             alarm(AlarmAction::Activate).await;
         }
+
         let from = source.url();
         let to = target.url();
         let output = Command::new(kvorum_bin())
@@ -324,6 +344,7 @@ async fn clients_do_not_move_if_a_lease_would_end_earlier_in_the_copy() {
         };
         rpc.call(leased).await.expect("put");
     }
+
     let from = source.url();
     let to = target.url();
     let output = Command::new(kvorum_bin())
@@ -340,6 +361,7 @@ async fn clients_do_not_move_if_a_lease_would_end_earlier_in_the_copy() {
 fn an_import_that_was_killed_does_not_become_an_empty_cluster() {
     let dir = TestDir::new("killed-import");
     let data = dir.path().join("data");
+
     // Accepts the connection, and sends nothing.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!("http://{}", silent.local_addr().expect("an address"));
@@ -352,6 +374,7 @@ fn an_import_that_was_killed_does_not_become_an_empty_cluster() {
     until(|| data.join("restoring").metadata());
     import.kill().expect("it runs");
     import.wait().expect("it ends");
+
     let mut options = ServerOptions::new(&dir);
     options.data_dir = data;
     let (status, log) = options.start_refused();

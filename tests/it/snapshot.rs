@@ -26,6 +26,7 @@ async fn save(rpc: &Rpc) -> Result<Bytes, Status> {
         assert_eq!(part.header, None);
         assert_eq!(part.version, "3.6.0");
         assert!(part.blob.len() <= 32 << 10);
+
         let before = file.len() as u64;
         file.extend_from_slice(&part.blob);
         let total = *total.get_or_insert(part.remaining_bytes + part.blob.len() as u64);
@@ -33,8 +34,10 @@ async fn save(rpc: &Rpc) -> Result<Bytes, Status> {
             assert_eq!((part.remaining_bytes, part.blob.len()), (0, 32));
             break;
         }
+
         assert_eq!(part.remaining_bytes, total - file.len() as u64);
     }
+
     let end = stream.next().await.expect_err("nothing follows the digest");
     assert_eq!(end.message(), "the server ended the stream");
     Ok(file.freeze())

@@ -42,6 +42,7 @@ async fn a_restart_finds_keys_history_leases_and_identity() {
         .expect("put")
         .header
         .expect("header");
+
     let lease = rpc
         .call(pb::LeaseGrantRequest { ttl: 1000, id: 77 })
         .await
@@ -66,11 +67,13 @@ async fn a_restart_finds_keys_history_leases_and_identity() {
         (now.kvs[0].value.as_ref(), now.kvs[0].lease),
         (&b"new"[..], 77)
     );
+
     let old = pb::RangeRequest {
         revision: before.revision,
         ..get("k")
     };
     assert_eq!(rpc.call(old).await.expect("history").kvs[0].value, "old");
+
     let left = rpc
         .call(pb::LeaseTimeToLiveRequest { id: 77, keys: true })
         .await
@@ -91,6 +94,7 @@ fn files_with(dir: &Path, wanted: &[u8]) -> Vec<(PathBuf, usize)> {
             found.extend(place.map(|place| (path, place)));
         }
     }
+
     found
 }
 
@@ -105,6 +109,7 @@ async fn a_damaged_byte_in_the_middle_of_the_log_is_refused_with_file_and_offset
             .await
             .expect("put");
     }
+
     server.kill();
     let holders = files_with(&options.data_dir, b"damaged/190");
     let log = holders
@@ -147,6 +152,7 @@ fn a_service_without_a_member_says_what_to_type_and_makes_nothing() {
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("run `kvorum init`"), "{log}");
     assert!(!options.data_dir.exists());
+
     // As `kvorum init` leaves it.
     fs::create_dir_all(&options.data_dir).expect("is writable");
     let pki = fs::DirBuilder::new()
@@ -164,6 +170,7 @@ fn systemd_hears_that_the_member_serves_and_lives_and_reloads() {
     let socket = UnixDatagram::bind(&path).expect("a short path");
     let timeout = socket.set_read_timeout(Some(PATIENCE));
     timeout.expect("is no zero");
+
     // In any order.
     let wait_for = |wanted: &[&str]| {
         let begin = Instant::now();
@@ -176,12 +183,14 @@ fn systemd_hears_that_the_member_serves_and_lives_and_reloads() {
         }
     };
     fs::write(&config, "log-level = \"info\"").expect("is writable");
+
     let mut options = ServerOptions::new(&dir).flag(format!("--config={}", config.display()));
     let variables = [
         format!("NOTIFY_SOCKET={}", path.display()),
         "WATCHDOG_USEC=2000000".into(),
     ];
     options.wrapper = ["env".to_owned()].into_iter().chain(variables).collect();
+
     let mut server = options.start();
     wait_for(&[
         "READY=1",
@@ -192,6 +201,7 @@ fn systemd_hears_that_the_member_serves_and_lives_and_reloads() {
     server.signal("HUP");
     wait_for(&["RELOADING=1", "READY=1"]);
     assert!(server.terminate().success(), "{}", server.log());
+
     wait_for(&["STOPPING=1"]);
     let log = server.log();
     assert!(

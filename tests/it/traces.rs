@@ -42,15 +42,18 @@ async fn requests_are_part_of_the_traces_of_their_clients() {
     let service = TraceServiceServer::new(Collector(sender));
     let server = tonic::transport::Server::builder().add_service(service);
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+
     let dir = TestDir::new("traces");
     let member = ServerOptions::new(&dir).flag(format!("--traces-to=http://127.0.0.1:{port}"));
     let mut member = member.start();
     let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
     rpc.call(put("untraced", "1")).await.expect("put");
+
     let mut metadata = MetadataMap::new();
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     metadata.insert("traceparent", parent.parse().expect("ASCII"));
     rpc.with(&metadata, put("traced", "1")).await.expect("put");
+
     // What has not been sent is sent at the end.
     member.terminate();
     let span = spans.recv().await.expect("a span");

@@ -32,6 +32,7 @@ fn unpack(dir: &TestDir) -> ServerOptions {
             .expect("tar starts")
             .success()
     );
+
     ServerOptions {
         data_dir: dir.path().join("data"),
         ..ServerOptions::new(dir)
@@ -56,6 +57,7 @@ async fn check_content(server: &Server, keys: &[&str], has_user: bool) {
         keys: true,
     };
     assert_eq!(rpc.call(lease).await.expect("lease").keys, ["leased"]);
+
     let user = rpc
         .call(pb::AuthUserGetRequest { name: "ada".into() })
         .await;
@@ -83,6 +85,7 @@ async fn a_data_directory_of_level_1_opens_and_keeps_its_level_until_finalized()
         }
     });
     assert!(status.contains(env!("CARGO_PKG_VERSION")), "{status}");
+
     let finalized = run(
         &options.data_dir,
         &["upgrade", "--finalize", "--endpoints", &server.url()],
@@ -152,6 +155,7 @@ async fn an_unknown_command_in_the_log_stops_the_member_and_is_not_skipped() {
     let mut batch = Vec::new();
     add_field(99, &put("k", "v").encode_to_vec(), &mut command);
     add_field(1, &command, &mut batch);
+
     let index = log.last_index() + 1;
     let entry = Entry {
         term: recovered.hard_state.term,
@@ -188,6 +192,7 @@ fn a_data_directory_of_a_later_level_is_rejected_unchanged() {
         ..Default::default()
     }
     .encode_to_vec();
+
     let metadata = FlushMetadata {
         applied: recovered.applied,
         term: recovered.term,
@@ -198,6 +203,7 @@ fn a_data_directory_of_a_later_level_is_rejected_unchanged() {
     };
     state.flush(std::iter::empty(), &metadata).expect("flush");
     drop(state);
+
     let content = || {
         let segment = std::fs::read(options.data_dir.join("log/0000000000000001.log"));
         (

@@ -43,22 +43,26 @@ async fn a_thousand_watchers_see_every_event_once_in_order() {
                 .expect("the server accepts connections"),
         );
     }
+
     let watchers: Vec<Watcher> = (0..WATCHERS).map(Watcher::draw).collect();
     let (early, late): (Vec<usize>, Vec<usize>) = (0..STREAMS).partition(|stream| stream % 8 != 7);
     let mut collectors = Vec::new();
     for stream in early {
         collectors.push(start(&connections, &watchers, stream).await);
     }
+
     let started = Instant::now();
     let writing = tokio::spawn(write::load(
         connections[0].clone(),
         Duration::from_secs(seconds),
     ));
+
     // The last streams begin after half of the load, and want all of the history.
     tokio::time::sleep(Duration::from_secs(seconds) / 2).await;
     for stream in late {
         collectors.push(start(&connections, &watchers, stream).await);
     }
+
     let history = writing
         .await
         .expect("writers do not panic")
@@ -89,6 +93,7 @@ async fn start(connections: &[Rpc], watchers: &[Watcher], stream: usize) -> Runn
         .filter(|index| index % STREAMS == stream)
         .collect();
     let late = stream % 8 == 7;
+
     for index in &members {
         let mut create = watchers[*index].request();
         create.start_revision = if late { 2 } else { 0 };
@@ -100,6 +105,7 @@ async fn start(connections: &[Rpc], watchers: &[Watcher], stream: usize) -> Runn
             assert!(answer.created && !answer.canceled, "{answer:?}");
         }
     }
+
     let (finish, finished) = oneshot::channel();
     let collected = tokio::spawn(collect::run(duplex, members.clone(), finished));
     Running {
@@ -122,6 +128,7 @@ async fn judge(collectors: Vec<Running>, watchers: &[Watcher], history: &History
         running.finish.send((count, history.last_revision())).ok();
         waiting.push((running.members, expected, running.collected));
     }
+
     let mut delivered = 0;
     for (members, expected, collected) in waiting {
         let collected = collected.await.expect("a collector does not panic");
@@ -134,5 +141,6 @@ async fn judge(collectors: Vec<Running>, watchers: &[Watcher], history: &History
             }
         }
     }
+
     delivered
 }

@@ -201,6 +201,7 @@ impl CoreUnderTest {
         if revision > current {
             return Err(Error::FutureRevision);
         }
+
         let at = if revision == 0 { current } else { revision };
         let recent = self.store.unflushed_records(
             Revision::default(),
@@ -213,6 +214,7 @@ impl CoreUnderTest {
             self.store.revision_at(encoding::key_of(&record.kv), at) == Some(record.revision)
         };
         let nothing_lives = !all.values().any(|record| sees(record, at));
+
         let mut hasher = KvHasher::new(compacted, at);
         for record in all.values() {
             hasher.add(
@@ -220,6 +222,7 @@ impl CoreUnderTest {
                 sees(record, if nothing_lives { compacted } else { at }),
             );
         }
+
         Ok(pb::HashKvResponse {
             header: self.header(),
             hash: hasher.finish(),
@@ -236,16 +239,19 @@ impl CoreUnderTest {
             stamp: None,
             caller: None,
         };
+
         let context = ApplyContext {
             index: self.index.0,
             term: self.term,
             now_ms: self.now_ms,
         };
         self.log.push((self.index, context, command.clone()));
+
         let applied = self.apply_logged(self.index, context, &command);
         if let Some(at) = applied.compacted {
             self.compactions.push(cursor(at));
         }
+
         applied
     }
 
@@ -309,12 +315,14 @@ impl CoreUnderTest {
                 after = last.revision;
                 records.extend(page);
             }
+
             self.flushed = plan.metadata.applied;
             self.log
                 .retain(|(index, ..)| *index > plan.metadata.applied);
             self.disk.flush(records, plan.metadata);
             while self.store.finish_flush(plan.to) {}
         }
+
         let freed = self.disk.remove(&removed);
         self.store.record_removed_bytes(freed.into_iter());
         if walked && compacted >= 0 {
@@ -331,6 +339,7 @@ impl CoreUnderTest {
             let numbers = encoding::decode_meta(&record.kv).expect("the core wrote it");
             restore.add(record.revision, record.tombstone, &numbers, record.kv.len());
         }
+
         let compacted = restored_compact_revision(&restored);
         self.store = restore.finish(
             self.disk.clone(),
@@ -346,6 +355,7 @@ impl CoreUnderTest {
             let applied = self.apply_logged(index, context, &command);
             self.compactions.extend(applied.compacted.map(cursor));
         }
+
         self.term += 1;
         self.machine.lessor_mut().promote(self.now_ms, 0);
     }

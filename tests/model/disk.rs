@@ -35,6 +35,7 @@ impl MemoryStateStore {
             let before = tables.records.insert(record.revision, record);
             assert!(before.is_none(), "flushed twice: {before:?}");
         }
+
         for change in &mark.writes {
             match change.clone() {
                 MetadataWrite::LeasePut(id, lease) => drop(tables.leases.insert(id, lease)),
@@ -43,6 +44,7 @@ impl MemoryStateStore {
                 MetadataWrite::MetaDelete(key) => drop(tables.meta.remove(&key)),
             }
         }
+
         tables.mark = mark;
     }
 

@@ -51,6 +51,7 @@ fn play_all(seeds: u64) -> Result<(), String> {
             }
         }
     };
+
     thread::scope(|scope| {
         let workers: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
         let verdicts = workers
@@ -79,11 +80,13 @@ fn the_core_answers_as_the_model_does() {
 #[test]
 fn a_spoilt_answer_is_noticed() {
     const SEEDS: u64 = 5;
+
     for seed in 0..SEEDS {
         Run::new(seed, None)
             .play(OPS_PER_SEED)
             .expect("nothing is spoilt yet");
     }
+
     for (what, tamper) in [
         ("a value in a range", InjectedError::Answer(spoil_value)),
         ("the count of a range", InjectedError::Answer(spoil_count)),

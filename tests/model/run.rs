@@ -47,6 +47,7 @@ impl Run {
             recent_bytes: dice.pick(&[0, 400, 3_000, 1 << 20]),
             slice: dice.pick(&[1, 3, 1_000]),
         };
+
         let mut run = Self {
             model: Model::new(limits),
             subject: CoreUnderTest::new(setup),
@@ -61,6 +62,7 @@ impl Run {
             Some(InjectedError::Watch(tamper)) => run.streams.tamper = Some(tamper),
             None => {}
         }
+
         run
     }
 
@@ -76,6 +78,7 @@ impl Run {
             self.step(&operation)?;
             done += 1;
         }
+
         self.finish()
     }
 
@@ -127,6 +130,7 @@ impl Run {
         {
             self.tamper = None;
         }
+
         same(&got, &expected)?;
         match applied {
             Some(applied) => self
@@ -144,10 +148,12 @@ impl Run {
         for id in got.clone() {
             self.end_lease(id)?;
         }
+
         got.sort_unstable();
         if got != expected {
             return Err(format!("leases ended: got {got:?}, expected {expected:?}"));
         }
+
         Ok(())
     }
 
@@ -180,6 +186,7 @@ impl Run {
                 alarm,
             }))?;
         }
+
         self.step(&last)?;
         let watched = self.streams.finish(&self.subject.store, &self.model);
         watched.map_err(|error| self.report(&error))?;
@@ -202,12 +209,14 @@ impl Run {
             self.ask(&Operation::Range(all))?;
             self.ask(&Operation::HashKv(pb::HashKvRequest { revision }))?;
         }
+
         for (id, _) in self.model.leases().collect::<Vec<_>>() {
             self.ask(&Operation::LeaseTimeToLive(pb::LeaseTimeToLiveRequest {
                 id,
                 keys: true,
             }))?;
         }
+
         self.ask(&Operation::LeaseLeases)?;
         self.ask(&Operation::Alarm(pb::AlarmRequest::default()))?;
         let live = u64::try_from(self.model.current().len()).unwrap_or(0);
@@ -217,6 +226,7 @@ impl Run {
                 self.subject.store.key_count()
             ));
         }
+
         Ok(())
     }
 }
@@ -233,6 +243,7 @@ fn same(got: &Result<Answer, Error>, expected: &Result<Answer, Error>) -> Verdic
 pub(crate) fn difference(got: &impl std::fmt::Debug, expected: &impl std::fmt::Debug) -> String {
     const BEFORE: usize = 300;
     const LENGTH: usize = 900;
+
     let (got, expected): (Vec<char>, Vec<char>) = (
         format!("{got:?}").chars().collect(),
         format!("{expected:?}").chars().collect(),
@@ -244,6 +255,7 @@ pub(crate) fn difference(got: &impl std::fmt::Debug, expected: &impl std::fmt::D
         .count();
     let from = common.saturating_sub(BEFORE);
     let cut = |text: &[char]| text.iter().skip(from).take(LENGTH).collect::<String>();
+
     format!(
         "from character {from} on\n  got      {}\n  expected {}",
         cut(&got),

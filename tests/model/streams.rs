@@ -64,6 +64,7 @@ impl Streams {
             let stream = streams.hubs[hub].open_stream(FRAGMENT_BYTES[hub]);
             streams.clients.push(Client::new(hub, stream));
         }
+
         streams
     }
 
@@ -105,6 +106,7 @@ impl Streams {
             request.clone(),
             store.current(),
         );
+
         let expected = match &request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 client.creating.push_back(create.clone());
@@ -125,12 +127,14 @@ impl Streams {
         let Some(expected) = expected else {
             return Ok(());
         };
+
         client.answers.push_back(expected.clone());
         if client.hub == PROMPT {
             let mut all = vec![expected];
             all.extend(self.due(model));
             return self.prompt(all, store, model);
         }
+
         Ok(())
     }
 
@@ -147,6 +151,7 @@ impl Streams {
             if self.backlog.is_empty() {
                 self.first = revision;
             }
+
             self.backlog.extend(events.clone());
             let batch = EventBatch {
                 first: revision,
@@ -158,6 +163,7 @@ impl Streams {
                 .publish(&batch, store)
                 .map_err(|error| error.to_string())?;
         }
+
         let due = self.due(model);
         self.prompt(due, store, model)
     }
@@ -187,6 +193,7 @@ impl Streams {
                 });
             }
         }
+
         due
     }
 
@@ -197,10 +204,12 @@ impl Streams {
         let order = |response: &WatchResponse| (!response.created, response.watch_id);
         due.sort_by_key(order);
         got.sort_by_key(order);
+
         let whole = coalesced(&got);
         if whole != due {
             return Err(format!("stream 0: {}", difference(&whole, &due)));
         }
+
         self.clients[0].take(got, model)
     }
 
@@ -215,12 +224,14 @@ impl Streams {
                 term: Term(0),
                 events,
             };
+
             if told {
                 self.hubs[LATE]
                     .publish(&batch, store)
                     .map_err(|error| error.to_string())?;
             }
         }
+
         self.catch_up(LATE, store)?;
         for at in 0..self.clients.len() {
             if self.clients[at].hub == LATE {
@@ -233,6 +244,7 @@ impl Streams {
                     .map_err(|error| format!("stream {at}: {error}"))?;
             }
         }
+
         Ok(())
     }
 
@@ -250,6 +262,7 @@ impl Streams {
                 .check(model)
                 .map_err(|error| format!("stream {at} at the end: {error}"))?;
         }
+
         Ok(())
     }
 
@@ -273,6 +286,7 @@ impl Streams {
             }
             responses.push(response);
         }
+
         responses
     }
 }
@@ -293,6 +307,7 @@ fn coalesced(responses: &[WatchResponse]) -> Vec<WatchResponse> {
             _ => whole.push(response.clone()),
         }
     }
+
     whole
 }
 
@@ -357,6 +372,7 @@ impl Client {
         if expected.as_ref() != Some(&response) {
             return Err(difference(&Some(response), &expected));
         }
+
         if response.created {
             let request = self
                 .creating
@@ -371,8 +387,10 @@ impl Client {
                 };
                 self.received.insert(response.watch_id, received);
             }
+
             return Ok(());
         }
+
         let received = self
             .received
             .remove(&response.watch_id)
@@ -387,6 +405,7 @@ impl Client {
             .remove(&response.watch_id)
             .ok_or("ended, but not there")?;
         check_one(&received, model)?;
+
         let next = received.first_revision().max(received.last_revision() + 1);
         let due = next < response.compact_revision
             && response.compact_revision <= model.compact_revision();
@@ -400,6 +419,7 @@ impl Client {
         if due && *response == plain {
             return Ok(());
         }
+
         Err(format!(
             "ended by compaction with {response:?}, though it has all before {next}"
         ))

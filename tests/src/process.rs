@@ -128,6 +128,7 @@ pub fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
 
 fn next_free_port() -> u16 {
     static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
+
     let mut unused = UNUSED.lock().unwrap_or_else(PoisonError::into_inner);
 
     loop {
@@ -143,6 +144,7 @@ fn next_free_port() -> u16 {
 /// Reserves a block of ports until this process exits, so that no other test takes the port of a stopped member.
 fn reserve_ports() -> Range<u16> {
     const BLOCK: u16 = 50;
+
     let mut starts: Vec<u16> = (10_000..32_000).step_by(BLOCK.into()).collect();
 
     // Each process starts elsewhere, so that a port is rarely reused while its last connections still linger.
@@ -157,6 +159,7 @@ fn reserve_ports() -> Range<u16> {
             return start..start + BLOCK;
         }
     }
+
     panic!("all test ports are reserved")
 }
 
@@ -208,6 +211,7 @@ impl ServerOptions {
             }
             None => Command::new(binary),
         };
+
         let client = format!("http://127.0.0.1:{}", self.client_port);
         command
             .args([subcommand, "--name", "default", "--log-format", "json"])
@@ -295,6 +299,7 @@ pub fn start_etcd(binary: &Path, dir: &TestDir, flags: &[&str]) -> Server {
         ])
         .args(["--initial-cluster", &format!("default={peer}")])
         .args(flags);
+
     let mut server = Server::spawn(command, "etcd");
     server.client_port = client_port;
     server.wait_ready();
@@ -381,11 +386,13 @@ impl Server {
                 command.env_remove(&variable);
             }
         }
+
         command.stdin(Stdio::null()).stdout(writer).stderr(second);
         let child = command
             .spawn()
             .unwrap_or_else(|error| panic!("{command:?}: {error}"));
         drop(command); // Its ends of the pipe must close, or the log never ends.
+
         let log = Arc::new(Log::default());
         let reading = Arc::clone(&log);
         thread::spawn(move || reading.read(reader));
@@ -414,12 +421,14 @@ impl Server {
             if ready || state.closed {
                 return ready;
             }
+
             let (next, waited) = self
                 .log
                 .changed
                 .wait_timeout(state, READY_TIMEOUT)
                 .unwrap_or_else(PoisonError::into_inner);
             state = next;
+
             assert!(
                 !waited.timed_out(),
                 "{} neither serves nor ends:\n{}",
@@ -441,6 +450,7 @@ impl Server {
             if let Some(line) = state.lines[seen..].iter().find(|line| wanted(line)) {
                 return line.clone();
             }
+
             seen = state.lines.len();
             let left = deadline.saturating_duration_since(Instant::now());
             if state.closed || left.is_zero() {
@@ -451,6 +461,7 @@ impl Server {
                 };
                 panic!("{} {why}; its log:\n{}", self.name, state.lines.join("\n"));
             }
+
             state = self
                 .log
                 .changed
@@ -567,6 +578,7 @@ impl Server {
                 self.name,
                 state.lines.join("\n")
             );
+
             state = self
                 .log
                 .changed
@@ -574,6 +586,7 @@ impl Server {
                 .unwrap_or_else(PoisonError::into_inner)
                 .0;
         }
+
         drop(state);
         self.child.wait().expect("an own child can be waited for")
     }

@@ -73,12 +73,14 @@ pub(crate) async fn keys(at: &KeysUrl) -> Result<KeyListing, ApiError> {
     if !at.flat {
         url += &format!("&delimiter={}", char::from(DELIMITER));
     }
+
     if let Some(cursor) = &at.cursor {
         url += &format!("&cursor={}&skip={}", keys_url::escape(cursor), at.after);
     }
     if let Some(revision) = at.revision {
         url += &format!("&revision={revision}");
     }
+
     get(&url).await
 }
 
@@ -289,11 +291,13 @@ async fn accepted(response: Response) -> Result<String, ApiError> {
     if response.ok() {
         return text.map_err(|cause| ApiError::unreachable(&cause));
     }
+
     let body: Option<ErrorBody> = text.ok().and_then(|text| serde_json::from_str(&text).ok());
     let code = body.as_ref().map(|body| body.code);
     if code == Some(ErrorCode::SignInRequired) {
         SIGNED_OUT.with_borrow(|call| call.iter().for_each(|call| call()));
     }
+
     Err(match body {
         Some(body) => ApiError {
             code: Some(body.code),
@@ -320,11 +324,13 @@ pub(crate) fn subscribe(live: RwSignal<LiveState>) {
         live.update(|live| live.await_next(is_hidden, now_ms()));
         if is_hidden { close() } else { open(live) }
     });
+
     let refresh = move || {
         if hidden.get_untracked() {
             leptos::task::spawn_local(refresh_hidden(live));
         }
     };
+
     // The browser's error value cannot be stored.
     let timer = set_interval_with_handle(refresh, HIDDEN_REFRESH).ok();
     on_cleanup(move || {
@@ -369,6 +375,7 @@ fn open(live: RwSignal<LiveState>) {
         // Fails only for an invalid URL, and this one is constant.
         return;
     };
+
     let on_message = Closure::<dyn FnMut(MessageEvent)>::new(move |message: MessageEvent| {
         let text = message.data().as_string().unwrap_or_default();
         match serde_json::from_str::<OverviewEvent>(&text) {
@@ -376,6 +383,7 @@ fn open(live: RwSignal<LiveState>) {
             Err(error) => leptos::logging::error!("event stream: {error}"),
         }
     });
+
     let failed = source.clone();
     let on_error = Closure::<dyn FnMut()>::new(move || {
         live.update(|live| live.connected = false);
@@ -390,6 +398,7 @@ fn open(live: RwSignal<LiveState>) {
     });
     source.set_onmessage(Some(on_message.as_ref().unchecked_ref()));
     source.set_onerror(Some(on_error.as_ref().unchecked_ref()));
+
     // The callbacks live as long as the page, one pair for each opened stream.
     on_message.forget();
     on_error.forget();

@@ -50,6 +50,7 @@ fn App() -> impl IntoView {
     };
     provide_context(now);
     provide_context(EscapeTarget(RwSignal::new(None)));
+
     let admitted = AuthContext::provide().can_view();
     // Data is received while it may be shown, and deleted when the session ends.
     Effect::new(move || {
@@ -64,6 +65,7 @@ fn App() -> impl IntoView {
         move || now.clock_ms.set(api::now_ms()),
         std::time::Duration::from_secs(1),
     );
+
     view! {
         <Router>
             <RootView/>
@@ -92,6 +94,7 @@ fn Shell() -> impl IntoView {
     announce_route();
     update_title();
     update_disks();
+
     let path = use_location().pathname;
     let is_root = use_auth().is_root();
     let page = move || {
@@ -102,12 +105,14 @@ fn Shell() -> impl IntoView {
             page(&path)
         }
     };
+
     // The router changes the address bar only once it hears that the page is shown.
     let router: BrowserUrl = expect_context();
     Effect::new(move || {
         path.track();
         router.ready_to_complete();
     });
+
     view! {
         <a class="skip" href="#main">"Skip to content"</a>
         <div class="shell">
@@ -200,6 +205,7 @@ fn announce_route() {
                 }
             });
         }
+
         path
     });
 }

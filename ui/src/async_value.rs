@@ -98,6 +98,7 @@ where
         let is_other = before.is_some_and(|before| before != question);
         let this = order.try_update_value(|order| order.start(is_other));
         state.update(|state| state.loading = true);
+
         let asked = question.clone();
         spawn_local(async move {
             let answer = ask(asked).await;
@@ -153,6 +154,7 @@ mod tests {
                 loading: false
             }
         );
+
         fetched.complete(Ok(2));
         assert_eq!(
             fetched,

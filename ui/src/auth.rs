@@ -83,12 +83,14 @@ impl AuthContext {
         {
             self.expired.set(true);
         }
+
         if let AuthStatus::Known(SessionState::SignedIn { user, .. }) = &told {
             tab_storage::set_owner(user);
             settings::keep(USER, user);
             self.expired.set(false);
             self.fresh.set_value(false);
         }
+
         self.standing.set(told);
     }
 
@@ -200,6 +202,7 @@ impl AuthContext {
         };
         let pointed = window_event_listener(ev::pointerdown, move |_| present());
         let typed = window_event_listener(ev::keydown, move |_| present());
+
         on_cleanup(move || {
             pointed.remove();
             typed.remove();
@@ -239,6 +242,7 @@ mod tests {
             has_password: true,
             ends_unix_ms: 0,
         };
+
         let signed_out = SessionState::SignedOut {
             first_run: false,
             certificate: None,
@@ -246,6 +250,7 @@ mod tests {
         assert!(!is_admitted(&AuthStatus::Loading));
         assert!(!is_admitted(&AuthStatus::Known(signed_out)));
         assert!(is_admitted(&AuthStatus::Known(SessionState::LoginDisabled)));
+
         let standing = AuthStatus::Known(signed_in);
         assert!(is_admitted(&standing));
         assert_eq!(user_of(&standing).as_deref(), Some("ada"));

@@ -53,6 +53,7 @@ impl KeysUrl {
                 .or_else(|| get(name).map(String::into_bytes))
                 .filter(|bytes| !bytes.is_empty())
         };
+
         let revision = |name: &str| get(name)?.parse().ok().filter(|revision| *revision > 0);
         let count = |name: &str| get(name).and_then(|count| count.parse().ok());
         Self {
@@ -80,12 +81,14 @@ impl KeysUrl {
         if self.flat {
             query.push("view=flat".to_owned());
         }
+
         query.extend(self.revision.map(|revision| format!("rev={revision}")));
         query.extend(
             self.cursor
                 .as_deref()
                 .map(|cursor| format!("cursor={}", escape(cursor))),
         );
+
         let counts = [("after", self.after), ("skip", self.skipped)];
         let counts = counts.iter().filter(|(_, count)| *count > 0);
         query.extend(counts.map(|(name, count)| format!("{name}={count}")));
@@ -94,6 +97,7 @@ impl KeysUrl {
                 .as_deref()
                 .map(|text| format!("find={}", escape(text))),
         );
+
         let flags = [
             ("in=values", self.in_values),
             ("whole=1", self.whole),
@@ -103,6 +107,7 @@ impl KeysUrl {
         query.extend(self.form.map(|form| format!("as={}", form.name())));
         query.extend(self.at.map(|at| format!("at={at}")));
         query.extend(self.compared.map(|with| format!("with={with}")));
+
         let flags = flags.iter().filter(|(_, is_set)| *is_set);
         query.extend(flags.map(|(flag, _)| (*flag).to_owned()));
         if query.is_empty() {
@@ -203,12 +208,14 @@ impl KeysUrl {
             [&self.prefix, key].concat()
         };
         let name = key.get(self.prefix.len()..).unwrap_or_default();
+
         // A folder is shown whole, not from the middle.
         if let Some(end) = name.iter().position(|byte| *byte == DELIMITER)
             && !self.flat
         {
             key.truncate(self.prefix.len() + end + 1);
         }
+
         Self {
             cursor: Some(base64::encode_url(&key)).filter(|cursor| !cursor.is_empty()),
             ..self.first_page()
@@ -269,6 +276,7 @@ pub(crate) fn ancestors(prefix: &[u8]) -> Vec<(String, Vec<u8>)> {
             start = place + 1;
         }
     }
+
     found
 }
 
@@ -326,6 +334,7 @@ mod tests {
                 bytes.push(byte);
             }
         }
+
         String::from_utf8(bytes).expect("text was escaped")
     }
 
@@ -391,6 +400,7 @@ mod tests {
         assert_eq!((page.position(), page.revision), (Some(230), Some(9)));
         assert_eq!(page.next_page("d", 100, 9).position(), Some(330));
         assert_eq!(page.jump_to_line(0, &outline).cursor, None);
+
         let cursor = |listing: &KeysUrl, key: &[u8]| {
             let page = listing.jump_to_key(key);
             assert_eq!(page.position(), None);
@@ -400,6 +410,7 @@ mod tests {
         for key in [&b"app/web/x"[..], b"web/x"] {
             assert_eq!(cursor(&listing, key).as_deref(), Some(&b"app/web/"[..]));
         }
+
         let flat = KeysUrl {
             flat: true,
             ..listing

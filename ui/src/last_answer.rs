@@ -130,6 +130,7 @@ mod tests {
             (*outdated.value, outdated.asked_ms, &outdated.failure),
             (1, 100, &Some(failure.clone()))
         );
+
         let other = replace(Some(('a', first)), &'b', Err(failure.clone()), 300);
         assert_eq!(other.map(|last| *last.value), Err(failure));
         let new = replace(Some(('a', outdated)), &'a', Ok(2), 400).expect("an answer");

@@ -50,6 +50,7 @@ impl LeaderChanges {
             led_by
         });
         repeat_while_open(again, REFRESH_MS);
+
         let changes = Self {
             state: use_repeated_value(Memo::new(|_| ()), again, |()| api::leader_changes()),
             again,

@@ -54,6 +54,7 @@ impl LiveState {
         if is_due {
             self.drawn_ms = now_ms;
         }
+
         self.connected = true;
         self.heard_ms = now_ms;
         self.current_until_ms = now_ms + STALE_AFTER_MS;
@@ -73,6 +74,7 @@ impl LiveState {
                 self.push(sample);
             }
         }
+
         is_due
     }
 
@@ -118,6 +120,7 @@ impl LiveState {
             let samples: Vec<_> = self.samples.iter().copied().collect();
             return Some(health::assess_health(overview, &samples));
         }
+
         let remedy = match &list_other_hosts(overview)[..] {
             [] => "This page reconnects by itself.".to_owned(),
             others => format!(
@@ -130,6 +133,7 @@ impl LiveState {
             overview.identity.member_name,
             format::duration(self.age_ms(now_ms))
         );
+
         Some(HealthSummary {
             severity: Severity::Critical,
             title: "No answer".to_owned(),
@@ -194,6 +198,7 @@ mod tests {
             live.apply(OverviewEvent::Sample { sample }, second * 1000)
         };
         assert!(live.apply(state(), 0));
+
         let drawn = [1, 2, 3, 4, 5, 6].map(|at| second(&mut live, at));
         assert_eq!(drawn, [false, false, true, false, false, true]);
         assert!(
@@ -221,6 +226,7 @@ mod tests {
                 0,
             );
         }
+
         assert_eq!(live.samples.len(), SAMPLES_KEPT);
         assert_eq!(live.samples[0].unix_ms, 2000 - SAMPLES_KEPT as u64);
     }
@@ -243,6 +249,7 @@ mod tests {
             client_urls: vec![url.into()],
             ..MemberStatus::default()
         };
+
         let overview = Overview {
             members: vec![
                 member("a", "https://10.0.0.1:2379"),

@@ -15,6 +15,7 @@ pub(crate) fn repeat_while_open(again: RwSignal<u32>, every_ms: u32) {
     };
     let shown = window_event_listener_untyped("visibilitychange", move |_| ask());
     let timer = set_interval_with_handle(ask, Duration::from_millis(every_ms.into()));
+
     // The browser's error value cannot be stored.
     let timer = timer.ok();
     on_cleanup(move || {

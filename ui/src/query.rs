@@ -36,6 +36,7 @@ fn decode(text: &str) -> String {
             _ => (after, bytes.push(*first)),
         };
     }
+
     String::from_utf8_lossy(&bytes).into_owned()
 }
 

@@ -40,6 +40,7 @@ impl Keyboard {
             let page = PAGES.iter().find(|page| page.key == key);
             return page.map_or(ShortcutAction::None, |page| ShortcutAction::Go(page.path));
         }
+
         self.going = key == "g";
         match key {
             "/" => ShortcutAction::Search,
@@ -72,6 +73,7 @@ pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: Esc
             leave_field(&event);
             return;
         }
+
         let modified = event.ctrl_key() || event.alt_key() || event.meta_key();
         if modified || help.get_untracked() || asked() || !enabled.get_untracked() {
             return;
@@ -80,6 +82,7 @@ pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: Esc
         else {
             return;
         };
+
         match action {
             ShortcutAction::None => return,
             ShortcutAction::Go(to) => go(&search.with_untracked(|search| keep_span(to, search))),
@@ -91,6 +94,7 @@ pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: Esc
                 None => return,
             },
         }
+
         event.prevent_default();
     });
     on_cleanup(move || handle.remove());

@@ -74,6 +74,7 @@ pub(crate) fn build(repo: &Workspace, profile: ConsoleProfile) -> Result<PathBuf
     if !module.exists() {
         eprintln!("building the console; the first build takes a few minutes");
     }
+
     let mut compile = cargo(repo, &["build", "--quiet"], profile, TARGET);
     if profile == ConsoleProfile::Dist {
         let flags = format!("{RUSTFLAGS}\x1f{}", repo.path_remapping()?.join("\x1f"));
@@ -81,6 +82,7 @@ pub(crate) fn build(repo: &Workspace, profile: ConsoleProfile) -> Result<PathBuf
             .arg("--locked")
             .env("CARGO_ENCODED_RUSTFLAGS", flags);
     }
+
     execute(&mut compile)?;
 
     // A new bundle makes cargo relink the server, so an up-to-date one is left alone.

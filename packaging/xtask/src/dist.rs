@@ -67,10 +67,12 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let [cargo_deb, cargo_generate_rpm, cargo_cyclonedx] = tools;
     let out = repo.target("packages").join(architecture.name);
     create_empty_dir(&out)?;
+
     // There the tools look for a built server.
     let build = out.join(architecture.target);
     let files = build.join("release");
     lay_out(repo, &binary, &files)?;
+
     let epoch = source_date_epoch(repo)?;
     let target = ["--target", architecture.target];
     let pack = |tool: PathBuf| {
@@ -87,6 +89,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let mut rpm = pack(cargo_generate_rpm?);
     rpm.args(["--package=server/kvorum", "--auto-req=no"]);
     execute(rpm.args(target).arg("--output").arg(&out))?;
+
     let name = format!("kvorum-{VERSION}-{}", architecture.name);
     let libraries = out.join(format!("{name}.cdx.json"));
     let mut cyclonedx = pack(cargo_cyclonedx?);
@@ -101,11 +104,13 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         .arg(format!("--file=../{name}.tar.gz"))
         .args(["--create", "release"]);
     execute(tar.current_dir(&build))?;
+
     let modified = epoch.parse().context("SOURCE_DATE_EPOCH")?;
     for (kind, suffix) in [(Image::Kvorum, "oci"), (Image::Etcd, "etcd.oci")] {
         let image = out.join(format!("{name}.{suffix}.tar"));
         container_image::write(kind, &files.join("kvorum"), VERSION, modified, &image)?;
     }
+
     remove_dir(&build)?;
 
     let sums = "sha256sum -- kvorum* > SHA256SUMS && cat SHA256SUMS";
@@ -146,6 +151,7 @@ fn build_static(
         architecture.configure(&mut cargo);
         cargo
     };
+
     let bundle = build::console_and_libraries(repo, console, cargo())?;
     execute(cargo().env("KVORUM_CONSOLE_BUNDLE", bundle))?;
 
@@ -163,6 +169,7 @@ fn cargo_tool(repo: &Workspace, (name, version): (&str, &str)) -> Result<PathBuf
             "packages: installing {name} {version} into target/tools; this takes some minutes"
         );
         let mut install = repo.cargo(&["install", "--locked", "--version", version, name]);
+
         // Without a target directory, cargo removes what it has built.
         install
             .arg("--root")
@@ -170,6 +177,7 @@ fn cargo_tool(repo: &Workspace, (name, version): (&str, &str)) -> Result<PathBuf
             .env_remove("CARGO_TARGET_DIR");
         execute(&mut install)?;
     }
+
     Ok(program)
 }
 
@@ -180,9 +188,11 @@ fn list_libraries(mut cyclonedx: Command, to: &Path) -> Result<()> {
     create_empty_dir(&sources)?;
     let mut export = Command::new("sh");
     export.args(["-c", r#"git archive HEAD | tar -x -C "$0""#]);
+
     let repo = cyclonedx.get_current_dir().unwrap_or(Path::new("."));
     execute(export.arg(&sources).current_dir(repo))?;
     cyclonedx.args(["--format=json", "--override-filename=libraries"]);
+
     // Otherwise cargo leaves a file of its own beside the packages.
     cyclonedx.env_remove("CARGO_TARGET_DIR");
     execute(cyclonedx.current_dir(&sources))?;
@@ -212,6 +222,7 @@ fn lay_out(repo: &Workspace, binary: &Path, to: &Path) -> Result<()> {
     for name in FILES {
         copy(&repo.path().join("packaging").join(name), name)?;
     }
+
     let architecture = Architecture::of(binary)?;
     execute(
         architecture
@@ -219,6 +230,7 @@ fn lay_out(repo: &Workspace, binary: &Path, to: &Path) -> Result<()> {
             .arg("man")
             .arg(to.join("man")),
     )?;
+
     let completions = to.join("completions");
     create_empty_dir(&completions)?;
     for (shell, name) in COMPLETIONS {
@@ -227,6 +239,7 @@ fn lay_out(repo: &Workspace, binary: &Path, to: &Path) -> Result<()> {
         let mut write = architecture.command(repo, binary)?;
         execute(write.args(["completions", shell]).stdout(file))?;
     }
+
     Ok(())
 }
 
@@ -235,12 +248,14 @@ fn source_date_epoch(repo: &Workspace) -> Result<String> {
     if let Ok(given) = std::env::var("SOURCE_DATE_EPOCH") {
         return Ok(given);
     }
+
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%ct"]);
     let output = git.current_dir(repo.path()).output().context("start git")?;
     if !output.status.success() {
         bail!("git does not know the time of the last commit: set SOURCE_DATE_EPOCH");
     }
+
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
@@ -252,8 +267,10 @@ pub(crate) fn check_installation(repo: &Workspace, binary: &Path) -> Result<()> 
     let root = dir.join("root");
     let units = root.join("usr/lib/systemd/system");
     fs::create_dir_all(&units).with_context(|| format!("make {}", units.display()))?;
+
     // Every service depends on this one, and the directory is all that systemd sees.
     fs::write(units.join("sysinit.target"), "[Unit]\n").context("write sysinit.target")?;
+
     // The unit's only other program.
     fs::create_dir_all(root.join("bin")).context("make bin")?;
     fs::copy("/bin/sh", root.join("bin/sh")).context("copy sh")?;

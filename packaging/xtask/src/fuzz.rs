@@ -51,11 +51,13 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     if let (Some(file), [target]) = (&options.replay, options.targets.as_slice()) {
         return replay(&program, target, file);
     }
+
     let chosen: Vec<&Target> = known
         .iter()
         .filter(|target| options.targets.is_empty() || options.targets.contains(&target.name))
         .collect();
     let mut crashed = 0;
+
     for target in &chosen {
         let run = Run {
             program: &program,
@@ -68,6 +70,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         report(&target.name, &ended);
         crashed += usize::from(ended.crashed());
     }
+
     eprintln!("fuzz: {} targets, {crashed} crashed", chosen.len());
     ensure!(crashed == 0, "a fuzz target crashed");
     Ok(())
@@ -96,10 +99,12 @@ fn build(repo: &Workspace) -> Result<PathBuf> {
         .args(["--target", "host-tuple"])
         .env("RUSTFLAGS", COVERAGE)
         .stderr(std::process::Stdio::inherit());
+
     let output = cargo.output().context("start cargo")?;
     if !output.status.success() {
         bail!("the fuzz targets do not build ({})", output.status);
     }
+
     let printed = String::from_utf8_lossy(&output.stdout);
     executable(&printed).context("cargo built the fuzz targets, but does not say where")
 }
@@ -169,11 +174,13 @@ fn report(target: &str, ended: &Ended) {
         seconds,
         ..
     } = ended;
+
     let verdict = if ended.crashed() { "CRASHED" } else { "ok" };
     println!(
         "{target}: {verdict}, {executions} executions in {seconds} s, coverage {coverage}, corpus {corpus}, \
          RSS {first_mib} MiB at the start, {last_mib} MiB at the end, {peak_mib} MiB at most"
     );
+
     if ended.crashed() {
         for file in &ended.inputs {
             println!(
@@ -182,6 +189,7 @@ fn report(target: &str, ended: &Ended) {
                 file.display()
             );
         }
+
         println!("  all of it: {}", ended.log.display());
         let log = fs::read_to_string(&ended.log).unwrap_or_default();
         for line in log.lines().filter(|line| engine::tells_why(line)) {

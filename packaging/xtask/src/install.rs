@@ -116,6 +116,7 @@ pub(crate) fn etcd(repo: &Workspace) -> Result<PathBuf> {
     if !dir.join("etcd").exists() {
         eprintln!("building etcd in target/tools with Go, to compare with");
     }
+
     for (name, module) in [
         ("etcdctl", "etcdctl"),
         ("etcdutl", "etcdutl"),
@@ -128,6 +129,7 @@ pub(crate) fn etcd(repo: &Workspace) -> Result<PathBuf> {
             .arg(format!("go.etcd.io/etcd/{module}/v3"));
         execute(&mut go).context("failed to build etcd")?;
     }
+
     Ok(dir.join("etcd"))
 }
 
@@ -157,6 +159,7 @@ fn install_from_debian(repo: &Workspace, packages: &[&str]) -> Result<()> {
     if !is_on_path(repo, "apt-get") || !rustix::process::geteuid().is_root() {
         return Ok(());
     }
+
     eprintln!("installing with apt-get: {}", packages.join(" "));
 
     let apt_get = |arguments: &[&str], packages: &[&str]| {
@@ -169,6 +172,7 @@ fn install_from_debian(repo: &Workspace, packages: &[&str]) -> Result<()> {
     if let Err(error) = apt_get(&["update", "-qq"], &[]) {
         eprintln!("warning: {error:#}; using the existing package lists");
     }
+
     if install(packages).is_ok() {
         return Ok(());
     }
@@ -181,6 +185,7 @@ fn install_from_conda_forge(repo: &Workspace, packages: &[&str]) -> Result<()> {
     if !is_on_path(repo, "micromamba") {
         return Ok(());
     }
+
     eprintln!(
         "installing in target/tools with micromamba: {}",
         packages.join(" ")
@@ -192,6 +197,7 @@ fn install_from_conda_forge(repo: &Workspace, packages: &[&str]) -> Result<()> {
     } else {
         "create"
     };
+
     let mut micromamba = repo.command("micromamba");
     micromamba
         .args([

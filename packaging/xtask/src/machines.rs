@@ -35,6 +35,7 @@ pub(crate) fn run(repo: &Workspace) -> Result<()> {
         .args(["-c", SCRIPT, "machines"])
         .arg(package)
         .arg(&machines);
+
     let status = script.status().context("failed to start sh")?;
     ensure!(
         status.success(),

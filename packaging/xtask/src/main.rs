@@ -94,6 +94,7 @@ fn bench(repo: &Workspace, arguments: &[String]) -> Result<()> {
     if needs_servers && !has_any(&["--etcd"]) {
         bench.arg("--etcd").arg(install::etcd(repo)?);
     }
+
     if needs_servers && !has_any(&["--kvorum"]) {
         let packaged = dist::build_binary(repo, &Architecture::of_host()?)?;
         bench.arg("--kvorum").arg(packaged);

@@ -48,5 +48,6 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     for (flag, scheme, port) in listeners {
         member.args([flag, &format!("{scheme}://127.0.0.1:{port}")]);
     }
+
     exec(&mut member)
 }

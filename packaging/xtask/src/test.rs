@@ -128,6 +128,7 @@ fn summarize(repo: &Workspace, results: &[(&str, Result<()>, Duration)]) -> Resu
             Err(error) => eprintln!("FAILED  {name} ({seconds} s): {error:#}"),
         }
     }
+
     for skip in String::from_utf8_lossy(&read(&repo.target(SKIP_LOG))?).lines() {
         eprintln!("SKIPPED {skip}");
     }
@@ -199,6 +200,7 @@ fn package(repo: &Workspace) -> Result<()> {
     if let Err(error) = architecture.install_toolchain(repo) {
         return skip(repo, "package", &format!("{error:#}"));
     }
+
     let binary = dist::build_unoptimized(repo, &architecture)?;
 
     if SYSTEMD_ANALYZE.is_installed(repo) {
@@ -214,6 +216,7 @@ fn cargo_deny(repo: &Workspace) -> Result<()> {
     if !CARGO_DENY.is_installed(repo) {
         return skip(repo, "cargo-deny", "it is not installed");
     }
+
     let deny = |verb: &str, arguments: &[&str]| {
         let config = [
             "deny",

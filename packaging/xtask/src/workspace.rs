@@ -79,6 +79,7 @@ impl Workspace {
                 command.env_remove(name);
             }
         }
+
         command
     }
 

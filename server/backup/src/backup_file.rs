@@ -95,6 +95,7 @@ impl BackupFile {
             }),
             _ => return None,
         };
+
         // Other spellings of a number or extension are other files.
         (file.to_string() == name).then_some(file)
     }
@@ -171,6 +172,7 @@ pub fn parse_time(text: &str) -> Result<i64, String> {
     if let Some(time) = zoned {
         return Ok(time.timestamp_millis());
     }
+
     let local = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
     let local = local
         .iter()
@@ -180,6 +182,7 @@ pub fn parse_time(text: &str) -> Result<i64, String> {
             day.and_hms_opt(0, 0, 0)
         })
         .ok_or("write a time as 2026-12-01 14:05, with a Z at its end if it is in UTC")?;
+
     // Of an hour that the clock showed twice, the first.
     let time = Local.from_local_datetime(&local).earliest();
     let time = time.ok_or("the clocks of this time zone skipped this time: choose another")?;
@@ -204,6 +207,7 @@ mod tests {
                 unix_ms: 0,
                 is_encrypted,
             };
+
             for file in [
                 BackupFile::Snapshot(snapshot),
                 BackupFile::Proof(snapshot),
@@ -211,12 +215,14 @@ mod tests {
             ] {
                 assert_eq!(BackupFile::parse(&file.to_string()), Some(file));
             }
+
             let name = BackupFile::Snapshot(snapshot).to_string();
             let end = if is_encrypted { "db.age" } else { "db" };
             assert_eq!(
                 name,
                 format!("snapshot-0000000000000000012-20261201T140500.250Z.{end}")
             );
+
             for other in [
                 &name.replace("000012", "12"),
                 &name.replace(".db", ".part"),
@@ -238,9 +244,11 @@ mod tests {
         ] {
             assert_eq!(parse_time(text), Ok(utc), "{text}");
         }
+
         assert_eq!(format_time(utc), "2026-12-01 14:05:00Z");
         let local = parse_time("2026-12-01 14:05").expect("a time");
         assert!((local - utc).abs() <= 14 * 3_600_000);
+
         for bad in [
             "",
             "14:05",

@@ -178,6 +178,7 @@ impl Catalog {
     pub fn newest_unix_ms(&self) -> i64 {
         let changes = self.changes.iter().map(|it| it.unix_ms);
         let snapshots = self.snapshots.iter().map(|it| it.unix_ms);
+
         // Such a file shows that no key had changed by then, unless it names a revision that is not archived.
         let archived = self.archived_to();
         let access = self
@@ -202,6 +203,7 @@ impl Catalog {
         let snapshot = self.snapshots.iter().rfind(is_early);
         let snapshot = *snapshot.ok_or(PlanError::TooEarly(*oldest))?;
         let known = self.newest_until(point);
+
         let is_reached = |(revision, unix_ms): (i64, i64)| match point {
             RestorePoint::Latest => false,
             RestorePoint::Revision(wanted) => revision >= wanted,
@@ -213,6 +215,7 @@ impl Catalog {
         if is_reached((end, end_ms)) {
             return Ok(RestorePlan { snapshot, changes });
         }
+
         // Something newer shows that there were more changes.
         let next_snapshot = self.snapshots.iter().find(|it| it.revision > end);
         let next_changes = self.changes.iter().find(|it| it.last > end);
@@ -263,6 +266,7 @@ impl Catalog {
         let mut chain = Vec::new();
         let mut end = snapshot.revision;
         let mut end_ms = snapshot.unix_ms;
+
         // They are sorted by their first revision.
         let mut next: Option<Changes> = None;
         for it in self.changes.iter().filter(|it| it.last > snapshot.revision) {
@@ -275,6 +279,7 @@ impl Catalog {
                 (end, end_ms) = (longest.last, longest.unix_ms);
                 chain.push(longest);
             }
+
             if it.first > end + 1 {
                 break;
             }
@@ -282,10 +287,12 @@ impl Catalog {
                 next = Some(*it);
             }
         }
+
         if let Some(longest) = next.filter(|_| !is_reached((end, end_ms))) {
             end = longest.last;
             chain.push(longest);
         }
+
         (chain, end)
     }
 
@@ -301,13 +308,16 @@ impl Catalog {
         let Some(&base) = old.filter(|it| self.proven.contains(it)).last() else {
             return Vec::new();
         };
+
         let old = self.snapshots.range(..base).copied();
         let old_proofs = self.proven.range(..base).copied();
         let changes = self.changes.iter().copied();
+
         // The last one before the base stays: it is valid until the next.
         let is_old = |it: &&Access| it.revision <= base.revision && it.unix_ms <= base.unix_ms;
         let mut access: Vec<Access> = self.access.iter().take_while(is_old).copied().collect();
         access.pop();
+
         old.map(BackupFile::Snapshot)
             .chain(access.into_iter().map(BackupFile::Access))
             .chain(old_proofs.map(BackupFile::Proof))
@@ -357,6 +367,7 @@ mod tests {
     #[test]
     fn the_shortest_way_to_a_moment_is_chosen() {
         use RestorePoint::{Latest, Revision, Time};
+
         let catalog = catalog(
             &[10, 30],
             &[(5, 12), (9, 14), (13, 20), (15, 18), (21, 31), (32, 40)],
@@ -373,6 +384,7 @@ mod tests {
         ] {
             assert_eq!(chosen(&catalog, point), Ok(expected), "{point:?}");
         }
+
         assert_eq!(catalog.archived_to(), 40);
         assert_eq!(
             chosen(&catalog, Time(9)),
@@ -386,6 +398,7 @@ mod tests {
     #[test]
     fn missing_changes_are_never_skipped() {
         use RestorePoint::{Latest, Revision, Time};
+
         let catalog = catalog(&[10, 30], &[(11, 14), (20, 33), (36, 40)]);
         let gap = |first, last| Err(PlanError::Gap { first, last });
         assert_eq!(chosen(&catalog, Time(14)), Ok((10, vec![11])));
@@ -393,6 +406,7 @@ mod tests {
         assert_eq!(chosen(&catalog, Revision(25)), gap(15, 19));
         assert_eq!(chosen(&catalog, Revision(33)), Ok((30, vec![20])));
         assert_eq!(chosen(&catalog, Latest), gap(34, 35));
+
         // They are archived later if the store still has them, even those before a snapshot.
         let missing = [0, 14, 16, 20, 34, 40].map(|after| catalog.first_missing(after));
         assert_eq!(missing, [15, 15, 17, 34, 35, 41].map(Some));
@@ -407,6 +421,7 @@ mod tests {
             unix_ms: 1000,
             is_encrypted: false,
         }));
+
         let plan = chosen(&catalog, RestorePoint::Time(35));
         assert_eq!(plan, Ok((10, vec![11, 21, 26, 31])));
         let ahead = Snapshot {
@@ -416,6 +431,7 @@ mod tests {
         catalog.add(BackupFile::Snapshot(ahead));
         catalog.add(BackupFile::Proof(ahead));
         assert!(catalog.is_snapshot_due(40, 100, 0));
+
         catalog.add(BackupFile::Proof(snapshot(10)));
         assert!(!catalog.is_snapshot_due(40, 100, 0));
         assert!(
@@ -434,6 +450,7 @@ mod tests {
         for file in catalog.expired(25, 99) {
             catalog.remove(file);
         }
+
         assert_eq!(
             chosen(&catalog, RestorePoint::Time(25)),
             Ok((20, vec![16, 22]))

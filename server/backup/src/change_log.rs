@@ -87,6 +87,7 @@ impl ChangeLog {
         file.put_slice(MAGIC);
         file.put_u32(0);
         body.encode_raw(&mut file);
+
         let checksum = crc32c::crc32c(&file[HEADER_BYTES..]);
         file[MAGIC.len()..HEADER_BYTES].copy_from_slice(&checksum.to_be_bytes());
         file.freeze()
@@ -102,6 +103,7 @@ impl ChangeLog {
         if crc32c::crc32c(body) != u32::from_be_bytes(*checksum) {
             return Err(ChangeLogError::Damaged);
         }
+
         let body = Body::decode(file.slice(HEADER_BYTES..)).map_err(|_| ChangeLogError::Damaged)?;
         let mut records: Vec<Record> = Vec::with_capacity(body.changes.len());
         for change in body.changes {
@@ -121,10 +123,12 @@ impl ChangeLog {
                 kv: change.kv,
             });
         }
+
         let ends = [records.first(), records.last()].map(|it| it.map(|it| it.revision.main));
         if ends != [Some(expected.first), Some(expected.last)] {
             return Err(ChangeLogError::Misnamed);
         }
+
         Ok(Self {
             marks: body.marks,
             leases: body.leases,
@@ -161,6 +165,7 @@ mod tests {
             }],
             records: vec![record(5, 0, b"a"), record(6, 0, b"b"), record(6, 1, b"c")],
         };
+
         let name = Changes {
             first: 5,
             last: 6,
@@ -175,6 +180,7 @@ mod tests {
         let (log, name) = log();
         let file = log.encode();
         assert_eq!(ChangeLog::decode(&file, name), Ok(log));
+
         for at in 0..file.len() {
             assert!(
                 ChangeLog::decode(&file.slice(..at), name).is_err(),
@@ -189,6 +195,7 @@ mod tests {
                 );
             }
         }
+
         let other = Changes { last: 7, ..name };
         assert_eq!(
             ChangeLog::decode(&file, other),

@@ -123,6 +123,7 @@ impl Chunks {
             .open_in_place(nonce, Aad::empty(), &mut chunk)?
             .len();
         chunk.truncate(length);
+
         if is_empty {
             Err(Unspecified)
         } else {
@@ -236,6 +237,7 @@ impl<'a> Decryptor<'a> {
         if let Some(chunks) = &mut self.chunks {
             return open(chunks, file);
         }
+
         self.begin.extend_from_slice(file);
         let Some((header, rest)) = Header::split(&self.begin)? else {
             return Ok(Bytes::new());
@@ -243,6 +245,7 @@ impl<'a> Decryptor<'a> {
         let Some((salt, rest)) = rest.split_at_checked(SALT_BYTES) else {
             return Ok(Bytes::new());
         };
+
         let key = header.open(self.keys)?;
         let mut chunks = Chunks::new(&key, salt)?;
         let content = open(&mut chunks, rest);

@@ -99,6 +99,7 @@ fn roots() -> Result<RootCertStore, S3ConnectError> {
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         return Ok(roots);
     };
+
     let path = PathBuf::from(path);
     let invalid = |reason: String| S3ConnectError::CaFile {
         path: path.clone(),
@@ -111,6 +112,7 @@ fn roots() -> Result<RootCertStore, S3ConnectError> {
             .map_err(|error| invalid(error.to_string()))?
             .map_err(|error| invalid(error.to_string()))?;
     }
+
     if roots.is_empty() {
         Err(invalid("it has no certificate in PEM format".to_owned()))
     } else {
@@ -204,6 +206,7 @@ impl S3Client {
         if !is_tls {
             return start(socket).await;
         }
+
         let name = ServerName::try_from(host.to_owned()).map_err(unreachable)?;
         let connected = self.0.connect(name, socket).await;
         start(connected.map_err(|error| S3ConnectError::from_handshake(host, error))?).await

@@ -105,6 +105,7 @@ fn describe(error: &object_store::Error) -> String {
     {
         return error.to_string();
     }
+
     let text = error.to_string();
     let message = text.split_once("<Message>").map(|(_, rest)| rest);
     let message = message.and_then(|rest| rest.split_once("</Message>"));
@@ -135,11 +136,13 @@ impl BackupTarget {
             shown: shown.clone(),
             source,
         };
+
         if let Some(place) = location.strip_prefix(S3) {
             let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
             if bucket.is_empty() {
                 return Err(TargetError::NoBucket(location.to_owned()));
             }
+
             let retry = RetryConfig {
                 max_retries: 2,
                 retry_timeout: Duration::from_secs(20),
@@ -158,6 +161,7 @@ impl BackupTarget {
                 shown,
             });
         }
+
         let directory = fs::canonicalize(location).map_err(|source| TargetError::Directory {
             dir: location.into(),
             source,
@@ -320,6 +324,7 @@ impl BackupTarget {
             let opened = decrypt(&content, keys);
             content = opened.map_err(|source| self.not_opened(name, source))?;
         }
+
         ChangeLog::decode(&content, file).map_err(|source| TargetError::Changes {
             shown: self.shown(name),
             source,
@@ -372,6 +377,7 @@ impl BackupTarget {
                 is_copy: false,
             });
         }
+
         let mut decryptor = file.is_encrypted().then(|| Decryptor::new(keys));
         let not_opened = |source| self.not_opened(file, source);
         let mut content = found.into_stream();
@@ -385,6 +391,7 @@ impl BackupTarget {
         };
         let mut options = tokio::fs::OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
+
         let mut out = options.open(&copy.path).await.map_err(unwritten)?;
         while let Some(mut part) = content.try_next().await.map_err(failed)? {
             if let Some(decryptor) = &mut decryptor {
@@ -392,10 +399,12 @@ impl BackupTarget {
             }
             out.write_all(&part).await.map_err(unwritten)?;
         }
+
         if let Some(decryptor) = decryptor {
             let last = decryptor.finish().map_err(not_opened)?;
             out.write_all(&last).await.map_err(unwritten)?;
         }
+
         out.flush().await.map_err(unwritten)?;
         Ok(copy)
     }

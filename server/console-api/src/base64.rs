@@ -31,6 +31,7 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
         for &digit in group {
             bits = bits << 6 | u32::from(sextet(digit)?);
         }
+
         match group.len() {
             4 => bytes.extend([(bits >> 16) as u8, (bits >> 8) as u8, bits as u8]),
             3 if bits.trailing_zeros() >= 2 => {
@@ -40,6 +41,7 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
             _ => return None,
         }
     }
+
     Some(bytes)
 }
 
@@ -56,6 +58,7 @@ fn digits(bytes: &[u8], alphabet: &[u8; 64]) -> String {
             ));
         }
     }
+
     text
 }
 

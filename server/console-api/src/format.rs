@@ -29,15 +29,18 @@ pub fn signed(n: i64) -> String {
 #[must_use]
 pub fn bytes(n: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
+
     if n < 1024 {
         return format!("{n} B");
     }
+
     let mut scaled = n as f64 / 1024.0;
     let mut unit = 0;
     while scaled >= 1023.95 && unit + 1 < UNITS.len() {
         scaled /= 1024.0;
         unit += 1;
     }
+
     let decimals = if scaled < 10.0 { 2 } else { 1 };
     let text = format!("{scaled:.decimals$}");
     let text = if text.contains('.') {
@@ -122,6 +125,7 @@ pub fn rough_duration(seconds: u64) -> String {
         (3600, "hours"),
         (60, "minutes"),
     ];
+
     let fits = |(unit_s, _): &(u64, &str)| seconds >= unit_s + unit_s / 2;
     match UNITS.into_iter().find(fits) {
         Some((unit_s, unit)) => format!("{} {unit}", (seconds + unit_s / 2) / unit_s),
@@ -154,6 +158,7 @@ pub fn civil(days: i64) -> (i64, i64, i64) {
     let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let shifted = (5 * day_of_year + 2) / 153;
     let day = day_of_year - (153 * shifted + 2) / 5 + 1;
+
     let month = if shifted < 10 {
         shifted + 3
     } else {

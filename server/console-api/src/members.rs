@@ -89,9 +89,11 @@ impl MemberAction {
                 start_again(&overview.members)
             ));
         }
+
         if overview.raft.leader_id.is_empty() {
             return Some("The voters are electing a leader: wait a moment.".to_owned());
         }
+
         match self {
             Self::Remove => removal_obstacle(overview, member, quorum),
             Self::Lead | Self::Promote if member.name.is_empty() => Some(format!(
@@ -175,6 +177,7 @@ fn removal_obstacle(overview: &Overview, member: &MemberStatus, now: Quorum) -> 
             start_again(&overview.members)
         ));
     }
+
     member.is_self.then(|| {
         format!("This console runs on {name}: remove it in the console of another member.")
     })
@@ -294,6 +297,7 @@ mod tests {
             "2 voters, and all answer. The new member has no vote until it has caught up; then there are 3 voters and 2 \
              must answer: one failure is tolerated."
         );
+
         let odd = describe_addition(&cluster("abc").members);
         assert!(odd.ends_with("one failure is tolerated. An odd number of voters tolerates more: add another one soon."));
         let three = cluster("abC");
@@ -310,6 +314,7 @@ mod tests {
     #[test]
     fn an_impossible_change_says_what_to_do() {
         use MemberAction::{Lead, Promote, Remove};
+
         for (members, action, name, part) in [
             ("abc", Remove, "b", None),
             ("abC", Remove, "c", None),
@@ -333,6 +338,7 @@ mod tests {
                 _ => assert_eq!(obstacle.as_deref(), part, "{members}: {action:?} {name}"),
             }
         }
+
         let mut overview = cluster("abx");
         for (behind, expected) in [
             (100, None),
@@ -345,6 +351,7 @@ mod tests {
             let obstacle = Promote.find_obstacle(&overview, find(&overview, "x"));
             assert_eq!(obstacle.as_deref(), expected);
         }
+
         overview.raft.leader_id.clear();
         let obstacle = Remove.find_obstacle(&overview, find(&overview, "b"));
         assert!(obstacle.is_some_and(|text| text.contains("electing")));

@@ -56,6 +56,7 @@ fn an_event_reads_back_as_written() {
         }],
         ..Overview::default()
     };
+
     let sample = MetricsSample {
         sync: Some(LatencyQuantiles {
             p50_ms: 0.5,
@@ -63,6 +64,7 @@ fn an_event_reads_back_as_written() {
         }),
         ..MetricsSample::default()
     };
+
     for event in [
         OverviewEvent::Full {
             overview: overview.clone(),

@@ -50,6 +50,7 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
     for name in ["theme.js", "icon.svg"] {
         files.push((name.to_owned(), fs::read(assets.join(name))?));
     }
+
     let mut pages = Vec::new();
     for entry in fs::read_dir(assets.join("manual"))? {
         let path = entry?.path();
@@ -63,6 +64,7 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
             None => files.push((name, fs::read(&path)?)),
         }
     }
+
     let place = |page: &Page| {
         ORDER
             .iter()
@@ -70,6 +72,7 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
             .unwrap_or(ORDER.len())
     };
     pages.sort_by(|a, b| (place(a), &a.name).cmp(&(place(b), &b.name)));
+
     // Images that no page shows are for the README only.
     files.retain(|(name, _)| {
         !name.ends_with(".png")
@@ -77,16 +80,19 @@ pub(crate) fn files(assets: &Path) -> io::Result<Vec<(String, Vec<u8>)>> {
                 .iter()
                 .any(|page| page.body.contains(&format!("/manual/{name}")))
     });
+
     for at in 0..pages.len() {
         files.push((
             format!("{}.html", pages[at].name),
             fill(&template, &pages, at, ""),
         ));
     }
+
     if !pages.is_empty() {
         let notice = "<p class=\"notice\" role=\"alert\">The manual has no such page. These are its pages:</p>";
         files.push(("404.html".to_owned(), fill(&template, &pages, 0, notice)));
     }
+
     files.sort();
     Ok(files)
 }
@@ -110,11 +116,13 @@ fn fill(template: &str, pages: &[Page], at: usize, notice: &str) -> Vec<u8> {
             address(&format!("{}.md", other.name))
         )
     };
+
     let item = |link: String| format!("<li>{link}</li>\n");
     let section = |(id, text): &(String, String)| item(format!("<a href=\"#{id}\">{text}</a>"));
     let next = pages
         .get(at + 1)
         .map(|next| format!("<p class=\"next\">Next: {}</p>", link(next)));
+
     template
         .replace("{title}", &page.title)
         .replace(
@@ -141,6 +149,7 @@ fn render(name: &str, markdown: &str) -> Page {
         .collect::<Vec<_>>();
     let mut body = String::with_capacity(markdown.len() * 2);
     html::push_html(&mut body, events.into_iter());
+
     Page {
         name: name.to_owned(),
         title: if renderer.title.is_empty() {
@@ -222,6 +231,7 @@ impl<'a> Renderer<'a> {
             heading.push(event);
             return Vec::new();
         }
+
         vec![self.table.convert(event)]
     }
 
@@ -235,6 +245,7 @@ impl<'a> Renderer<'a> {
             2 => self.sections.push((id.clone(), shown)),
             _ => {}
         }
+
         let open = match level {
             1 => format!("<h1 id=\"{id}\">"),
             _ => format!("<h{level} id=\"{id}\"><a href=\"#{id}\">"),
@@ -244,6 +255,7 @@ impl<'a> Renderer<'a> {
         } else {
             format!("</a></h{level}>\n")
         };
+
         let mut all = vec![Event::Html(open.into())];
         all.extend(events);
         all.push(Event::Html(close.into()));
@@ -261,6 +273,7 @@ impl<'a> Renderer<'a> {
             .collect();
         let uses = self.ids.entry(id.clone()).or_default();
         *uses += 1;
+
         match *uses {
             1 => id,
             uses => format!("{id}-{}", uses - 1),
@@ -324,6 +337,7 @@ impl Table {
             self.labels.push(String::new());
             return format!("<th scope=\"col\"{class}>");
         }
+
         // Two columns explain each other.
         let label = self
             .labels

@@ -191,11 +191,13 @@ fn ask(data_dir: &Path, request: &SocketRequest) -> Result<SocketResponse, Admin
     })?;
     socket.set_read_timeout(Some(PATIENCE))?;
     socket.set_write_timeout(Some(PATIENCE))?;
+
     let mut line = serde_json::to_string(request).map_err(io::Error::other)?;
     line.push('\n');
     socket.write_all(line.as_bytes())?;
     let mut answer = String::new();
     BufReader::new(socket).read_line(&mut answer)?;
+
     match serde_json::from_str(&answer).map_err(io::Error::other)? {
         SocketResponse::Refused(why) => Err(AdminSocketError::Refused(why)),
         response => Ok(response),
@@ -290,6 +292,7 @@ impl AdminSocket {
         } else {
             SocketResponse::Refused("only root and the user of the member may connect".into())
         };
+
         let mut line = serde_json::to_string(&response).map_err(io::Error::other)?;
         line.push('\n');
         write.write_all(line.as_bytes()).await
@@ -309,6 +312,7 @@ impl AdminSocket {
             None => missing_backups(members).await,
             saved => saved,
         };
+
         let mut overview = reader.overview();
         overview.notices.extend(notices_of_peers(&notices));
         let health = assess_health(&overview, &reader.recent_samples());
@@ -326,6 +330,7 @@ impl AdminSocket {
             return refused("this member has no console with a login: start it with --listen-console-url and --console-login \
                             required".into());
         };
+
         let user = match request {
             SocketRequest::LoginLink { user } => user,
             _ => match self.handle.end_console_sessions(BY).await {
@@ -365,6 +370,7 @@ async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
     let mut settings = answers.iter().filter_map(MemberReport::report).flatten();
     let place = settings.find_map(|it| it.value.as_ref().filter(|_| it.name == BACKUP_SETTING))?;
     let problem = "no running member saves them: set backup-to on all members, and check the name in backup-member";
+
     Some(BackupReport {
         place: place.clone(),
         is_old: true,

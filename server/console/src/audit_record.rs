@@ -72,9 +72,11 @@ pub(crate) async fn record_event<T, E: Display>(
         ..event
     };
     let what = event.what.clone();
+
     let detail = event.detail.clone();
     if let Err(error) = gate.note(event).await {
         tracing::warn!(%error, what, detail, user, "an event could not be recorded");
     }
+
     Ok(())
 }

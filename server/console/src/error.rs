@@ -49,6 +49,7 @@ impl ApiError {
         if let Some((name, value)) = self.header {
             headers.insert(name, value);
         }
+
         response
     }
 }

@@ -85,9 +85,11 @@ async fn send(router: &Router, method: &str, path: &str, headers: &[(&str, &str)
     if !headers.iter().any(|(name, _)| *name == "host") {
         request = request.header("host", "localhost:2382");
     }
+
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
+
     let request = request.body(Body::empty()).expect("a valid request");
     let response = router
         .clone()
@@ -101,6 +103,7 @@ async fn send(router: &Router, method: &str, path: &str, headers: &[(&str, &str)
         .expect("a body in memory")
         .to_bytes()
         .to_vec();
+
     Answer {
         status: parts.status,
         headers: parts.headers,
@@ -155,6 +158,7 @@ async fn a_prefix_is_listed_as_folders_and_keys() {
         (vec!["app/".into(), "zoo/".into()], vec!["motd".into()])
     );
     assert_eq!((listing.folders[0].count, listing.count), (4, 6));
+
     let inside: KeyListing = get("/admin/v1/keys?delimiter=/&prefix=app/").await;
     assert_eq!(
         names(&inside),
@@ -170,6 +174,7 @@ async fn a_listing_says_whether_its_count_is_all() {
     let exact: serde_json::Value = get("/admin/v1/keys?delimiter=/").await;
     assert_eq!(exact["count"], 6);
     assert_eq!(exact["count_capped"], false);
+
     let memory = InMemoryStore::with_some_keys().counting_up_to(3);
     let answer = ask(&console_over(memory), "/admin/v1/keys?delimiter=/", &[]).await;
     let capped: serde_json::Value = answer.json();
@@ -201,11 +206,13 @@ async fn pages_follow_each_other_without_gap_or_repetition() {
         let Some(cursor) = listing.next_cursor else {
             break;
         };
+
         query = format!(
             "/admin/v1/keys?limit=2&revision={}&cursor={cursor}",
             listing.revision
         );
     }
+
     assert_eq!(
         seen,
         [
@@ -239,6 +246,7 @@ async fn a_key_is_shown_with_its_metadata() {
         ),
         (2, 2, 8)
     );
+
     let old: KeyDetail = get(&format!("/admin/v1/key?key64={key}&revision=3")).await;
     assert_eq!(old.value.text.as_deref(), Some("first"));
 }
@@ -251,10 +259,12 @@ async fn a_large_value_is_cut_says_so_and_can_be_downloaded() {
     let view = ask(&console, "/admin/v1/key?key=large", &[]).await;
     let view: KeyDetail = view.json();
     assert!(view.value_cut);
+
     let file = ask(&console, "/admin/v1/key/value?key=large", &[]).await;
     assert_eq!(file.body.len(), 1 << 20);
     let missing = ask(&console, "/admin/v1/key/value?key=none", &[]).await;
     assert_eq!(missing.status, StatusCode::NOT_FOUND);
+
     assert_eq!(
         (view.row.value_bytes, view.value.bytes().len()),
         (1 << 20, 256 << 10)
@@ -267,6 +277,7 @@ async fn the_past_of_a_key_includes_its_deletions() {
     memory.put(b"k", b"1");
     memory.delete(b"k");
     memory.put(b"k", b"2");
+
     let key = base64::encode_url(b"k");
     let past: KeyHistory = ask(
         &console_over(memory),
@@ -334,6 +345,7 @@ async fn without_a_login_only_reading_is_offered() {
             .message
             .contains("--console-login")
     );
+
     for path in ["/admin/v1/keys", "/admin/v1/key/history", "/", "/keys"] {
         for method in ["POST", "PUT", "DELETE"] {
             let answer = send(&console(), method, path, &[]).await;
@@ -389,6 +401,7 @@ async fn another_sites_page_gets_nothing() {
         let answer = ask(&console, "/admin/v1/overview", &[("sec-fetch-site", site)]).await;
         assert_eq!(answer.status == StatusCode::OK, allowed, "{site}");
     }
+
     // A link on another site may open the page itself.
     assert_eq!(
         ask(&console, "/", &[("sec-fetch-site", "cross-site")])
@@ -434,6 +447,7 @@ async fn the_page_stands_at_every_address_of_the_app() {
         assert_eq!(answer.header("content-type"), "text/html; charset=utf-8");
         assert_eq!(answer.header("cache-control"), "no-cache");
     }
+
     assert_eq!(
         ask(&console, "/missing.js", &[]).await.status,
         StatusCode::NOT_FOUND
@@ -450,6 +464,7 @@ async fn an_unchanged_page_is_not_sent_again() {
         (StatusCode::NOT_MODIFIED, 0)
     );
     assert_eq!(again.header("etag"), tag);
+
     let changed = ask(&console, "/", &[("if-none-match", "\"0000\"")]).await;
     assert_eq!(changed.status, StatusCode::OK);
 }
@@ -473,8 +488,10 @@ async fn next_event(
             if let Some(pair) = id.zip(event) {
                 return Some(pair);
             }
+
             continue;
         }
+
         let chunk = body.next().await?.expect("a body in memory");
         rest.push_str(std::str::from_utf8(&chunk).expect("events are text"));
     }
@@ -506,6 +523,7 @@ async fn the_stream_starts_with_the_state_and_goes_on_with_samples() {
     let OverviewEvent::Full { overview, samples } = state else {
         panic!("{state:?}")
     };
+
     assert_eq!((overview.now.store.keys, samples.len()), (6, 1));
     let (second, next) = next_event(&mut body, &mut rest)
         .await
@@ -523,12 +541,14 @@ async fn a_change_of_the_slow_part_travels_whole() {
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
     term.store(7, std::sync::atomic::Ordering::Relaxed);
+
     let (_, event) = next_event(&mut body, &mut rest)
         .await
         .expect("the stream is open");
     let OverviewEvent::Update { overview, .. } = event else {
         panic!("{event:?}")
     };
+
     assert_eq!(overview.raft.term, 7);
 }
 
@@ -539,12 +559,14 @@ async fn a_tab_that_fell_behind_starts_over() {
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+
     let (_, event) = next_event(&mut body, &mut rest)
         .await
         .expect("the stream is open");
     let OverviewEvent::Full { samples, .. } = event else {
         panic!("{event:?}")
     };
+
     assert!(samples.len() >= 60);
 }
 
@@ -582,10 +604,12 @@ async fn a_member_that_does_not_answer_is_named_and_the_others_are_shown() {
     let leaders: Vec<LeaderChange> = ask(&console, "/admin/v1/leaders", &[]).await.json();
     let silent = LeaderChangeCause::Silent { silent_ms: 1200 };
     assert_eq!(leaders[0].cause, silent);
+
     let disks: Vec<MemberReport<DiskReport>> = ask(&console, "/admin/v1/disk", &[]).await.json();
     let missing = MemberAnswer::Missing("it does not answer".into());
     assert_eq!(disks[1].member_name, "b");
     assert_eq!(disks[1].answer, missing);
+
     for span in ["", "?span_s=0", "?span_s=9999999", "?span_s=x"] {
         let answer = ask(&console, &format!("/admin/v1/history{span}"), &[]).await;
         assert_eq!(answer.status, StatusCode::BAD_REQUEST, "{span}");

@@ -67,6 +67,7 @@ impl AlarmStore {
             }
             _ => Vec::new(),
         };
+
         pb::AlarmResponse {
             header: None,
             alarms,

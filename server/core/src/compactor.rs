@@ -63,6 +63,7 @@ impl Compactor {
         if now_ms < self.next_poll_ms {
             return None;
         }
+
         self.next_poll_ms = now_ms + self.poll_interval_ms();
         match self.retention {
             Retention::Period(period_ms) => {
@@ -100,6 +101,7 @@ impl Compactor {
         if waited_ms < wait_ms || oldest == self.last_revision {
             return None;
         }
+
         self.has_compacted = true;
         Some(oldest)
     }
@@ -167,6 +169,7 @@ mod tests {
                     }
                 }
             }
+
             compacted
         }
     }
@@ -233,10 +236,12 @@ mod tests {
         assert_eq!(test_store.poll_times(8, 1), []);
         assert_eq!(test_store.poll_times(2, 1), [(50, 1)]);
         assert_eq!(test_store.poll_times(2, 100), [(55, 101), (60, 201)]);
+
         // No new revisions, no compaction.
         assert_eq!(test_store.poll_times(3, 0), []);
         test_store.is_leader = false;
         assert_eq!(test_store.poll_times(3, 7), []);
+
         test_store.is_leader = true;
         assert_eq!(test_store.poll_times(1, 0), [(95, 222)]);
     }

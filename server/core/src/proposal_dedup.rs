@@ -45,6 +45,7 @@ impl ProposalSessions {
             session.floor = proposal_id.floor;
             session.applied = session.applied.split_off(&proposal_id.floor);
         }
+
         let is_new =
             proposal_id.sequence >= session.floor && session.applied.insert(proposal_id.sequence);
         is_new || mutants::on(Mutant::DuplicatedProposal)
@@ -55,6 +56,7 @@ impl ProposalSessions {
         if self.changed.is_empty() {
             return Vec::new();
         }
+
         let mut changes = Vec::new();
         while self.sessions.len() > SESSIONS_MAX {
             let oldest = self
@@ -67,11 +69,13 @@ impl ProposalSessions {
             self.sessions.remove(&id);
             changes.push(MetadataWrite::MetaDelete(meta_key(id)));
         }
+
         for id in std::mem::take(&mut self.changed) {
             if let Some(session) = self.sessions.get(&id) {
                 changes.push(MetadataWrite::MetaPut(meta_key(id), session.encode()));
             }
         }
+
         changes
     }
 
@@ -80,12 +84,14 @@ impl ProposalSessions {
         let Some(id) = key.strip_prefix(META_SESSION) else {
             return false;
         };
+
         if let (Ok(id), Some(session)) = (
             u64::from_str_radix(id, 16),
             ProposalSession::decode(value.clone()),
         ) {
             self.sessions.insert(id, session);
         }
+
         true
     }
 }
@@ -103,12 +109,14 @@ impl ProposalSession {
         if from.len() < 16 || !from.len().is_multiple_of(8) {
             return None;
         }
+
         let floor = from.get_u64();
         let touched = from.get_u64();
         let mut applied = BTreeSet::new();
         while from.has_remaining() {
             applied.insert(from.get_u64());
         }
+
         Some(Self {
             floor,
             applied,
@@ -145,6 +153,7 @@ mod tests {
         for sequence in [4, 7, 9] {
             assert!(sessions.record(&stamp(sequence, 3), 20));
         }
+
         let mut restored = ProposalSessions::default();
         for change in sessions.take_changes() {
             let MetadataWrite::MetaPut(key, value) = change else {
@@ -152,6 +161,7 @@ mod tests {
             };
             assert!(restored.restore(&key, &value));
         }
+
         assert!(!restored.record(&stamp(7, 3), 21));
         assert!(restored.record(&stamp(5, 3), 21));
     }
@@ -167,6 +177,7 @@ mod tests {
             };
             assert!(sessions.record(&proposal_id, 100 + id));
         }
+
         let changes = sessions.take_changes();
         assert!(changes.contains(&MetadataWrite::MetaDelete(meta_key(0))));
         assert_eq!(changes.len(), 1 + SESSIONS_MAX);

@@ -220,11 +220,13 @@ impl StateMachine {
             },
             None => Ok(CommandResult::Done),
         };
+
         let result = match result {
             Ok(response) => Ok(response),
             Err(ReadError::Rejected(e)) => Err(e),
             Err(ReadError::Backend(e)) => return Err(e),
         };
+
         Ok(ApplyResult {
             request_id: RequestId(command.request_id),
             revision: store.current(),
@@ -256,10 +258,12 @@ impl StateMachine {
         if guarded && self.alarms.is_raised(pb::AlarmType::Corrupt) {
             return Err(Error::Corrupt);
         }
+
         let cost = cost(op);
         if cost > 0 && self.alarms.is_raised(pb::AlarmType::Nospace) {
             return Err(Error::NoSpace);
         }
+
         let by_console = |caller: &kvorumpb::AuthInfo| caller.by_console;
         if command
             .caller
@@ -269,6 +273,7 @@ impl StateMachine {
             let auth_info = AuthInfo::from_wire(command.caller.as_ref());
             self.authorize(&auth_info, &required_permissions::command(op))?;
         }
+
         Ok(match cost {
             0 => Ok(()),
             cost => self.check_quota(store, cost),
@@ -440,6 +445,7 @@ impl StateMachine {
         if let Some((user, hash)) = password.filter(|_| result.is_ok()) {
             effects.auth = AuthStore::set_password(&mut self.auth, user, hash, &mut writes);
         }
+
         writes
             .into_iter()
             .for_each(|write| store.add_metadata_write(write));
@@ -512,6 +518,7 @@ impl StateMachine {
         for (id, lease) in &restored.leases {
             self.lessor.restore(*id, lease);
         }
+
         let mut auth = AuthStore::default();
         for (key, value) in &restored.meta {
             if key == META_CLUSTER_VERSION {
@@ -529,6 +536,7 @@ impl StateMachine {
                 self.alarms.restore(key);
             }
         }
+
         auth.finish_restore();
         self.auth = Arc::new(auth);
         self.update_removed_members();
@@ -586,6 +594,7 @@ fn compact(
     if r.revision > store.current() {
         return Err(Error::FutureRevision.into());
     }
+
     store.schedule_compaction(r.revision);
     effects.compacted = Some(r.revision);
     Ok(CommandResult::Compaction(pb::CompactionResponse {

@@ -117,6 +117,7 @@ pub(crate) fn like_etcdctl(command: Command) -> Command {
                 arg
             };
             let is_on = arg.get_default_values() == ["true"];
+
             match arg.get_action() {
                 ArgAction::Set | ArgAction::SetTrue
                     if is_on || matches!(arg.get_action(), ArgAction::SetTrue) =>
@@ -172,6 +173,7 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
             )));
         }
     }
+
     if matches.get_flag("debug") {
         for (id, variable) in known.iter().filter(|(id, _)| *id != "password") {
             let values = matches.get_raw(id).into_iter().flatten();
@@ -179,6 +181,7 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
             eprintln!("{variable}={}", values.join(","));
         }
     }
+
     for (name, _) in env::vars_os() {
         let name = name.to_string_lossy();
         let is_known = known.iter().any(|(_, known)| *known == name)
@@ -187,6 +190,7 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
             eprintln!("Warning: no option has the variable {name}");
         }
     }
+
     Ok(())
 }
 

@@ -100,6 +100,7 @@ impl Session {
                 "--endpoints: give the URL of a running member",
             ));
         }
+
         Ok(found
             .into_iter()
             .map(|found| self.with_options(found))
@@ -177,6 +178,7 @@ impl Session {
                 Err(error) => unreachable.push(error),
             }
         }
+
         Err(Failure::error(unreachable.join("; ")))
     }
 }
@@ -270,6 +272,7 @@ impl Client {
         let Some((name, password)) = user.filter(|(_, password)| !password.is_empty()) else {
             return Ok(self);
         };
+
         let request = AuthenticateRequest { name, password };
         let answer = self.limited(self.auth().authenticate(request)).await;
         match answer.map_err(|failure| failure.with_code(BAD_CONNECTION))? {

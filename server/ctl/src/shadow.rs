@@ -68,6 +68,7 @@ impl Shadow {
                 "--cut-over needs the command that moves the clients, after `--`",
             ));
         }
+
         // Leases of the target must not end while the source does not answer.
         tokio::select! {
             result = self.copy(&clusters) => result,
@@ -80,6 +81,7 @@ impl Shadow {
         let source = clusters.source().await?;
         let target = clusters.target().await?;
         check_different(&source, &target).await?;
+
         let mut lock = WriteLock::acquire(&target).await?;
         let copied = tokio::select! {
             copied = self.copy_alone(source, target, &mut lock, clusters) => copied,
@@ -89,6 +91,7 @@ impl Shadow {
         if let Ok(target) = clusters.target().await {
             lock.release(&target).await;
         }
+
         copied
     }
 
@@ -118,6 +121,7 @@ impl Shadow {
                 Err(other) => return Err(other.into()),
             };
             eprintln!("Warning: {told}; copying goes on as soon as both clusters answer");
+
             // No transaction may arrive on the old connection any more.
             drop((target, copy));
             copy = loop {
@@ -153,8 +157,10 @@ impl Shadow {
         };
         let mut leases = every(LEASE_INTERVAL);
         let mut reports = every(REPORT_INTERVAL);
+
         // A period of 0 is none for tokio.
         let mut comparisons = every(self.compare_interval.max(Duration::from_millis(1)));
+
         // Copying goes on during a comparison. There is one at most.
         let mut comparison = FuturesUnordered::new();
         let mut compared = copy.revision;

@@ -177,6 +177,7 @@ async fn run(
         next_changes: Instant::now() + CHANGES_INTERVAL,
         next_name_check: Instant::now() + FIRST_NAME_CHECK,
     };
+
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -186,6 +187,7 @@ async fn run(
             Some(()) = stopping.recv() => break,
         }
     }
+
     if stopping.recv().await.is_some() {
         task.finish().await;
     }
@@ -247,6 +249,7 @@ impl BackupTask {
             self.target_backoff = Backoff::new();
             self.handle.keep_changes(i64::from(is_responsible));
         }
+
         match self.pause_reason() {
             Some(reason) => self.report_pause(reason).await,
             None if self.paused_listing.take().is_some() => {
@@ -254,6 +257,7 @@ impl BackupTask {
             }
             None => {}
         }
+
         if !is_responsible {
             self.archive.follow(self.handle.time().now_ms);
             self.check_name().await;
@@ -265,6 +269,7 @@ impl BackupTask {
                 return;
             }
         }
+
         self.target
             .take_if(|target| target.listed.elapsed() > LISTING_INTERVAL);
         if self.target.is_none() && self.target_backoff.is_over() {
@@ -274,6 +279,7 @@ impl BackupTask {
                 Err(error) => debug!(%error, "the backups wait for the cluster"),
             }
         }
+
         if is_responsible {
             let compacted = self.handle.status().compact_revision;
             let is_awaited = self.can_keep && self.archive.next() <= compacted;
@@ -281,6 +287,7 @@ impl BackupTask {
                 self.next_changes = Instant::now() + CHANGES_INTERVAL;
                 self.archive_changes().await;
             }
+
             let needed_from = if self.can_keep {
                 self.archive.next()
             } else {
@@ -288,6 +295,7 @@ impl BackupTask {
             };
             self.handle.keep_changes(needed_from);
         }
+
         self.send_spooled().await;
         if is_responsible {
             self.save_access(false).await;
@@ -321,6 +329,7 @@ impl BackupTask {
         if Instant::now() < self.next_name_check {
             return;
         }
+
         self.next_name_check = Instant::now() + NAME_CHECK_INTERVAL;
         let found = self.handle.member_list(&AuthInfo::internal(), false).await;
         if found.is_ok_and(|list| list.iter().all(|member| member.name != *name)) {
@@ -393,6 +402,7 @@ impl BackupTask {
             let folder = folder.map_err(|error| error.to_string())?;
             let present = folder.check_present().await;
             present.map_err(|error| error.to_string())?;
+
             let catalog = folder.list().await.map_err(|error| error.to_string())?;
             let listed = Instant::now();
             Ok::<_, String>(OpenTarget {
@@ -401,6 +411,7 @@ impl BackupTask {
                 listed,
             })
         };
+
         let opened = match tokio::time::timeout(FILE_TIMEOUT, opening).await {
             Ok(Ok(opened)) => opened,
             Ok(Err(error)) => return self.target_failed(BackupStep::Connect, &error),
@@ -415,6 +426,7 @@ impl BackupTask {
             );
             return self.target_failed(BackupStep::Connect, &error);
         }
+
         if self.was_responsible {
             let mut files = opened.catalog.clone();
             self.spool.files().for_each(|file| files.add(file));
@@ -423,6 +435,7 @@ impl BackupTask {
                 warn_lost(first, last);
             }
         }
+
         info!(
             place = self.config.place,
             archived_revision = archived,
@@ -452,6 +465,7 @@ impl BackupTask {
                 }
                 Err(_stopping) => return,
             };
+
             let (file, content) = next;
             if !self.write(file, &content).await
                 && let Err(error) = self.spool.add(file, &content)
@@ -464,9 +478,11 @@ impl BackupTask {
                 warn!(%error, "changes cannot be kept on this machine either; this is tried again");
                 return;
             }
+
             self.can_keep = true;
             self.status.succeeded(BackupStep::Keep);
             self.archive.advance(file);
+
             // What has come meanwhile is in the next file.
             if content.len() < archive::FILE_BYTES {
                 return;
@@ -488,6 +504,7 @@ impl BackupTask {
         let Some(target) = &mut self.target else {
             return false;
         };
+
         let public_keys = &self.config.public_keys;
         let content = match encrypt_for(public_keys, content.clone()) {
             Ok(content) => content,
@@ -536,6 +553,7 @@ impl BackupTask {
             if !sent {
                 return;
             }
+
             self.spool.remove(file);
             if self.spool.is_empty() {
                 info!("all changes that were kept on this machine are in the backups");
@@ -566,6 +584,7 @@ impl BackupTask {
                 }
             }
         }
+
         let Some(target) = &self.target else { return };
         let interval_ms = millis(self.config.interval);
         let catalog = &target.catalog;

@@ -67,6 +67,7 @@ pub(crate) fn parse() -> CliCommand {
         *word = "--help".into();
         command = show_all(command);
     }
+
     let matches = command.get_matches_from(words);
     match matches.subcommand() {
         Some(("version", _)) => CliCommand::Version,
@@ -109,6 +110,7 @@ fn join_bool_values(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
             _ => all.push(word),
         }
     }
+
     all
 }
 
@@ -154,6 +156,7 @@ fn command() -> Command {
              the packaged service does; without it, a start with an empty data directory creates a cluster",
         ))
         .after_help(EXIT_CODES);
+
     let shell = Arg::new("shell")
         .required(true)
         .value_parser(value_parser!(Shell));
@@ -161,6 +164,7 @@ fn command() -> Command {
         .value_name("DIR")
         .required(true)
         .value_parser(value_parser!(PathBuf));
+
     with_flags(Command::new("kvorum"))
         .about("A key-value store with etcd's v3 API in one static binary")
         .version(env!("CARGO_PKG_VERSION"))

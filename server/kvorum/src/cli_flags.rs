@@ -35,6 +35,7 @@ pub(crate) fn with_flags(command: Command) -> Command {
             .help(help)
             .hide_short_help(is_rare)
             .hide_long_help(is_rare);
+
         if key.is_bool() {
             // A switch without `=value` is true, as in etcd, whatever argument follows.
             arg.num_args(0..=1)
@@ -44,6 +45,7 @@ pub(crate) fn with_flags(command: Command) -> Command {
             arg.allow_hyphen_values(true)
         }
     });
+
     let help_all = Arg::new(HELP_ALL)
         .long(HELP_ALL)
         .action(ArgAction::SetTrue)

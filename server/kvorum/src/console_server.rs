@@ -54,6 +54,7 @@ impl ConsoleServer {
         let names = shown.as_ref().map(|shown| shown.names.clone());
         let names = names.unwrap_or_default();
         let url = invitation(settings, urls, &names);
+
         let for_admins = AdminSocket {
             handle: handle.clone(),
             program: program.clone(),
@@ -65,6 +66,7 @@ impl ConsoleServer {
             program.clone(),
         ));
         listen_locally(&settings.data_dir, for_admins, stop.clone());
+
         let inviting = url.map(|url| (handle.clone(), url));
         let Some(socket) = socket else {
             return Ok(Self {
@@ -73,6 +75,7 @@ impl ConsoleServer {
                 inviting,
             });
         };
+
         let public = PublicCertificate::start(settings, shown.as_ref());
         let options = AdminOptions {
             cluster_name: settings.cluster.token.clone(),
@@ -86,6 +89,7 @@ impl ConsoleServer {
         let router = kvorum_console::router(handle.clone(), program, options);
         let tls = shown.as_ref().map(|shown| shown.tls(public.as_ref()));
         let listener = socket.with(tls.as_ref());
+
         let options = ServerOptions {
             connections_max: CONNECTIONS_MAX,
             header_timeout: HEADER_TIMEOUT,
@@ -97,6 +101,7 @@ impl ConsoleServer {
             serve_router(listener, router, handle, options, stop).await;
             drop(public);
         });
+
         Ok(Self {
             stopping,
             served: Some(served),
@@ -135,6 +140,7 @@ fn reachable(url: &str, names: &[String]) -> String {
     let Some((scheme, address)) = split.filter(|(_, address)| address.ip().is_unspecified()) else {
         return url.to_owned();
     };
+
     let is_of_others = |name: &&String| {
         let ip = name.parse::<std::net::IpAddr>();
         let is_local = ip.is_ok_and(|ip| ip.is_loopback()) || *name == "localhost";

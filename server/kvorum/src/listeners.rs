@@ -109,17 +109,20 @@ pub(crate) fn bind(settings: &Config) -> Result<Listeners, BindError> {
             scope: ListenerScope::Client,
         });
     }
+
     for url in &settings.listen.metrics {
         let (bound, url) = bind_url("listen-metrics-urls", *url, ListenerScope::Metrics)?;
         urls.metrics.push(url);
         clients.push(bound);
     }
+
     let mut console = None;
     if let Some(url) = settings.listen.console {
         let (bound, url) = bind_url("listen-console-url", url, ListenerScope::Console)?;
         urls.console = Some(url);
         console = Some(bound);
     }
+
     let mut peers = Vec::new();
     for url in &settings.listen.peers {
         let (socket, address) = bind_one("listen-peer-urls", url.address)?;
@@ -129,6 +132,7 @@ pub(crate) fn bind(settings: &Config) -> Result<Listeners, BindError> {
             tls: url.scheme == Scheme::Https,
         });
     }
+
     Ok(Listeners {
         clients,
         console,
@@ -174,6 +178,7 @@ impl Listeners {
                 tls: url.tls,
             });
         }
+
         Ok(())
     }
 }
@@ -186,6 +191,7 @@ fn bind_unix(url: &UnixUrl) -> Result<TcpListener, String> {
     if is_socket && UnixStream::connect(&url.path).is_err() {
         fs::remove_file(&url.path).map_err(failed)?;
     }
+
     UnixListener::bind(&url.path)
         .map(from_unix_listener)
         .map_err(failed)
@@ -223,12 +229,14 @@ fn bind_one(
         } else {
             TcpListener::bind(address)?
         };
+
         // This also enlarges the backlog of 128 connections set by the standard library.
         listen(&socket, BACKLOG)?;
         socket.set_nonblocking(true)?;
         let address = SocketAddr::new(address.ip(), socket.local_addr()?.port());
         Ok((socket, address))
     };
+
     let begin = Instant::now();
     let bound = loop {
         match bound() {

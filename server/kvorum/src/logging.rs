@@ -63,6 +63,7 @@ pub(crate) fn start(logging: LogConfig) {
             has_priorities: is_journal(),
         });
     let started = tracing_subscriber::registry().with(targets).with(lines);
+
     // Fails only if a log exists already, which is then used.
     if started.try_init().is_ok() {
         let _ = FILTER.set(running);
@@ -100,6 +101,7 @@ where
             let file = file.rsplit_once("/src/").map_or(file, |(_, name)| name);
             format!("{file}:{}", metadata.line().unwrap_or_default())
         });
+
         let record = LogRecord {
             level: log_level(*metadata.level()),
             ts: timestamp(SystemTime::now()),
@@ -109,6 +111,7 @@ where
         if metadata.target() != SECRET_LOG_TARGET {
             recent_lines::record(record.line(metadata.target())?);
         }
+
         if self.has_priorities {
             let priority = match record.level {
                 LogLevel::Error => 3,
@@ -118,6 +121,7 @@ where
             };
             write!(writer, "<{priority}>")?;
         }
+
         record.write(self.format, &mut writer)
     }
 }
@@ -129,12 +133,14 @@ fn lost_line(count: u64, format: LogFormat) -> Vec<u8> {
         ..Fields::default()
     };
     fields.rest.insert("lines".to_owned(), count.into());
+
     let record = LogRecord {
         level: LogLevel::Warn,
         ts: timestamp(SystemTime::now()),
         caller: "log.rs".to_owned(),
         fields,
     };
+
     let mut line = String::new();
     // Cannot fail for a string.
     let _ = record.write(format, &mut Writer::new(&mut line));
@@ -169,6 +175,7 @@ impl LogRecord {
         for (name, value) in self.fields.rest {
             write!(writer, ",{}:{value}", text(name))?;
         }
+
         writer.write_str("}\n")
     }
 
@@ -210,6 +217,7 @@ impl Fields {
                 value => write!(writer, " {name}={value}")?,
             }
         }
+
         Ok(())
     }
 
@@ -286,6 +294,7 @@ fn civil(days: u64) -> (u64, u64, u64) {
     let of_year = of_era - (365 * year + year / 4 - year / 100);
     let shifted = (5 * of_year + 2) / 153;
     let day = of_year - (153 * shifted + 2) / 5 + 1;
+
     let month = if shifted < 10 {
         shifted + 3
     } else {
@@ -324,6 +333,7 @@ mod tests {
             .rest
             .insert("urls".to_owned(), "http://[::1]:1".into());
         fields.rest.insert("count".to_owned(), 3.into());
+
         let record = LogRecord {
             level: LogLevel::Info,
             ts: "T".to_owned(),
@@ -333,10 +343,12 @@ mod tests {
         let shown = record.line("kvorum_member::peer::hub").expect("a line");
         assert_eq!(shown.part, "member");
         assert_eq!(shown.text, "say \"hi\"\n count=3 urls=http://[::1]:1");
+
         let mut line = String::new();
         record
             .write_json(&mut Writer::new(&mut line))
             .expect("writes to a string");
+
         let value: Value = serde_json::from_str(&line).expect("is JSON");
         assert_eq!(value["level"], "info");
         assert_eq!(value["ts"], "T");

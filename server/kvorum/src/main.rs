@@ -35,6 +35,7 @@ fn main() -> ExitCode {
     if let Some(exit) = commands::etcdutl::run(std::env::args_os()) {
         return exit.into();
     }
+
     if let Some(parsed) = commands::etcd::parse(std::env::args_os()) {
         let exit = parsed.map_or_else(
             |done| done,
@@ -45,6 +46,7 @@ fn main() -> ExitCode {
         );
         return exit.into();
     }
+
     let exit = match cli::parse() {
         cli::CliCommand::Start(flags, first_start) => {
             let read = || config::read(flags.clone(), std::env::vars_os());
@@ -71,6 +73,7 @@ fn serve(read: ReadSettings<'_>, first_start: FirstStart) -> ProcessExit {
     };
     logging::start(settings.logging);
     host::process::abort_on_panic();
+
     let exit = match first_start {
         FirstStart::Refused if !member_pki::is_prepared(&settings) => {
             member_pki::report_unprepared(&settings)

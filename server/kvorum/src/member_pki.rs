@@ -50,6 +50,7 @@ pub(crate) fn check_new(data_dir: &Path) -> Result<(), String> {
              cluster, remove {shown} first; to join as an additional member give another --data-dir"
         ));
     }
+
     let pki = data_dir.join(PKI);
     if pki.join(secret_files::DOMAIN).exists() && !pki.join(JOINING_KEY).exists() {
         return Err(format!(
@@ -57,6 +58,7 @@ pub(crate) fn check_new(data_dir: &Path) -> Result<(), String> {
              join again"
         ));
     }
+
     Ok(())
 }
 
@@ -86,6 +88,7 @@ pub(crate) fn open(
     if !settings.trust.is_enabled() {
         return Ok(None);
     }
+
     let dir = settings.data_dir.join(PKI);
     let refused = |reason: &dyn std::fmt::Display| {
         error!(%reason, "the keys of this member cannot be used");
@@ -93,6 +96,7 @@ pub(crate) fn open(
     };
     check_files(&dir)
         .map_err(|error| refused(&with_advice(settings, &error, error.is_owner_mismatch)))?;
+
     if dir.join(JOINING_KEY).exists() && !settings.data_dir.join(MEMBER).exists() {
         return Err(refused(&format!(
             "this machine has begun to join a cluster and was interrupted: repeat `kvorum join` with the same token, \
@@ -100,6 +104,7 @@ pub(crate) fn open(
             dir.display()
         )));
     }
+
     let planned = planned(settings, urls).map_err(|error| {
         if error.is_corruption() {
             process::restart_for_restore(&error);
@@ -115,6 +120,7 @@ pub(crate) fn open(
         warn_unreachable(settings, &planned);
         return Ok(Some(options));
     }
+
     check_may_create(settings, &planned, &dir).map_err(|reason| refused(&reason))?;
     let domain = ca::create_ca(&options, &settings.name).map_err(|error| refused(&error))?;
     info!(trust_domain = %domain, directory = %dir.display(), "made a certificate authority for its cluster");
@@ -159,6 +165,7 @@ fn check_may_create(
               files that belong to them)".to_owned(),
         );
     }
+
     if !planned.is_alone {
         return Err(
             "it has other members, but no certificates of its cluster: if one of them issues certificates, get some \
@@ -170,6 +177,7 @@ fn check_may_create(
                 .to_owned(),
         );
     }
+
     if planned.has_run {
         check_no_authority(settings)?;
         warn!(
@@ -179,6 +187,7 @@ fn check_may_create(
              --client-allow-plain with http:// in --listen-client-urls, and --listen-console-url none"
         );
     }
+
     Ok(())
 }
 
@@ -200,6 +209,7 @@ fn check_no_leftovers(dir: &Path) -> Result<(), String> {
         ),
         Some(name) => name,
     };
+
     let shown = dir.display();
     Err(format!(
         "{shown}/{} is missing, although {name} exists: restore it from a backup, or copy it from another member (mode \
@@ -233,6 +243,7 @@ fn warn_unreachable(settings: &Config, planned: &PlannedIdentity) {
     if planned.is_alone || !settings.listen.peers.is_empty() {
         return;
     }
+
     let reason = match planned.peer_urls.first() {
         None => "the cluster has other members, and they cannot reach this one: start it with --advertise and the \
                  address or name of this machine"
@@ -296,6 +307,7 @@ pub(crate) fn create(settings: &Config) -> Result<TrustDomain, String> {
                 .into(),
         );
     }
+
     check_no_leftovers(&dir)?;
     check_no_authority(settings)?;
     let urls = AdvertisedUrls::unbound(settings);

@@ -93,6 +93,7 @@ impl<'a> LiveSettings<'a> {
             Ok(begin) => systemd::notify(&[NotifyState::Reloading, begin]),
             Err(_) => systemd::notify(&[NotifyState::Reloading]),
         }
+
         match (self.read)() {
             Ok(new) => self.apply(new),
             Err(problems) => {
@@ -101,6 +102,7 @@ impl<'a> LiveSettings<'a> {
                 }
             }
         }
+
         systemd::notify(&[NotifyState::Ready]);
     }
 
@@ -116,14 +118,17 @@ impl<'a> LiveSettings<'a> {
                 }
             }
         }
+
         if let (Some(peers), Some(files)) = (&self.current.peers.tls, &new.peers.tls) {
             peers.replace(files);
         }
+
         logging::set_level(new.logging.level);
         info!("loaded certificate files and log level again");
         if !waiting.is_empty() {
             warn!(settings = ?waiting, "these settings have changed, too: they take effect with the next restart");
         }
+
         self.current.take_reloaded(&new);
         self.reports.send_replace(self.current.in_force().into());
     }

@@ -53,6 +53,7 @@ pub(crate) fn run(settings: Config, read: ReadSettings<'_>) -> ProcessExit {
             "no address is given: using the one of the last start"
         );
     }
+
     for warning in &settings.warnings {
         warn!("{warning}");
     }
@@ -66,6 +67,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
     let runtime = runtime().map_err(|error| system_error("a runtime", &error))?;
     let listeners = bind(&settings)?;
     own_address::check_advertised_name(&settings);
+
     let Listeners {
         clients,
         console,
@@ -83,11 +85,13 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let written = etcd.dir.write_placeholders();
         written.map_err(|error| system_error("etcd's directory layout", &error))?;
     }
+
     let options = server_options(&settings, certificates.as_ref())?;
     let mut live = LiveSettings::new(&settings, read);
     let tls = live.client_tls(certificates.as_ref());
     let shown = console_server::ConsoleCertificate::of(&settings, &urls, certificates.as_ref())?;
     live.add_console(shown.as_ref());
+
     if let Some(certificates) = certificates {
         let handle = member
             .handle()
@@ -96,11 +100,13 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
             .run(handle)
             .map_err(|error| system_error("a thread", &error))?;
     }
+
     let clients = clients
         .into_iter()
         .map(|bound| bound.with(tls.as_ref()))
         .collect();
     let clients = start_clients(&member, clients, options, &settings, &urls)?;
+
     runtime.block_on(async {
         tokio::spawn(allocator::release_unused_memory());
         let traces = start_traces(&settings)?;
@@ -116,6 +122,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         let console = ConsoleServer::start(console, &member, &settings, &urls, shown, program)?;
         report_to_systemd(&member)?;
         start_space_management(&member, &settings)?;
+
         let running = RunningServer {
             member,
             clients,
@@ -129,6 +136,7 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
         if let Some(traces) = traces {
             traces.stop().await;
         }
+
         exit
     })
 }
@@ -234,6 +242,7 @@ fn start_member(
         large_request_bytes = shares.large_request_bytes,
         "memory is shared out"
     );
+
     let defaults = MemberOptions::default();
     let peer_urls = member_pki::advertised(settings, urls);
     let options = MemberOptions {
@@ -261,6 +270,7 @@ fn start_member(
         auth: settings.auth.clone(),
         ..defaults
     };
+
     Member::start(options, peers).map_err(|error| match error {
         StartError::MemberReplaced => process::restart(),
         StartError::System { .. } => system_error("the member", &error),
@@ -317,6 +327,7 @@ fn start_backups(
     let Some(config) = settings.backup.clone() else {
         return Ok((None, watch::channel(None).1));
     };
+
     let handle = member
         .handle()
         .map_err(|error| system_error("a thread", &error))?;
@@ -416,6 +427,7 @@ impl RunningServer<'_> {
             endpoints.update(&handle);
             tokio::spawn(endpoints.keep_current(handle.clone()));
         }
+
         announce(urls);
         // etcd's texts, for which scripts wait.
         for address in urls.clients.iter().filter(|_| settings.etcd.is_some()) {
@@ -428,6 +440,7 @@ impl RunningServer<'_> {
                 )
             }
         }
+
         let invitation = self.console.take_invitation();
         let settings = settings.clone();
         let urls = urls.clone();
@@ -458,6 +471,7 @@ impl RunningServer<'_> {
             .member
             .spawn_handle()
             .map_err(|error| system_error("a thread", &error))?;
+
         let signal = loop {
             let event = tokio::select! {
                 () = self.member.ready(), if !announced => ServerEvent::Ready,
@@ -477,6 +491,7 @@ impl RunningServer<'_> {
                 why = self.member.wait_exit() => ServerEvent::Ended(why),
                 () = &mut slow_start, if !announced && !is_slow => ServerEvent::SlowStart,
             };
+
             match event {
                 ServerEvent::Ready => {
                     self.on_ready(urls, settings)?;
@@ -502,6 +517,7 @@ impl RunningServer<'_> {
                     continue;
                 }
             }
+
             announced = true;
         };
         info!(signal, "stopping");
@@ -524,10 +540,12 @@ impl RunningServer<'_> {
             mut signals,
             ..
         } = self;
+
         let mut outcome = Drained::Completely;
         if let Some(backups) = &backups {
             backups.pause().await;
         }
+
         tokio::select! {
             () = transfer_leadership(&member) => {}
             name = signals.next() => {
@@ -536,6 +554,7 @@ impl RunningServer<'_> {
             }
         }
         clients.stop();
+
         let drained = async {
             console.stop().await;
             // Joining blocks, and the console's handle must be served meanwhile.
@@ -569,6 +588,7 @@ async fn transfer_leadership(member: &Member) {
     let Ok(handle) = member.spawn_handle() else {
         return;
     };
+
     let begin = std::time::Instant::now();
     let led = handle.leader() == handle.identity().member_id.0;
     let others = handle.members().len() > 1;

@@ -23,6 +23,7 @@ pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
         );
         return;
     }
+
     let silent = handle.peers().into_iter().filter(|peer| !peer.is_connected);
     let silent: Vec<String> = silent
         .map(|peer| match members.iter().find(|m| m.id == peer.id.0) {

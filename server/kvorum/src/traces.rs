@@ -30,6 +30,7 @@ impl Traces {
         let resource = Resource::builder()
             .with_service_name("kvorum")
             .with_attribute(KeyValue::new("service.instance.id", member.to_owned()));
+
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(exporter)
             .with_sampler(Sampler::ParentBased(Box::new(by_chance)))

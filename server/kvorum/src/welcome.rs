@@ -52,6 +52,7 @@ pub(crate) fn next_steps(
     } else {
         format!(" --data-dir {}", shell_quote(&absolute(&settings.data_dir)))
     };
+
     if let Some(console) = &urls.console {
         match link {
             Some(link) => step(
@@ -67,6 +68,7 @@ pub(crate) fn next_steps(
             }
             None => step("Open the console:", console),
         }
+
         let host = settings
             .advertise
             .as_ref()
@@ -78,11 +80,13 @@ pub(crate) fn next_steps(
             );
         }
     }
+
     step("Write a key:", &etcdctl(settings, urls, "put hello world"));
     step(
         "See how the cluster is:",
         &format!("{program} status{data_dir}"),
     );
+
     if urls.peers.is_empty() {
         text.push_str(
             "\nThis member serves this machine only. To add others, stop it and start it with --advertise and the address of \
@@ -94,6 +98,7 @@ pub(crate) fn next_steps(
             &format!("{program} token create{data_dir}"),
         )
     }
+
     text
 }
 
@@ -102,6 +107,7 @@ fn etcdctl(settings: &Config, urls: &AdvertisedUrls, command: &str) -> String {
     let endpoints = own_endpoints(settings, urls).join(",");
     let pki = settings.data_dir.join(PKI);
     let file = |name: &str| shell_quote(&absolute(&pki.join(name)));
+
     // A new member gets the administrator's files in its first second.
     let tls = if endpoints.starts_with("https://") && settings.tls_files.is_none() {
         format!(
@@ -123,12 +129,14 @@ fn tunnel(console: &str, host: Option<&str>) -> Option<String> {
     if !address.ip().is_loopback() {
         return None;
     }
+
     // The link must lead to the same address there.
     let near = if address.ip() == Ipv4Addr::LOCALHOST {
         address.port().to_string()
     } else {
         address.to_string()
     };
+
     let user = env::var("USER").unwrap_or_else(|_| "root".to_owned());
     Some(format!(
         "ssh -L {near}:{address} {}@{}",
@@ -160,6 +168,7 @@ fn program() -> String {
     let Ok(own) = env::current_exe() else {
         return PROGRAM.to_owned();
     };
+
     let path = env::var_os("PATH").unwrap_or_default();
     let first = env::split_paths(&path)
         .map(|dir| dir.join(PROGRAM))
@@ -188,12 +197,14 @@ mod tests {
             command.starts_with("ssh -L 2382:127.0.0.1:2382 "),
             "{command}"
         );
+
         let command = tunnel("https://127.0.7.1:2382", None).expect("is on loopback");
         assert!(
             command.starts_with("ssh -L 127.0.7.1:2382:127.0.7.1:2382 "),
             "{command}"
         );
         assert_eq!(tunnel("https://10.0.0.1:2382", None), None);
+
         let command = tunnel("https://127.0.0.1:2382", Some("10.0.0.7")).expect("is on loopback");
         assert!(command.ends_with("@10.0.0.7"), "{command}");
     }

@@ -45,6 +45,7 @@ fn member(scratch: &Scratch, more: &[&str]) -> Command {
     if !more.contains(&"--listen-client-urls") {
         command.args(["--listen-client-urls", any]);
     }
+
     command
         .arg("--data-dir")
         .arg(scratch.0.join("member"))
@@ -93,6 +94,7 @@ fn bad_settings_end_with_2_and_a_line_that_helps() {
             "{arguments:?}: {part:?} is not in {said}"
         );
     }
+
     let mut command = kvorum(&["--name", "a"]);
     command.env("KVORUM_NAME", "b").env("KVORUM_NMAE", "c");
     let (code, said) = ended(command);
@@ -101,6 +103,7 @@ fn bad_settings_end_with_2_and_a_line_that_helps() {
         said.contains("flag --name says \"a\" and variable KVORUM_NAME says \"b\""),
         "{said}"
     );
+
     assert!(
         said.contains("unknown variable KVORUM_NMAE; did you mean KVORUM_NAME?"),
         "{said}"
@@ -115,6 +118,7 @@ fn a_taken_address_ends_with_4_and_names_the_flag() {
     let url = format!("http://{address}");
     let (code, said) = ended(member(&scratch, &["--listen-client-urls", &url]));
     assert_eq!(code, Some(4), "{said}");
+
     assert!(
         said.contains("--listen-client-urls") && said.contains(&format!("uses {address}")),
         "{said}"
@@ -160,6 +164,7 @@ fn a_member_leaves_no_core_dump() {
         .find(|line| line.starts_with("Max core file size"));
     let values: Vec<&str> = core.expect("is listed").split_whitespace().collect();
     assert_eq!(values[4..6], ["0", "0"], "{limits}");
+
     kill_process(Pid::from_child(&child), Signal::TERM).expect("is ours");
     assert_eq!(child.wait().expect("is ours").code(), Some(0));
 }
@@ -181,6 +186,7 @@ fn doctor_tells_each_line_of_the_benchmark_and_ends_with_1_where_one_fails() {
     assert_eq!(said.lines().count(), 13, "{said}");
     assert!(said.contains("FAIL 2.1 "), "{said}");
     assert!(said.contains("PASS 2.3 "), "{said}");
+
     let (code, said) = ended(kvorum(&["doctor", "--cis", "--max-txn-ops", "x"]));
     assert_eq!(code, Some(2), "{said}");
 }

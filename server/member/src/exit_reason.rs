@@ -82,6 +82,7 @@ mod tests {
         };
         let flushed = open(&disk).flush([record].into_iter(), &FlushMetadata::default());
         flushed.expect("the record is written");
+
         let store = open(&disk);
         let files = disk.dump();
         let (_, content) = files.iter().find(|f| f.0 == STATE_FILE).expect("the file");
@@ -91,6 +92,7 @@ mod tests {
                 file.write_at(at as u64, b"X").expect("a write");
             }
         }
+
         store.get(revision).expect_err("the checksum is wrong")
     }
 

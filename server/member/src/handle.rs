@@ -42,11 +42,13 @@ impl MemberHandle {
             member_id: shared.identity.member_id,
             term: Term(shared.published.term.load(Ordering::SeqCst)),
         };
+
         // Two hubs at their limit use as much memory as large reads.
         let buffered_bytes_max = (shared.options.large_request_bytes / 2).min(32 << 20);
         let watching = WatchService::new(header, buffered_bytes_max, &shared.auth, port.clone());
         let watching = Arc::new(watching);
         shared.hubs.write().push(watching.clone());
+
         Self {
             shared,
             port,
@@ -65,6 +67,7 @@ impl MemberHandle {
         let timeout = self.shared.options.request_timeout().as_millis();
         let sweeps = u64::try_from(timeout / SWEEP_INTERVAL.as_millis()).unwrap_or(14);
         let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
+
         // After a pause of the process, requests still have the time that they had before.
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut progress = tokio::time::interval(self.shared.options.watch_progress_interval);
@@ -81,6 +84,7 @@ impl MemberHandle {
             }
             self.carry_once().await;
         }
+
         self.port.close();
         self.watching.close();
     }
@@ -91,6 +95,7 @@ impl MemberHandle {
             self.shared
                 .tell_replica(ReplicaInput::Requests(asks, Instant::now()));
         }
+
         let batches = self.port.take_incoming();
         if let Some(watchers) = self
             .watching
@@ -98,10 +103,12 @@ impl MemberHandle {
         {
             self.port.watchers.store(watchers, Ordering::SeqCst);
         }
+
         let history = StoreHistory(&self.shared);
         if let Err(e) = self.watching.publish(&batches, &history) {
             self.shared.fail(e);
         }
+
         match self.watching.catch_up(&history) {
             Ok(true) => {
                 // Give other tasks of this thread a turn before the next page.
@@ -163,6 +170,7 @@ impl MemberHandle {
             .iter()
             .map(|p| p.watchers.load(Ordering::Relaxed))
             .sum();
+
         let applied = p.applied.load(Ordering::SeqCst);
         let store = self.shared.store.read();
         MemberStatus {
@@ -280,8 +288,10 @@ impl MemberHandle {
                 complete_to: current,
             });
         }
+
         let page = history.page(from, current, limit);
         let page = page.map_err(|e| self.storage_failed(e))?;
+
         // Compaction updates this revision before it removes records.
         match self.shared.published.removed_to.load(Ordering::SeqCst) {
             i64::MAX => Ok(HistoryPage {

@@ -90,6 +90,7 @@ impl Member {
         let recycler = opened.log.recycler();
         let meters = MemberMetrics::new(peers.registry());
         let gauges = MetricsCollector::new(&meters.registry, opened.identity.member_id);
+
         let patience = MemberOptions::LARGE_REQUEST_TIMEOUT;
         let receiving = options.large_request_bytes / 4;
         let replying = options.large_request_bytes - receiving;
@@ -137,12 +138,14 @@ impl Member {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             snapshot_uploads: Arc::new(Semaphore::new(1)),
         });
+
         let flushed = opened.restored.applied;
         let replica = ReplicaThread::new(shared.clone(), replica);
         peer_bridge::begin(&shared, &opened.members);
         let dir = Arc::new(Mutex::new(opened.dir));
         let history = FileWriter::new(history);
         let store = StoreThread::new(shared.clone(), recycler, flushed, dir.clone(), history);
+
         Ok(Self {
             replica: shared.peers.run_replica(replica.run(received)),
             rest: spawn_rest(&shared, store)?,
@@ -210,6 +213,7 @@ fn published(restored: &RecoveredState) -> PublishedStatus {
     published
         .compaction
         .store(interrupted.unwrap_or(0), Ordering::SeqCst);
+
     // An interrupted compaction may have removed some changes.
     let compacted = restored_compact_revision(restored).unwrap_or(0);
     published.removed_to.store(compacted, Ordering::SeqCst);
@@ -304,12 +308,14 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     for warning in dir.warnings() {
         tracing::warn!("{warning}");
     }
+
     let known = initial_state::load_or_bootstrap(&mut dir, options, peers)?;
     let identity = MemberIdentity {
         cluster_id: known.cluster_id,
         member_id: known.member_id,
         name: options.name.clone(),
     };
+
     let cache = StateStoreOptions {
         cache_bytes: options.value_cache_bytes / 4,
     };
@@ -317,6 +323,7 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     let state_path = dir.path().join("state.redb");
     let opened = catch_panic(&state_path, move || StateStore::open(disk, cache));
     let (state, mut restored) = opened.map_err(storage)?;
+
     // Before anything is written, and before the log is read: its format may be unknown, too.
     SupportedLevels::THIS_BUILD.check(FeatureLevelState::from_meta(&restored.meta).level)?;
     let conf_state = initial_state::conf_state(&mut dir, &state, &mut restored)?;
@@ -329,6 +336,7 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     };
     let (log, recovered) = RaftLog::open(dir.log_disk(), log_options).map_err(storage)?;
     state.clear_base(restored.applied).map_err(storage)?;
+
     if let Some(torn) = &recovered.torn {
         tracing::warn!(
             ?torn,
@@ -336,12 +344,14 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
              acknowledged, unless the disk has damaged it since"
         );
     }
+
     tracing::info!(
         entries = recovered.entries.len(),
         applied = restored.applied.0,
         sync_method = ?recovered.sync_method,
         "recovered the log"
     );
+
     let start = RaftStart {
         conf_state,
         hard_state: recovered.hard_state,
@@ -349,6 +359,7 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
         applied: restored.applied,
         applied_term: restored.term,
     };
+
     let state = Arc::new(state);
     let rows = state.clone();
     let tables = restored.clone();
@@ -356,6 +367,7 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     let store = catch_panic(&state_path, move || {
         store_recovery::store(&rows, &tables, &own)
     });
+
     Ok(OpenedStorage {
         dir,
         identity,

@@ -28,6 +28,7 @@ fn compare(left: &[u8], right: &[u8]) -> i32 {
             return i32::from(left) - i32::from(right);
         }
     }
+
     0
 }
 
@@ -70,6 +71,7 @@ mod tests {
                     compare(&lower[..length], &equal[..length]) < 0,
                     "{position} of {length}"
                 );
+
                 assert!(
                     compare(&equal[..length], &lower[..length]) > 0,
                     "{position} of {length}"

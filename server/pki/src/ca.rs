@@ -150,6 +150,7 @@ impl IssuingCa {
         } else {
             validity
         };
+
         let mut name = DistinguishedName::new();
         name.push(DnType::CommonName, subject.common_name(domain));
         let mut params = params(name, IsCa::ExplicitNoCa, validity)?;
@@ -157,6 +158,7 @@ impl IssuingCa {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages;
         params.use_authority_key_identifier_extension = true;
+
         let leaf = params.signed_by(public, &self.signer()?)?.der().clone();
         let above = self.cross.iter().chain([&self.certificate]).cloned();
         CertificateChain::new([leaf].into_iter().chain(above).collect())
@@ -180,6 +182,7 @@ impl IssuingCa {
                 invalidity_date: None,
             })
         });
+
         let params = CertificateRevocationListParams {
             this_update: to_datetime(now_unix)?,
             next_update: to_datetime(next_unix)?,

@@ -184,6 +184,7 @@ mod tests {
         let root = &cluster.root.certificate;
         let mut roots = RootCertStore::empty();
         roots.add(root.clone()).expect("a root");
+
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
         let verifier = verifier.build().expect("a verifier");
         let now = UnixTime::since_unix_epoch(Duration::from_secs(1_000_000_000));
@@ -191,6 +192,7 @@ mod tests {
         let rustls::Error::InvalidCertificate(error) = error.expect_err("not a client's") else {
             panic!("not an error of the certificate");
         };
+
         assert!(describe(&error).contains("CA:TRUE"), "{error:?}");
     }
 }

@@ -149,12 +149,14 @@ mod tests {
             KeyPairChain::new(other, chain.clone()),
             Err(PkiError::KeyMismatch)
         ));
+
         let key_pair_chain = KeyPairChain::new(key, chain).expect("a pair");
         let text = key_pair_chain.to_pem();
         let again = KeyPairChain::from_pem(text.as_bytes()).expect("its own text");
         assert_eq!(again.chain, key_pair_chain.chain);
         assert_eq!(again.key.pkcs8(), key_pair_chain.key.pkcs8());
         assert!(!format!("{key_pair_chain:?}").contains("PRIVATE"));
+
         let key_only = key_pair_chain.key.to_pem();
         KeyPairChain::from_pem(key_only.as_bytes()).expect_err("no certificate");
         KeyPairChain::from_pem(key_pair_chain.chain.to_pem().as_bytes()).expect_err("no key");

@@ -38,6 +38,7 @@ pub fn provider() -> Arc<CryptoProvider> {
             };
             *algorithms = [*algorithms, &[p521]].concat().leak();
         }
+
         mapping.push((SignatureScheme::ECDSA_NISTP521_SHA512, WITH_SHA512));
 
         Arc::new(CryptoProvider {

@@ -31,6 +31,7 @@ pub fn verify(der: &[u8]) -> Result<SubjectPublicKeyInfo, PkiError> {
     request.verify_signature().map_err(|_| {
         error("its signature was not made with the key that it asks a certificate for")
     })?;
+
     let key = request.certification_request_info.subject_pki.raw;
     SubjectPublicKeyInfo::from_der(key).map_err(|_| {
         error("its key is of a kind that is not taken: use P-256, P-384, Ed25519, or RSA of 2048 bits")
@@ -86,6 +87,7 @@ mod tests {
                 assert!(position > signed, "{position}");
             }
         }
+
         for length in 0..request.len() {
             verify(&request[..length]).expect_err("cut off");
         }
@@ -101,6 +103,7 @@ mod tests {
         let other = KeyPair::generate().expect("random");
         let mine = create(&mine).expect("a request");
         let other = create(&other).expect("a request");
+
         // Signatures of equal length allow to swap the bodies without changing the framing.
         if mine.len() == other.len() {
             let cut = mine.len() - 72;

@@ -113,6 +113,7 @@ impl CertificateIdentity {
             [] => Ok(IdentityKind::Server),
             _ => Err("it has more than one kvorum:// URI"),
         };
+
         Ok(Self {
             kind: kind.map_err(CertificateError::NoIdentity)?,
             serial: Serial::from_bytes(leaf.raw_serial()),

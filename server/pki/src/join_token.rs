@@ -85,6 +85,7 @@ impl JoinToken {
         if addresses.is_empty() {
             return Err(PkiError::Address("none".to_owned()));
         }
+
         let mut id = [0; ID_BYTES];
         getrandom::fill(&mut id).map_err(PkiError::Random)?;
         let mut token = Self {
@@ -115,6 +116,7 @@ impl JoinToken {
             }
             _ => return Err(JoinTokenParseError::InvalidFormat),
         };
+
         let with_brackets = |address: &str| match address.rsplit_once(':') {
             Some((host, port)) if host.contains(':') => format!("[{host}]:{port}"),
             _ => address.to_owned(),
@@ -125,6 +127,7 @@ impl JoinToken {
             pin: RootPin(decode(pin)?),
             addresses: addresses.split(',').map(with_brackets).collect(),
         };
+
         // Includes the checksum.
         let is_same = *token.to_text() == *joined;
         if is_same && token.addresses.iter().all(|address| is_address(address)) {
@@ -145,6 +148,7 @@ impl JoinToken {
             text.push('.');
             BASE32.encode_append(part, &mut text);
         }
+
         // The checksum covers all other parts.
         let crc = crc32c_append(crc32c(text.as_bytes()), addresses.as_bytes());
         text.push('.');
@@ -207,6 +211,7 @@ mod tests {
             ]
         );
         assert_eq!(again.secret, token.secret);
+
         let (secrets, _) = text.split_once('@').expect("addresses");
         assert_eq!(secrets.len(), 3 + 4 + 16 + 26 + 32 + 7);
         let harmless = |c: char| c.is_ascii_alphanumeric() || "-._:,@".contains(c);
@@ -244,15 +249,18 @@ mod tests {
             let mut lost = text.to_string();
             let character = lost.remove(position);
             assert!(JoinToken::parse(&lost).is_err(), "{lost}");
+
             let mut doubled = text.to_string();
             doubled.insert(position, character);
             assert!(JoinToken::parse(&doubled).is_err(), "{doubled}");
+
             let mut swapped = text.as_bytes().to_vec();
             if position > 0 && swapped[position] != swapped[position - 1] {
                 swapped.swap(position, position - 1);
                 let swapped = String::from_utf8(swapped).expect("ascii");
                 assert!(JoinToken::parse(&swapped).is_err(), "{swapped}");
             }
+
             assert!(JoinToken::parse(&text[..position]).is_err());
         }
     }
@@ -282,6 +290,7 @@ mod tests {
             typo(&"a".repeat(TEXT_BYTES_MAX + 1)),
             JoinTokenParseError::InvalidFormat
         );
+
         let secret = text.split('.').nth(2).expect("a secret").to_owned();
         let broken = text.replacen(&secret, &secret[1..], 1);
         assert_eq!(typo(&broken), JoinTokenParseError::Typo);
@@ -311,6 +320,7 @@ mod tests {
             let made = JoinToken::generate(RootPin([0; 20]), &[address.to_owned()]);
             made.expect_err(address);
         }
+
         let none = JoinToken::generate(RootPin([0; 20]), &[]);
         none.expect_err("no address");
     }

@@ -97,10 +97,12 @@ mod tests {
         assert_eq!(format!("{key:?}"), "KeyPair(…)");
         let mut damaged = key.pkcs8().to_vec();
         damaged.pop();
+
         let error = KeyPair::from_pkcs8(&damaged)
             .expect_err("cut off")
             .to_string();
         assert!(error.contains("damaged"), "{error}");
+
         KeyPair::from_pem(b"-----BEGIN PRIVATE KEY-----\nAAAA\n").expect_err("cut off");
         KeyPair::from_pem(b"").expect_err("empty");
     }

@@ -57,6 +57,7 @@ mod tests {
             let text = encode("CERTIFICATE", &der);
             assert!(text.capacity() < text.len() + 16, "it was reallocated");
             assert!(text.lines().all(|line| line.len() <= 64));
+
             if length > 0 {
                 let read = CertificateDer::from_pem_slice(text.as_bytes()).expect("PEM");
                 assert_eq!(read.as_ref(), der);
@@ -74,6 +75,7 @@ mod tests {
             "{message}"
         );
         assert!(!message.contains("67, 69"), "{message}");
+
         let error = CertificateDer::from_pem_slice(b"").expect_err("empty");
         assert_eq!(describe_pem_error(&error), "there is none in it");
     }

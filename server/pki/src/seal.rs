@@ -73,6 +73,7 @@ impl fmt::Debug for SealKey {
 pub fn seal(key: &SealKey, plain: &[u8], purpose: &[u8]) -> Result<Vec<u8>, PkiError> {
     let mut nonce = [0; NONCE_LEN];
     getrandom::fill(&mut nonce).map_err(PkiError::Random)?;
+
     // Encrypted in place, so that no copy is left.
     let mut text = Zeroizing::new(plain.to_vec());
     let own = Nonce::assume_unique_for_key(nonce);
@@ -129,11 +130,13 @@ mod tests {
             seal(&key, b"secret", b"").expect("sealed"),
             "each has its nonce"
         );
+
         for bit in 0..sealed.len() * 8 {
             let mut changed = sealed.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(open(&key, &changed, b""), None, "changed");
         }
+
         for length in 0..sealed.len() {
             assert_eq!(open(&key, &sealed[..length], b""), None, "cut");
         }
@@ -150,6 +153,7 @@ mod tests {
             key.as_bytes()
         );
         assert_eq!(format!("{key:?}"), "SealKey(…)");
+
         for wrong in ["", "zz", &text[2..], &format!("{}00", text.trim())] {
             let error = SealKey::from_text(wrong.as_bytes())
                 .expect_err("no key")

@@ -64,6 +64,7 @@ pub(crate) fn failed<E: Into<std::io::Error>>(path: &Path) -> impl Fn(E) -> Secr
         if error.kind() != ErrorKind::PermissionDenied {
             return refused(format!("{shown}: {error}"));
         }
+
         let uid = uid();
         let quoted = quoted(path);
         SecretFileError {
@@ -124,6 +125,7 @@ pub fn restrict_all(dir: &Path) -> bool {
             is_changed |= restrict(&entry.path()).is_some();
         }
     }
+
     is_changed
 }
 
@@ -155,6 +157,7 @@ pub fn write_files(dir: &Path, files: &[(&str, &[u8])], mode: u32) -> Result<(),
             let _ = rustix::fs::unlinkat(&handle, temp_name(name), AtFlags::empty());
         }
     }
+
     written
 }
 
@@ -172,8 +175,10 @@ fn write_new(dir: &File, target: &str, bytes: &[u8], mode: u32) -> std::io::Resu
         Ok(()) | Err(Errno::NOENT) => {}
         Err(error) => return Err(error.into()),
     }
+
     let new = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let file = rustix::fs::openat(dir, name, new, Mode::from_raw_mode(mode))?;
+
     // The umask of a service would hide a public file from its readers.
     rustix::fs::fchmod(&file, Mode::from_raw_mode(mode))?;
     if let Ok(old) = rustix::fs::statat(dir, target, AtFlags::SYMLINK_NOFOLLOW)
@@ -193,6 +198,7 @@ pub fn read_secret(dir: &Path, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>,
     let Some(file) = open(path, FileType::RegularFile, "regular file")? else {
         return Ok(None);
     };
+
     check_access(path, &file, SECRET_MODE)?;
     let length = file.metadata().map_err(failed(path))?.len();
     if length > FILE_BYTES_MAX {
@@ -203,6 +209,7 @@ pub fn read_secret(dir: &Path, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>,
              {quoted}.old"
         )));
     }
+
     // Large enough, so that no copy of the secret is left in memory.
     let capacity = usize::try_from(length).unwrap_or_default() + 64;
     let mut bytes = Zeroizing::new(Vec::with_capacity(capacity));
@@ -259,6 +266,7 @@ fn open(path: &Path, kind: FileType, wanted: &str) -> Result<Option<File>, Secre
         Err(error) => return Err(failed(path)(error)),
     };
     let stat = rustix::fs::fstat(&handle).map_err(failed(path))?;
+
     if FileType::from_raw_mode(stat.st_mode) == kind {
         Ok(Some(handle.into()))
     } else {
@@ -284,6 +292,7 @@ fn check_access(path: &Path, file: &File, wanted: u32) -> Result<(), SecretFileE
             is_owner_mismatch: true,
         });
     }
+
     match stat.st_mode & 0o7777 {
         mode if mode & GROUP_AND_OTHERS == 0 => Ok(()),
         mode => Err(refused(format!(

@@ -60,6 +60,7 @@ impl FromStr for Serial {
         if !digits.len().is_multiple_of(2) {
             digits.insert(0, '0');
         }
+
         let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes());
         let serial = Self::from_bytes(&bytes.unwrap_or_default());
         if (1..=BYTES_MAX).contains(&serial.0.len()) {
@@ -84,10 +85,12 @@ mod tests {
         for text in ["4a0b", "4A0B", "4A:0B", " 004a0b "] {
             assert_eq!(text.parse::<Serial>().expect("a serial"), serial);
         }
+
         assert_eq!(
             "a0b".parse::<Serial>().expect("odd"),
             Serial::from_bytes(&[0x0a, 0x0b])
         );
+
         for wrong in ["", "0", "xyz", &"ab".repeat(21)] {
             wrong.parse::<Serial>().expect_err("no serial");
         }

@@ -11,6 +11,7 @@ pub fn shell_quote(text: &str) -> String {
     if !text.chars().any(is_terminal_control) {
         return format!("'{}'", text.replace('\'', r"'\''"));
     }
+
     let spelled = text.chars().map(|c| match c {
         '\'' | '\\' => format!("\\{c}"),
         c if is_terminal_control(c) => format!("\\u{:04x}", u32::from(c)),

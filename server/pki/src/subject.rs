@@ -90,6 +90,7 @@ impl CertificateSubject {
             SanType::IpAddress(IpAddr::V6(ip)) => ip.octets().to_vec(),
             _ => Vec::new(),
         });
+
         let read = parsed(certificate);
         let found = read
             .iter()
@@ -128,6 +129,7 @@ fn parse_host_names(names: &[String]) -> Result<Vec<SanType>, PkiError> {
             hosts.push(host);
         }
     }
+
     Ok(hosts)
 }
 
@@ -168,6 +170,7 @@ mod tests {
             "localhost",
         ]);
         assert_eq!(made.expect("names").len(), 4);
+
         for wrong in [
             "",
             "a b",

@@ -56,6 +56,7 @@ mod tests {
         let text = domain.to_string();
         assert_eq!(text, "ab".repeat(16));
         assert_eq!(text.parse::<TrustDomain>().expect("its own text"), domain);
+
         for wrong in [
             "",
             "ab",

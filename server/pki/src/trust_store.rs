@@ -90,14 +90,17 @@ impl TrustStore {
         purpose: CertificatePurpose,
     ) -> Result<CertificateIdentity, CertificateError> {
         use CertificateError as Wrong;
+
         let (first, rest) = chain.split_first().ok_or(Wrong::NoCertificate)?;
         check_size(chain)?;
         let leaf = parsed(first).map_err(|error| Wrong::Unreadable(error.to_string()))?;
         let identity = CertificateIdentity::read(&leaf, self.domain);
+
         // Without an identity, the certificate may be of another CA, which is the better reason.
         if let Err(Wrong::Unreadable(_) | Wrong::WrongTrustDomain { .. }) = identity {
             return identity;
         }
+
         // webpki needs a time. The chain was valid when its leaf was signed.
         self.verify_path(first, rest, purpose, Validity::of(&leaf).not_before_unix)?;
 
@@ -106,6 +109,7 @@ impl TrustStore {
         if self.permanently_revoked_serials.contains(serial) {
             return Err(Wrong::IssuerRemoved(serial.clone()));
         }
+
         let is_revoked_member = identity
             .member_id()
             .is_some_and(|id| self.revoked_members.contains(&id));
@@ -118,6 +122,7 @@ impl TrustStore {
         {
             return Err(Wrong::UserRevoked(user.to_owned()));
         }
+
         check_purpose(&identity, &leaf, purpose).map(|()| identity)
     }
 
@@ -137,6 +142,7 @@ impl TrustStore {
             CertificatePurpose::Server => KeyUsage::server_auth(),
             CertificatePurpose::Client | CertificatePurpose::Peer => KeyUsage::client_auth(),
         };
+
         let is_revoked = |path: &VerifiedPath<'_>| {
             let mut authorities = path.intermediate_certificates();
             if authorities.any(|c| {
@@ -148,6 +154,7 @@ impl TrustStore {
                 Ok(())
             }
         };
+
         let leaf = EndEntityCert::try_from(leaf).map_err(failed)?;
         let path = leaf.verify_for_usage(
             provider().signature_verification_algorithms.all,
@@ -172,6 +179,7 @@ pub(crate) fn check_size(chain: &[CertificateDer<'_>]) -> Result<(), Certificate
     if chain.len() <= SAME_NAME_MAX {
         return Ok(());
     }
+
     let mut names = BTreeMap::new();
     for certificate in chain {
         let certificate = parsed(certificate);
@@ -181,11 +189,13 @@ pub(crate) fn check_size(chain: &[CertificateDer<'_>]) -> Result<(), Certificate
             .entry(certificate.subject().as_raw().to_vec())
             .or_insert(0);
         *count += 1;
+
         if *count > SAME_NAME_MAX {
             let text = format!("more than {SAME_NAME_MAX} of its certificates have the same name");
             return Err(CertificateError::BrokenChain(text));
         }
     }
+
     Ok(())
 }
 

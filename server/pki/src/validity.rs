@@ -170,6 +170,7 @@ mod tests {
             let validity = Validity::from_now(NOW, life);
             let measured = validity.lifetime_s();
             assert_eq!(measured, life);
+
             let latest = validity.renew_at_unix(0);
             let earliest = validity.renew_at_unix(u32::MAX);
             assert_eq!(latest, validity.not_after_unix - measured / 3);
@@ -202,6 +203,7 @@ mod tests {
             assert!(validity.dates().is_err(), "{now}");
             let _ = date(now);
         }
+
         assert!(Validity::from_now(NOW, -SKEW_S).dates().is_err());
         assert_eq!(date(NOW), "2027-01-15 08:00:00 UTC");
     }

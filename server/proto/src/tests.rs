@@ -36,6 +36,7 @@ fn watch_events_are_field_11() {
 #[test]
 fn compare_range_end_is_field_64_after_the_union() {
     use pb::compare::TargetUnion;
+
     let unions = [
         (TargetUnion::Version(1), 4),
         (TargetUnion::CreateRevision(1), 5),
@@ -63,6 +64,7 @@ fn hashed_password_is_field_4_on_add_and_3_on_change() {
         ..Default::default()
     };
     assert_eq!(numbers(&add), [3, 4]);
+
     let change = pb::AuthUserChangePasswordRequest {
         hashed_password: "h".into(),
         ..Default::default()
@@ -92,6 +94,7 @@ fn a_put_is_the_bytes_etcd_sends() {
         ..Default::default()
     };
     assert_eq!(put.encode_to_vec(), b"\x0a\x03foo\x12\x03bar\x18\x07");
+
     assert_eq!(
         pb::PutRequest::decode(&b"\x0a\x03foo\x12\x03bar\x18\x07"[..]),
         Ok(put)
@@ -146,9 +149,11 @@ fn every_rpc_is_listed_once() {
     let mut paths: Vec<String> = METHODS.iter().map(crate::Method::path).collect();
     assert_eq!(paths.len(), 64);
     assert!(paths.contains(&"/etcdserverpb.KV/Range".to_owned()));
+
     paths.sort();
     paths.dedup();
     assert_eq!(paths.len(), 64);
+
     let streams: Vec<&str> = METHODS
         .iter()
         .filter(|method| method.client_streaming)

@@ -59,8 +59,10 @@ impl AlignedBuffer {
         if self.start + expected <= self.memory.len() {
             return;
         }
+
         let size = expected.next_power_of_two().max(16 * BLOCK) + BLOCK;
         let mut memory = vec![0; size];
+
         // `align_offset` may fail in theory. The system then rejects the write, and the error is reported.
         let start = memory.as_ptr().align_offset(BLOCK).min(BLOCK);
         memory[start..start + self.len].copy_from_slice(self.as_slice());

@@ -154,12 +154,14 @@ impl DataDir {
         let path = create_dir(path)?;
         reject_unknown_files(&path)?;
         restrict_permissions(&path, &mut warnings)?;
+
         let lock = lock(&path)?;
         make_private_dir(&path.join(LOG))?;
         let disk = RealDisk::new(&path);
         crate::temp_file::remove_leftovers(&disk)?;
         disk.sync_dir()
             .map_err(|e| StorageError::io(&path, "sync", e))?;
+
         let identity = StoredIdentity::load(&disk, IDENTITY)?;
         if identity.is_none()
             && disk
@@ -176,6 +178,7 @@ impl DataDir {
             }
             .into());
         }
+
         Ok(Self {
             path,
             identity,
@@ -213,6 +216,7 @@ impl DataDir {
                 action: "use another --data-dir for another member",
             });
         }
+
         identity.save(&RealDisk::new(&self.path), IDENTITY)?;
         self.identity = Some(identity);
         Ok(())
@@ -320,6 +324,7 @@ fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
             action: "kvorum does not change it: use another --data-dir, and take the data over with `kvorum import`",
         });
     }
+
     let ours = names.iter().any(|n| n == IDENTITY);
     for name in &names {
         let name = name.to_string_lossy();
@@ -334,6 +339,7 @@ fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
             });
         }
     }
+
     Ok(())
 }
 
@@ -349,6 +355,7 @@ fn check_file_type(dir: &Path, name: &str) -> Result<(), DataDirError> {
     if right {
         return Ok(());
     }
+
     let kind = if found.is_symlink() {
         "a symbolic link"
     } else if found.is_dir() {
@@ -356,6 +363,7 @@ fn check_file_type(dir: &Path, name: &str) -> Result<(), DataDirError> {
     } else {
         "no directory"
     };
+
     Err(DataDirError::UnknownFiles {
         path: dir.to_path_buf(),
         found: format!("{name:?}, which is {kind}"),
@@ -376,9 +384,11 @@ fn restrict_permissions(path: &Path, warnings: &mut Vec<String>) -> Result<(), D
             found.uid()
         ));
     }
+
     if mode & 0o077 == 0 {
         return Ok(());
     }
+
     if found.uid() == owner && fs::set_permissions(path, PermissionsExt::from_mode(PRIVATE)).is_ok()
     {
         warnings.push(format!(
@@ -392,6 +402,7 @@ fn restrict_permissions(path: &Path, warnings: &mut Vec<String>) -> Result<(), D
             found.uid()
         ));
     }
+
     Ok(())
 }
 
@@ -418,6 +429,7 @@ pub(crate) fn take_lock(file: &mut File, dir: &Path) -> Result<(), DataDirError>
             Err(TryLockError::WouldBlock) => break,
         }
     }
+
     let mut text = String::new();
     // Without the pid, only the error message is less specific.
     let _ = file.read_to_string(&mut text);
@@ -437,10 +449,12 @@ fn lock(dir: &Path) -> Result<File, DataDirError> {
         .truncate(false)
         .mode(0o600);
     options.custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
+
     let mut file = options
         .open(&path)
         .map_err(|e| unwritable(dir, "open the lock of", e))?;
     take_lock(&mut file, dir)?;
+
     let written = file
         .set_len(0)
         .and_then(|()| file.rewind())

@@ -148,6 +148,7 @@ impl ActiveSegment {
             .len()
             .map_err(|e| StorageError::io(&path, "read the length of", e))?;
         let len = len - len % BLOCK as u64;
+
         Ok(Self {
             id,
             file,
@@ -195,6 +196,7 @@ impl ActiveSegment {
         if frame.is_empty() {
             return Ok(());
         }
+
         let failed = |op, e| StorageError::io(&self.path, op, e);
         self.file
             .write_at(offset, frame)
@@ -202,6 +204,7 @@ impl ActiveSegment {
         if !self.method.durable_on_return() {
             self.file.sync().map_err(|e| failed("sync", e))?;
         }
+
         Ok(())
     }
 }
@@ -226,6 +229,7 @@ impl RaftLog {
         let segment_bytes = segment_bytes.max(2 * BLOCK) as u64;
         let mut listing = SegmentListing::read(&*disk)?;
         discard_unfinished(&*disk, &mut listing)?;
+
         // The previous process may have died between a rename and its sync. Recovery relies on these names.
         disk.sync_dir()
             .map_err(|e| StorageError::io(disk.path(""), "sync", e))?;
@@ -238,6 +242,7 @@ impl RaftLog {
             .filter(|r| r.len == segment_bytes)
             .map(|r| r.id);
         let seed = options.seed;
+
         let next_id = listing.next_id;
         let spares = listing.spares;
         let recycler =
@@ -246,6 +251,7 @@ impl RaftLog {
         let entries = std::mem::take(&mut replay.entries);
         let base = (replay.base.index, replay.base.term);
         let mut log = Self::resume(disk, recycler, replay)?;
+
         let mut recovered = RecoveredLog {
             entries: entries.into(),
             hard_state: log.hard_state,
@@ -258,6 +264,7 @@ impl RaftLog {
             log.reset(base.0, base.1, hard_state)?;
             recovered.reset_to(base, hard_state);
         }
+
         log.write_sync_marker()?;
         Ok((log, recovered))
     }
@@ -281,6 +288,7 @@ impl RaftLog {
             }
             None => ActiveSegment::open(&*disk, recycler.take_first()?)?,
         };
+
         let (sequence, previous_crc) = replay.last_frame.unwrap_or_default();
         Ok(Self {
             disk,
@@ -319,6 +327,7 @@ impl RaftLog {
                 self.is_marker_last = false;
             }
         }
+
         Ok(stats)
     }
 
@@ -356,6 +365,7 @@ impl RaftLog {
         if self.is_marker_last || self.sequence == 0 || self.active.room() < BLOCK as u64 {
             return Ok(());
         }
+
         let mut stats = AppendStats::default();
         let group = LogBatch {
             hard_state: Some(self.hard_state),
@@ -425,6 +435,7 @@ impl RaftLog {
                 tail.term = 0;
                 tail.index = first.map_or(0, |e| e.index.saturating_sub(1));
             }
+
             for entry in &group.entries {
                 if entry.index == 0 || entry.index != tail.index + 1 || entry.term < tail.term {
                     return Err(StorageError::OutOfOrder(format!(
@@ -437,6 +448,7 @@ impl RaftLog {
                     term: entry.term,
                 };
             }
+
             if group_len(group) > u32::MAX as usize - 2 * OVERHEAD {
                 return Err(StorageError::OutOfOrder(format!(
                     "group {} exceeds 4 GiB",
@@ -444,6 +456,7 @@ impl RaftLog {
                 )));
             }
         }
+
         let commit = groups
             .iter()
             .rev()
@@ -453,6 +466,7 @@ impl RaftLog {
             let what = format!("commit {commit} lies behind the last entry {}", tail.index);
             return Err(StorageError::OutOfOrder(what));
         }
+
         Ok(())
     }
 
@@ -470,14 +484,17 @@ impl RaftLog {
             self.roll(disk_len)?;
             stats.rolled += 1;
         }
+
         let begin = Instant::now();
         let mut frame = FrameWriter::new(&mut self.buffer);
         if rolled || self.active.end == BLOCK as u64 {
             frame.hard_state(&self.hard_state);
         }
+
         if let ExtraRecord::Reset(tail) = extra {
             frame.reset(tail);
         }
+
         groups.iter().for_each(|group| frame.group(group));
         let sequence = self.sequence + 1;
         let crc = frame.seal(self.active.id, sequence, self.previous_crc, self.tail);
@@ -491,6 +508,7 @@ impl RaftLog {
         if written.is_err() {
             self.failed = true;
         }
+
         written?;
         self.sequence = sequence;
         self.previous_crc = crc;

@@ -68,10 +68,12 @@ impl SlotFile {
             }
             disk.remove(name).map_err(failed("remove"))?;
         }
+
         let file = disk.open(name, OpenMode::New).map_err(failed("create"))?;
         let len = HEAD_BYTES + (slots * SLOT_BYTES) as u64;
         file.set_len(len).map_err(failed("extend"))?;
         file.write_at(0, &head).map_err(failed("write"))?;
+
         Ok(OpenedSlots {
             file: Self { file },
             slots: vec![[0; SLOT_DATA_BYTES]; slots],
@@ -101,11 +103,13 @@ fn read(file: Arc<dyn DiskFile>, head: &[u8], slots: usize) -> Option<OpenedSlot
     if file.len().ok()? != bytes.len() as u64 {
         return None;
     }
+
     file.read_at(0, &mut bytes).ok()?;
     let (found, rest) = bytes.split_at(HEAD_BYTES as usize);
     if !found.starts_with(head) {
         return None;
     }
+
     let mut damaged = 0;
     let slots = rest.chunks_exact(SLOT_BYTES).enumerate();
     let slots = slots.map(|(number, slot)| {
@@ -140,9 +144,11 @@ mod tests {
         let open = || SlotFile::open(&disk, "slots", MAGIC, 8).expect("the disk works");
         let opened = open();
         assert!(!opened.is_reset);
+
         let data: Vec<SlotData> = (1..=8).map(|n| [n; SLOT_DATA_BYTES]).collect();
         opened.file.write(0, &data).expect("the disk works");
         assert_eq!(open().slots, data);
+
         let file = disk.open("slots", OpenMode::Existing).expect("it is there");
         for offset in (0..16).chain((0..8 * SLOT_BYTES as u64).map(|n| HEAD_BYTES + n)) {
             let mut byte = [0];
@@ -157,6 +163,7 @@ mod tests {
                 let number = (offset - HEAD_BYTES) as usize / SLOT_BYTES;
                 assert_eq!((opened.damaged, opened.is_reset), (1, false), "{offset}");
                 assert_eq!(opened.slots[number], [0; SLOT_DATA_BYTES]);
+
                 assert_eq!(
                     opened
                         .slots
@@ -166,8 +173,10 @@ mod tests {
                     7
                 );
             }
+
             file.write_at(offset, &byte).expect("in the file");
         }
+
         file.set_len(5000).expect("shorter");
         let opened = open();
         assert!(opened.is_reset);

@@ -136,10 +136,12 @@ impl StateStore {
         panic_context::set_file(&path);
         let _inside = RedbCallGuard::enter();
         remove_incoming(&*disk)?;
+
         let exists = disk.exists(FILE);
         if !exists.map_err(|e| StorageError::io(&path, "look for", e))? {
             create(&*disk, options)?;
         }
+
         let store = Self::open_existing(disk, options)?;
         let restored = store.restore()?;
         Ok((store, restored))
@@ -207,6 +209,7 @@ impl StateStore {
         if is_base {
             self.set_base(&txn, mark)?;
         }
+
         let changed = Instant::now();
         txn.commit().map_err(|e| self.failed("commit", e.into()))?;
         stats.changing = changed - begin;
@@ -242,6 +245,7 @@ impl StateStore {
                 if old.is_none() {
                     self.check_absence(&table, *revision)?;
                 }
+
                 lengths.extend(old);
             }
         }
@@ -307,6 +311,7 @@ impl StateStore {
             term: Term(self.mark(&marks, MARK_TERM)?.unwrap_or(0)),
             ..RecoveredState::default()
         };
+
         let leases = txn
             .open_table(LEASES)
             .map_err(|e| self.failed("open", e.into()))?;
@@ -317,6 +322,7 @@ impl StateStore {
                 self.decode_row(&id.to_be_bytes(), value.value(), || format!("lease {id:x}"))?;
             restored.leases.push((LeaseId(id), bytes));
         }
+
         let meta = txn
             .open_table(META)
             .map_err(|e| self.failed("open", e.into()))?;
@@ -327,6 +333,7 @@ impl StateStore {
                 self.decode_row(name.as_bytes(), value.value(), || format!("meta {name:?}"))?;
             restored.meta.push((name.to_owned(), bytes));
         }
+
         self.check_count("leases", restored.leases.len() as u64, &leases)?;
         self.check_count("meta entries", restored.meta.len() as u64, &meta)?;
         Ok(restored)
@@ -409,6 +416,7 @@ impl StateStore {
             stats.records += 1;
             stats.bytes += (codec::KEY_LEN + value.len()) as u64;
         }
+
         cursor.close().map_err(|e| self.storage_error("write", e))?;
         Ok(stats)
     }
@@ -421,6 +429,7 @@ impl StateStore {
         if changes.is_empty() {
             return Ok(());
         }
+
         let write = |e| self.storage_error("write", e);
         let mut leases = txn
             .open_table(LEASES)
@@ -429,6 +438,7 @@ impl StateStore {
             .open_table(META)
             .map_err(|e| self.failed("open", e.into()))?;
         let mut value = Vec::new();
+
         for change in changes {
             match change {
                 MetadataWrite::LeasePut(id, lease) => {
@@ -448,6 +458,7 @@ impl StateStore {
                 }
             }
         }
+
         Ok(())
     }
 

@@ -58,12 +58,15 @@ impl fmt::Display for VerifyReport {
                 identity.member_id.0, identity.name, identity.cluster_id.0
             )?;
         }
+
         if let Some(log) = &self.log {
             writeln!(f, "{log}")?;
         }
+
         if let Some(state) = &self.state {
             writeln!(f, "{state}")?;
         }
+
         for finding in &self.findings {
             writeln!(f, "DAMAGED: {finding}")?;
         }
@@ -83,6 +86,7 @@ pub fn verify(dir: &Path) -> Result<VerifyReport, DataDirError> {
     if !dir.is_dir() {
         return Err(DataDirError::NotADirectory(dir.to_path_buf()));
     }
+
     let _lock = lock(dir)?;
     let disk = RealDisk::new(dir);
     let mut report = verify_disks(
@@ -97,6 +101,7 @@ pub fn verify(dir: &Path) -> Result<VerifyReport, DataDirError> {
         )),
         Err(error) => report.findings.push(error),
     }
+
     Ok(report)
 }
 
@@ -114,6 +119,7 @@ pub fn verify_disks(state: Arc<dyn Disk>, log: Arc<dyn Disk>) -> VerifyReport {
         Ok(None) => {}
         Err(damage) => report.findings.push(damage),
     }
+
     let expected = tables
         .as_ref()
         .map(

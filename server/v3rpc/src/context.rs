@@ -70,6 +70,7 @@ impl IoContext {
             stop,
         } = shared;
         let detached_tasks = DetachedTasks::new(stop.clone());
+
         Self {
             message_limits: MessageLimits {
                 message_bytes_max: options.message_bytes_max(),
@@ -99,6 +100,7 @@ impl IoContext {
         if self.is_ready.get() {
             return Ok(());
         }
+
         let is_served_early = || route.is_administration() && self.handle.is_capable();
         if is_served_early() && !self.handle.is_ready() {
             return Ok(());
@@ -112,6 +114,7 @@ impl IoContext {
         ))
         .await;
         self.is_ready.set(self.handle.is_ready());
+
         let error = match route.rpc {
             _ if waited.is_ok() || is_served_early() => return Ok(()),
             _ if route.is_administration() => Error::NotCapable,

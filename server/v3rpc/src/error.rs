@@ -119,6 +119,7 @@ impl From<Error> for Status {
             DataLoss, FailedPrecondition, InvalidArgument, NotFound, OutOfRange, PermissionDenied, ResourceExhausted,
             Unauthenticated, Unavailable, Unknown,
         };
+
         let (code, text) = match error {
             Error::EmptyKey => (InvalidArgument, "etcdserver: key is not provided"),
             Error::KeyNotFound => (InvalidArgument, "etcdserver: key not found"),

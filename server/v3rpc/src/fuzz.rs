@@ -26,6 +26,7 @@ pub fn messages(pieces: &[&[u8]], message_bytes_max: usize) -> (Vec<Bytes>, Opti
             }
         }
     }
+
     (messages, None)
 }
 

@@ -40,6 +40,7 @@ pub(crate) async fn respond(
     if !exists {
         return go_error(StatusCode::NOT_FOUND, "404 page not found");
     }
+
     if path == "/metrics" {
         // As Prometheus' library does it: with any method.
         return scrape::scrape(cx, request.headers(), permit).await;
@@ -50,6 +51,7 @@ pub(crate) async fn respond(
         headers.insert(header::ALLOW, HeaderValue::from_static("GET"));
         return response;
     }
+
     match (probe, path) {
         (Some(probe), _) => health::probe(cx, probe, query).await,
         (None, "/health") => health::health(cx, query).await,

@@ -59,6 +59,7 @@ impl ServerMetrics {
         version.with_label_values(&[SERVER_VERSION]).set(1.0);
         r.register(Box::new(ProcessCollector))
             .expect("once for a registry");
+
         let calls = |name: &str, help: &str| PerThread::new(r, name, help, &METHOD_LABELS);
         Self {
             started: calls("grpc_server_started_total", "Calls that began."),
@@ -164,6 +165,7 @@ impl MethodMetrics {
                 histograms.with_label_values(&labels);
             }
         }
+
         metrics
     }
 }
@@ -331,6 +333,7 @@ impl ScrapeMetrics {
         for code in ["200", "500", "503"] {
             done.with_label_values(&[code]).inc_by(0);
         }
+
         let in_flight = gauge(
             r,
             "promhttp_metric_handler_requests_in_flight",
@@ -390,6 +393,7 @@ impl ClientVersions {
         if let Some(at) = known.iter().position(|entry| entry.version == version) {
             return at;
         }
+
         let of = |kind| {
             let labels = [Cow::Borrowed(kind), Cow::Owned(version.to_owned())];
             self.family.counter(labels)
@@ -434,6 +438,7 @@ mod tests {
         watch.started.increment(1);
         drop(CallRecord::new(&Rc::new(watch)));
         ByteMetrics::new(&server).sent.increment(7);
+
         let text = text(&registry);
         let labels =
             "grpc_method=\"Watch\",grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"";
@@ -470,6 +475,7 @@ mod tests {
         for version in 0..1000 {
             versions.count(&version.to_string(), version % 2 == 0);
         }
+
         versions.count(&"x".repeat(1000), false);
         let text = text(&registry);
         let series = text
@@ -477,6 +483,7 @@ mod tests {
             .filter(|line| line.contains("client_requests_total{"))
             .count();
         assert!(series <= CLIENT_VERSIONS_MAX + 2, "{series}");
+
         let other = "client_api_version=\"other\",type=\"stream\"} 484";
         assert!(text.contains(other), "{text}");
     }

@@ -140,6 +140,7 @@ fn unknown(path: &str) -> Status {
     if METHODS.iter().any(|known| known.service == service) {
         return Status::unimplemented(format!("unknown method {method} for service {service}"));
     }
+
     Status::unimplemented(format!("unknown service {service}"))
 }
 

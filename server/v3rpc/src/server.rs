@@ -55,6 +55,7 @@ impl ClientServer {
             let text = "the client listener needs at least one I/O thread";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         };
+
         let receiving_bytes = first.receive_budget().usage().total_bytes;
         let limits = client_limits(&options, receiving_bytes, first.reply_budget());
         let (stop_sender, stop) = ShutdownSignal::new();
@@ -72,6 +73,7 @@ impl ClientServer {
             ),
             stop,
         };
+
         let (senders, receivers): (Vec<_>, Vec<_>) =
             handles.iter().map(|_| mpsc::unbounded_channel()).unzip();
         let dispatcher = ConnectionDispatcher::new(senders, shared.options.connections_max);
@@ -79,6 +81,7 @@ impl ClientServer {
             stop: stop_sender,
             threads: Vec::new(),
         };
+
         for (number, (handle, accepted)) in handles.into_iter().zip(receivers).enumerate() {
             let thread = IoThread {
                 handle,
@@ -90,6 +93,7 @@ impl ClientServer {
             };
             server.threads.push(thread.spawn(number)?);
         }
+
         Ok(server)
     }
 
@@ -168,6 +172,7 @@ impl IoThread {
             service: Service::Api(Rc::clone(&api)),
             rejection_log: RejectionLog::default(),
         };
+
         let listeners = self.listeners;
         let stop = api.stop.clone();
         serve_connections(context, self.accepted, listeners, self.dispatcher, stop).await;
@@ -177,6 +182,7 @@ impl IoThread {
         {
             tracing::warn!("callers who left a queue may have left their key behind");
         }
+
         delivery.abort();
         // Returns an error because of the abort.
         let _ = delivery.await;
@@ -203,6 +209,7 @@ pub async fn serve_router(
         service: Service::Router(router),
         rejection_log: RejectionLog::default(),
     };
+
     let listeners = vec![listener];
     let stop = ShutdownSignal(stop);
     serve_connections(context, accepted, listeners, dispatcher, stop).await;
@@ -221,6 +228,7 @@ async fn serve_connections(
     let revocation_checks = Rc::clone(&context.cert_connections).run();
     let revocation_task = tokio::task::spawn_local(revocation_checks);
     let mut connections = JoinSet::new();
+
     // The thread that has the listeners accepts on the Unix socket, too.
     let local = context
         .options
@@ -233,6 +241,7 @@ async fn serve_connections(
             .inspect_err(|error| tracing::warn!(%error, "failed to serve the Unix socket"))
             .ok()
     });
+
     let mut acceptors = start_acceptors(listeners, &dispatcher, &stop);
     loop {
         tokio::select! {
@@ -254,12 +263,14 @@ async fn serve_connections(
             },
         }
     }
+
     while acceptors.join_next().await.is_some() {}
     let ended = async { while connections.join_next().await.is_some() {} };
     let deadline = context.options.drain_timeout + STOP_GRACE;
     if timeout(deadline, ended).await.is_err() {
         tracing::warn!(open = connections.len(), "connections were cut off");
     }
+
     connections.shutdown().await;
     revocation_task.abort();
 }
@@ -302,6 +313,7 @@ fn start_acceptors(
             }
         });
     }
+
     acceptors
 }
 

@@ -127,6 +127,7 @@ impl Connection {
             (setting::MAX_FRAME_SIZE, frame::PAYLOAD_BYTES_MAX as u32),
         ];
         frame::write_settings(&mut output, &settings);
+
         let more = CONNECTION_WINDOW_BYTES - DEFAULT_WINDOW_BYTES;
         frame::write_window_update(&mut output, 0, more);
         Ok(Self {
@@ -212,6 +213,7 @@ impl Connection {
             ..Stream::default()
         };
         self.open_streams += 1;
+
         let at = self.output.len();
         Head {
             length: 0,
@@ -223,6 +225,7 @@ impl Connection {
         path.write(&mut self.output, self.wire.is_secure());
         self.shared_headers
             .write(&mut self.output, self.peer.header_table_bytes);
+
         let length = (self.output.len() - at - HEAD_BYTES) as u16;
         self.output[at + 1..at + 3].copy_from_slice(&length.to_be_bytes());
         self.write_data(slot, message, last);
@@ -246,6 +249,7 @@ impl Connection {
             .write(&mut self.output);
             self.output.extend_from_slice(chunk);
         }
+
         stream.send_window -= message.len() as i64;
         self.send_window -= message.len() as i64;
     }
@@ -309,6 +313,7 @@ impl Connection {
                 Err(error) => return Err(error).context("write to the server"),
             }
         }
+
         self.output.clear();
         self.sent = 0;
         self.wire.flush().context("write to the server")
@@ -334,10 +339,12 @@ impl Connection {
             let Some(head) = Head::parse(&self.input[self.start..self.end])? else {
                 return Ok(None);
             };
+
             let at = self.start + HEAD_BYTES;
             if self.end < at + head.length {
                 return Ok(None);
             }
+
             self.start = at + head.length;
             if let Some(event) = self.take_frame(head, at)? {
                 return Ok(Some(event));
@@ -349,6 +356,7 @@ impl Connection {
         let Some(cursor) = &mut self.cursor else {
             return Ok(None);
         };
+
         let slot = cursor.slot;
         let assembled = &mut self.streams[slot.index()].assembled;
         let chunk = &self.input[cursor.at..cursor.end];
@@ -360,6 +368,7 @@ impl Connection {
             cursor.at += whole;
             return Ok(Some(Event::Message { slot, span }));
         }
+
         while cursor.at < cursor.end {
             let wanted = message_bytes(assembled)?.unwrap_or(MESSAGE_HEAD_BYTES);
             let taken = (wanted - assembled.len()).min(cursor.end - cursor.at);
@@ -373,6 +382,7 @@ impl Connection {
                 }));
             }
         }
+
         self.cursor = None;
         Ok(None)
     }
@@ -384,6 +394,7 @@ impl Connection {
             "frame of kind {} inside a header block",
             head.kind
         );
+
         match head.kind {
             kind::DATA => self.take_data(head, payload)?,
             kind::HEADERS => {
@@ -410,6 +421,7 @@ impl Connection {
             // PING acknowledgements, PRIORITY and kinds this client does not know.
             _ => {}
         }
+
         Ok(None)
     }
 
@@ -419,10 +431,12 @@ impl Connection {
             frame::write_window_update(&mut self.output, 0, self.uncredited_bytes);
             self.uncredited_bytes = 0;
         }
+
         let content = frame::content(&head, &self.input[payload.clone()])?;
         let Some(slot) = self.slot(head.stream_id) else {
             return Ok(());
         };
+
         let stream = &mut self.streams[slot.index()];
         ensure!(stream.head_seen, "DATA before the reply's headers");
         ensure!(!head.has(flag::END_STREAM), "reply ended without trailers");
@@ -431,6 +445,7 @@ impl Connection {
             frame::write_window_update(&mut self.output, stream.id, stream.uncredited_bytes);
             stream.uncredited_bytes = 0;
         }
+
         let at = payload.start + content.start;
         let end = payload.start + content.end;
         self.cursor = Some(Cursor { slot, at, end });
@@ -448,6 +463,7 @@ impl Connection {
             });
             return Ok(None);
         }
+
         let Some(slot) = self.slot(head.stream_id) else {
             return Ok(None);
         };
@@ -455,6 +471,7 @@ impl Connection {
             let outcome = self.replies.end(&self.input[block])?;
             return Ok(Some(self.end_call(slot, outcome)));
         }
+
         self.replies.head(&self.input[block])?;
         self.streams[slot.index()].head_seen = true;
         Ok(None)
@@ -464,6 +481,7 @@ impl Connection {
         let Some(mut open) = self.block.take_if(|open| open.stream_id == head.stream_id) else {
             bail!("CONTINUATION without a header block before it");
         };
+
         open.bytes.extend_from_slice(&self.input[payload]);
         if !head.has(flag::END_HEADERS) {
             self.block = Some(open);
@@ -476,6 +494,7 @@ impl Connection {
             let outcome = self.replies.end(&open.bytes)?;
             return Ok(Some(self.end_call(slot, outcome)));
         }
+
         self.replies.head(&open.bytes)?;
         self.streams[slot.index()].head_seen = true;
         Ok(None)
@@ -513,6 +532,7 @@ impl Connection {
             self.peer.settings_acked = true;
             return Ok(());
         }
+
         for (name, value) in frame::settings(&self.input[payload])? {
             match name {
                 setting::HEADER_TABLE_SIZE => {
@@ -533,6 +553,7 @@ impl Connection {
                 _ => {}
             }
         }
+
         self.peer.settings_seen = true;
         frame::write_settings_ack(&mut self.output);
         self.send_waiting();
@@ -564,6 +585,7 @@ impl Connection {
             let Some(next) = self.waiting.pop_front() else {
                 return;
             };
+
             match next.path {
                 Some(path) => self.write_call(next.slot, &path, &next.body, next.last),
                 None => self.write_data(next.slot, &next.body, next.last),
@@ -577,6 +599,7 @@ fn message_bytes(start: &[u8]) -> Result<Option<usize>> {
     let Some(&[compressed, a, b, c, d]) = start.first_chunk::<MESSAGE_HEAD_BYTES>() else {
         return Ok(None);
     };
+
     ensure!(
         compressed == 0,
         "compressed message, although no compression was offered"

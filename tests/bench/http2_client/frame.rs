@@ -51,11 +51,13 @@ impl Head {
         else {
             return Ok(None);
         };
+
         let length = (usize::from(a) << 16) | (usize::from(b) << 8) | usize::from(c);
         ensure!(
             length <= PAYLOAD_BYTES_MAX,
             "frame of {length} bytes is above the limit of 16384"
         );
+
         let stream_id = u32::from_be_bytes([s0, s1, s2, s3]) & 0x7fff_ffff;
         Ok(Some(Self {
             length,
@@ -86,6 +88,7 @@ pub(crate) fn content(head: &Head, payload: &[u8]) -> Result<std::ops::Range<usi
         ensure!(padding < payload.len(), "padding is longer than its frame");
         end -= padding;
     }
+
     if head.kind == kind::HEADERS && head.has(flag::PRIORITY) {
         start += 5;
     }
@@ -178,10 +181,12 @@ mod tests {
             flags: 1,
             stream_id: 0x7fff_ffff,
         };
+
         let mut bytes = Vec::new();
         head.write(&mut bytes);
         assert_eq!(Head::parse(&bytes).expect("valid"), Some(head));
         assert_eq!(Head::parse(&bytes[..8]).expect("incomplete"), None);
+
         bytes[5] |= 0x80;
         assert_eq!(
             Head::parse(&bytes).expect("valid"),
@@ -204,6 +209,7 @@ mod tests {
             flags,
             stream_id: 1,
         };
+
         let payload = [2, 0, 0, 0, 0, 0, b'x', b'y', 0, 0];
         assert_eq!(content(&head, &payload).expect("valid"), 6..8);
         let data = Head {

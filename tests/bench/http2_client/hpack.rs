@@ -52,12 +52,14 @@ fn write_integer(out: &mut Vec<u8>, flags: u8, prefix_bits: u32, value: usize) {
         out.push(flags | value as u8);
         return;
     }
+
     out.push(flags | limit as u8);
     let mut rest = value - limit;
     while rest >= 128 {
         out.push((rest % 128) as u8 | 0x80);
         rest /= 128;
     }
+
     out.push(rest as u8);
 }
 
@@ -86,6 +88,7 @@ pub(crate) fn decode(block: &[u8]) -> Result<Vec<Header>> {
             headers.push((name, reader.string()?));
         }
     }
+
     Ok(headers)
 }
 
@@ -115,6 +118,7 @@ impl Reader<'_> {
         if value < limit {
             return Ok(value);
         }
+
         for shift in (0..28).step_by(7) {
             let byte = self.byte()?;
             value += usize::from(byte & 0x7f) << shift;
@@ -122,6 +126,7 @@ impl Reader<'_> {
                 return Ok(value);
             }
         }
+
         bail!("integer in a header block is longer than four bytes")
     }
 
@@ -131,6 +136,7 @@ impl Reader<'_> {
         let Some((text, rest)) = self.rest.split_at_checked(length) else {
             bail!("string of {length} bytes runs past its header block");
         };
+
         self.rest = rest;
         let bytes = if coded {
             match huffman::decode(text) {
@@ -174,6 +180,7 @@ mod tests {
         block.extend([0x40, 0x01, b'n', 0x01, b'1']);
         block.extend([0x00, 0x01, b'm', 0x01, b'2']);
         block.extend([0x10, 0x01, b'o', 0x86, 0xa8, 0xeb, 0x10, 0x64, 0x9c, 0xbf]);
+
         let headers = decode(&block).expect("valid block");
         let expected = [
             pair(":status", "200"),

@@ -39,6 +39,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
         symbols: Vec::with_capacity(256),
     };
     let mut code = 0_u32;
+
     for (bits, row) in table.rows.iter_mut().enumerate().skip(1) {
         let start = table.symbols.len();
         for (symbol, length) in (0_u8..=255).zip(CODE_BITS) {
@@ -50,6 +51,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
         *row = (code, count, start);
         code = (code + count) << 1;
     }
+
     table
 });
 
@@ -70,6 +72,7 @@ pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
             }
         }
     }
+
     // What is left is padding: fewer than eight bits, all ones.
     (bits < 8 && code == (1 << bits) - 1).then_some(out)
 }
@@ -88,6 +91,7 @@ mod tests {
             decode(&[0xa8, 0xeb, 0x10, 0x64, 0x9c, 0xbf]).expect("valid"),
             b"no-cache"
         );
+
         let date = [
             0xd0, 0x7a, 0xbe, 0x94, 0x10, 0x54, 0xd4, 0x44, 0xa8, 0x20, 0x05, 0x95, 0x04, 0x0b,
             0x81, 0x66, 0xe0, 0x82, 0xa6, 0x2d, 0x1b, 0xff,

@@ -80,6 +80,7 @@ impl Pool {
             epoll::add(&epoll, connection.socket(), key, epoll::EventFlags::IN)?;
             connections.push(connection);
         }
+
         let mut pool = Self {
             epoll,
             born: Instant::now(),
@@ -91,6 +92,7 @@ impl Pool {
         for number in 0..pool.connections.len() {
             pool.flush(ConnectionId(number as u32))?;
         }
+
         while !pool.connections.iter().all(Connection::is_ready) {
             pool.turn(&mut NoLoad, pool.now().plus(SILENCE_MAX))?;
         }
@@ -128,6 +130,7 @@ impl Pool {
             "no answer from the server for {} s",
             SILENCE_MAX.as_secs()
         );
+
         let left = Duration::from_nanos(deadline.min(silence).since(now));
         let timeout = left.try_into().context("a wait within range")?;
         self.ready.clear();
@@ -139,10 +142,12 @@ impl Pool {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error).context("wait for the server"),
         }
+
         for at in 0..self.ready.len() {
             let number = self.ready[at].data.u64() as u32;
             self.serve(load, ConnectionId(number))?;
         }
+
         while let Some((at, slot)) = load.next_free() {
             self.begin(load, at, slot)?;
         }
@@ -171,6 +176,7 @@ impl Pool {
             let key = epoll::EventData::new_u64(u64::from(at.0));
             epoll::modify(&self.epoll, connection.socket(), key, interest)?;
         }
+
         Ok(())
     }
 }

@@ -58,6 +58,7 @@ impl SharedHeaders {
             literals.push(0x40);
             literals.extend_from_slice(&block[1..]);
         }
+
         Self {
             indexed: false,
             literals,
@@ -120,6 +121,7 @@ mod tests {
                 .iter()
                 .map(|(name, value)| (&**name, &**value))
                 .collect();
+
             let expected = [
                 (":method", "POST"),
                 (":scheme", scheme),

@@ -57,6 +57,7 @@ impl HeaderCache {
         if self.trailers.has(block) {
             return Ok(Ok(()));
         }
+
         let headers = hpack::decode(block)?;
         let text = |name| value(&headers, name).unwrap_or_default();
         match value(&headers, "grpc-status") {
@@ -101,6 +102,7 @@ mod tests {
                 .expect_err("status 8");
             assert_eq!(error, "grpc-status 8: too many requests");
         }
+
         assert!(
             replies.end(&[]).expect("valid block").is_err(),
             "no status is no success"

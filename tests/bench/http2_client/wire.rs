@@ -34,6 +34,7 @@ impl ClientIo {
         let socket = TcpStream::connect(address).with_context(|| format!("connect {address}"))?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
+
         let begin = |config: &Arc<ClientConfig>| {
             let name = ServerName::from(address.ip());
             ClientConnection::new(config.clone(), name).map(Box::new)
@@ -81,6 +82,7 @@ impl ClientIo {
         let Some(tls) = &mut self.tls else {
             return Ok(true);
         };
+
         while tls.wants_write() {
             match tls.write_tls(&mut self.socket) {
                 Ok(_) => {}
@@ -89,6 +91,7 @@ impl ClientIo {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(true)
     }
 }

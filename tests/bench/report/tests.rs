@@ -88,6 +88,7 @@ fn errors_and_a_busy_client_are_told() {
     };
     let lines = table(&[series(1, broken, busy)]).lines;
     assert_eq!(lines[1][3], "-");
+
     assert_eq!(
         lines[1][10],
         "etcd: 3 ERRORS; client-bound, kvorum could be faster"
@@ -118,6 +119,7 @@ fn columns_line_up_and_markdown_has_a_rule() {
     ];
     let table = Table { lines };
     assert_eq!(table.plain(), "load    µs\nput   12.5\n");
+
     assert_eq!(
         table.markdown(),
         "| load | µs |\n|---|--:|\n| put | 12.5 |\n"
@@ -148,6 +150,7 @@ fn every_cell_becomes_a_csv_line() {
     let lines: Vec<_> = text.lines().collect();
     assert_eq!(lines.len(), 3);
     assert!(lines[1].starts_with("put,Alone,1,1,etcd 3.6.0,1,1.0,1.0,2.0,4.0,3.000,1000.0,100.0"));
+
     let columns = |line: &str| line.split(',').count();
     assert!(lines.iter().all(|line| columns(line) == columns(lines[0])));
 }

@@ -60,6 +60,7 @@ fn a_wrong_range_reply_is_refused_by_both_readers() {
         reply.kvs[1].value = vec![0; 255].into();
         reply
     };
+
     let wrong = [
         range_reply(10..12),
         range_reply(10..14),
@@ -79,6 +80,7 @@ fn a_wrong_range_reply_is_refused_by_both_readers() {
         wrong_value,
         pb::RangeResponse::default(),
     ];
+
     for reply in wrong {
         let bytes = reply.encode_to_vec();
         assert!(range(&bytes, ASKED).is_err(), "{reply:?}");
@@ -105,6 +107,7 @@ fn a_txn_counts_only_when_its_put_happened() {
         }],
     };
     assert_eq!(txn(&good.encode_to_vec()).expect("good reply"), Revision(4));
+
     let get = pb::response_op::Response::ResponseRange(pb::RangeResponse::default());
     let wrong = [
         pb::TxnResponse {
@@ -126,6 +129,7 @@ fn a_txn_counts_only_when_its_put_happened() {
             ..good.clone()
         },
     ];
+
     for reply in wrong {
         assert!(txn(&reply.encode_to_vec()).is_err(), "{reply:?}");
         assert!(check::txn(&reply.encode_to_vec()).is_err(), "{reply:?}");
@@ -159,6 +163,7 @@ fn changes_arrive_with_value_and_revision() {
         events: vec![event(1, 8), event(2, 9)],
         ..Default::default()
     };
+
     let mut seen = Vec::new();
     let read = watch(&reply.encode_to_vec(), |change| {
         seen.push((change.value.len(), change.mod_revision));
@@ -166,16 +171,19 @@ fn changes_arrive_with_value_and_revision() {
     });
     assert!(matches!(read, Ok(WatchReply::Changes(2))));
     assert_eq!(seen, [(256, Revision(8)), (256, Revision(9))]);
+
     reply.events[0].r#type = 1;
     assert!(
         watch(&reply.encode_to_vec(), |_| Ok(())).is_err(),
         "a delete was never made"
     );
+
     let canceled = pb::WatchResponse {
         canceled: true,
         ..Default::default()
     };
     assert!(watch(&canceled.encode_to_vec(), |_| Ok(())).is_err());
+
     let created = pb::WatchResponse {
         created: true,
         ..Default::default()

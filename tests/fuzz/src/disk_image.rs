@@ -27,6 +27,7 @@ pub(crate) fn damage(files: &mut Files, input: &mut Input<'_>) {
     if files.is_empty() {
         return;
     }
+
     let kind = input.u8() % 9;
     let chosen = usize::from(input.u8()) % files.len();
     let offset = usize::from(input.u16()) << 8 | usize::from(input.u8());
@@ -59,6 +60,7 @@ fn change(
     let Some((_, bytes)) = files.get_mut(chosen) else {
         return;
     };
+
     let offset = offset % bytes.len().max(1);
     match kind {
         0 => {

@@ -11,6 +11,7 @@ pub(crate) fn run(bytes: &[u8]) {
     let Ok(written) = round_trip(path, body) else {
         return;
     };
+
     // What we write is what we read: the same message, in the same words.
     let together = written.concat();
     let again = round_trip(path, &together).unwrap_or_else(|error| {
@@ -97,12 +98,14 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             seed.extend(body.as_bytes());
             seeds.push(seed);
         }
+
         let deep = "{\"success\":[{\"request_txn\":".repeat(120);
         let mut seed = Vec::new();
         put_piece(&mut seed, path.as_bytes());
         seed.extend(deep.as_bytes());
         seeds.push(seed);
     }
+
     seeds
 }
 

@@ -34,6 +34,7 @@ fn frames(mut input: Input<'_>) {
         "cut into {:?}",
         pieces.cut
     );
+
     let held: usize = whole.iter().map(|message| message.len() + 5).sum();
     assert!(held <= pieces.whole.len(), "more came out than went in");
 }
@@ -78,6 +79,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         b"\0\x01\x01\x01\x01\0\0\0\0".to_vec(),
         b"\0\x01\x02\x03\0\xff\xff\xff\xff".to_vec(),
     ];
+
     let mut call = vec![METADATA];
     for piece in [
         "grpc-timeout",
@@ -89,6 +91,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     ] {
         put_piece(&mut call, piece.as_bytes());
     }
+
     seeds.push(call);
     // Settings, then headers with an authority that is a URL: by index, by name, padded and with priority.
     let block = b"\x83\x86\x41\x15http://127.0.0.1:2379\x44\x02/x";
@@ -101,5 +104,6 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         wire.extend(payload);
         seeds.push(wire);
     }
+
     seeds
 }

@@ -50,6 +50,7 @@ pub(crate) fn run(bytes: &[u8]) {
             None => world.surround(SURROUNDINGS[choice - METHODS.len()], piece),
         }
     }
+
     world.finish();
 }
 
@@ -97,6 +98,7 @@ impl FuzzState {
             Operation::Alarm(alarm) if validate::alarm(alarm).is_err() => return,
             _ => {}
         }
+
         let (_, applied) = self.subject.run(&operation);
         if let Some(applied) = applied {
             self.watchers.publish(&applied, &self.subject.store);
@@ -293,6 +295,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
 fn story(seed: u64) -> Vec<u8> {
     let mut dice = SeededRandom::new(!seed);
     let mut generator = Generator::new(seed, MAX_TXN_OPS);
+
     // The generator looks at a model for revisions that mean something.
     let mut model = Model::new(Limits {
         max_txn_ops: MAX_TXN_OPS,
@@ -300,6 +303,7 @@ fn story(seed: u64) -> Vec<u8> {
     });
     let streams = vec![WatchStream::new(true); kvorum_tests::harness::generate::STREAMS];
     let mut bytes = vec![dice.any() as u8];
+
     for _ in 0..4 + dice.below(24) {
         let compaction = generator.compaction(&model);
         let operation = compaction.unwrap_or_else(|| generator.next(&model, &streams));
@@ -310,6 +314,7 @@ fn story(seed: u64) -> Vec<u8> {
             put_piece(&mut bytes, &piece);
         }
     }
+
     bytes
 }
 

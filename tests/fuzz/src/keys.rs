@@ -11,9 +11,11 @@ pub(crate) fn run(bytes: &[u8]) {
         base64::decode(&base64::encode_url(bytes)).as_deref(),
         Some(bytes)
     );
+
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
+
     if let Some(read) = base64::decode(text) {
         let written = base64::encode_url(&read);
         let expected: String = text

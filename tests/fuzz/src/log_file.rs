@@ -35,6 +35,7 @@ pub(crate) fn run(bytes: &[u8]) {
         applied: Some(u64::from(input.u8())).filter(|index| *index < 200),
         base: None,
     };
+
     let mut files = written.files.clone();
     let mut forged = false;
     for _ in 0..CHANGES_MAX {
@@ -49,6 +50,7 @@ pub(crate) fn run(bytes: &[u8]) {
             _ => damage(&mut files, &mut input),
         }
     }
+
     open(
         &disk_of(&files),
         options,
@@ -61,18 +63,22 @@ fn open(disk: &MemDisk, options: RaftLogOptions, written: Option<&BTreeMap<u64, 
     let Ok((mut log, recovered)) = RaftLog::open(Arc::new(disk.clone()), options) else {
         return;
     };
+
     check_order(&recovered.entries, recovered.base.0);
     if let Some(written) = written {
         for entry in &recovered.entries {
             assert_eq!(written.get(&entry.index), Some(entry), "never written");
         }
     }
+
     let last = recovered.entries.last();
     let (index, term) = last.map_or(recovered.base, |entry| (entry.index, entry.term));
     assert_eq!(log.last_index(), index);
+
     let Some(next) = index.checked_add(1) else {
         return;
     };
+
     let more = entry(next, term.max(1), 10);
     let group = LogBatch {
         entries: vec![more.clone()],
@@ -82,6 +88,7 @@ fn open(disk: &MemDisk, options: RaftLogOptions, written: Option<&BTreeMap<u64, 
         assert!(written.is_none(), "a log that opens goes on");
         return;
     }
+
     drop(log);
     let again = RaftLog::open(Arc::new(disk.clone()), options);
     let (_, again) = again.unwrap_or_else(|error| panic!("what it wrote itself: {error}"));
@@ -105,12 +112,14 @@ fn forge(files: &mut Files, kind: u8, input: &mut Input<'_>) {
     let Some((_, bytes)) = files.get_mut(chosen) else {
         return;
     };
+
     let start = if kind >= FORGE_HEAD {
         0
     } else {
         BLOCK * (1 + block % (bytes.len() / BLOCK).max(1))
     };
     overwrite(bytes, start + offset, piece);
+
     if start == 0 {
         seal_head(bytes);
     } else {
@@ -130,6 +139,7 @@ fn seal_frame(bytes: &mut [u8], start: usize) {
     let (Some(id), Some(head)) = (bytes.get(16..32), bytes.get(start..start + 48)) else {
         return;
     };
+
     let own = crc32c::crc32c(id);
     let length = u32::from_le_bytes([head[16], head[17], head[18], head[19]]);
     let body = bytes.get(start + 48..).unwrap_or_default();
@@ -138,6 +148,7 @@ fn seal_frame(bytes: &mut [u8], start: usize) {
         let crc = crc32c::crc32c_append(own, body);
         overwrite(bytes, start + 20, &crc.to_le_bytes());
     }
+
     let Some(rest) = bytes.get(start + 8..start + 48) else {
         return;
     };
@@ -177,6 +188,7 @@ fn written(count: u64, len: usize, release: bool) -> Written {
     };
     let (mut log, _) = RaftLog::open(Arc::new(disk.clone()), options).expect("an empty disk");
     let mut entries = BTreeMap::new();
+
     for index in 1..=count {
         let term = 1 + index / 10;
         let new = entry(index, term, len);
@@ -192,10 +204,12 @@ fn written(count: u64, len: usize, release: bool) -> Written {
         };
         log.append(&[group]).expect("memory does not fail");
     }
+
     if release {
         log.release(count / 2);
         log.recycler().run(true).expect("memory does not fail");
     }
+
     log.write_sync_marker().expect("memory does not fail");
     Written {
         files: disk.dump(),
@@ -211,6 +225,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             seeds.push(vec![log, 0, 0, kind, 0, 0x00, 0x10, 0x40, 0, 0]);
             seeds.push(vec![log, 255, 0, kind, 1, 0x00, 0x20, 0x40, 0, 9]);
         }
+
         // A body that begins with a record of its own, and a sequence that jumps.
         let mut body = vec![log, 255, FORGE_FRAME, 0, 0, 0, 48];
         put_piece(
@@ -218,15 +233,18 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             &[2, 9, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0],
         );
         seeds.push(body);
+
         let mut sequence = vec![log, 255, FORGE_FRAME, 0, 1, 0, 8];
         put_piece(&mut sequence, &[9]);
         seeds.push(sequence);
         let mut length = vec![log, 255, FORGE_FRAME, 0, 0, 0, 16];
         put_piece(&mut length, &[0xff; 4]);
         seeds.push(length);
+
         let mut head = vec![log, 255, FORGE_HEAD, 0, 0, 0, 16];
         put_piece(&mut head, &[0xff; 8]);
         seeds.push(head);
     }
+
     seeds
 }

@@ -30,6 +30,7 @@ fn prepare() {
         list();
         std::process::exit(0);
     }
+
     let limit = Rlimit {
         current: Some(ADDRESS_BYTES_MAX),
         maximum: Some(ADDRESS_BYTES_MAX),
@@ -38,6 +39,7 @@ fn prepare() {
     let Some(folder) = std::env::var_os("KVORUM_TEST_FUZZ_SEEDS") else {
         return;
     };
+
     for (number, seed) in (target().seeds)().iter().enumerate() {
         let path = std::path::Path::new(&folder).join(format!("seed-{number:04}"));
         std::fs::write(&path, seed).unwrap_or_else(|error| panic!("{}: {error}", path.display()));

@@ -51,6 +51,7 @@ impl SnapshotIntake for Chunks {
 /// Starts the member on first use.
 fn address() -> SocketAddr {
     static MEMBER: OnceLock<(Peers, SocketAddr)> = OnceLock::new();
+
     let (_, address) = MEMBER.get_or_init(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
@@ -61,6 +62,7 @@ fn address() -> SocketAddr {
             HAS_PANICKED.fetch_or(is_member, Ordering::SeqCst);
             before(panic);
         }));
+
         let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = socket.local_addr().expect("bound");
         let peers = Peers::start(PeerOptions {
@@ -69,6 +71,7 @@ fn address() -> SocketAddr {
             ..PeerOptions::default()
         });
         let peers = peers.expect("starts");
+
         let identity = PeerIdentity {
             cluster_id: ClusterId(1),
             member_id: MemberId(1),
@@ -84,6 +87,7 @@ fn address() -> SocketAddr {
             staging: Arc::new(|| Ok(Box::new(Chunks(0)))),
             ..LocalMember::asking(identity)
         });
+
         let peer = pb::Member {
             id: 2,
             ..pb::Member::default()
@@ -107,28 +111,34 @@ pub(crate) fn run(bytes: &[u8]) {
                 peer_urls: Vec::new(),
                 ..HandshakeRequest::decode(input.piece()).unwrap_or_default()
             };
+
             let mut messages = Vec::new();
             while !input.is_empty() {
                 messages.push(input.piece());
             }
+
             connection(call, &hello, &messages)
         }
     };
     BYTES_IN.fetch_add(sent.len(), Ordering::SeqCst);
+
     let mut socket = TcpStream::connect(address).expect("the member listens");
     let timeout = Some(Duration::from_secs(20));
     socket.set_read_timeout(timeout).expect("valid");
+
     // The member may close the connection before it has read everything.
     let _ = socket.write_all(&sent);
     if !sent.is_empty() {
         // A connection that ends before the member has begun to read it would only test that.
         let _ = socket.read(&mut [0]);
     }
+
     let _ = socket.shutdown(Shutdown::Write);
     if let Err(error) = socket.read_to_end(&mut Vec::new()) {
         let is_late = error.kind() == std::io::ErrorKind::WouldBlock;
         assert!(!is_late, "the connection stays open");
     }
+
     assert!(!HAS_PANICKED.load(Ordering::SeqCst), "the member panics");
     let sent = &BYTES_IN;
     let received = &BYTES_OUT;
@@ -159,6 +169,7 @@ fn connection(call: &str, hello: &HandshakeRequest, messages: &[&[u8]]) -> Vec<u
         }
         headers.extend(value.bytes().take(127 + 127));
     }
+
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     put_frame(&mut bytes, 4, 0, &[]);
     put_frame(&mut bytes, 1, 4, &headers);
@@ -171,6 +182,7 @@ fn connection(call: &str, hello: &HandshakeRequest, messages: &[&[u8]]) -> Vec<u
             put_frame(&mut bytes, 0, 0, part);
         }
     }
+
     put_frame(&mut bytes, 0, 1, &[]);
     bytes
 }
@@ -196,6 +208,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         server_version: "3.6.0".into(),
         peer_urls: Vec::new(),
     };
+
     let raft = RaftMessage {
         kind: 3,
         to: 1,
@@ -212,6 +225,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let message = PeerMessage {
         body: Some(Body::Raft(raft.clone())),
     };
+
     let offer = SnapshotPart {
         transfer: 5,
         ..SnapshotPart::default()
@@ -220,6 +234,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         chunk: Some("chunk".into()),
         ..offer.clone()
     };
+
     let end = SnapshotPart {
         number: 1,
         raft: Some(raft),
@@ -237,6 +252,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         &[request.encode_to_vec()],
         &[Vec::new()],
     ];
+
     let mut seeds = Vec::new();
     for (call, messages) in (0_u8..).zip(calls) {
         let mut seed = vec![CALL, call];
@@ -249,6 +265,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         let raw = connection(CALLS[usize::from(call)], &hello, &messages);
         seeds.push([&[RAW], &raw[..]].concat());
     }
+
     seeds
 }
 

@@ -67,6 +67,7 @@ pub(crate) fn run(bytes: &[u8]) {
                     serial
                 );
             }
+
             if let Ok(domain) = text.parse::<TrustDomain>() {
                 assert_eq!(domain.to_string(), text);
             }
@@ -94,6 +95,7 @@ fn chain(input: &mut Input<'_>) {
             chain.push(piece.to_vec().into());
         }
     }
+
     let domain = TrustDomain(DOMAIN);
     drop(parse_identity(&chain, &domain));
     for purpose in [
@@ -116,6 +118,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     for certificate in &KNOWN.chain {
         put_piece(&mut shown, certificate);
     }
+
     let request = CertificateSigningRequestDer::from_pem_slice(SEEDS).expect("a request");
     let key = seal::SealKey::from_bytes([3; 32]);
     vec![

@@ -74,12 +74,14 @@ fn new_replica() -> Replica {
         membership: MembershipOptions::default(),
         upgrade: UpgradeOptions::default(),
     };
+
     let start = RaftStart {
         conf_state: encode_conf_state(&[1, 2, 3]),
         applied: Index(1),
         applied_term: Term(1),
         ..RaftStart::default()
     };
+
     let machine = StateMachine::new(StateMachineOptions {
         quota_bytes: i64::MAX,
         lease_ttl_min_s: 1,
@@ -118,12 +120,14 @@ fn raft_message(input: &mut Input<'_>) -> RaftMessage {
         }
         .encode_to_vec(),
     );
+
     let entry = |offset| RaftEntry {
         kind: 0,
         term: u64::from(input.u8() % 6),
         index: u64::from(index + offset),
         data: data.clone(),
     };
+
     RaftMessage {
         kind: kind.into(),
         to: 1,
@@ -183,12 +187,14 @@ pub(crate) fn run(bytes: &[u8]) {
             let Ok(has_more) = replica.advance(&store, &mut (), now_ms, &mut out) else {
                 return;
             };
+
             let done = std::mem::take(&mut out);
             unsynced = done
                 .log_batches
                 .last()
                 .map(|batch| batch.number)
                 .or(unsynced);
+
             if let Some(read) = done.log_read {
                 replica.on_log_read(read, Vec::new());
             } else if !has_more {
@@ -227,6 +233,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         floor: 1,
         asks: vec![request],
     }));
+
     let mut forwarded = vec![ENCODED];
     put_piece(&mut forwarded, &PeerMessage { body }.encode_to_vec());
     let leader = [

@@ -43,6 +43,7 @@ pub(crate) fn run(bytes: &[u8]) {
             _ => damage(&mut files, &mut input),
         }
     }
+
     if let Some((_, damaged)) = files.first() {
         read(damaged, trailer);
     }
@@ -130,6 +131,7 @@ fn snapshot(changes: i64, value_bytes: usize) -> Vec<u8> {
             })
         })
         .expect("memory does not fail");
+
     let lease = Lease {
         id: 1,
         ttl: 60,
@@ -179,12 +181,14 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             }
             seeds.push(vec![image, 0, 0, 4, 0, 0, page << 4, 0, 0, 0, page ^ 1]);
         }
+
         for at in [24, 32, 40, 48, 56] {
             let mut change = vec![image, 0, FORGE, 0, at];
             put_piece(&mut change, &[0xff; 8]);
             seeds.push(change);
         }
     }
+
     seeds
 }
 

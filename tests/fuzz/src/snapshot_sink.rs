@@ -52,12 +52,14 @@ fn chunks(records: i64, len: usize) -> Chunks {
         term: Term(2),
         writes: side,
     };
+
     let records = (2..2 + records).map(|main| Record {
         revision: Revision::first_of(main),
         tombstone: false,
         kv: Bytes::from(vec![main as u8; len]),
     });
     store.flush(records, &mark).expect("memory does not fail");
+
     let mut source = SnapshotReader::new(store, 1).expect("memory does not fail");
     let next = || source.next_chunk().expect("memory does not fail");
     std::iter::from_fn(next).map(|c| c.to_vec()).collect()
@@ -80,6 +82,7 @@ pub(crate) fn run(bytes: &[u8]) {
             kind => damage(&mut all, kind, &mut input),
         }
     }
+
     take(&all, (!forged).then_some(original));
 }
 
@@ -95,15 +98,18 @@ fn take(all: &Chunks, original: Option<&Chunks>) {
             Err(_) => return,
         }
     }
+
     let Ok(staged) = sink.finish() else { return };
     if let Some(original) = original {
         assert_eq!(all, original, "something else arrived");
     }
+
     let promised = staged.head().expect("it is complete").counts;
     let restored = store.install(staged).expect("what is complete installs");
     let mut records = 0;
     let scanned = store.scan_all(|_, _, _| records += 1);
     scanned.expect("every row was checked");
+
     let found = (records, restored.leases.len(), restored.meta.len());
     let promised = (
         promised.records,
@@ -119,6 +125,7 @@ fn damage(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
     let offset = usize::from(input.u16());
     let chunk = &mut all[chosen];
     let at = offset % chunk.len().max(1);
+
     match kind % 7 {
         0 => {
             if let Some(byte) = chunk.get_mut(at) {
@@ -188,10 +195,12 @@ fn mend(all: &mut Chunks) {
             *count += rows(&chunk[HEAD_BYTES..]);
         }
     }
+
     let counts: Vec<u8> = counts.iter().flat_map(|n| n.to_le_bytes()).collect();
     if let Some(head) = all.first_mut() {
         overwrite(head, COUNTS_AT, &counts);
     }
+
     let last = all.len().saturating_sub(1);
     let mut digest = [0; 32];
     for (number, chunk) in all.iter_mut().enumerate() {
@@ -200,6 +209,7 @@ fn mend(all: &mut Chunks) {
             overwrite(chunk, HEAD_BYTES, &counts);
             overwrite(chunk, HEAD_BYTES + COUNTS_BYTES, &digest);
         }
+
         seal(chunk);
         let mut sum = Sha256Hasher::default();
         sum.feed(&digest);
@@ -219,6 +229,7 @@ fn rows(mut body: &[u8]) -> u64 {
         body = rest;
         count += 1;
     }
+
     count
 }
 
@@ -230,12 +241,14 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             put_piece(&mut seed, b"xyz");
             seeds.push(seed);
         }
+
         for (table, key) in [(0, &[0x80; 12][..]), (1, &[7; 8]), (2, b"name"), (0, b"k")] {
             let mut seed = vec![image, FORGE + 2, 0, table];
             put_piece(&mut seed, key);
             put_piece(&mut seed, b"\0value");
             seeds.push(seed);
         }
+
         // A head that says something else, mended.
         for at in [0, 24, 25, 29, 45] {
             let mut seed = vec![image, FORGE + 1, 0, at, 0];
@@ -244,5 +257,6 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             seeds.push(seed);
         }
     }
+
     seeds
 }

@@ -22,10 +22,12 @@ fn play(name: &str, mutations: u32) {
     let target = crate::find(name).expect("a target");
     let seeds = (target.seeds)();
     assert!(!seeds.is_empty(), "{name} has nothing to begin from");
+
     for seed in &seeds {
         assert!(seed.len() <= target.input_bytes_max, "a seed is too long");
         feed(target, seed);
     }
+
     feed(target, &[]);
 
     let mut dice = SeededRandom::new(1);

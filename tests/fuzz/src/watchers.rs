@@ -31,6 +31,7 @@ impl Watchers {
         if applied.events.is_empty() {
             return;
         }
+
         let batch = EventBatch {
             first: applied.revision,
             last: applied.revision,

@@ -112,12 +112,14 @@ fn delete(request: &pb::DeleteRangeRequest) -> String {
 fn compare(compare: &pb::Compare) -> String {
     const TARGETS: [&str; 5] = ["version", "create", "mod", "value", "lease"];
     const RESULTS: [&str; 4] = ["=", ">", "<", "!="];
+
     let name = |names: &[&'static str], at: i32| {
         usize::try_from(at)
             .ok()
             .and_then(|at| names.get(at).copied())
             .unwrap_or("unknown")
     };
+
     let operand = match &compare.target_union {
         None => "nothing".to_owned(),
         Some(TargetUnion::Version(number)) => format!("version {number}"),
@@ -126,6 +128,7 @@ fn compare(compare: &pb::Compare) -> String {
         Some(TargetUnion::Lease(number)) => format!("lease {number}"),
         Some(TargetUnion::Value(value)) => format!("value {value:?}"),
     };
+
     let line = Line::new(name(&TARGETS, compare.target))
         .interval(&compare.key, &compare.range_end)
         .0;
@@ -138,6 +141,7 @@ fn txn(request: &pb::TxnRequest, indent: &str) -> String {
     for one in &request.compare {
         text.push_str(&format!("\n{indent}if {}", compare(one)));
     }
+
     for (branch, ops) in [("then", &request.success), ("else", &request.failure)] {
         for op in ops {
             let op = match &op.request {
@@ -150,6 +154,7 @@ fn txn(request: &pb::TxnRequest, indent: &str) -> String {
             text.push_str(&format!("\n{indent}{branch} {op}"));
         }
     }
+
     text
 }
 

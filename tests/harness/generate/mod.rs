@@ -99,6 +99,7 @@ impl Generator {
             txn_depth: dice.pick(&[1, 2, 3, 4]),
             deletes: dice.pick(&[10, 30, 70]),
         };
+
         Self {
             dice,
             habits,

@@ -14,6 +14,7 @@ const CORRUPT: i32 = 2;
 /// A few short keys that share prefixes, with the bytes at both ends of the alphabet among them.
 pub(super) fn key_space(dice: &mut SeededRandom) -> Vec<Bytes> {
     const ALPHABET: [u8; 4] = [0x00, b'a', b'b', 0xff];
+
     let count = dice.pick(&[2, 5, 10, 20]);
     let mut keys: Vec<Bytes> = (0..count)
         .map(|_| {
@@ -131,6 +132,7 @@ impl Generator {
     pub(super) fn put(&mut self, model: &Model) -> pb::PutRequest {
         let ignore_value = self.dice.one_in(12);
         let ignore_lease = self.dice.one_in(12);
+
         // What is ignored is now and then given all the same.
         let give_value = !ignore_value || self.dice.one_in(6);
         let give_lease = !ignore_lease || self.dice.one_in(6);
@@ -158,6 +160,7 @@ impl Generator {
         if self.dice.below(100) >= self.habits.deletes {
             range_end = Bytes::new();
         }
+
         pb::DeleteRangeRequest {
             key,
             range_end,
@@ -256,6 +259,7 @@ impl Generator {
                 );
             }
         };
+
         Operation::Watch(
             stream,
             pb::WatchRequest {

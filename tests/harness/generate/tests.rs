@@ -70,6 +70,7 @@ impl OutcomeCounts {
         let Some(RequestUnion::CreateRequest(create)) = request else {
             return;
         };
+
         let refused = self.streams[stream]
             .create(&self.model, &create)
             .cancel_reason;
@@ -94,6 +95,7 @@ fn census(seeds: u64, steps: u64) -> BTreeMap<String, u64> {
             ..Limits::default()
         });
         all.streams = vec![WatchStream::default(); STREAMS];
+
         let mut generator = Generator::new(seed, 8);
         for _ in 0..steps {
             if let Some(compaction) = generator.compaction(&all.model) {
@@ -103,6 +105,7 @@ fn census(seeds: u64, steps: u64) -> BTreeMap<String, u64> {
             all.apply(operation);
         }
     }
+
     all.seen
 }
 
@@ -155,11 +158,13 @@ fn every_outcome_of_every_request_is_reached() {
         "mvcc: duplicate watch ID provided on the WatchStream",
         "etcdserver: mvcc: required revision has been compacted",
     ];
+
     let missing: Vec<_> = expected
         .iter()
         .filter(|outcome| !seen.contains_key(**outcome))
         .collect();
     assert!(missing.is_empty(), "never seen: {missing:?} of {seen:#?}");
+
     let share = |outcome: &str| seen[&format!("txn {outcome}")];
     let refused: u64 = seen
         .iter()

@@ -12,6 +12,7 @@ impl Generator {
         if self.dice.one_in(200) {
             return self.oversized(model, budget);
         }
+
         let compares = self.dice.pick(&[0, 0, 1, 1, 2]);
         let compare = (0..compares).map(|_| self.compare(model)).collect();
         pb::TxnRequest {
@@ -55,6 +56,7 @@ impl Generator {
         if self.dice.one_in(400) {
             return pb::RequestOp { request: None };
         }
+
         let roll = if reads_only { 0 } else { self.dice.below(10) };
         let request = match roll {
             0..3 => {
@@ -92,11 +94,13 @@ impl Generator {
             0 => self.dice.pick(&[-1, 4, 77]),
             _ => self.dice.pick(&[0, 1, 2, 3]),
         };
+
         let operand = if self.dice.one_in(10) {
             self.dice.pick(&[0, 1, 2, 3, 4])
         } else {
             target
         };
+
         pb::Compare {
             result,
             target,

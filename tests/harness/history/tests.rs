@@ -22,6 +22,7 @@ impl Recorder {
         if after > before {
             self.log.push((after, written(&self.model, after)));
         }
+
         let called = self.calls.len() as u64 * 10;
         self.calls.push(Call {
             called,
@@ -72,6 +73,7 @@ fn right() -> Recorder {
     ] {
         recorder.call(request);
     }
+
     recorder
 }
 
@@ -156,6 +158,7 @@ fn a_stale_read_is_found_unless_it_may_be_stale() {
             ..
         })
     ));
+
     if let Request::Range(range) = &mut recorder.calls[4].request {
         range.serializable = true;
     }
@@ -171,26 +174,31 @@ fn the_end_of_a_lease_takes_all_its_keys_and_no_others() {
         put.lease = 7;
         Request::Put(put)
     };
+
     let mut recorder = Recorder::default();
     let grant = pb::LeaseGrantRequest { id: 7, ttl: 1 };
     recorder.model.lease_grant(&grant).expect("a new lease");
     for request in [leased("a"), leased("b"), put("c", "1")] {
         recorder.call(request);
     }
+
     let revoke = pb::LeaseRevokeRequest { id: 7 };
     recorder.model.lease_revoke(&revoke).expect("it is there");
     let end = recorder.model.revision();
     recorder.log.push((end, written(&recorder.model, end)));
     recorder.call(get("c"));
+
     let verdict = |recorder: &Recorder| {
         check_with_leases(&recorder.calls, &recorder.log, &[7]).map(|model| model.revision())
     };
     assert_eq!(verdict(&recorder), Ok(end));
+
     let without = check(&recorder.calls, &recorder.log);
     assert!(
         matches!(without, Err(Violation::WriteLost { revision: 2, .. })),
         "{without:?}"
     );
+
     recorder.log[3].1.pop();
     assert_eq!(verdict(&recorder), Err(Violation::Ghost(end)));
 }

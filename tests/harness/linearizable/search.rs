@@ -50,6 +50,7 @@ impl Timeline {
             times.push((step.called, false, at));
             times.extend(step.returned.map(|returned| (returned, true, at)));
         }
+
         // Of what happens at one time calls come first: those calls are concurrent.
         times.sort_unstable();
         let last = times.len();
@@ -64,6 +65,7 @@ impl Timeline {
             call_at: vec![0; steps.len()],
             return_at: vec![None; steps.len()],
         };
+
         for (place, (_, returns, step)) in times.into_iter().enumerate() {
             let at = place + 1;
             let after = if at == last { 0 } else { at + 1 };
@@ -73,12 +75,14 @@ impl Timeline {
                 before: place,
                 after,
             });
+
             if returns {
                 timeline.return_at[step] = Some(at);
             } else {
                 timeline.call_at[step] = at;
             }
         }
+
         timeline
     }
 
@@ -132,10 +136,12 @@ pub(super) fn search(steps: &[Step], steps_max: usize) -> Found {
     let mut furthest = None;
     let mut state = 0;
     let mut at = timeline.events[0].after;
+
     for _ in 0..steps_max {
         if to_place == 0 {
             return Found::Order;
         }
+
         let event = timeline.events[at];
         if at != 0 && !event.returns {
             let next = actions[event.step].apply(state).filter(|next| {
@@ -150,6 +156,7 @@ pub(super) fn search(steps: &[Step], steps_max: usize) -> Found {
                 at = event.after;
                 continue;
             };
+
             taken.push((event.step, state));
             state = next;
             timeline.lift(event.step);
@@ -157,11 +164,13 @@ pub(super) fn search(steps: &[Step], steps_max: usize) -> Found {
             at = timeline.events[0].after;
             continue;
         }
+
         // A return of a call without a place: the order so far cannot be right.
         if to_place <= fewest_left {
             fewest_left = to_place;
             furthest = steps.get(event.step).cloned();
         }
+
         let Some((step, before)) = taken.pop() else {
             return Found::None(furthest);
         };
@@ -171,5 +180,6 @@ pub(super) fn search(steps: &[Step], steps_max: usize) -> Found {
         to_place += usize::from(timeline.return_at[step].is_some());
         at = timeline.events[timeline.call_at[step]].after;
     }
+
     Found::GaveUp
 }

@@ -25,6 +25,7 @@ impl Model {
             }
             AlarmAction::Deactivate => self.alarms.take(&asked).into_iter().collect(),
         };
+
         let member = |(alarm, member_id)| AlarmMember { member_id, alarm };
         AlarmResponse {
             header: header(self.revision),

@@ -63,6 +63,7 @@ fn contents(request: &TxnRequest, max_ops: usize) -> Outcome<()> {
     for compare in &request.compare {
         key(&compare.key)?;
     }
+
     for op in request.success.iter().chain(&request.failure) {
         match &op.request {
             None => return Err(ModelError::KeyNotFound),
@@ -72,6 +73,7 @@ fn contents(request: &TxnRequest, max_ops: usize) -> Outcome<()> {
             Some(Request::RequestTxn(inner)) => contents(inner, rest)?,
         }
     }
+
     Ok(())
 }
 
@@ -97,6 +99,7 @@ impl Writes {
         if put_before || self.deletes.iter().any(covers) {
             return Err(ModelError::DuplicateKey);
         }
+
         self.puts.insert(key.clone());
         Ok(())
     }
@@ -113,6 +116,7 @@ fn writes(ops: &[RequestOp]) -> Outcome<Writes> {
                 .push((delete.key.clone(), delete.range_end.clone()));
         }
     }
+
     for request in requests() {
         if let Request::RequestTxn(txn) = request {
             let success = writes(&txn.success)?;
@@ -129,10 +133,12 @@ fn writes(ops: &[RequestOp]) -> Outcome<Writes> {
             all.deletes.extend(failure.deletes);
         }
     }
+
     for request in requests() {
         if let Request::RequestPut(put) = request {
             all.put(&put.key, &BTreeSet::new())?;
         }
     }
+
     Ok(all)
 }

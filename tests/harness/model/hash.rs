@@ -18,6 +18,7 @@ impl Model {
         if request.revision > self.revision {
             return Err(ModelError::FutureRevision);
         }
+
         let revision = if request.revision == 0 {
             self.revision
         } else {
@@ -25,6 +26,7 @@ impl Model {
         };
         let mut crc = Crc32c::default();
         crc.update(b"key");
+
         for (key, record) in self.hashed(revision) {
             crc.update(&stored_key(record));
             let deleted = KeyValue {
@@ -33,6 +35,7 @@ impl Model {
             };
             crc.update(&record.kv.clone().unwrap_or(deleted).encode_to_vec());
         }
+
         Ok(HashKvResponse {
             header: header(self.revision),
             hash: crc.value(),

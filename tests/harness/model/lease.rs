@@ -34,6 +34,7 @@ impl Model {
         if self.leases.contains_key(&request.id) {
             return Err(ModelError::LeaseExists);
         }
+
         let ttl_s = request.ttl.max(self.limits.min_lease_ttl_s);
         self.leases.insert(
             request.id,
@@ -42,6 +43,7 @@ impl Model {
                 expires_ms: self.now_ms + ttl_s * 1000,
             },
         );
+
         Ok(LeaseGrantResponse {
             header: header(self.revision),
             id: request.id,
@@ -60,6 +62,7 @@ impl Model {
         for key in self.attached(request.id) {
             self.remove(&Interval::One(key));
         }
+
         self.commit();
         self.leases.remove(&request.id);
         Ok(LeaseRevokeResponse {
@@ -74,6 +77,7 @@ impl Model {
             lease.expires_ms = now_ms + lease.ttl_s * 1000;
             lease.ttl_s
         });
+
         LeaseKeepAliveResponse {
             header: header(self.revision),
             id: request.id,
@@ -98,6 +102,7 @@ impl Model {
                 response.keys = self.attached(request.id);
             }
         }
+
         response
     }
 
@@ -109,10 +114,12 @@ impl Model {
             .map(|(id, lease)| (lease.expires_ms, id))
             .collect();
         by_expiry.sort_unstable();
+
         let leases = by_expiry
             .into_iter()
             .map(|(_, id)| LeaseStatus { id })
             .collect();
+
         LeaseLeasesResponse {
             header: header(self.revision),
             leases,

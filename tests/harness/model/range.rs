@@ -20,6 +20,7 @@ impl Model {
         if request.revision > current {
             return Err(ModelError::FutureRevision);
         }
+
         let revision = if request.revision > 0 {
             request.revision
         } else {
@@ -28,6 +29,7 @@ impl Model {
         if revision < self.compact_revision {
             return Err(ModelError::Compacted);
         }
+
         let interval = Interval::new(&request.key, &request.range_end);
         let pairs = self.pairs(&interval, revision);
         let count = i64::try_from(pairs.len()).unwrap_or(i64::MAX);
@@ -36,6 +38,7 @@ impl Model {
         } else {
             select(request, pairs)
         };
+
         Ok(RangeResponse {
             header: header(current),
             kvs,
@@ -50,14 +53,17 @@ fn select(request: &RangeRequest, mut pairs: Vec<&KeyValue>) -> (Vec<KeyValue>, 
     let limit = usize::try_from(request.limit)
         .ok()
         .filter(|limit| *limit > 0);
+
     // Without an order and without filters etcd fetches one row more than asked for, and sorts those alone.
     if let (Some(limit), false) = (limit, reads_everything(request)) {
         pairs.truncate(limit.saturating_add(1));
     }
+
     pairs.retain(|kv| passes(request, kv));
     sort(request, &mut pairs);
     let more = limit.is_some_and(|limit| pairs.len() > limit);
     pairs.truncate(limit.unwrap_or(usize::MAX));
+
     let kvs = pairs.into_iter().map(|kv| {
         if request.keys_only {
             without_value(kv)

@@ -30,13 +30,16 @@ impl Model {
         if !is_read_only(request) {
             self.refuse_if_corrupt()?;
         }
+
         if puts_anything(request) {
             self.refuse_if_no_space()?;
         }
+
         let path = self.choose(request);
         self.validate(request, &path)?;
         let responses = self.run(request, &path)?;
         self.commit();
+
         Ok(TxnResponse {
             header: header(self.revision),
             succeeded: path.succeeded,
@@ -53,6 +56,7 @@ impl Model {
                 Some(Request::RequestTxn(inner)) => Some(self.choose(inner)),
                 _ => None,
             });
+
         Path {
             succeeded,
             nested: nested.collect(),
@@ -88,6 +92,7 @@ impl Model {
                 Some(Request::RequestDeleteRange(_)) | None => {}
             }
         }
+
         Ok(())
     }
 
@@ -125,6 +130,7 @@ impl Model {
             };
             responses.push(ResponseOp { response });
         }
+
         Ok(responses)
     }
 }
@@ -174,6 +180,7 @@ fn satisfies(compare: &Compare, kv: &KeyValue) -> bool {
         (4, _) => number(kv.lease, None),
         _ => Ordering::Equal,
     };
+
     match compare.result {
         0 => ordering == Ordering::Equal,
         1 => ordering == Ordering::Greater,

@@ -90,6 +90,7 @@ impl Model {
                     .map(|record| (key, record)),
             );
         }
+
         records.sort_by_key(|(_, record)| (record.main, record.sub));
         let mut revisions: Vec<(i64, Vec<Event>)> = Vec::new();
         for (key, record) in records {
@@ -99,6 +100,7 @@ impl Model {
                 _ => revisions.push((record.main, vec![event])),
             }
         }
+
         revisions
     }
 
@@ -114,6 +116,7 @@ impl Model {
                 if !due {
                     continue;
                 }
+
                 let before = place.checked_sub(1).and_then(|place| history.get(place));
                 let next = history.get(place + 1);
                 recorded.push(Recorded {
@@ -125,6 +128,7 @@ impl Model {
                 });
             }
         }
+
         recorded.sort_by_key(|recorded| recorded.place);
         recorded
     }
@@ -140,8 +144,10 @@ impl Model {
         } else {
             EventType::Delete
         };
+
         let kv = record.kv.clone().unwrap_or(deleted);
         let is_create = kv.create_revision == kv.mod_revision;
+
         // Asked for with a plain range at the revision before: gone once that is compacted.
         let readable = record.main > self.compact_revision;
         let prev_kv = (prev_kv && !is_create && readable).then(|| self.at(key, record.main - 1));
@@ -194,6 +200,7 @@ impl WatchStream {
             created: true,
             ..WatchResponse::default()
         };
+
         let selection = Selection::of(request);
         let refusal = if request.start_revision < 0 {
             Some("etcdserver: mvcc: required revision has been compacted")
@@ -209,12 +216,14 @@ impl WatchStream {
             response.cancel_reason = reason.to_owned();
             return response;
         }
+
         response.watch_id = self.take_id(request.watch_id);
         let next = if request.start_revision == 0 {
             model.revision + 1
         } else {
             request.start_revision
         };
+
         let watcher = Watcher {
             selection,
             start_revision: request.start_revision,
@@ -256,6 +265,7 @@ impl WatchStream {
         if self.watchers.is_empty() || self.watchers.values().any(holds_back) {
             return None;
         }
+
         Some(WatchResponse {
             header: header(model.revision),
             watch_id: NO_WATCHER,
@@ -279,6 +289,7 @@ impl WatchStream {
                 });
             }
         }
+
         self.watchers
             .retain(|_, watcher| !(watcher.compacted && self.ended_leave));
         ended

@@ -54,6 +54,7 @@ impl Model {
             ),
             None => (&request.value, request.lease),
         };
+
         let main = self.revision + 1;
         let kv = KeyValue {
             key: request.key.clone(),
@@ -64,6 +65,7 @@ impl Model {
             version: previous.as_ref().map_or(1, |kv| kv.version + 1),
         };
         self.record(request.key.clone(), Some(kv));
+
         let prev_kv = if request.prev_kv { previous } else { None };
         PutResponse {
             header: header(main),
@@ -116,6 +118,7 @@ impl Model {
         if request.revision > self.revision {
             return Err(ModelError::FutureRevision);
         }
+
         self.compact_revision = request.revision;
         Ok(CompactionResponse {
             header: header(self.revision),

@@ -18,6 +18,7 @@ fn history() -> Model {
         };
         model.put(&put).expect("a put");
     }
+
     let delete = DeleteRangeRequest {
         key: "a".into(),
         ..DeleteRangeRequest::default()
@@ -47,6 +48,7 @@ fn received(model: &Model, request: WatchCreateRequest) -> WatcherLog {
         })
         .collect();
     responses.push(progress(model.revision()));
+
     WatcherLog {
         request,
         created_revision: model.revision(),
@@ -141,6 +143,7 @@ fn a_revision_in_two_responses_breaks_atomic_unless_they_are_fragments() {
         }
     };
     assert_eq!(verdict(split(false)), Some(Guarantee::Atomic));
+
     assert_eq!(
         verdict(split(true)),
         Some(Guarantee::Reliable),
@@ -187,6 +190,7 @@ fn a_wrong_or_absent_pair_before_breaks_prev_kv() {
             .version += 1;
     };
     assert_eq!(verdict(wrong), Some(Guarantee::PrevKv));
+
     assert_eq!(
         verdict(|received| received.request.prev_kv = false),
         Some(Guarantee::PrevKv),
@@ -212,6 +216,7 @@ fn a_compacted_pair_before_may_be_absent() {
 fn a_creation_that_history_does_not_know_breaks_is_create() {
     let mut model = history();
     let mut received = received(&model, everything());
+
     // The same history, but with a first version where the second was.
     let second = first_pair(&mut received.responses[2]);
     (second.create_revision, second.version) = (4, 1);
@@ -220,6 +225,7 @@ fn a_creation_that_history_does_not_know_breaks_is_create() {
     for response in &mut received.responses[2..4] {
         response.events[0].prev_kv = None;
     }
+
     model
         .compact(&kvorum_proto::etcdserverpb::CompactionRequest {
             revision: 5,

@@ -38,6 +38,7 @@ async fn http(
     );
     let sent = socket.write_all(request.as_bytes()).await;
     sent.expect("the member reads");
+
     let mut answer = Vec::new();
     // A server may close without TLS's farewell.
     let _ = socket.read_to_end(&mut answer).await;
@@ -67,9 +68,11 @@ async fn cve_2018_16886_a_common_name_is_nobody_through_a_gateway() {
     let config = member.authority.client(ROOT);
     let answer = http(&member, Arc::clone(&config), USER_LIST, "{}").await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+
     let text = "CommonName of client sending a request against gateway will be ignored and not \
                 used as expected";
     assert!(answer.contains(text), "{answer}");
+
     let old_name = "POST /v3beta/auth/user/list HTTP/1.1";
     let answer = http(&member, config, old_name, "{}").await;
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
@@ -81,6 +84,7 @@ async fn cve_2018_16886_a_common_name_is_nobody_through_a_gateway() {
         answer.contains("etcdserver: user name is empty"),
         "{answer}"
     );
+
     let token = log_in(&root, ROOT).await;
     for value in [token.clone(), format!("Bearer {token}")] {
         let head = format!("{USER_LIST}\r\nAuthorization: {value}");
@@ -101,6 +105,7 @@ async fn cve_2018_16886_beside_a_token_a_common_name_adds_nothing() {
     let log_in = "POST /v3/auth/authenticate HTTP/1.1";
     let answer = post(log_in, r#"{"name":"user","password":"guess"}"#).await;
     assert!(answer.contains("authentication failed"), "{answer}");
+
     let answer = post(log_in, r#"{"name":"user","password":"user"}"#).await;
     let token = answer
         .split("\"token\":\"")
@@ -108,9 +113,11 @@ async fn cve_2018_16886_beside_a_token_a_common_name_adds_nothing() {
         .and_then(|rest| rest.split('"').next());
     let token = token.unwrap_or_else(|| panic!("no token: {answer}"));
     let range = |token: &str| format!("POST /v3/kv/range HTTP/1.1\r\nAuthorization: {token}");
+
     // `k`, which the user may read, and `z`, which only root may.
     let answer = post(&range(token), r#"{"key":"aw=="}"#).await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+
     let answer = post(&range(token), r#"{"key":"eg=="}"#).await;
     assert!(answer.contains("etcdserver: permission denied"), "{answer}");
     for bad in ["aaaaaaaaaaaaaaaa.1", ""] {
@@ -132,6 +139,7 @@ async fn a_refusal_by_http_2_arrives_also_while_the_body_is_on_its_way() {
     let socket = tls.connect(name, socket).await.expect("a good certificate");
     let (mut sender, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
     let connection = tokio::spawn(connection);
+
     for round in 0..50 {
         sender = sender.ready().await.expect("open");
         let uri = format!("https://{}/v3/kv/range", member.address);
@@ -142,6 +150,7 @@ async fn a_refusal_by_http_2_arrives_also_while_the_body_is_on_its_way() {
             let last = part.ends_with(b"}");
             body.send_data(part.into(), last).expect("not reset");
         }
+
         let answer = answer.await.expect("an answer");
         assert_eq!(answer.status(), 400, "{round}");
         let mut answer = answer.into_body();
@@ -149,8 +158,10 @@ async fn a_refusal_by_http_2_arrives_also_while_the_body_is_on_its_way() {
         while let Some(piece) = answer.data().await {
             text.extend_from_slice(&piece.expect("not reset"));
         }
+
         assert!(text.starts_with(b"CommonName of client"), "{round}");
     }
+
     connection.abort();
 }
 
@@ -161,6 +172,7 @@ async fn a_certificate_of_another_authority_does_not_come_in() {
     let dir = TestDir::new("auth-foreign-authority");
     let foreign = Authority::new(dir.path()).client_of(ROOT, &member.authority);
     let rpc = Rpc::connect_tls(member.address, foreign).await;
+
     // In TLS 1.3 the client hears of it with its first call only.
     if let Ok(rpc) = rpc {
         let answer = rpc.with(&MetadataMap::new(), pb::StatusRequest {}).await;
@@ -199,6 +211,7 @@ async fn issue_15676_a_jwt_without_user_or_revision_is_only_refused() {
     let (member, _secret) = with_secret("issue-15676", secret);
     let rpc = member.certified("").await;
     switch_on(&rpc).await;
+
     let own = log_in(&rpc, ROOT).await;
     assert_eq!(own.split('.').count(), 3, "a JWT");
     let ask = async |token: &str| rpc.with(&with_token(token), pb::AuthStatusRequest {}).await;
@@ -217,6 +230,7 @@ async fn issue_15676_a_jwt_without_user_or_revision_is_only_refused() {
         assert_eq!(refused.code(), Code::Unauthenticated, "{claims}");
         assert_eq!(refused.message(), "etcdserver: invalid auth token");
     }
+
     let good = jwt(secret, &json!({"username": "root", "revision": revision}));
     assert!(ask(&good).await.expect("well made").enabled);
     let forged = jwt(
@@ -234,10 +248,12 @@ async fn issue_15676_a_jwt_without_user_or_revision_is_only_refused() {
     rpc.with(&with_token(&user), range.clone())
         .await
         .expect("user may");
+
     let add = pb::AuthRoleAddRequest {
         name: "another".to_owned(),
     };
     rpc.with(&with_token(&own), add).await.expect("root may");
+
     let old = rpc.with(&with_token(&user), range).await.expect_err("old");
     assert_eq!(old.code(), Code::InvalidArgument);
     assert_eq!(old.message(), "etcdserver: revision of auth store is old");
@@ -266,6 +282,7 @@ impl LeakCheck {
                 files += 1;
             }
         }
+
         assert!(files > 0 || dir.read_dir().is_ok());
     }
 }
@@ -285,6 +302,7 @@ async fn cve_2021_28235_and_issues_20942_and_21993_no_secret_is_ever_shown() {
         };
         let rpc = member.certified("").await;
         switch_on(&rpc).await;
+
         let canaries = use_secrets(&rpc).await;
         let nameless = member.authority.client("");
         for path in ["/metrics", "/health", "/readyz?verbose", "/version"] {
@@ -293,18 +311,22 @@ async fn cve_2021_28235_and_issues_20942_and_21993_no_secret_is_ever_shown() {
             assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
             canaries.are_not_in(path, answer.as_bytes());
         }
+
         let head = "GET /debug/vars HTTP/1.1";
         let answer = http(&member, Arc::clone(&nameless), head, "").await;
         assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
+
         canaries.are_not_in("/debug/vars", answer.as_bytes());
         for path in ["/debug/pprof/heap", "/debug/pprof/", "/debug/requests"] {
             let head = format!("GET {path} HTTP/1.1");
             let answer = http(&member, Arc::clone(&nameless), &head, "").await;
             assert!(answer.starts_with("HTTP/1.1 404"), "{path}: {answer}");
         }
+
         member.server.terminate();
         let log = member.server.log();
         assert!(log.contains("token_fingerprint"), "{log}");
+
         canaries.are_not_in("the log", log.as_bytes());
         canaries.are_not_under(member.dir.path());
     }
@@ -320,6 +342,7 @@ async fn use_secrets(rpc: &Rpc) -> LeakCheck {
         ..Default::default()
     };
     rpc.with(&metadata, add).await.expect("root may");
+
     let mut canaries = vec![PASSWORD.to_owned(), letters(&root)];
     let nobody = MetadataMap::new();
     for password in [PASSWORD, "canary-wrong-password"] {
@@ -332,6 +355,7 @@ async fn use_secrets(rpc: &Rpc) -> LeakCheck {
             Err(status) => assert!(!status.message().contains("canary"), "{status}"),
         }
     }
+
     canaries.push("canary-wrong-password".to_owned());
     for token in [
         "canary-token",
@@ -344,6 +368,7 @@ async fn use_secrets(rpc: &Rpc) -> LeakCheck {
         assert_eq!(refused.message(), "etcdserver: invalid auth token");
         canaries.push(token.to_owned());
     }
+
     LeakCheck(canaries)
 }
 

@@ -29,12 +29,14 @@ impl Authority {
         let server = CertificateParams::new(names).expect("an address");
         let (certificate, key) = authority.sign(server, ExtendedKeyUsagePurpose::ServerAuth);
         let ca = authority.0.pem();
+
         for ((_, file), text) in FILES
             .iter()
             .zip([certificate.pem(), key.serialize_pem(), ca])
         {
             write_private(&dir.join(file), text.as_bytes());
         }
+
         authority
     }
 
@@ -59,6 +61,7 @@ impl Authority {
         let (certificate, key) = self.sign(named(common_name), purpose);
         let mut roots = RootCertStore::empty();
         roots.add(server.0.der().clone()).expect("a root");
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
         let mut config = ClientConfig::builder_with_provider(provider)

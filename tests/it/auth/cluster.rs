@@ -34,6 +34,7 @@ async fn a_simple_token_of_one_member_is_good_at_all() {
     cluster.settled().await;
     let all = each(&cluster).await;
     switch_on(&all[0]).await;
+
     for from in 0..3 {
         // At once: a member that is behind waits until it has heard of the token.
         for (to, rpc) in all.iter().enumerate() {
@@ -47,6 +48,7 @@ async fn a_simple_token_of_one_member_is_good_at_all() {
             );
         }
     }
+
     let token = with_token(&log_in(&all[0], "user").await);
     let root = with_token(&log_in(&all[1], ROOT).await);
     let change = pb::AuthUserChangePasswordRequest {
@@ -55,12 +57,14 @@ async fn a_simple_token_of_one_member_is_good_at_all() {
         ..Default::default()
     };
     all[2].with(&root, change).await.expect("root may");
+
     for rpc in &all {
         // Behind a write that this member has applied. One that has not heard of the change yet is told that its view is
         // old, and so is its client, which asks again.
         until_async(async || rpc.with(&root, put("z", "")).await).await;
         is_invalid(rpc.with(&token, get("k")).await);
     }
+
     restarts(&mut cluster).await;
 }
 
@@ -75,19 +79,23 @@ async fn restarts(cluster: &mut Cluster) {
         } else {
             cluster.stop(2)
         }
+
         let meanwhile = with_token(&log_in(&rpc, "user").await);
         rpc.with(&meanwhile, put("k", "meanwhile"))
             .await
             .expect("two of three");
         cluster.restart(2);
+
         let back = cluster.rpc(2).await;
         match back.with(&with_token(&token), get("z")).await {
             Err(status) if status.code() == Code::PermissionDenied => {}
             answer => is_invalid(answer),
         }
+
         // What was said while it was away it hears from the others.
         let found = until_async(async || back.with(&meanwhile, get("k")).await);
         assert_eq!(found.await.kvs[0].value, "meanwhile");
+
         let again = with_token(&log_in(&back, "user").await);
         for rpc in each(cluster).await {
             rpc.with(&again, get("k")).await.expect("it is good");
@@ -108,6 +116,7 @@ fn key_pair(dir: &Path) -> Option<[String; 2]> {
         let done = Command::new(&openssl).args(step).output();
         assert!(done.expect("openssl starts").status.success());
     }
+
     Some(files)
 }
 
@@ -118,15 +127,18 @@ async fn a_jwt_of_one_member_is_good_at_all_until_rights_change() {
     let Some([private, public]) = key_pair(dir.path()) else {
         return;
     };
+
     let signs = format!("jwt,pub-key={public},priv-key={private},sign-method=RS256");
     let flags = ["--bcrypt-cost", "4", "--auth-token", &signs];
     let mut cluster = Cluster::start_with("auth-several-jwt", 3, &flags);
     cluster.settled().await;
     switch_on(&cluster.rpc(0).await).await;
+
     // One that only verifies.
     cluster.stop(2);
     cluster.flags[3] = format!("jwt,pub-key={public},sign-method=RS256");
     cluster.restart(2);
+
     let all = each(&cluster).await;
     let mut last = MetadataMap::new();
     for from in &all[..2] {
@@ -135,12 +147,14 @@ async fn a_jwt_of_one_member_is_good_at_all_until_rights_change() {
             rpc.with(&last, put("k", "")).await.expect("it is good");
         }
     }
+
     let login = pb::AuthenticateRequest {
         name: "user".to_owned(),
         password: "user".to_owned(),
     };
     let refusal = all[2].call(login).await.expect_err("it has no key");
     assert!(refusal.message().contains("verify-only"), "{refusal:?}");
+
     // Any change of rights makes all tokens old, and a restart changes nothing.
     let root = with_token(&log_in(&all[0], ROOT).await);
     let add = pb::AuthRoleAddRequest {
@@ -149,6 +163,7 @@ async fn a_jwt_of_one_member_is_good_at_all_until_rights_change() {
     all[1].with(&root, add).await.expect("root may");
     cluster.kill(1);
     cluster.restart(1);
+
     let fresh = with_token(&log_in(&all[0], "user").await);
     let root = with_token(&log_in(&all[0], ROOT).await);
     for rpc in each(&cluster).await {

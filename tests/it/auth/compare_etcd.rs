@@ -182,6 +182,7 @@ impl Pair {
             self.told.len(),
             told.join("\n")
         );
+
         self.refused += usize::from(kvorum.contains(": etcdserver"));
         self.on |= kvorum.starts_with("AuthEnableResponse");
         self.on &= !kvorum.starts_with("AuthDisableResponse");
@@ -259,6 +260,7 @@ impl Pair {
             };
             return self.ask(caller, revoke).await;
         }
+
         let perm_type = i32::try_from(story.seed.below(3)).expect("small");
         let perm = Some(authpb::Permission {
             perm_type,
@@ -277,6 +279,7 @@ impl Pair {
             prev_kv: story.seed.below(3) == 0,
             ..Default::default()
         };
+
         let (key, range_end) = story.span();
         let range = pb::RangeRequest {
             key,
@@ -284,12 +287,14 @@ impl Pair {
             serializable: story.seed.below(4) == 0,
             ..Default::default()
         };
+
         let (key, range_end) = story.span();
         let delete = pb::DeleteRangeRequest {
             key,
             range_end,
             prev_kv: story.seed.below(3) == 0,
         };
+
         match story.seed.below(4) {
             0 => self.ask(caller, put).await,
             1 => self.ask(caller, range).await,
@@ -302,6 +307,7 @@ impl Pair {
                     ..Default::default()
                 };
                 use pb::request_op::Request::{RequestPut, RequestRange};
+
                 let op = |request| pb::RequestOp {
                     request: Some(request),
                 };
@@ -351,9 +357,11 @@ async fn users_and_roles_get_the_answers_of_etcd() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new("auth-beside");
     let flags = ["--unsafe-no-fsync", "--bcrypt-cost", "4"];
     let member = ServerOptions::new(&dir).flag("--bcrypt-cost").flag("4");
+
     // etcd has no limit.
     let member = member
         .flag("--wrong-passwords-per-minute")
@@ -368,6 +376,7 @@ async fn users_and_roles_get_the_answers_of_etcd() {
         on: false,
     };
     let status = pair.etcd.rpc.call(pb::StatusRequest {}).await;
+
     let version = status.expect("no users yet").version;
     let mut story = Story {
         seed: Seed::new(number_from_env("KVORUM_TEST_AUTH_SEED", 1)),
@@ -378,6 +387,7 @@ async fn users_and_roles_get_the_answers_of_etcd() {
         ..Default::default()
     };
     pair.ask(None, add).await;
+
     let user = "root".to_owned();
     let role = "root".to_owned();
     pair.ask(None, pb::AuthUserGrantRoleRequest { user, role })
@@ -385,6 +395,7 @@ async fn users_and_roles_get_the_answers_of_etcd() {
     for _ in 0..number_from_env("KVORUM_TEST_AUTH_STEPS", 1_500) {
         pair.step(&mut story).await;
     }
+
     let steps = pair.told.len();
     let refused = pair.refused;
     println!("auth beside etcd {version}: {steps} steps, {refused} of them refused alike");

@@ -53,6 +53,7 @@ fn keys() -> Vec<Route> {
     let put = json!({ "success": [{ "requestPut": k }] });
     let lease = json!({ "ID": LEASE.to_string() });
     let with_keys = json!({ "ID": LEASE.to_string(), "keys": true });
+
     vec![
         route("/v3/kv/range", "KV/Range", ExpectedAccess::User, k.clone()),
         route("/v3/kv/put", "KV/Put", ExpectedAccess::User, k.clone()),
@@ -79,6 +80,7 @@ fn members() -> Vec<Route> {
     let add = json!({ "peerURLs": ["none"], "isLearner": true });
     let update = json!({ "ID": "1", "peerURLs": ["http://127.0.0.1:1"] });
     let lower = json!({ "action": "DEACTIVATE", "alarm": "NOSPACE" });
+
     vec![
         route("/v3/cluster/member/add", "Cluster/MemberAdd", ExpectedAccess::Root, add),
         route("/v3/cluster/member/remove", "Cluster/MemberRemove", ExpectedAccess::Root, one.clone()),
@@ -180,6 +182,7 @@ async fn post(
         body.len()
     );
     stream.write_all(request.as_bytes()).await.expect("sent");
+
     let mut answer = Vec::new();
     let mut piece = [0; 1 << 14];
     loop {
@@ -191,6 +194,7 @@ async fn post(
             let line = body[begin..].lines().next().unwrap_or_default();
             return line.to_owned();
         }
+
         match stream.read(&mut piece).await {
             // An end without TLS's goodbye is an end as well.
             Ok(0) | Err(_) => {
@@ -212,6 +216,7 @@ fn seen(answer: &str, method: &Method) -> AccessOutcome {
     if let Some(reason) = answer["result"]["cancel_reason"].as_str() {
         return watch_verdict(reason, method);
     }
+
     let error = if answer["error"].is_object() {
         &answer["error"]
     } else {
@@ -235,11 +240,13 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
     let plain = member.certified("").await;
     let certified = member.certified("user").await;
     switch_on(&plain).await;
+
     let matrix = Matrix {
         plain: &plain,
         certified: &certified,
     };
     matrix.prepare().await;
+
     let mut wrong = Vec::new();
     let mut asked = 0;
     for who in ALL {
@@ -249,6 +256,7 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
             if matches!(method.service, "etcdserverpb.Auth" | "etcdserverpb.Lease") {
                 matrix.prepare().await;
             }
+
             let token = match who {
                 CallerKind::Nobody | CallerKind::Certified => None,
                 CallerKind::BadToken => Some("aaaaaaaaaaaaaaaa.1".to_owned()),
@@ -257,6 +265,7 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
                 CallerKind::Root => Some(log_in(&plain, ROOT).await),
             };
             asked += 1;
+
             if who == CallerKind::Certified {
                 let answer = post(&member, &user, &route, None).await;
                 if method.name == "Authenticate" {
@@ -266,6 +275,7 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
                 assert!(answer.starts_with(NO_NAMES), "{}: {answer}", route.path);
                 continue;
             }
+
             let answer = post(&member, &nobody, &route, token.as_deref()).await;
             let seen = seen(&answer, method);
             let expected = expected(who, route.may);
@@ -277,6 +287,7 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
             }
         }
     }
+
     assert!(
         wrong.is_empty(),
         "{} of {asked}:\n{}",
@@ -298,6 +309,7 @@ fn each_call_of_etcd_has_its_route_here() {
         if ours || method.name == "RangeStream" {
             continue;
         }
+
         let has = routes
             .iter()
             .any(|route| path.ends_with(&format!(".{}", route.rpc)));

@@ -32,6 +32,7 @@ async fn a_token_ends_with_its_user_its_password_and_with_authentication() {
     let first = log_in(&rpc, "user").await;
     let second = log_in(&rpc, "user").await;
     assert_ne!(first, second);
+
     get(&rpc, &first).await.expect("both are good");
     get(&rpc, &second).await.expect("both are good");
     let change = pb::AuthUserChangePasswordRequest {
@@ -54,6 +55,7 @@ async fn a_token_ends_with_its_user_its_password_and_with_authentication() {
     rpc.with(&root, pb::AuthDisableRequest {})
         .await
         .expect("root may");
+
     // While authentication is off nobody looks at tokens.
     get(&rpc, "whatever").await.expect("nobody looks");
     rpc.with(&MetadataMap::new(), pb::AuthEnableRequest {})
@@ -66,16 +68,19 @@ async fn a_token_ends_with_its_user_its_password_and_with_authentication() {
 async fn a_token_ends_when_nobody_uses_it() {
     // Far more than a thread may stand still between two uses.
     const TTL: Duration = Duration::from_secs(15);
+
     let member = AuthTestServer::start("auth-ttl", &["--auth-token-ttl", "15"]);
     let rpc = member.certified("").await;
     switch_on(&rpc).await;
     let used = log_in(&rpc, "user").await;
     let unused = log_in(&rpc, "user").await;
+
     // Used again after a part of the time, until twice the time is over.
     for _ in 0..30 {
         tokio::time::sleep(TTL / 15).await;
         get(&rpc, &used).await.expect("it is used");
     }
+
     is_invalid(get(&rpc, &unused).await);
 }
 
@@ -107,6 +112,7 @@ async fn an_open_watch_ends_with_the_right_to_it() {
     let rpc = member.certified("").await;
     let early = watch(&rpc, MetadataMap::new()).await;
     switch_on(&rpc).await;
+
     let empty = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
     is_ended(early, empty).await;
 
@@ -122,6 +128,7 @@ async fn an_open_watch_ends_with_the_right_to_it() {
     };
     rpc.with(&root, revoke).await.expect("root may");
     is_ended(of_user, DENIED).await;
+
     let delete = pb::AuthUserDeleteRequest {
         name: "other".to_owned(),
     };
@@ -148,11 +155,13 @@ async fn a_stream_outlives_a_token_that_is_worth_nothing_any_more() {
     let mut stream = watch(&rpc, token).await;
     let root = with_token(&log_in(&rpc, ROOT).await);
     add_user(&rpc, &root, "newcomer", &[]).await;
+
     let create = pb::WatchCreateRequest {
         key: b"k2".as_slice().into(),
         ..Default::default()
     };
     stream.create(create.clone()).await;
+
     let created = stream.next().await.expect("a response");
     assert!(created.created && !created.canceled, "{created:?}");
     let change = pb::AuthUserChangePasswordRequest {
@@ -162,9 +171,11 @@ async fn a_stream_outlives_a_token_that_is_worth_nothing_any_more() {
     };
     rpc.with(&root, change).await.expect("root may");
     stream.create(create).await;
+
     let refused = stream.next().await.expect("a response");
     assert!(refused.created && refused.canceled, "{refused:?}");
     assert_eq!(refused.watch_id, -1);
+
     let invalid = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
     assert_eq!(refused.cancel_reason, invalid);
 }

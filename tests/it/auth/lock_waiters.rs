@@ -42,6 +42,7 @@ async fn who_waits_hears_that_the_right_is_gone() {
         .await
         .expect("root holds it");
     assert!(!held.key.is_empty());
+
     let user = with_token(&log_in(&rpc, "user").await);
     let waits = tokio::spawn({
         let rpc = rpc.clone();
@@ -52,6 +53,7 @@ async fn who_waits_hears_that_the_right_is_gone() {
             got
         }
     });
+
     let observes = tokio::spawn({
         let rpc = rpc.clone();
         let user = user.clone();
@@ -63,6 +65,7 @@ async fn who_waits_hears_that_the_right_is_gone() {
             got
         }
     });
+
     // Both wait: the second place in the queue is taken, and watches are open.
     let place = pb::RangeRequest {
         key: "k-lock/".into(),
@@ -76,12 +79,14 @@ async fn who_waits_hears_that_the_right_is_gone() {
     })
     .await;
     assert!(!waits.is_finished() && !observes.is_finished());
+
     let revoke = pb::AuthRoleRevokePermissionRequest {
         role: "user".to_owned(),
         key: "k".into(),
         range_end: "l".into(),
     };
     rpc.with(&root, revoke).await.expect("root may");
+
     let locked = tokio::time::timeout(PATIENCE, waits).await;
     let locked = locked.expect("it is told").expect("no panic");
     is_denied(&locked.expect_err("it may not"));

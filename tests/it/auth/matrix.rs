@@ -96,6 +96,7 @@ impl Matrix<'_> {
     pub(super) async fn prepare(&self) {
         let nobody = MetadataMap::new();
         let enable = pb::AuthEnableRequest {};
+
         // Refused unless it was switched off.
         let _ = self.plain.with(&nobody, enable).await;
         let root = with_token(&log_in(self.plain, ROOT).await);
@@ -103,6 +104,7 @@ impl Matrix<'_> {
             ttl: 600,
             id: LEASE,
         };
+
         // Refused if it is still there.
         let _ = self.plain.with(&root, grant).await;
         let put = pb::PutRequest {
@@ -118,6 +120,7 @@ impl Matrix<'_> {
         if matches!(method.service, "etcdserverpb.Auth" | "etcdserverpb.Lease") {
             self.prepare().await;
         }
+
         let (rpc, metadata) = self.caller(who).await;
         let message = Raw(shown.message.clone());
         if method.service == "etcdserverpb.Watch" {
@@ -125,6 +128,7 @@ impl Matrix<'_> {
             let told = first.expect("refused on the stream").cancel_reason;
             return watch_verdict(&told, method);
         }
+
         let first: Result<Raw, _> = rpc.first(method, message, metadata).await;
         match first {
             Ok(_) => AccessOutcome::Passes,
@@ -139,6 +143,7 @@ pub(super) fn watch_verdict(reason: &str, method: &Method) -> AccessOutcome {
         assert_eq!(reason, "");
         return AccessOutcome::Passes;
     };
+
     let (code, text) = printed.split_once(" desc = ").expect("as Go prints it");
     let code = match code {
         "InvalidArgument" => Code::InvalidArgument,
@@ -155,11 +160,13 @@ async fn each_call_is_open_to_those_who_may_and_to_nobody_else() {
     let plain = member.certified("").await;
     let certified = member.certified("user").await;
     switch_on(&plain).await;
+
     let matrix = Matrix {
         plain: &plain,
         certified: &certified,
     };
     matrix.prepare().await;
+
     let mut wrong = Vec::new();
     let mut asked = 0;
     for method in METHODS {
@@ -175,6 +182,7 @@ async fn each_call_is_open_to_those_who_may_and_to_nobody_else() {
             }
         }
     }
+
     assert!(
         wrong.is_empty(),
         "{} of {asked}:\n{}",

@@ -76,6 +76,7 @@ fn kv(name: &str) -> Vec<RequestCase> {
         key: k(),
         ..Default::default()
     };
+
     match name {
         "Range" | "RangeStream" => shown(ExpectedAccess::User, &range),
         "Put" => shown(ExpectedAccess::User, &put),
@@ -259,6 +260,7 @@ fn election(name: &str, who: &str) -> Vec<RequestCase> {
         rev: 1,
         lease: 0,
     });
+
     match name {
         "Campaign" => {
             let request = v3electionpb::CampaignRequest {

@@ -23,6 +23,7 @@ async fn an_empty_key_is_refused() {
             Code::InvalidArgument,
             KEY_MISSING,
         );
+
         refused(
             rpc.call(delete("")).await,
             Code::InvalidArgument,
@@ -47,6 +48,7 @@ async fn a_request_over_the_limit_is_refused() {
             Code::InvalidArgument,
             text,
         );
+
         let fits = "x".repeat(1_500_000);
         rpc.call(put("k", &fits))
             .await
@@ -63,6 +65,7 @@ async fn a_request_over_the_limit_is_refused() {
             Code::ResourceExhausted,
             "{side:?}: {status:?}"
         );
+
         let text = "grpc: received message larger than max (3000008 vs. 2097152)";
         assert_eq!(status.message(), text, "{side:?}");
     })
@@ -78,6 +81,7 @@ async fn a_value_given_to_ignore_value_is_refused() {
         };
         let text = "etcdserver: value is provided";
         refused(rpc.call(request).await, Code::InvalidArgument, text);
+
         let request = pb::PutRequest {
             ignore_value: true,
             ..put("missing", "")
@@ -98,6 +102,7 @@ async fn a_lease_given_to_ignore_lease_is_refused() {
         };
         let text = "etcdserver: lease is provided";
         refused(rpc.call(request).await, Code::InvalidArgument, text);
+
         let request = pb::PutRequest {
             ignore_lease: true,
             ..put("missing", "v")
@@ -117,17 +122,20 @@ async fn a_range_end_before_the_key_is_an_empty_range() {
             .await
             .expect("an empty range is no error");
         assert_eq!((answer.kvs.len(), answer.count, answer.more), (0, 0, false));
+
         let answer = rpc
             .call(range("b", "b"))
             .await
             .expect("an empty range is no error");
         assert_eq!((answer.kvs.len(), answer.count), (0, 0));
+
         let request = pb::DeleteRangeRequest {
             range_end: "a".into(),
             ..delete("c")
         };
         let answer = rpc.call(request).await.expect("an empty range is no error");
         assert_eq!(answer.deleted, 0);
+
         let revision = answer.header.expect("header").revision;
         assert_eq!(revision, 2, "deleting nothing is no change");
     })
@@ -182,6 +190,7 @@ async fn an_unknown_sort_order_or_target_is_refused() {
             };
             refused(rpc.call(request).await, Code::InvalidArgument, text);
         }
+
         for value in [5, -1, i32::MIN] {
             let request = pb::RangeRequest {
                 sort_target: value,
@@ -199,6 +208,7 @@ async fn a_future_or_compacted_revision_is_refused_and_a_negative_one_is_now() {
         for value in ["1", "2", "3"] {
             rpc.call(put("k", value)).await.expect("put");
         }
+
         let at = async |revision| {
             rpc.call(pb::RangeRequest {
                 revision,
@@ -208,18 +218,21 @@ async fn a_future_or_compacted_revision_is_refused_and_a_negative_one_is_now() {
         };
         refused(at(5).await, Code::OutOfRange, FUTURE);
         refused(at(i64::MAX).await, Code::OutOfRange, FUTURE);
+
         for revision in [-1, i64::MIN, 0] {
             let answer = at(revision)
                 .await
                 .expect("a negative revision is the current one");
             assert_eq!(answer.kvs[0].value, "3");
         }
+
         let compact = pb::CompactionRequest {
             revision: 3,
             physical: true,
         };
         rpc.call(compact).await.expect("compaction");
         refused(at(2).await, Code::OutOfRange, COMPACTED);
+
         assert_eq!(
             at(3).await.expect("the compact revision can be read").kvs[0].value,
             "2"
@@ -234,6 +247,7 @@ async fn a_compaction_of_the_past_or_future_is_refused() {
         for value in ["1", "2", "3"] {
             rpc.call(put("k", value)).await.expect("put");
         }
+
         let compact = async |revision| {
             rpc.call(pb::CompactionRequest {
                 revision,
@@ -259,6 +273,7 @@ async fn revision_filters_that_exclude_everything_leave_the_count() {
         for key in ["a", "b", "c"] {
             rpc.call(put(key, key)).await.expect("put");
         }
+
         let request = pb::RangeRequest {
             min_mod_revision: 4,
             max_mod_revision: 2,

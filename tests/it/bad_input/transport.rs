@@ -40,6 +40,7 @@ async fn bytes_that_are_no_message_are_refused() {
             b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff", // no field number
             b"\x08\x01",                                     // a key of the wrong type
         ];
+
         // Since 3.7, etcd skips a field of the wrong type.
         let count = if side == ServerKind::Etcd { 3 } else { 4 };
         for &bytes in &broken[..count] {
@@ -53,6 +54,7 @@ async fn bytes_that_are_no_message_are_refused() {
                 "{side:?} {bytes:?}: {status:?}"
             );
         }
+
         assert_eq!(rpc.call(get("ab")).await.expect("range").count, 0);
     })
     .await;
@@ -108,6 +110,7 @@ async fn a_token_of_one_mebibyte_does_not_hurt() {
             metadata.insert("token", "x".repeat(bytes).parse().expect("ASCII"));
             let answer: Result<pb::PutResponse, _> =
                 rpc.call_with(PUT, put("k", "v"), metadata).await;
+
             // etcd takes as much. Here headers end at 64 KiB: clients show the HTTP status for that, and a connection
             // that goes on sending them is closed.
             if side == ServerKind::Kvorum {
@@ -143,6 +146,7 @@ async fn a_client_version_that_is_not_utf_8_is_refused() {
         for (name, value) in MetadataMap::from_headers(headers).into_headers() {
             metadata.as_mut().insert(name.expect("a name"), value);
         }
+
         let answer: Result<pb::PutResponse, _> = rpc.call_with(PUT, put("k", "v"), metadata).await;
         let status = answer.expect_err("not text");
         assert_eq!(status.code(), Code::InvalidArgument);

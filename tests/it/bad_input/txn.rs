@@ -33,16 +33,19 @@ async fn more_than_128_operations_are_refused() {
             Code::InvalidArgument,
             TOO_MANY,
         );
+
         let request = pb::TxnRequest {
             failure: puts(129),
             ..Default::default()
         };
         refused(rpc.call(request).await, Code::InvalidArgument, TOO_MANY);
+
         let request = pb::TxnRequest {
             compare: vec![missing("a"); 129],
             ..Default::default()
         };
         refused(rpc.call(request).await, Code::InvalidArgument, TOO_MANY);
+
         // A nested transaction shares its parent's budget.
         let mut ops = puts(28);
         ops.push(op(txn((0..120).map(|_| op(get("x"))).collect())));
@@ -60,11 +63,13 @@ async fn two_puts_of_one_key_are_refused() {
             Code::InvalidArgument,
             DUPLICATE,
         );
+
         let request = pb::TxnRequest {
             failure: twice(),
             ..Default::default()
         };
         refused(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
+
         let ops = vec![op(put("a", "1")), op(delete("a"))];
         refused(rpc.call(txn(ops)).await, Code::InvalidArgument, DUPLICATE);
         let wide = pb::DeleteRangeRequest {
@@ -73,6 +78,7 @@ async fn two_puts_of_one_key_are_refused() {
         };
         let ops = vec![op(wide.clone()), op(put("b", "1"))];
         refused(rpc.call(txn(ops)).await, Code::InvalidArgument, DUPLICATE);
+
         let ops = vec![op(wide.clone()), op(wide)];
         rpc.call(txn(ops))
             .await
@@ -89,6 +95,7 @@ async fn a_key_put_in_two_nested_transactions_is_refused() {
         refused(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
         let request = txn(vec![op(put("a", "0")), nested()]);
         refused(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
+
         let exclusive = pb::TxnRequest {
             success: vec![op(put("a", "1"))],
             failure: vec![op(put("a", "2"))],
@@ -108,11 +115,13 @@ async fn an_empty_key_inside_a_transaction_is_refused() {
         for bad in [op(put("", "v")), op(get("")), op(delete(""))] {
             refused(rpc.call(txn(vec![bad])).await, Code::InvalidArgument, text);
         }
+
         let request = pb::TxnRequest {
             compare: vec![missing("")],
             ..Default::default()
         };
         refused(rpc.call(request).await, Code::InvalidArgument, text);
+
         let nested = op(txn(vec![op(put("", "v"))]));
         refused(
             rpc.call(txn(vec![nested])).await,
@@ -146,6 +155,7 @@ async fn a_refused_operation_leaves_nothing_of_its_transaction() {
         let request = txn(vec![op(put("a", "1")), op(lease)]);
         let text = "etcdserver: requested lease not found";
         refused(rpc.call(request).await, Code::NotFound, text);
+
         let future = pb::RangeRequest {
             revision: 99,
             ..get("a")
@@ -153,6 +163,7 @@ async fn a_refused_operation_leaves_nothing_of_its_transaction() {
         let request = txn(vec![op(put("a", "1")), op(future)]);
         let text = "etcdserver: mvcc: required revision is a future revision";
         refused(rpc.call(request).await, Code::OutOfRange, text);
+
         let ignoring = pb::PutRequest {
             ignore_value: true,
             ..put("b", "")
@@ -163,6 +174,7 @@ async fn a_refused_operation_leaves_nothing_of_its_transaction() {
             Code::InvalidArgument,
             "etcdserver: key not found",
         );
+
         let answer = rpc.call(range("a", "z")).await.expect("range");
         assert_eq!(answer.count, 0);
         assert_eq!(answer.header.expect("header").revision, 1);
@@ -184,6 +196,7 @@ async fn a_compare_without_its_value_compares_with_zero() {
                 ..Default::default()
             };
             let succeeded = rpc.call(request).await.expect("txn").succeeded;
+
             // A missing key has no value: no comparison of it holds.
             let value = pb::compare::CompareTarget::Value as i32;
             assert_eq!(succeeded, target != value, "target {target}");
@@ -227,6 +240,7 @@ async fn nesting_without_end_is_refused_and_survived() {
             })
         };
         rpc.call(nested(15)).await.expect("16 levels are fine");
+
         if side == ServerKind::Kvorum {
             // etcd has no limit of its own; kvorum's protects its stack and counts as too many operations.
             refused(rpc.call(nested(20)).await, Code::InvalidArgument, TOO_MANY);

@@ -43,11 +43,13 @@ async fn a_watch_id_in_use_is_refused() {
                 })
                 .await;
         }
+
         let first = next(&mut stream).await;
         assert_eq!(
             (first.watch_id, first.created, first.canceled),
             (9, true, false)
         );
+
         let reason = "mvcc: duplicate watch ID provided on the WatchStream";
         assert_refused(&next(&mut stream).await, reason);
     })
@@ -93,12 +95,15 @@ async fn cancelling_an_unknown_id_is_not_answered() {
         let mut stream = stream(rpc);
         stream.create(key("k")).await;
         assert!(next(&mut stream).await.created);
+
         for id in [5, -1, i64::MAX] {
             stream.cancel(id).await;
         }
+
         // Answers come in order: the next one belongs to the put, so none belonged to the cancels.
         rpc.call(put("k", "v")).await.expect("put");
         assert_eq!(next(&mut stream).await.events.len(), 1);
+
         stream.cancel(0).await;
         let answer = next(&mut stream).await;
         assert!(answer.canceled && answer.cancel_reason.is_empty() && answer.watch_id == 0);
@@ -144,6 +149,7 @@ async fn an_unknown_filter_is_ignored() {
             })
             .await;
         assert!(next(&mut stream).await.created);
+
         rpc.call(put("k", "v")).await.expect("put");
         assert_eq!(next(&mut stream).await.events.len(), 1);
     })
@@ -156,11 +162,13 @@ async fn a_start_in_the_compacted_past_is_cancelled_with_its_revision() {
         for value in ["1", "2", "3", "4"] {
             rpc.call(put("k", value)).await.expect("put");
         }
+
         let compact = pb::CompactionRequest {
             revision: 4,
             physical: true,
         };
         rpc.call(compact).await.expect("compaction");
+
         let mut stream = stream(rpc);
         stream
             .create(pb::WatchCreateRequest {
@@ -168,6 +176,7 @@ async fn a_start_in_the_compacted_past_is_cancelled_with_its_revision() {
                 ..key("k")
             })
             .await;
+
         let answer = next(&mut stream).await;
         assert!(answer.created && !answer.canceled, "{answer:?}");
         let answer = next(&mut stream).await;
@@ -202,6 +211,7 @@ async fn a_hundred_thousand_watchers_on_one_stream_are_served() {
             assert!(answer.created, "{answer:?}");
             assert_eq!(usize::try_from(answer.watch_id), Ok(number));
         }
+
         sender.await.expect("the sender ends");
         rpc.call(put("k99999", "v")).await.expect("put");
         let answer = next(&mut stream).await;

@@ -65,27 +65,33 @@ fn etcdctl_is_known_by_its_certificate_or_by_its_password() {
     if reference::etcdctl().is_none() {
         return;
     }
+
     let dir = TestDir::new("users");
     let member = MemberFlags::new(&dir, "a").start();
     let app = Files::make(&member, dir.path(), "app");
     let stranger = Files::make(&member, dir.path(), "stranger");
     users(&member);
     good(&app.etcdctl(&member, &["put", "/app/a", "1"]));
+
     let refused = text(&app.etcdctl(&member, &["put", "/other", "1"]));
     assert!(refused.contains("permission denied"), "{refused}");
+
     // A certificate of the cluster for whom there is no such user.
     let nobody = stranger.etcdctl(&member, &["get", "/app/a"]);
     assert!(!nobody.status.success(), "{}", text(&nobody));
+
     // A password says more than the certificate beside it.
     let password = ["--user", "app:secret of app"];
     let got = stranger.etcdctl(&member, &[&password[..], &["get", "/app/a"]].concat());
     assert_eq!(good(&got), "/app/a\n1\n");
+
     let wrong = stranger.etcdctl(&member, &["--user", "app:guess", "get", "/app/a"]);
     assert!(
         text(&wrong).contains("invalid user ID or password"),
         "{}",
         text(&wrong)
     );
+
     // The tools go on with the administrator's certificate.
     member.told(&["token", "list"]);
 }
@@ -95,6 +101,7 @@ fn etcdctl_with_a_password_needs_no_certificate_where_the_settings_say_so() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;
     };
+
     let dir = TestDir::new("passwords");
     let member = MemberFlags::new(&dir, "a").start_with(&["--client-cert-auth=false"]);
     users(&member);
@@ -108,6 +115,7 @@ fn etcdctl_with_a_password_needs_no_certificate_where_the_settings_say_so() {
         command.output().expect("etcdctl starts")
     };
     good(&ask(&["--user", "root:secret of root", "put", "k", "v"]));
+
     let nobody = ask(&["get", "k"]);
     assert!(
         text(&nobody).contains("user name is empty"),
@@ -123,10 +131,12 @@ fn the_files_of_a_kube_apiserver_serve_the_go_client() {
     let Some(program) = client_libraries::go_client() else {
         return;
     };
+
     let dir = TestDir::new("apiserver");
     let member = MemberFlags::new(&dir, "a").start();
     let out = dir.path().to_string_lossy().into_owned();
     let told = member.told(&["cert", "client", "apiserver", "--out-dir", &out]);
+
     // What is to be pasted names the files.
     let flag = |name: &str| {
         let mut words = told.split_whitespace();
@@ -134,6 +144,7 @@ fn the_files_of_a_kube_apiserver_serve_the_go_client() {
         flag.unwrap_or_else(|| panic!("no --{name} in {told}"))
             .to_owned()
     };
+
     let mut command = Command::new(program);
     command
         .env("GO_CLIENT_CAFILE", flag("etcd-cafile"))

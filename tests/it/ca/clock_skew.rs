@@ -26,9 +26,11 @@ fn with_known_authority(place: &MemberFlags, unix_s: i64) {
         .args(["--initial-advertise-peer-urls", &format!("https://{peer}")])
         .args(["--peer-allow-plain=true", "--listen-metrics-urls=none"])
         .args(["--listen-console-url=none"]);
+
     let mut server = Server::spawn_on(command, "kvorum", place.client_port);
     assert!(server.wait_ready_or_end(), "{}", server.log());
     assert!(server.terminate().success());
+
     let known = KnownCa::made_at(unix_s);
     let bundle = known.node(&place.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
     known.found(&place.data_dir, &bundle);
@@ -77,6 +79,7 @@ fn a_host_joins_whatever_the_clocks_show() {
         let mut joining = joining.stderr(Stdio::null()).spawn().expect("starts");
         let (socket, _) = listener.accept().expect("the host connects");
         let mut stream = StreamOwned::new(ServerConnection::new(config).expect("valid"), socket);
+
         // The client speaks only after the server has, and only if it accepts the certificate.
         let spoke = stream
             .write_all(&[0])

@@ -35,22 +35,27 @@ fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
         .server
         .wait_log(|line| line.contains("the console has no administrator yet"));
     assert!(invited.contains(&format!("{url}/setup#")), "{invited}");
+
     let link = member.told(&["admin", "login-link"]);
     assert!(link.starts_with(&format!("{url}/setup#")), "{link}");
     assert!(link.contains("works once, until "), "{link}");
+
     let nobody = super::tool(&dir.path().join("empty"), &["admin", "login-link"]);
     assert!(
         text(&nobody).contains("no member runs on"),
         "{}",
         text(&nobody)
     );
+
     if program_or_skip("curl").is_none() {
         return;
     }
+
     let page = text(&curl(&member, &[&format!("{url}/")]));
     assert!(page.ends_with(" 200"), "{page}");
     let data = text(&curl(&member, &[&format!("{url}/admin/v1/overview")]));
     assert!(data.ends_with(" 401"), "{data}");
+
     let evil = format!("https://evil.example:{port}/admin/v1/overview");
     let there = format!("evil.example:{port}:127.0.0.1");
     let rebound = text(&curl(&member, &["--insecure", "--resolve", &there, &evil]));
@@ -58,6 +63,7 @@ fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
         rebound.contains("evil.example") && !rebound.ends_with(" 401"),
         "{rebound}"
     );
+
     let plain = curl(&member, &[&format!("http://127.0.0.1:{port}/")]);
     assert!(!text(&plain).contains(" 200"), "{}", text(&plain));
     let code = link
@@ -69,6 +75,7 @@ fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
         code.expect("behind #")
     );
     let origin = format!("origin: {url}");
+
     let set_up = curl(
         &member,
         &[
@@ -84,6 +91,7 @@ fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
             &format!("{url}/admin/v1/setup"),
         ],
     );
+
     let set_up = text(&set_up);
     assert!(set_up.ends_with(" 200"), "{set_up}");
     assert!(set_up.contains("__Host-"), "{set_up}");

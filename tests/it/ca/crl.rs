@@ -29,12 +29,14 @@ fn the_list_of_revoked_certificates_is_signed_and_complete() {
         let pem = fs::read(&*file).expect("was written");
         let (_, block) = x509_parser::pem::parse_x509_pem(&pem).expect("is PEM");
         assert_eq!(block.label, "X509 CRL");
+
         let (_, list) = CertificateRevocationList::from_der(&block.contents).expect("a list");
         // The issuing certificate stands behind the leaf.
         let (_, issuer) = X509Certificate::from_der(&chains[0][1]).expect("a certificate");
         list.verify_signature(issuer.public_key()).expect("signed");
         assert_eq!(list.issuer(), issuer.subject());
         assert!(list.next_update().expect("is named") > list.last_update());
+
         let mut listed: Vec<String> = list
             .iter_revoked_certificates()
             .map(|entry| Serial::from_bytes(entry.raw_serial()).to_string())
@@ -43,10 +45,12 @@ fn the_list_of_revoked_certificates_is_signed_and_complete() {
         let number = list.crl_number().expect("has one").clone();
         (listed, number)
     };
+
     let (listed, first) = list();
     assert!(listed.is_empty(), "{listed:?}");
     member.told(&["cert", "revoke", &serials[0]]);
     member.told(&["cert", "revoke", "--user", "left"]);
+
     let (listed, second) = list();
     let mut wanted = [serials[0].clone(), serials[1].clone()];
     wanted.sort();
@@ -56,10 +60,12 @@ fn the_list_of_revoked_certificates_is_signed_and_complete() {
     let Some(openssl) = program_or_skip("openssl") else {
         return;
     };
+
     let mut command = Command::new(openssl);
     let shown = command.args(["crl", "-noout", "-text", "-in"]).arg(&file);
     let shown = shown.output().expect("openssl starts");
     assert!(shown.status.success(), "{}", text(&shown));
+
     let shown = text(&shown).to_lowercase().replace(':', "");
     assert!(
         wanted.iter().all(|serial| shown.contains(serial)),

@@ -51,6 +51,7 @@ impl MigratingMember {
             ),
             TransportMode::Tls => (format!("https://127.0.0.1:{port}"), false),
         };
+
         let peers = self.peer_url(speaks);
         let mut words = vec!["--data-dir", self.member.data_dir.to_str().expect("UTF-8")];
         words.extend(["--name", self.name, "--listen-client-urls", &clients]);
@@ -124,10 +125,12 @@ fn plain_three(dir: &TestDir) -> Vec<MigratingMember> {
         .iter()
         .map(|site| format!("{}={}", site.name, site.peer_url(TransportMode::Plain)))
         .collect();
+
     let founding = ["--initial-cluster".to_owned(), all.join(",")];
     for site in &mut sites {
         site.start(TransportMode::Plain, &founding);
     }
+
     sites.iter().for_each(MigratingMember::is_served);
     sites
 }
@@ -157,6 +160,7 @@ impl Writer {
                 }
             }
         });
+
         Self {
             task,
             stop,
@@ -224,6 +228,7 @@ async fn a_plain_cluster_gets_an_authority_and_tls_while_it_serves() {
         "{}",
         text(&refused)
     );
+
     let said = sites[0].run(&["ca", "create"]);
     assert!(said.contains("created the certificate authority"), "{said}");
     sites[0].start(TransportMode::Both, &[]);
@@ -241,12 +246,14 @@ async fn a_plain_cluster_gets_an_authority_and_tls_while_it_serves() {
             .strip_prefix("kvorum rejoin ")
             .expect("a line to paste");
         assert!(sites[index].member.server.terminate().success());
+
         sites[index].run(&["rejoin", token]);
         sites[index].start(TransportMode::Both, &[]);
         sites[index].is_served();
         update(&sites, index, TransportMode::Both);
         writer.goes_on().await;
     }
+
     let written = writer.end().await;
 
     leave_plain(&mut sites, &written.to_string()).await;
@@ -266,6 +273,7 @@ async fn leave_plain(sites: &mut [MigratingMember], written: &str) {
     for index in 0..3 {
         update(sites, index, TransportMode::Tls);
     }
+
     for index in 0..3 {
         sites[index].restart(TransportMode::Tls);
         let port = sites[index].ports[0];
@@ -278,6 +286,7 @@ async fn leave_plain(sites: &mut [MigratingMember], written: &str) {
         assert_eq!(found.kvs[0].value, written.as_bytes());
         assert!(!is_served_in_plain(port).await);
     }
+
     // A member tells what it shows a moment after it serves.
     until(|| {
         let status = text(&sites[0].member.tool(&["ca", "status"]));

@@ -64,6 +64,7 @@ async fn one_line_gives_a_client_all_that_it_needs() {
     let token = client_token(&member, "client", "app");
     let out = dir.path().join("out");
     let told = good(&enrol(&token, &out));
+
     for part in [
         format!("--endpoints={}", member.client_url),
         format!("--etcd-certfile={}", out.join("app.crt").display()),
@@ -71,6 +72,7 @@ async fn one_line_gives_a_client_all_that_it_needs() {
     ] {
         assert!(told.contains(&part), "{part:?} is not in {told}");
     }
+
     let mut found: Vec<(String, u32)> = fs::read_dir(&out)
         .expect("is there")
         .map(|entry| entry.expect("readable"))
@@ -81,6 +83,7 @@ async fn one_line_gives_a_client_all_that_it_needs() {
         })
         .collect();
     found.sort();
+
     let wanted = [
         ("app.crt", 0o644),
         ("app.key", 0o600),
@@ -88,12 +91,14 @@ async fn one_line_gives_a_client_all_that_it_needs() {
         ("endpoints", 0o644),
     ];
     assert_eq!(found, wanted.map(|(name, mode)| (name.to_owned(), mode)));
+
     put(address(&member), &Files::of(&out, "app")).await;
     let cert = out.join("app.crt");
     let key = out.join("app.key");
     if let Some(got) = member.etcdctl(&cert, &key, &["get", "k"]) {
         assert_eq!(good(&got), "k\nv\n");
     }
+
     let list = member.told(&["cert", "list"]);
     let id = token.split('.').nth(1).expect("kv1.ID.…");
     let line = list.lines().find(|line| line.contains(", client, app, "));
@@ -116,15 +121,18 @@ fn a_command_that_was_interrupted_goes_on_with_the_same_key() {
     let out = dir.path().join("out");
     fs::create_dir(&out).expect("is ours");
     fs::write(out.join("app.key"), "somebody's").expect("is ours");
+
     // The token is used by now, and the answer goes nowhere.
     refused(&enrol(&token, &out), "exists already");
     let kept = fs::read(out.join("app.key")).expect("is there");
     assert_eq!(kept, b"somebody's");
+
     refused(&enrol(&token, &dir.path().join("other")), "used token");
     fs::remove_file(out.join("app.key")).expect("is ours");
     good(&enrol(&token, &out));
     let key = fs::read_to_string(out.join("app.key")).expect("is there");
     assert!(key.contains("PRIVATE KEY"));
+
     let left = fs::read_dir(&out).expect("is there").count();
     assert_eq!(left, 4, "no temporary file is left");
 }
@@ -139,6 +147,7 @@ fn a_token_for_clients_makes_no_member_and_the_other_way_round() {
         &join(&token, &b),
         "not for a member: use it with `kvorum join TOKEN --out-dir DIR`",
     );
+
     let line = member.told(&["token", "create"]);
     let out = dir.path().join("out");
     let for_members = token_of(&line);
@@ -146,6 +155,7 @@ fn a_token_for_clients_makes_no_member_and_the_other_way_round() {
         &enrol(for_members, &out),
         "is for a member, not for a client",
     );
+
     // For whom it is, is not the holder's to choose.
     let out_text = out.to_string_lossy();
     let as_user = |user| {
@@ -163,6 +173,7 @@ fn a_token_for_clients_makes_no_member_and_the_other_way_round() {
         &as_user("root"),
         "is for the user \"app\", not for \"root\"",
     );
+
     // None of them was used up by that.
     good(&as_user("app"));
     refused(&as_user("app"), "exists already");
@@ -178,6 +189,7 @@ fn an_administrator_made_by_a_token_administers() {
     let token = client_token(&member, "admin", "boss");
     let out = dir.path().join("out");
     good(&enrol(&token, &out));
+
     let files = ["ca.crt", "boss.crt", "boss.key"].map(|name| out.join(name));
     let [ca, cert, key] = files.each_ref().map(|path| path.to_string_lossy());
     let access = ["--cacert", &ca, "--cert", &cert, "--key", &key];
@@ -187,8 +199,10 @@ fn an_administrator_made_by_a_token_administers() {
     };
     let list = with(&["token", "list"]);
     assert!(list.contains(", admin, boss, used "), "{list}");
+
     let list = with(&["cert", "list"]);
     assert!(list.contains(", admin, boss, valid, "), "{list}");
+
     // A client's may not make one: it would be more than its owner is.
     let app = client_token(&member, "client", "app");
     good(&enrol(&app, &out));

@@ -19,6 +19,7 @@ fn loose_modes_are_repaired_and_links_or_other_owners_are_rejected() {
     let place = MemberFlags::new(&dir, "a");
     let mut member = place.start();
     assert!(member.server.terminate().success());
+
     let pki = place.data_dir.join("pki");
     let key = pki.join("node.pem");
 
@@ -39,6 +40,7 @@ fn loose_modes_are_repaired_and_links_or_other_owners_are_rejected() {
     let (code, said) = place.refused();
     assert_eq!(code, Some(3), "{said}");
     assert!(said.contains("symbolic link"), "{said}");
+
     fs::rename(&moved, &key).expect("is ours");
     if chown(&key, Some(65_534), Some(65_534)).is_ok() {
         let (code, said) = place.refused();
@@ -48,6 +50,7 @@ fn loose_modes_are_repaired_and_links_or_other_owners_are_rejected() {
     } else {
         skip("root", "only root can change the owner of a file");
     }
+
     let member = place.start();
     drop(member);
 }

@@ -24,6 +24,7 @@ fn revoking_what_is_on_no_list_is_an_error_unless_it_is_meant() {
         assert!(said.contains("nothing was revoked"), "{said}");
         assert!(said.contains("--unlisted"), "{said}");
     }
+
     assert!(!member.told(&["cert", "list"]).contains("nosuchuser"));
     member.told(&["cert", "revoke", "--user", "nosuchuser", "--unlisted"]);
     let list = member.told(&["cert", "list"]);
@@ -37,11 +38,13 @@ fn nothing_is_made_for_a_user_who_is_revoked() {
     let out = dir.path().join("clients");
     let out = out.to_string_lossy();
     member.told(&["cert", "client", "app", "--out-dir", &out]);
+
     let line = member.told(&["token", "create", "--role", "client", "--name", "app"]);
     let token = line.split_whitespace().last().expect("a token");
     member.told(&["cert", "revoke", "--user", "app"]);
     let elsewhere = dir.path().join("elsewhere");
     let elsewhere = elsewhere.to_string_lossy();
+
     for words in [
         &["cert", "renew", "app", "--out-dir", &out][..],
         &["cert", "client", "app", "--out-dir", &elsewhere],
@@ -54,6 +57,7 @@ fn nothing_is_made_for_a_user_who_is_revoked() {
             "{words:?}: {said}"
         );
     }
+
     member.told(&["cert", "unrevoke", "--user", "app"]);
     member.told(&["cert", "renew", "app", "--out-dir", &out]);
 }
@@ -70,6 +74,7 @@ fn a_token_with_a_name_that_steers_terminals_is_not_made() {
         let said = refused(&member, &[&["token", "create"][..], words].concat());
         assert!(said.contains("control character"), "{said}");
     }
+
     let said = refused(&member, &["token", "create", "--ttl", "25h"]);
     assert!(said.contains("ttl: ") && said.contains("24h"), "{said}");
     assert_eq!(member.told(&["token", "list"]), "");
@@ -82,19 +87,23 @@ fn a_machine_whose_directory_was_emptied_is_told_how_to_join_again() {
     let second = MemberFlags::new(&dir, "b");
     let joined = join(token_of(&member.told(&["token", "create"])), &second);
     assert!(joined.status.success(), "{}", text(&joined));
+
     std::fs::remove_dir_all(&second.data_dir).expect("is there");
     let line = member.told(&["token", "create"]);
     let token = token_of(&line);
     let refused = join(token, &second);
     assert!(!refused.status.success(), "{}", text(&refused));
+
     let said = text(&refused);
     let id = said.split("`kvorum member remove ").nth(1);
     let id = id.and_then(|rest| rest.split('`').next());
     let id = id.unwrap_or_else(|| panic!("no way out is named: {said}"));
     member.told(&["member", "remove", id]);
+
     // The same token, from the same directory.
     let again = join(token, &second);
     assert!(again.status.success(), "{}", text(&again));
+
     let started = second.start();
     drop(started);
 }

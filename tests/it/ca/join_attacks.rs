@@ -55,6 +55,7 @@ impl MitmProxy {
             told: Arc::default(),
             connections: Arc::default(),
         };
+
         let socket = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
         let way = middle.way.clone();
         let heard = middle.heard.clone();
@@ -87,6 +88,7 @@ fn relay(joiner: &TcpStream, to: SocketAddr, heard: &Mutex<Vec<Vec<u8>>>) {
     let (Ok(mut up), Ok(mut down)) = (joiner.try_clone(), member.try_clone()) else {
         return;
     };
+
     let back = thread::spawn({
         let (Ok(mut joiner), Ok(mut member)) = (joiner.try_clone(), member.try_clone()) else {
             return;
@@ -96,6 +98,7 @@ fn relay(joiner: &TcpStream, to: SocketAddr, heard: &Mutex<Vec<Vec<u8>>>) {
             let _gone = joiner.shutdown(Shutdown::Write);
         }
     });
+
     let mut said = Vec::new();
     let mut piece = [0; 4096];
     while let Ok(count @ 1..) = up.read(&mut piece) {
@@ -104,6 +107,7 @@ fn relay(joiner: &TcpStream, to: SocketAddr, heard: &Mutex<Vec<Vec<u8>>>) {
             break;
         }
     }
+
     let _gone = down.shutdown(Shutdown::Write);
     lock(heard).push(said);
     let _ended = back.join();
@@ -136,9 +140,11 @@ impl JoinAttackSetup {
             "--initial-advertise-peer-urls".to_owned(),
             format!("https://127.0.0.1:{port}"),
         ];
+
         let peer = SocketAddr::from(([127, 0, 0, 1], place.peer_port));
         let middle = MitmProxy::listen(port, ProxyMode::Relay(peer));
         let member = place.start();
+
         // From then on somebody who does not ask twice is heard.
         member.founded();
         Self {
@@ -195,12 +201,15 @@ impl Rejections {
             let said = &self.0[what];
             assert!(said.contains(part), "{what}: {part:?} is not in {said}");
         }
+
         let mut texts: Vec<&String> = self.0.values().collect();
         texts.sort();
         texts.dedup();
+
         // Whoever is not the cluster that the pin names is the same stranger, and the words name both possibilities.
         assert_eq!(self.0[IMPOSTOR], self.0[OTHER_CLUSTER]);
         assert_eq!(texts.len() + 1, self.0.len(), "{:#?}", self.0);
+
         for (what, said) in &self.0 {
             println!("{what}: {}", said.trim());
         }
@@ -239,6 +248,7 @@ fn a_token_is_good_for_one_machine_of_its_cluster_and_for_nothing_else() {
     scene
         .middle
         .go(ProxyMode::Relay(SocketAddr::from(([127, 0, 0, 1], port))));
+
     let joined = join(&token, &scene.machine("b"));
     told.refused(OTHER_CLUSTER, &token, &joined);
     drop(stranger);
@@ -249,6 +259,7 @@ fn a_token_is_good_for_one_machine_of_its_cluster_and_for_nothing_else() {
     let joined = join(&token, &scene.machine("b"));
     assert!(joined.status.success(), "{}", text(&joined));
     assert_eq!(scene.members(), 2);
+
     replay(&scene);
 
     let joined = join(&token, &scene.machine("c"));
@@ -317,6 +328,7 @@ fn replay(scene: &JoinAttackSetup) {
             .then_some(heard)
             .ok_or("no request was overheard")
     });
+
     let before = scene.members();
     for said in heard {
         let mut stream = TcpStream::connect(scene.peer).expect("the member listens");
@@ -325,6 +337,7 @@ fn replay(scene: &JoinAttackSetup) {
         let mut answer = Vec::new();
         let _cut = stream.read_to_end(&mut answer);
     }
+
     assert_eq!(scene.members(), before, "a replay let somebody in");
 }
 
@@ -353,6 +366,7 @@ fn of_two_machines_with_one_token_one_comes_in() {
             said.iter().all(|said| !said.contains(&secret_of(&token))),
             "{said:#?}"
         );
+
         // Room for the next learner.
         let list = scene.member.told(&["member", "list"]);
         let learner = list.lines().find(|line| line.trim_end().ends_with("true"));
@@ -399,6 +413,7 @@ fn a_guessed_secret_is_refused_and_uses_nothing_up() {
     let Some(Answer::Refused(refused)) = ask(&[7; 16]) else {
         panic!("it was taken");
     };
+
     assert_eq!(refused.reason(), JoinErrorCode::Secret, "{refused:?}");
     assert!(!refused.text.contains(&secret_of(&text)), "{refused:?}");
     println!("with a guessed secret: {}", refused.text);
@@ -415,10 +430,12 @@ fn every_slip_of_a_key_is_found_without_asking_anybody() {
     let mut slips = 0;
     let mut same = 0;
     let mut reasons = std::collections::BTreeSet::new();
+
     let mut look = |changed: String| {
         if changed == token {
             return;
         }
+
         slips += 1;
         match JoinToken::parse(&changed) {
             Ok(read) => {
@@ -433,6 +450,7 @@ fn every_slip_of_a_key_is_found_without_asking_anybody() {
             }
         }
     };
+
     for place in 0..all.len() {
         for letter in &letters {
             let mut changed = all.clone();
@@ -442,6 +460,7 @@ fn every_slip_of_a_key_is_found_without_asking_anybody() {
             longer.insert(place, *letter);
             look(longer.iter().collect());
         }
+
         let mut shorter = all.clone();
         shorter.remove(place);
         look(shorter.iter().collect());
@@ -451,9 +470,11 @@ fn every_slip_of_a_key_is_found_without_asking_anybody() {
             look(swapped.iter().collect());
         }
     }
+
     println!(
         "slips: {slips} tried, {same} of them are the same token with a blank in it, the others are refused as: {reasons:#?}"
     );
+
     // The binary says the same, and asks nobody.
     let before = scene.middle.connections.load(Ordering::SeqCst);
     for place in (0..all.len()).step_by(7) {
@@ -465,6 +486,7 @@ fn every_slip_of_a_key_is_found_without_asking_anybody() {
         assert_eq!(refused.status.code(), Some(7), "{place}: {said}");
         assert!(!said.contains(&secret_of(&changed)), "{place}: {said}");
     }
+
     assert_eq!(scene.middle.connections.load(Ordering::SeqCst), before);
     let begin = Instant::now();
     let joined = join(&token, &scene.machine("b"));

@@ -40,6 +40,7 @@ impl KnownCa {
         let root = RootCa::generate(&domain, days(3653)).expect("a root");
         let issuer = root.new_issuing_ca(&domain, days(365)).expect("an issuer");
         let seal_key = SealKey::generate().expect("random");
+
         Self {
             domain,
             root,
@@ -91,6 +92,7 @@ impl KnownCa {
                 ..IssuingCaRecord::default()
             }),
         };
+
         let dir = data_dir.join("pki");
         secret_files::create_dir(&dir).expect("a directory");
         let ca = certificates_to_pem(std::slice::from_ref(&self.root.certificate));

@@ -114,6 +114,7 @@ impl Load {
             stop: Arc::default(),
             workers: Vec::new(),
         };
+
         for (place, number) in
             (0..members.len()).flat_map(|p| (0..workers_each).map(move |n| (p, n)))
         {
@@ -129,6 +130,7 @@ impl Load {
             };
             load.workers.push(tokio::spawn(worker.run()));
         }
+
         load
     }
 
@@ -208,9 +210,11 @@ impl Worker {
                 }
                 FailureCause::Failed => return self.failed(place, &text),
             }
+
             if first_begun.elapsed() > PATIENCE {
                 return self.failed(place, &format!("nobody answered: {text}"));
             }
+
             sleep(RETRY_PAUSE).await;
             begun = Instant::now();
             match self.request(place, &mut None, value).await {
@@ -248,6 +252,7 @@ impl Worker {
         if answer.is_err() {
             *line = None;
         }
+
         answer
     }
 
@@ -263,6 +268,7 @@ impl Worker {
         {
             return Ok(line.rpc.clone());
         }
+
         let config = self.files.config_soon(&self.seen[place]);
         let rpc = Rpc::connect_tls(self.members[place], config).await;
         let rpc = rpc.map_err(|error| words(&error))?;

@@ -49,6 +49,7 @@ fn is_whole(network: &Network, etcdctl: &Path, pki: &Path) -> Result<(), String>
             .map(|m| format!("https://{}:2379", address(m)))
             .collect();
         command.arg(format!("--endpoints={}", urls.join(",")));
+
         for (flag, name) in [
             ("cacert", "ca.pem"),
             ("cert", "admin.crt"),
@@ -56,13 +57,16 @@ fn is_whole(network: &Network, etcdctl: &Path, pki: &Path) -> Result<(), String>
         ] {
             command.arg(format!("--{flag}={}", pki.join(name).display()));
         }
+
         command.args(words);
         run(command)
     };
+
     // The last member has its administrator's certificate as soon as it knows the authority.
     if !pki.join("admin.key").exists() {
         return Err("no administrator's certificate yet".to_owned());
     }
+
     let list = ask(&["member", "list", "-w", "json"]);
     let health = ask(&["endpoint", "health"]);
     if voters(&list) == MACHINES && health.status.success() {
@@ -79,14 +83,17 @@ fn add(network: &Network, dir: &TestDir, machine: usize, first: &Server) -> Serv
     create
         .args(["token", "create", "--data-dir"])
         .arg(dir.path().join("1"));
+
     let created = run(create);
     assert!(created.status.success(), "{}", text(&created));
     let line = String::from_utf8_lossy(&created.stdout).into_owned();
     let mut join = network.on(machine, &kvorum);
+
     // Where a machine has one address, it need not be told: the last words of the settings.
     let words = settings(dir, machine);
     join.args(["join", token_of(&line)]).args(&words[..4]);
     let joined = run(join);
+
     // The member remembers its address and name.
     let start_line = format!("kvorum --data-dir {}\n", words[1]);
     assert!(text(&joined).contains(&start_line), "{}", text(&joined));
@@ -106,6 +113,7 @@ fn three_machines_become_a_cluster_by_two_commands_each() {
     else {
         return;
     };
+
     let dir = TestDir::new("machines");
     let begin = Instant::now();
     let mut servers = vec![start(&network, &dir, 1)];
@@ -113,12 +121,14 @@ fn three_machines_become_a_cluster_by_two_commands_each() {
         let next = add(&network, &dir, machine, &servers[0]);
         servers.push(next);
     }
+
     let pki = dir.path().join(MACHINES.to_string()).join("pki");
     until(|| is_whole(&network, &etcdctl, &pki));
     println!(
         "three machines: {:.1} s from nothing to {MACHINES} voters that answer over mTLS, 2 commands each",
         begin.elapsed().as_secs_f64()
     );
+
     for machine in 1..=MACHINES {
         let plain = plaintext_listeners(&network, machine);
         let probe = ["127.0.0.1:2381"];
@@ -135,11 +145,13 @@ fn plaintext_listeners(network: &Network, machine: usize) -> Vec<String> {
     command.args(["-ltnH"]);
     let listed = run(command);
     assert!(listed.status.success(), "{}", text(&listed));
+
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
     let addresses = listed
         .lines()
         .filter_map(|line| line.split_whitespace().nth(3));
     let addresses: Vec<&str> = addresses.collect();
+
     // Clients on two addresses, members, metrics, the console.
     assert!(addresses.len() >= 5, "{listed}");
     let answers = |address: &&&str| {
@@ -150,10 +162,12 @@ fn plaintext_listeners(network: &Network, machine: usize) -> Vec<String> {
             "exec 3<>/dev/tcp/{host}/{port}; printf 'GET /health HTTP/1.1\\r\\nHost: {host}\\r\\nConnection: close\\r\\n\\r\\n' >&3; \
              timeout 30 cat <&3"
         );
+
         let mut command = network.on(machine, "bash");
         command.args(["-c", &script]);
         String::from_utf8_lossy(&run(command).stdout).contains("HTTP/1.")
     };
+
     let mut plain: Vec<String> = addresses
         .iter()
         .filter(answers)

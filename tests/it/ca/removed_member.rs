@@ -47,11 +47,13 @@ async fn status(at: SocketAddr, files: &Files, what: &str) -> Option<String> {
     let socket = TcpStream::connect(at).await.ok()?;
     let stream = connector.connect(ServerName::from(at.ip()), socket).await;
     let mut stream = stream.ok()?;
+
     let request = format!(
         "{what} HTTP/1.1\r\nHost: {at}\r\nOrigin: https://{at}\r\nX-Kvorum: 1\r\nContent-Type: application/json\r\n\
          Content-Length: 2\r\nConnection: close\r\n\r\n{{}}"
     );
     stream.write_all(request.as_bytes()).await.ok()?;
+
     let mut answer = Vec::new();
     // An end without TLS's goodbye is an end as well.
     let _ended = stream.read_to_end(&mut answer).await;
@@ -80,6 +82,7 @@ fn stolen(member: &Member, to: &Path) -> Files {
     ] {
         fs::copy(from, to).expect("copied");
     }
+
     copy
 }
 
@@ -92,6 +95,7 @@ async fn watch(rpc: &Rpc) -> tokio::task::JoinHandle<Instant> {
     };
     stream.create(create).await;
     assert!(stream.next().await.expect("a watch").created);
+
     tokio::spawn(async move {
         while let Ok(response) = stream.next().await {
             if response.canceled {
@@ -130,6 +134,7 @@ async fn remove_third(three: &TestCluster) -> String {
     let line = own.lines().find(|line| line.contains(", c, "));
     let id = line.and_then(|line| line.split(',').next());
     let id = id.unwrap_or_else(|| panic!("{own}")).to_owned();
+
     // One that has just started is not counted on at once.
     until_async(async || {
         let said = three.members[0].tool(&["member", "remove", &id]);
@@ -146,6 +151,7 @@ fn is_listed_as_refused(three: &TestCluster, serial: &str, id: &str) {
     let line = line.unwrap_or_else(|| panic!("{list}"));
     assert!(line.contains("its member was removed"), "{line}");
     assert!(list.contains(&format!("member {id}")), "{list}");
+
     let back = three.members[0].tool(&["cert", "unrevoke", serial]);
     assert!(
         text(&back).contains("its member was removed"),
@@ -181,23 +187,27 @@ async fn what_a_removed_member_made_for_itself_is_worth_nothing() {
     let dir = TestDir::new("evicted");
     let mut three = TestCluster::start(&dir, &[]).await;
     assert!(three.members[0].server.terminate().success());
+
     let (member, console, figures) = start_with_all(&three.places[0]);
     three.members[0] = member;
     let copy = stolen(&three.members[2], &dir.path().join("stolen"));
     let serial = Serial::from_certificate(&certificates(&copy.cert)[0]).expect("a certificate");
     let serial = serial.to_string();
     three.lists(&serial).await;
+
     let good = Files::admin(&three.members[1]);
     let root = good.connect(address(&three.members[1])).await;
     let root = root.expect("accepted");
     root.call(put("k", "before")).await.expect("served");
     add_user(&root).await;
+
     let mut open = Vec::new();
     for member in &three.members[..2] {
         let rpc = copy.connect(address(member)).await.expect("accepted");
         rpc.call(get("k")).await.expect("served");
         open.push((watch(&rpc).await, rpc));
     }
+
     for (at, what) in [(console, SIGN_IN), (figures, FIGURES)] {
         assert!(
             is_served(at, &copy, what).await,
@@ -215,9 +225,11 @@ async fn what_a_removed_member_made_for_itself_is_worth_nothing() {
         let call = rpc.call(get("k")).await.expect_err("an open connection");
         println!("on an open connection: {call}");
     }
+
     for member in &three.members[..2] {
         refused(address(member), &copy).await;
     }
+
     for (at, what) in [(console, SIGN_IN), (figures, FIGURES)] {
         until_async(async || {
             if is_served(at, &copy, what).await {
@@ -229,6 +241,7 @@ async fn what_a_removed_member_made_for_itself_is_worth_nothing() {
         .await;
         assert!(is_served(at, &good, what).await, "another member's: {what}");
     }
+
     println!(
         "a member removed: its administrator's watches ended after {:?}, everything after {:?}",
         ended
@@ -240,8 +253,10 @@ async fn what_a_removed_member_made_for_itself_is_worth_nothing() {
     root.call(put("k", "after"))
         .await
         .expect("others are served");
+
     let part = "issued by a member that has been removed";
     three.members[0].server.wait_log(|line| line.contains(part));
+
     // And of those that did not get in at all.
     let part = "rejected connection on client endpoint";
     three.members[1].server.wait_log(|line| line.contains(part));
@@ -260,10 +275,12 @@ async fn a_copy_that_is_used_lives_through_a_change_of_the_root() {
     let copy = stolen(&member, &dir.path().join("laptop"));
     let own = Files::admin(&member);
     let at = address(&member);
+
     // A tenth of it is ten seconds.
     member.told(&["ca", "rotate", "--grace", "100s"]);
     let begun = Instant::now();
     status_with(&member, "step 4 of 5").await;
+
     let laptop = Files {
         // Whom to trust it has from the cluster.
         roots: own.roots.clone(),
@@ -271,6 +288,7 @@ async fn a_copy_that_is_used_lives_through_a_change_of_the_root() {
     };
     let used = Instant::now();
     let mut calls = 0;
+
     // Twice as long as one that is not used is waited for.
     while used.elapsed() < Duration::from_secs(20) {
         let rpc = laptop.connect(at).await.expect("accepted to the end");
@@ -279,8 +297,10 @@ async fn a_copy_that_is_used_lives_through_a_change_of_the_root() {
         // Between two uses.
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
+
     let told = status_with(&member, "step 4 of 5").await;
     assert!(told.contains("was used at"), "{told}");
+
     // From here on nobody uses it.
     status_with(&member, "no rotation is under way").await;
     println!(

@@ -32,6 +32,7 @@ async fn certificates_are_renewed_under_load_and_no_request_fails() {
         &life,
     ];
     let three = TestCluster::start(&dir, &flags).await;
+
     let out = dir.path().join("client");
     let files = Files::make(&three.members[0], &out, "app", &[]);
     let addresses: Vec<_> = three.members.iter().map(address).collect();
@@ -39,6 +40,7 @@ async fn certificates_are_renewed_under_load_and_no_request_fails() {
     let load = Load::start(&addresses, &files, 2);
     let mut renewals = 0u64;
     let out_text = out.to_string_lossy().into_owned();
+
     // Two thirds of its life, as the members do it for themselves.
     let pause = Duration::from_secs(life_s * 2 / 3);
     let renewing = async {
@@ -52,6 +54,7 @@ async fn certificates_are_renewed_under_load_and_no_request_fails() {
     let elections = term(&files, &three).await - before;
     let (tally, seen) = load.stop().await;
     let failed = tally.failed.lock().expect("not poisoned").clone();
+
     let shown: Vec<usize> = seen
         .iter()
         .map(super::tls_client::PresentedSerials::count)
@@ -63,6 +66,7 @@ async fn certificates_are_renewed_under_load_and_no_request_fails() {
         failed.len()
     );
     assert!(failed.is_empty(), "{}\n{}", failed.join("\n"), three.logs());
+
     // A life and a third of it pass between the first sight of one and the last chance to see the next.
     let wanted = (total_s / life_s).max(2);
     for count in shown {

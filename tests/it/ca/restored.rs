@@ -36,6 +36,7 @@ async fn clients_of_a_restored_cluster_keep_their_certificates() {
     let app = Files::make(&old, &out, "app", &[]);
     let gone = Files::make(&old, &out, "gone", &[]);
     old.told(&["cert", "revoke", "--user", "gone"]);
+
     let rpc = app.connect(address(&old)).await.expect("accepted");
     rpc.call(put("k", "before")).await.expect("served");
     let file = dir.path().join("saved.db");
@@ -54,6 +55,7 @@ async fn clients_of_a_restored_cluster_keep_their_certificates() {
     let place = MemberFlags::new(&dir, "again");
     let said = restore(&file, &place, Some(&old.data_dir.join("pki")));
     assert!(!said.contains("note:"), "{said}");
+
     let member = place.start();
     let rpc = app
         .connect(address(&member))
@@ -65,6 +67,7 @@ async fn clients_of_a_restored_cluster_keep_their_certificates() {
         !is_served(&member, &gone).await,
         "what was revoked stays so"
     );
+
     // The tools of this machine have a certificate as soon as the member has made it.
     member
         .server
@@ -78,6 +81,7 @@ async fn clients_of_a_restored_cluster_keep_their_certificates() {
     let place = MemberFlags::new(&dir, "stranger");
     let said = restore(&file, &place, None);
     assert!(said.contains("--pki-dir"), "{said}");
+
     let member = place.start();
     assert!(!is_served(&member, &app).await, "another authority's");
     let own = Files::admin(&member).connect(address(&member)).await;
@@ -94,6 +98,7 @@ async fn a_restore_keeps_later_revocations_and_reports_the_access_that_it_brings
     flags
         .flags
         .extend(["--backup-to".to_owned(), target.clone()]);
+
     let mut old = flags.start();
     old.server
         .wait_log(|line| line.contains("a snapshot is saved"));
@@ -102,6 +107,7 @@ async fn a_restore_keeps_later_revocations_and_reports_the_access_that_it_brings
     let out = dir.path().join("clients");
     let [app, thief] = ["app", "thief"].map(|user| Files::make(&old, &out, user, &[]));
     old.told(&["ctl", "user", "add", "thief", "--no-password"]);
+
     let rpc = app.connect(address(&old)).await.expect("accepted");
     let moment = rpc
         .call(put("k", "before"))
@@ -134,6 +140,7 @@ async fn a_restore_keeps_later_revocations_and_reports_the_access_that_it_brings
         "--to-revision",
         &moment,
     ];
+
     let restored = text(&tool(&place.data_dir, &words));
     assert!(
         restored.contains(r#"user "thief", who was deleted later"#),
@@ -150,6 +157,7 @@ async fn a_restore_keeps_later_revocations_and_reports_the_access_that_it_brings
         !is_served(&member, &thief).await,
         "the revocation is applied"
     );
+
     until(|| {
         let listed = text(&tool(&member.data_dir, &["cert", "list"]));
         (listed.contains("app") && listed.contains("thief"))

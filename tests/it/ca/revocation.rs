@@ -38,6 +38,7 @@ async fn watch(rpc: &Rpc) -> JoinHandle<WatchResult> {
         ..Default::default()
     };
     stream.create(create).await;
+
     let created = stream.next().await.expect("a watch");
     assert!(created.created && !created.canceled, "{created:?}");
     let rpc = rpc.clone();
@@ -51,6 +52,7 @@ async fn watch(rpc: &Rpc) -> JoinHandle<WatchResult> {
                 break;
             }
         }
+
         // The connection lives as long as this does.
         drop(rpc);
         WatchResult {
@@ -84,11 +86,13 @@ impl Http {
             body.len()
         );
         self.stream.write_all(request.as_bytes())?;
+
         let mut answer = vec![0; 4096];
         let count = self.stream.read(&mut answer)?;
         if count == 0 {
             return Err(std::io::ErrorKind::UnexpectedEof.into());
         }
+
         Ok(String::from_utf8_lossy(&answer[..count]).into_owned())
     }
 }
@@ -117,6 +121,7 @@ fn idles_until_the_end(mut http: Http) -> thread::JoinHandle<Instant> {
         let mut byte = [0];
         let ended = http.stream.read(&mut byte);
         assert!(!matches!(ended, Ok(1..)), "nobody asked anything");
+
         if let Err(error) = ended {
             let kinds = [std::io::ErrorKind::WouldBlock, std::io::ErrorKind::TimedOut];
             assert!(
@@ -124,6 +129,7 @@ fn idles_until_the_end(mut http: Http) -> thread::JoinHandle<Instant> {
                 "an idle connection stays for ever"
             );
         }
+
         Instant::now()
     })
 }
@@ -152,6 +158,7 @@ async fn open_everything(three: &TestCluster, files: &Files, config: &Arc<Client
         busy: Vec::new(),
         idle: Vec::new(),
     };
+
     for member in &three.members {
         let rpc = files.connect(address(member)).await.expect("accepted");
         open.watches.push(watch(&rpc).await);
@@ -167,6 +174,7 @@ async fn open_everything(three: &TestCluster, files: &Files, config: &Arc<Client
             }
         }
     }
+
     open
 }
 
@@ -188,6 +196,7 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
         .await
         .expect("accepted");
     root.call(put("k", "before")).await.expect("served");
+
     let config = http_config(&app);
     let of_other = http_config(&other);
     let open = open_everything(&three, &app, &config).await;
@@ -203,11 +212,13 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
     for member in &three.members {
         fresh.push(refused_at(address(member), &app).await);
     }
+
     let mut watched = Vec::new();
     for task in open.watches {
         let ended = tokio::time::timeout(PATIENCE, task).await;
         watched.push(ended.expect("a watch goes on for ever").expect("no panic"));
     }
+
     let join = |threads: Vec<thread::JoinHandle<Instant>>| -> Vec<Instant> {
         threads
             .into_iter()
@@ -216,11 +227,13 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
     };
     let busy = join(open.busy);
     let idle = join(open.idle);
+
     // What was agreed on before is not taken up again.
     for member in &three.members {
         let again = Http::open(address(member), &config).and_then(|mut http| http.read());
         again.expect_err("a session of before is worth nothing");
     }
+
     println!(
         "revoked, seconds until the last of three members knew it: new connections {:.3}, open watches {:.3}, busy HTTP \
          {:.3}, idle HTTP {:.3}",
@@ -229,6 +242,7 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
         latest(busy.into_iter(), revoked),
         latest(idle.into_iter(), revoked),
     );
+
     for watched in &watched {
         assert!(
             watched.newest < after,
@@ -236,6 +250,7 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
             watched.newest
         );
     }
+
     kept.read().expect("others are not disturbed");
     let word = three.members[2].told(&["cert", "unrevoke", "--user", "app"]);
     assert!(word.contains("accepted again"), "{word}");
@@ -252,6 +267,7 @@ async fn one_certificate_is_revoked_and_another_of_the_same_user_is_not() {
     let rpc = stolen.connect(address(&member)).await.expect("accepted");
     let watched = watch(&rpc).await;
     member.told(&["cert", "revoke", &serial.to_string()]);
+
     let revoked = Instant::now();
     let ended = tokio::time::timeout(PATIENCE, watched).await;
     let ended = ended.expect("it ends").expect("no panic").ended;
@@ -289,6 +305,7 @@ async fn a_member_whose_certificate_is_revoked_is_cut_off_from_the_others() {
         .expect("accepted");
     cut.call(put("k", "1")).await.expect("served");
     three.members[0].told(&["cert", "revoke", &serial]);
+
     let revoked = Instant::now();
     let alone = until_async(async || {
         let asked = Instant::now();
@@ -303,10 +320,12 @@ async fn a_member_whose_certificate_is_revoked_is_cut_off_from_the_others() {
         "a member's certificate revoked: it could do nothing any more after {:.3} s",
         alone.saturating_duration_since(revoked).as_secs_f64()
     );
+
     let rpc = admins[0]
         .connect(address(&three.members[0]))
         .await
         .expect("accepted");
+
     // The one that was cut off may have led.
     until_async(async || rpc.call(put("k", "3")).await).await;
 }

@@ -54,6 +54,7 @@ impl RotationTest {
                 let Ok(status) = rpc.call(pb::StatusRequest {}).await else {
                     continue;
                 };
+
                 let own = status.header.map_or(0, |header| header.member_id);
                 if own != 0 && status.leader == own {
                     return Ok(place);
@@ -75,6 +76,7 @@ impl RotationTest {
         if is_leader {
             self.load.damage.leader_killed();
         }
+
         self.three.members[victim].server.kill();
         // The others go on without it for a while.
         let done = || self.load.tally.done.load(Ordering::Relaxed);
@@ -86,6 +88,7 @@ impl RotationTest {
         .await;
         self.three.members[victim] = self.three.places[victim].start();
         self.load.damage.is_back(at);
+
         let who = if is_leader {
             "the leader"
         } else {
@@ -106,20 +109,24 @@ impl RotationTest {
             if now == 0 {
                 return Ok(());
             }
+
             if seen.insert(now) {
                 self.kill(now).await;
             }
+
             if now == 4 && !renewed {
                 // What the stage waits for: clients with certificates of the old root only.
                 let renew = ["cert", "renew", "app", "--out-dir", &self.out];
                 renewed = self.three.members[0].tool(&renew).status.success();
             }
+
             Err(now)
         });
         if let Err(last) = rotated.await {
             let logs = self.three.logs();
             panic!("stage {last} after {seen:?}, renewed: {renewed}\n{logs}");
         }
+
         assert!(seen.contains(&4), "clients were waited for: {seen:?}");
     }
 }
@@ -141,11 +148,13 @@ async fn the_root_is_changed_under_load_and_kills_and_no_request_fails() {
         kills: Vec::new(),
         next: 0,
     };
+
     let before = super::tls_client::certificates(&drill.files.roots);
     let begin = Instant::now();
     for _ in 0..rotations {
         drill.rotate().await;
     }
+
     let took = begin.elapsed();
     let RotationTest {
         three, load, kills, ..
@@ -163,6 +172,7 @@ async fn the_root_is_changed_under_load_and_kills_and_no_request_fails() {
         tally.retried_later.load(Ordering::Relaxed),
     );
     assert!(failed.is_empty(), "{}\n{}", failed.join("\n"), three.logs());
+
     // A member writes the file a moment after the cluster has dropped the root.
     let kept = until_async(async || {
         let kept = super::tls_client::certificates(&three.members[0].pki("ca.pem"));

@@ -121,6 +121,7 @@ async fn use_passwords(rpc: &Rpc, canaries: &mut LeakCheck, places: &mut Places)
         };
         rpc.with(&nobody, add).await.expect("a new user");
     }
+
     let role = |role: &str| pb::AuthUserGrantRoleRequest {
         user: role.to_owned(),
         role: role.to_owned(),
@@ -131,12 +132,14 @@ async fn use_passwords(rpc: &Rpc, canaries: &mut LeakCheck, places: &mut Places)
         .expect("root is there");
     canaries.add("a password", PASSWORD);
     canaries.add("a wrong password", WRONG);
+
     let root = log_in(rpc, "root", PASSWORD).await.expect("it is right");
     canaries.add("a token", secret_of(&root));
     let refused = log_in(rpc, "mallory", WRONG)
         .await
         .expect_err("it is wrong");
     places.add("a wrong password", refused.to_string());
+
     let long = format!("{WRONG}{}", "x".repeat(100));
     let change = pb::AuthUserChangePasswordRequest {
         name: "mallory".to_owned(),
@@ -145,6 +148,7 @@ async fn use_passwords(rpc: &Rpc, canaries: &mut LeakCheck, places: &mut Places)
     };
     let refused = rpc.with(&with_token(&root), change).await;
     places.add("a password that is too long", format!("{refused:?}"));
+
     for bad in [
         "canary-token-of-nobody",
         "canarycanarycana.77",
@@ -157,6 +161,7 @@ async fn use_passwords(rpc: &Rpc, canaries: &mut LeakCheck, places: &mut Places)
             format!("{:?}", refused.expect_err("nobody's")),
         );
     }
+
     let mallory = log_in(rpc, "mallory", PASSWORD).await.expect("it is right");
     canaries.add("another token", secret_of(&mallory));
     let denied = rpc.with(&with_token(&mallory), put("k", "")).await;
@@ -198,6 +203,7 @@ fn use_tools(
     let token = line.split_whitespace().last().expect("a token").to_owned();
     let secret = token.split('.').nth(2).expect("kv1.ID.SECRET.…").to_owned();
     canaries.add("the secret of a token to join with", secret.clone());
+
     let turned: String = secret.chars().rev().collect();
     let typo = token.replacen(&secret, &turned, 1);
     canaries.add("a mistyped secret", turned);
@@ -205,10 +211,12 @@ fn use_tools(
         "a mistyped token",
         &join(&typo, &MemberFlags::new(dir, "c")),
     );
+
     let joined = join(&token, second);
     assert!(joined.status.success(), "{}", text(&joined));
     places.add_output("a join", &joined);
     places.add_output("a used token", &join(&token, &MemberFlags::new(dir, "c")));
+
     let out = dir.path().join("client");
     let out_text = out.to_string_lossy().into_owned();
     for words in [
@@ -234,6 +242,7 @@ fn use_process(member: &Member, canaries: &mut LeakCheck, places: &mut Places) {
     for name in ["node.pem", "console.pem", "admin.key", "admin.pem"] {
         canaries.add_keys(&member.pki(name));
     }
+
     let seal = fs::read_to_string(member.pki("seal.key")).expect("is text");
     let lines = seal.lines().filter(|line| line.len() >= 32);
     lines.for_each(|line| canaries.add("a seal key", line));
@@ -242,6 +251,7 @@ fn use_process(member: &Member, canaries: &mut LeakCheck, places: &mut Places) {
         "the command line",
         fs::read(format!("{proc}/cmdline")).expect("it runs"),
     );
+
     let limits = fs::read_to_string(format!("{proc}/limits")).expect("it runs");
     let core = limits
         .lines()
@@ -257,6 +267,7 @@ fn search(canaries: &LeakCheck, places: &Places, kind: &str) {
         bytes += content.len();
         canaries.search(name, content, &mut hits);
     }
+
     println!(
         "canaries ({}): {} secrets looked for in {} places, {bytes} bytes: {} hits",
         kind,
@@ -274,42 +285,50 @@ async fn nothing_is_seen(jwt: bool) {
     let mut canaries = LeakCheck::default();
     let key = dir.path().join("jwt.key");
     kvorum_tests::process::write_private(&key, JWT_SECRET);
+
     let signs = format!("jwt,priv-key={},sign-method=HS256", key.display());
     let more = if jwt {
         vec!["--auth-token", &*signs]
     } else {
         Vec::new()
     };
+
     let mut first_place = MemberFlags::new(&dir, "a");
     loud(&mut first_place, &more);
     let mut first = first_place.start();
     let mut second_place = MemberFlags::new(&dir, "b");
     loud(&mut second_place, &more);
     use_tools(&first, &dir, &second_place, &mut canaries, &mut places);
+
     let mut second = second_place.start();
     let admin = Files::admin(&first).connect(address(&first)).await;
     use_passwords(&admin.expect("accepted"), &mut canaries, &mut places).await;
     if jwt {
         canaries.add("the key of tokens", String::from_utf8_lossy(JWT_SECRET));
     }
+
     use_pages(&first, &mut places).await;
     for member in [&first, &second] {
         use_process(member, &mut canaries, &mut places);
     }
+
     for member in [&mut first, &mut second] {
         assert!(
             member.server.terminate().success(),
             "{}",
             member.server.log()
         );
+
         let log = member.server.log();
         assert!(
             log.contains(r#""level":"debug""#),
             "it logs all it can: {log}"
         );
+
         places.add("a log", log);
         places.add_files(&member.data_dir);
     }
+
     search(
         &canaries,
         &places,

@@ -25,6 +25,7 @@ fn canaries(member: &Member, token: &str) -> Vec<String> {
             }
         }
     }
+
     let seal = fs::read_to_string(member.pki("seal.key")).expect("is text");
     all.extend(
         seal.lines()
@@ -32,6 +33,7 @@ fn canaries(member: &Member, token: &str) -> Vec<String> {
             .map(str::to_owned),
     );
     assert!(all.len() > 6, "keys were found: {}", all.len());
+
     all.push(token.split('.').nth(2).expect("kv1.ID.SECRET.…").to_owned());
     all
 }
@@ -65,9 +67,11 @@ fn secrets_are_neither_in_the_log_nor_in_the_store_nor_in_answers() {
     let place = MemberFlags::new(&dir, "b");
     let joined = join(&token, &place);
     assert!(joined.status.success(), "{}", text(&joined));
+
     let mut second = place.start();
     let used = join(&token, &MemberFlags::new(&dir, "c"));
     assert!(!used.status.success(), "{}", text(&used));
+
     let mut places = vec![
         ("log of a".to_owned(), first.server.log().into_bytes()),
         ("log of b".to_owned(), second.server.log().into_bytes()),
@@ -82,14 +86,17 @@ fn secrets_are_neither_in_the_log_nor_in_the_store_nor_in_answers() {
             first.told(&["ca", "status"]).into_bytes(),
         ),
     ];
+
     // Files come and go while members run.
     for member in [&mut first, &mut second] {
         assert!(member.server.terminate().success());
     }
+
     let canaries = canaries(&first, &token);
     files_below(&first.data_dir, &mut places);
     files_below(&second.data_dir, &mut places);
     assert!(places.len() > 8);
+
     let known = kvorum_pki::JoinToken::parse(&token).expect("well formed");
     let id = &known.id;
     let secret = &known.secret[..];
@@ -99,6 +106,7 @@ fn secrets_are_neither_in_the_log_nor_in_the_store_nor_in_answers() {
     };
     assert!(holds(id.as_bytes()), "the token is in the log or the state");
     assert!(!holds(secret), "the secret of the token is in clear");
+
     for (name, bytes) in &places {
         for canary in &canaries {
             assert!(!contains(bytes, canary), "{name} holds a secret");
@@ -112,6 +120,7 @@ fn the_process_table_does_not_show_the_token_of_a_join() {
     let member = MemberFlags::new(&dir, "a").start();
     let token = token_of(&member.told(&["token", "create"])).to_owned();
     let secret = token.split('.').nth(2).expect("kv1.ID.SECRET.…").to_owned();
+
     // It goes on asking where nobody listens any more.
     drop(member);
     let mut command = Command::new(kvorum_bin());
@@ -119,6 +128,7 @@ fn the_process_table_does_not_show_the_token_of_a_join() {
         .arg("join")
         .arg(&token)
         .args(MemberFlags::new(&dir, "b").settings());
+
     let mut child = command
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -130,6 +140,7 @@ fn the_process_table_does_not_show_the_token_of_a_join() {
         let hidden = contains(&words, "join\0-\0") && !contains(&words, &secret);
         hidden.then_some(()).ok_or(())
     });
+
     let _ = child.kill();
     let _ = child.wait();
     let mut said = String::new();

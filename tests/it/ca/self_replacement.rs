@@ -30,6 +30,7 @@ async fn a_member_that_is_built_anew_has_certificates_for_its_new_place() {
     let root = good.connect(address(&three.members[0])).await;
     let root = root.expect("accepted");
     root.call(put("k", "before")).await.expect("served");
+
     let before = line_of(&three, "c");
     let id = before.split(',').next().expect("an id").to_owned();
     let own = Files::admin(&three.members[2]);
@@ -41,9 +42,11 @@ async fn a_member_that_is_built_anew_has_certificates_for_its_new_place() {
     };
     fs::copy(&own.cert, &copy.cert).expect("copied");
     fs::copy(&own.key, &copy.key).expect("copied");
+
     let serial = Serial::from_certificate(&certificates(&copy.cert)[0]).expect("a certificate");
     three.lists(&serial.to_string()).await;
     assert!(three.members[2].server.terminate().success());
+
     // As a process leaves it that has found its state damaged.
     let data_dir = &three.places[2].data_dir;
     fs::write(data_dir.join("rebuild"), "5eed5eed5eed5eed 0 0\na test\n").expect("written");
@@ -61,6 +64,7 @@ async fn a_member_that_is_built_anew_has_certificates_for_its_new_place() {
         begin.elapsed(),
         line_of(&three, "c")
     );
+
     // What it made for itself as who it was is worth nothing, and the new one is.
     until_async(async || {
         let new = own.connect(address(&three.members[0])).await;
@@ -78,6 +82,7 @@ async fn a_member_that_is_built_anew_has_certificates_for_its_new_place() {
         }
     })
     .await;
+
     let itself = own.connect(address(&three.members[2])).await;
     let found = itself.expect("accepted").call(get("k")).await;
     assert_eq!(found.expect("served").kvs[0].value, "after");

@@ -35,6 +35,7 @@ async fn openssl_verifies_a_member_after_the_root_has_changed() {
     let Some(openssl) = program_or_skip("openssl") else {
         return;
     };
+
     let dir = TestDir::new("strict-chain");
     let member = MemberFlags::new(&dir, "a").start();
     let roots = dir.path().join("roots.pem");

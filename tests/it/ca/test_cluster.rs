@@ -25,10 +25,12 @@ impl TestCluster {
                 let joined = join(token_of(&line), &place);
                 assert!(joined.status.success(), "{}", text(&joined));
             }
+
             three.members.push(place.start());
             three.places.push(place);
             three.settled(three.members.len()).await;
         }
+
         three
     }
 

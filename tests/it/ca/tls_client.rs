@@ -86,6 +86,7 @@ impl Files {
         for root in certificates(&self.roots) {
             roots.add(root).expect("a root");
         }
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
         let verifier = Arc::new(RecordingVerifier {
@@ -93,6 +94,7 @@ impl Files {
             seen: seen.clone(),
         });
         let key = PrivateKeyDer::from_pem_file(&self.key).expect("a key");
+
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("the usual versions")
@@ -171,6 +173,7 @@ impl ServerCertVerifier for RecordingVerifier {
 /// One request by HTTP/1, and the whole answer.
 pub(crate) async fn http_get(at: SocketAddr, files: &Files, path: &str) -> String {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     let config = files.config_soon(&PresentedSerials::default());
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -182,6 +185,7 @@ pub(crate) async fn http_get(at: SocketAddr, files: &Files, path: &str) -> Strin
     let mut stream = connector.connect(name, socket).await.expect("accepted");
     let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("sent");
+
     let mut answer = Vec::new();
     // An end without TLS's goodbye is an end as well.
     let _ended = stream.read_to_end(&mut answer).await;

@@ -34,12 +34,14 @@ async fn random_moments_under_load_come_back_from_the_backups() {
     let dir = TestDir::new("backups");
     let place = dir.path().join("place");
     fs::create_dir(&place).expect("a directory");
+
     let to = format!("--backup-to={}", place.display());
     let public_key = format!("--backup-public-keys={}", make_key(&key_file(&dir)));
     let flags = [&to, "--backup-interval=60s", &public_key];
     let mut cluster = Cluster::start_with("backed-up", 3, &flags);
     let mut random = seed();
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
+
     // Nothing before the first snapshot can be restored.
     let is_proven = async || {
         names(&place)
@@ -60,16 +62,20 @@ async fn random_moments_under_load_come_back_from_the_backups() {
             );
             break;
         }
+
         load.progress(1 + random.below(200) as usize).await;
         let moment = moment(&cluster).await;
+
         // Each has the same chance to remain.
         match random.below(round + 1) as usize {
             _ if moments.len() < MOMENTS => moments.push(moment),
             place if place < MOMENTS => moments[place] = moment,
             _ => {}
         }
+
         disturb(&mut cluster, &place, round % KINDS, &mut random).await;
     }
+
     load.stop().await;
     let (last, _) = moment(&cluster).await;
     wait_until_saved(&cluster, &place, last).await;
@@ -80,6 +86,7 @@ async fn random_moments_under_load_come_back_from_the_backups() {
     cluster.admin(cluster.leader().await, put).await;
     (0..3).for_each(|member| cluster.stop(member));
     assert!(newest_change(&place) > Some(last), "what was written last");
+
     drop(cluster);
     opens_with_age(&dir, &place);
     for (revision, before) in &moments {
@@ -185,6 +192,7 @@ fn opens_with_age(dir: &TestDir, place: &Path) {
     let Some(age) = program_or_skip("age") else {
         return;
     };
+
     let mut files = files(place).into_iter();
     let file = files.find(|path| path.to_string_lossy().ends_with(".log.age"));
     let opened = Command::new(age)
@@ -213,13 +221,16 @@ async fn restore(dir: &TestDir, place: &Path, revision: i64) -> Vec<KeyValue> {
         .arg(&options.data_dir)
         .output()
         .expect("starts");
+
     let errors = String::from_utf8_lossy(&restored.stderr);
     assert!(restored.status.success(), "revision {revision}: {errors}");
     let member = options.start();
     let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
+
     // Leases may have ended since.
     let (_, pairs) = everything(&rpc, revision).await;
     drop(member);
+
     // A long run has no room for all of them.
     fs::remove_dir_all(&options.data_dir).expect("exists");
     pairs
@@ -241,6 +252,7 @@ async fn the_status_shows_the_backups_without_a_quorum() {
     [leader, (leader + 2) % 3]
         .into_iter()
         .for_each(|place| cluster.kill(place));
+
     let data_dir = cluster.members[survivor].data_dir.clone();
     kvorum_tests::until::until(|| {
         let status = crate::ca::text(&crate::ca::tool(&data_dir, &["status"]));

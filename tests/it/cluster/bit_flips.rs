@@ -28,6 +28,7 @@ async fn flipped_bits_are_never_served_and_heal_without_a_human() {
         skip("bit flips on etcd", "etcd does not repair them");
         return;
     }
+
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
     load.progress(300).await;
     let victim = random.below(3) as usize;
@@ -35,6 +36,7 @@ async fn flipped_bits_are_never_served_and_heal_without_a_human() {
     for flip in 0..flips {
         flip_one(&cluster.members[victim].data_dir, &mut random);
         load.progress(5).await;
+
         // Every so often it has to read everything that it kept.
         if flip % 5 == 4 {
             cluster.kill(victim);
@@ -42,12 +44,15 @@ async fn flipped_bits_are_never_served_and_heal_without_a_human() {
             cluster.spawn(victim);
             load.progress(20).await;
         }
+
         starts += supervise(&mut cluster, victim);
     }
+
     starts += wait_healed(&mut cluster, victim).await;
     // What is still to be found is found by reading it all once more.
     cluster.kill(victim);
     cluster.spawn(victim);
+
     let history = load.stop().await;
     println!(
         "{flips} flipped bits in member {victim}, which ended {starts} times for its supervisor"
@@ -65,16 +70,19 @@ async fn a_member_that_was_replaced_and_does_not_know_it_heals() {
         skip("self-replacement on etcd", "etcd does not replace itself");
         return;
     }
+
     let leader = cluster.agreed().await;
     let victim = (leader + 1) % 3;
     let id = cluster.told(victim).await.id;
     cluster.kill(victim);
+
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec![cluster.members[victim].peer_url()],
         is_learner: true,
     };
     cluster.admin(leader, pb::MemberRemoveRequest { id }).await;
     cluster.admin(leader, add).await;
+
     let marker = cluster.members[victim].data_dir.join("rebuild");
     fs::write(marker, "damaged").expect("the test's own folder");
     cluster.spawn(victim);
@@ -94,6 +102,7 @@ async fn wait_healed(cluster: &mut Cluster, place: MemberIndex) -> usize {
     if healed.await.is_err() {
         panic!("not healed: {}", cluster.describe().await);
     }
+
     starts
 }
 
@@ -118,13 +127,16 @@ fn flip_one(folder: &Path, random: &mut Seed) {
         let Ok(file) = File::options().read(true).write(true).open(path) else {
             continue;
         };
+
         let len = file.metadata().map_or(0, |metadata| metadata.len());
         let at = random.below(len.max(1));
         let mut byte = [0];
+
         // Room that was never written is no damage.
         if file.read_exact_at(&mut byte, at).is_err() || byte == [0] {
             continue;
         }
+
         byte[0] ^= 1 << random.below(8);
         file.write_all_at(&byte, at).expect("the test's own file");
         return;

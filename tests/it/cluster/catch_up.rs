@@ -27,6 +27,7 @@ async fn a_member_that_was_away_for_long_catches_up_while_the_others_write() {
     let leader = cluster.agreed().await;
     let absent = (leader + 1) % 3;
     cluster.kill(absent);
+
     let load = Load::start(cluster.running_urls(), LoadOptions::usual(seed().next()));
     // Far more than the leader keeps in memory.
     let rpc = cluster.rpc(leader).await;
@@ -35,12 +36,14 @@ async fn a_member_that_was_away_for_long_catches_up_while_the_others_write() {
         let key = format!("bulk/{:03}", number % 64);
         rpc.call(put(&key, &value)).await.expect("put");
     }
+
     let begun = load.clock().nanos();
     let back = Instant::now();
     cluster.restart(absent);
     caught_up(&cluster, absent).await;
     println!("{mib} MiB behind: level after {:?}", back.elapsed());
     load.progress(50).await;
+
     let pause = load.longest_gap(begun, load.clock().nanos());
     println!("longest time without a write meanwhile: {pause:?}");
     if cluster.side == ServerKind::Kvorum && mib < 256 {
@@ -50,6 +53,7 @@ async fn a_member_that_was_away_for_long_catches_up_while_the_others_write() {
             "the leader has the log on disk"
         );
     }
+
     load.stop().await;
     cluster.settled().await;
     history_check::equal_hashes(&cluster)
@@ -88,6 +92,7 @@ fn snapshots_sent(cluster: &Cluster) -> u64 {
 async fn a_distant_member_catches_up_with_one_snapshot() {
     const VALUE_BYTES: usize = 16 << 10;
     const PUTS_PER_S: u32 = 122;
+
     let _one = one_at_a_time().await;
     let mut cluster = Cluster::start("distant", 1);
     let rpc = cluster.rpc(0).await;
@@ -105,6 +110,7 @@ async fn a_distant_member_catches_up_with_one_snapshot() {
             rpc.call(put("written", &value)).await.expect("put");
         }
     });
+
     let (distant, _) = cluster.add_member(0, true).await;
     let link = LinkFaults {
         delay: Duration::from_millis(150),
@@ -112,6 +118,7 @@ async fn a_distant_member_catches_up_with_one_snapshot() {
     };
     cluster.net.set(0, distant, link);
     cluster.net.set(distant, 0, link);
+
     let begun = Instant::now();
     cluster.spawn(distant);
 
@@ -147,6 +154,7 @@ async fn a_member_with_many_keys_restarts_and_a_new_one_gets_them() {
     let leader = cluster.agreed().await;
     fill(&cluster.rpc(leader).await, keys).await;
     cluster.settled().await;
+
     let follower = (leader + 1) % 3;
     cluster.kill(follower);
     let begun = Instant::now();
@@ -156,12 +164,14 @@ async fn a_member_with_many_keys_restarts_and_a_new_one_gets_them() {
         begun.elapsed()
     );
     cluster.kill(leader);
+
     let begun = Instant::now();
     cluster.restart(leader);
     println!(
         "{keys} keys: a killed leader serves after {:?}",
         begun.elapsed()
     );
+
     let leader = cluster.agreed().await;
     let (place, _) = cluster.add_member(leader, true).await;
     let begun = Instant::now();
@@ -181,6 +191,7 @@ async fn a_member_with_many_keys_restarts_and_a_new_one_gets_them() {
 /// Puts so many keys of 36 bytes with values of 256, in transactions from several tasks.
 async fn fill(rpc: &Rpc, keys: u64) {
     const WRITERS: u64 = 8;
+
     let value = "v".repeat(256);
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
@@ -196,9 +207,11 @@ async fn fill(rpc: &Rpc, keys: u64) {
             }
         }));
     }
+
     for writer in writers {
         writer.await.expect("a writer does not panic");
     }
+
     let all = pb::RangeRequest {
         key: "many/".into(),
         range_end: "many0".into(),

@@ -13,6 +13,7 @@ async fn three_servers_that_are_no_cluster_are_found_out() {
     let cluster = Cluster::start_apart("apart", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(seed().next()));
     load.progress(100).await;
+
     let history = load.stop().await;
     let log = history_check::read_log(&cluster.rpc(0).await).await;
     let wrong = history_check::judge_log(&history, &log.expect("one history of three"));

@@ -43,6 +43,7 @@ async fn churn_at_quota_goes_on_without_a_command() {
     let span = Duration::from_secs(seconds);
     let begun = Instant::now();
     let written = Arc::new(AtomicU64::new(0));
+
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         let written = Arc::clone(&written);
@@ -55,6 +56,7 @@ async fn churn_at_quota_goes_on_without_a_command() {
                 if begun.elapsed() >= span && written.load(Ordering::Relaxed) > QUOTA {
                     break;
                 }
+
                 let key = format!("churn/{:04}", (number * WRITERS + writer) % KEYS);
                 let called = Instant::now();
                 rpc.call(put(&key, &value))
@@ -64,19 +66,23 @@ async fn churn_at_quota_goes_on_without_a_command() {
                 times.push((called - begun, called.elapsed()));
                 sleep(PAUSE).await;
             }
+
             times
         }));
     }
+
     let is_over = || writers.iter().all(JoinHandle::is_finished);
     let largest = watch_files(&cluster, is_over).await;
     let mut all = Vec::new();
     for writer in writers {
         all.extend(writer.await.expect("every write was taken"));
     }
+
     tell(&all, span, largest);
     let written = all.len() as u64 * VALUE_BYTES as u64;
     assert!(written > QUOTA, "only {} MiB written", written / MIB);
     assert!(largest < FILE_MAX, "a state of {} MiB", largest / MIB);
+
     cluster.settled().await;
     history_check::equal_hashes(&cluster)
         .await
@@ -99,6 +105,7 @@ async fn watch_files(cluster: &Cluster, is_over: impl Fn() -> bool) -> u64 {
 /// Returns the disk usage of a folder, without holes in sparse files.
 fn bytes_in(folder: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
+
     let mut sum = 0;
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         // A file may go while we look.
@@ -108,6 +115,7 @@ fn bytes_in(folder: &Path) -> u64 {
             Err(_) => 0,
         };
     }
+
     sum
 }
 
@@ -117,10 +125,12 @@ fn tell(all: &[(Duration, Duration)], span: Duration, largest: u64) {
         let part = called.as_secs_f64() / span.as_secs_f64() * 3.0;
         parts[(part as usize).min(2)].add(*took);
     }
+
     let p999: Vec<String> = parts
         .iter()
         .map(|part| format!("{:.1} ms", part.quantile(0.999).as_secs_f64() * 1e3))
         .collect();
+
     println!(
         "churn: {} writes of {VALUE_BYTES} B in {span:?}, quota {} MiB, largest folder {} MiB; \
          p99.9 in each third: {}",

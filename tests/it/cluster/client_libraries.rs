@@ -32,6 +32,7 @@ async fn the_clients_scripts_pass_through_a_follower_and_with_three_endpoints() 
         command.args([&follower, "fencing", "maintenance"]);
         client_libraries::passes("go-client", "a follower", &mut command);
     }
+
     if let Some((python, script)) = python {
         // Left out: it expects a single member.
         let mut command = Command::new(python);
@@ -40,6 +41,7 @@ async fn the_clients_scripts_pass_through_a_follower_and_with_three_endpoints() 
             .args([&follower, "status members alarms"]);
         client_libraries::passes("python-client", "a follower", &mut command);
     }
+
     if let Some(program) = rust {
         for (name, endpoints) in [("a follower", &follower), ("all three", &all)] {
             let mut command = Command::new(&program);

@@ -45,6 +45,7 @@ impl Http {
         socket
             .bind(SocketAddr::from((from, 0)))
             .expect("an address of loopback");
+
         let to = server.address().parse().expect("an address");
         let stream = socket.connect(to).await.expect("up");
         let (sender, connection) = h2::client::Builder::new()
@@ -69,6 +70,7 @@ impl Http {
         sending
             .send_data(Bytes::from_static(body.as_bytes()), true)
             .expect("open");
+
         let answer = answer.await.expect("an answer");
         let status = answer.status().as_u16();
         let first = answer.into_body().data().await;
@@ -87,6 +89,7 @@ async fn calls_of_a_client_wait_for_each_other_and_too_many_are_refused() {
     let _one = one_at_a_time().await;
     let mut cluster = Cluster::start_with("crowd", 3, &["--max-client-calls=2"]);
     cluster.agreed().await;
+
     // No linearizable read is answered from now on, before its time is over.
     cluster.kill(1);
     cluster.kill(2);
@@ -103,17 +106,21 @@ async fn calls_of_a_client_wait_for_each_other_and_too_many_are_refused() {
             let _ = tell.send(answer.expect_err("there is no leader to ask"));
         });
     }
+
     for _ in 0..12 {
         let refused = timeout(PATIENCE, told.recv()).await.expect("in time");
         let refused = refused.expect("142 calls");
         assert!(is_told(&refused, "--max-client-calls"), "{refused:?}");
     }
+
     let quiet = other(server).await;
     let answer = quiet.call(get("first", true)).await;
     assert_eq!(answer.expect("not its matter").count, 0);
+
     let failed = timeout(PATIENCE, told.recv()).await.expect("in time");
     let failed = failed.expect("142 calls");
     assert_eq!(failed.code(), Code::Unavailable, "its time is over");
+
     calls.shutdown().await;
     through_the_gateway(server).await;
 }
@@ -131,15 +138,18 @@ async fn through_the_gateway(server: &Server) {
             let _ = tell.send(answer);
         });
     }
+
     for _ in 0..12 {
         let refused = timeout(PATIENCE, told.recv()).await.expect("in time");
         let (status, text) = refused.expect("142 calls");
         assert_eq!(status, 429, "{text}");
         assert!(text.contains("--max-client-calls"), "{text}");
     }
+
     let quiet = Http::connect(server, [127, 0, 0, 2]).await;
     let (status, text) = quiet.ask(Method::POST, "/v3/kv/range", SERIALIZABLE).await;
     assert_eq!(status, 200, "{text}");
+
     let (status, text) = timeout(PATIENCE, told.recv())
         .await
         .expect("in time")
@@ -180,6 +190,7 @@ async fn a_client_whose_locks_all_wait_can_unlock() {
         let rpc = rpc.clone();
         waiting.spawn(async move { unlock(&rpc, lock(&rpc).await.expect("its turn")).await });
     }
+
     let queue = || pb::RangeRequest {
         range_end: "door0".into(),
         count_only: true,
@@ -190,6 +201,7 @@ async fn a_client_whose_locks_all_wait_can_unlock() {
         (count >= 9).then_some(()).ok_or(count)
     })
     .await;
+
     let refused = lock(&rpc).await.expect_err("one too many");
     assert!(is_told(&refused, "--max-client-streams"), "{refused:?}");
     rpc.call(get("first", false))
@@ -220,20 +232,24 @@ async fn a_client_has_only_so_many_streams_and_leaves_others_theirs() {
         assert!(stream.next().await?.created);
         Ok(stream)
     };
+
     let mut streams = Vec::new();
     for _ in 0..8 {
         streams.push(watch(&rpc).await.expect("one of eight"));
     }
+
     let refused = watch(&rpc).await.map(drop).expect_err("one too many");
     assert!(is_told(&refused, "--max-client-streams"), "{refused:?}");
     let keep_alive = rpc.open::<pb::LeaseKeepAliveRequest>().next().await;
     let refused = keep_alive.expect_err("one too many");
     assert!(is_told(&refused, "--max-client-streams"), "{refused:?}");
+
     let http = Http::connect(&server, [127, 0, 0, 1]).await;
     let create = r#"{"create_request":{"key":"Zmlyc3Q="}}"#;
     let (status, text) = http.ask(Method::POST, "/v3/watch", create).await;
     assert_eq!(status, 429, "{text}");
     assert!(text.contains("--max-client-streams"), "{text}");
+
     watch(&quiet).await.map(drop).expect("not its matter");
     rpc.call(get("first", false)).await.expect("no stream");
     streams.pop();
@@ -253,6 +269,7 @@ async fn whoever_floods_the_pages_of_a_member_is_refused_alone() {
         let flooder = flooder.clone();
         asked.spawn(async move { flooder.ask(Method::GET, "/metrics", "").await });
     }
+
     let (status, text) = quiet.ask(Method::GET, "/metrics", "").await;
     assert_eq!(status, 200, "{text}");
     let answers = asked.join_all().await;
@@ -260,6 +277,7 @@ async fn whoever_floods_the_pages_of_a_member_is_refused_alone() {
     let refused = answers.iter().filter(|answer| answer.0 == 429).count();
     assert_eq!(served + refused, 500);
     assert!(served > 0 && refused > 0, "{served} served");
+
     // Probes are another matter, from the same address as well.
     let (status, text) = flooder.ask(Method::GET, "/readyz", "").await;
     assert_eq!(status, 200, "{text}");

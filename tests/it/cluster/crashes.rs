@@ -21,6 +21,7 @@ async fn members_killed_under_load_lose_nothing_and_writes_resume() {
     let mut cluster = Cluster::start("kills", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
     load.progress(200).await;
+
     let mut leaders = LatencyStats::default();
     let mut others = LatencyStats::default();
     for _ in 0..kills {
@@ -30,11 +31,13 @@ async fn members_killed_under_load_lose_nothing_and_writes_resume() {
             0 => leader,
             _ => random.below(3) as usize,
         };
+
         // The moment of the kill.
         tokio::time::sleep(Duration::from_millis(random.below(300))).await;
         let killed = load.clock().nanos();
         cluster.kill(victim);
         load.progress(60).await;
+
         let outage = load.longest_gap(killed, load.clock().nanos());
         assert!(outage < OUTAGE_MAX, "{outage:?} without a write");
         if victim == leader {
@@ -42,11 +45,13 @@ async fn members_killed_under_load_lose_nothing_and_writes_resume() {
         } else {
             others.add(outage);
         }
+
         // It comes back sometimes at once, sometimes far behind.
         tokio::time::sleep(Duration::from_millis(random.below(500))).await;
         cluster.restart(victim);
         load.progress(20).await;
     }
+
     let history = load.stop().await;
     println!("outage after {kills} kills: of leaders {leaders}; of others {others}");
     history_check::expect_sound(&cluster, &history, "kills").await;

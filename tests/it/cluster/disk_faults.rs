@@ -21,6 +21,7 @@ async fn a_member_whose_sync_fails_ends_and_the_others_serve_on() {
     if strace::wrapper("").is_none() {
         return;
     }
+
     // In CI three of them: one while it runs, one during its start, one later.
     let last = crate::number_from_env("KVORUM_TEST_CLUSTER_EIO", 3);
     let counts: Vec<u64> = if last == 3 {
@@ -28,6 +29,7 @@ async fn a_member_whose_sync_fails_ends_and_the_others_serve_on() {
     } else {
         (1..=last).collect()
     };
+
     let mut random = seed();
     let mut cluster = Cluster::start("failing-syncs", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
@@ -39,6 +41,7 @@ async fn a_member_whose_sync_fails_ends_and_the_others_serve_on() {
             _ => (leader + 1) % 3,
         };
         let fault = format!("error=EIO:when={count}");
+
         // The odd ones while it serves, the even ones counted from its start.
         if count % 2 == 1 {
             let pid = cluster.server(victim).server_pid();
@@ -55,10 +58,12 @@ async fn a_member_whose_sync_fails_ends_and_the_others_serve_on() {
             ends.note(cluster.side, cluster.wait_exit(victim));
             cluster.members[victim].wrapper.clear();
         }
+
         load.progress(30).await;
         cluster.restart(victim);
         load.progress(10).await;
     }
+
     let history = load.stop().await;
     println!("members whose sync failed: {ends:?}");
     history_check::expect_sound(&cluster, &history, "failing syncs").await;
@@ -78,6 +83,7 @@ impl ExitCounts {
             self.while_serving += 1;
             return;
         }
+
         assert!(!log.contains("panicked"), "{log}");
         match status.code() {
             Some(DISK_FAILED) if log.contains(LAST_WORDS) => self.while_serving += 1,
@@ -94,6 +100,7 @@ async fn a_leader_whose_disk_hangs_is_replaced_and_comes_back_by_itself() {
     let cluster = Cluster::start("frozen-disk", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
     let mut outages = LatencyStats::default();
+
     for _ in 0..crate::number_from_env("KVORUM_TEST_CLUSTER_FREEZES", 2) {
         let leader = cluster.agreed().await;
         load.progress(50).await;
@@ -103,12 +110,14 @@ async fn a_leader_whose_disk_hangs_is_replaced_and_comes_back_by_itself() {
             skip("strace", "it cannot attach to a process here");
             return;
         };
+
         cluster.leader_other_than(leader).await;
         load.progress(100).await;
         outages.add(load.longest_gap(frozen, load.clock().nanos()));
         if cluster.side == ServerKind::Kvorum {
             names_the_disk(&cluster, leader).await;
         }
+
         drop(attached);
         cluster.agreed().await;
         if cluster.side == ServerKind::Kvorum {
@@ -119,8 +128,10 @@ async fn a_leader_whose_disk_hangs_is_replaced_and_comes_back_by_itself() {
                 })
                 .await;
         }
+
         load.progress(20).await;
     }
+
     let history = load.stop().await;
     println!("longest time without a write around a leader's frozen disk: {outages}");
     history_check::expect_sound(&cluster, &history, "frozen disk").await;

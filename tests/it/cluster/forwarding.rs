@@ -45,11 +45,13 @@ async fn leadership_moves_to_whom_it_is_given() {
         ask(leader, target_id)
             .await
             .expect("a follower that is level can lead");
+
         let after = cluster.told(leader).await;
         assert_eq!(after.leader, target_id, "answered before it was done");
         assert_eq!(after.term, before.term + 1);
         load.progress(20).await;
     }
+
     let history = load.stop().await;
     history_check::expect_sound(&cluster, &history, "moved leaders").await;
 }
@@ -65,6 +67,7 @@ async fn followers_serve_what_the_leader_serves() {
         cluster.rpc((leader + 2) % 3).await,
     ]
     .into();
+
     // A write through any member is there in a linearizable read through any other, at once.
     for number in 0..60 {
         let value = number.to_string();
@@ -76,6 +79,7 @@ async fn followers_serve_what_the_leader_serves() {
         assert_eq!(read.kvs[0].value, value);
         assert_eq!(read.kvs[0].mod_revision, revision);
     }
+
     leases_through_followers(&all).await;
 }
 
@@ -91,6 +95,7 @@ async fn leases_through_followers(all: &[Rpc]) {
         ..put("leased", "v")
     };
     all[2].call(leased).await.expect("a put through the other");
+
     // Alive for twice its time, by a renewal each second through followers in turn.
     for turn in 0..2 * TTL as usize {
         sleep(Duration::from_secs(1)).await;
@@ -98,23 +103,27 @@ async fn leases_through_followers(all: &[Rpc]) {
         stream.send(pb::LeaseKeepAliveRequest { id }).await;
         assert_eq!(stream.next().await.expect("a renewal").ttl, TTL);
     }
+
     for rpc in all {
         let ask = pb::LeaseTimeToLiveRequest { id, keys: true };
         let left = rpc.call(ask).await.expect("TTL through any member");
         assert_eq!((left.granted_ttl, left.keys.len()), (TTL, 1));
         assert!((1..=TTL).contains(&left.ttl), "{left:?}");
     }
+
     let list = all[2]
         .call(pb::LeaseLeasesRequest {})
         .await
         .expect("leases");
     assert_eq!(list.leases.len(), 1);
+
     let revoke = pb::LeaseRevokeRequest { id };
     all[1]
         .call(revoke)
         .await
         .expect("a revoke through a follower");
     assert_eq!(all[0].call(get("leased")).await.expect("get").count, 0);
+
     let again = all[2].call(pb::LeaseRevokeRequest { id }).await;
     refused(
         again,

@@ -19,18 +19,21 @@ async fn a_leader_that_is_asked_to_stop_hands_over_first() {
     let mut cluster = Cluster::start("handover", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
     let mut gaps = LatencyStats::default();
+
     for _ in 0..3 {
         load.progress(100).await;
         let leader = cluster.agreed().await;
         let before = cluster.told(leader).await;
         let asked = load.clock().nanos();
         cluster.stop(leader);
+
         // Nobody waited for the old one to be missed: another led before it was gone. Who follows that one may hear of it
         // a moment later.
         let mut views = Vec::new();
         for place in cluster.running() {
             views.push(cluster.told(place).await);
         }
+
         let view = views.iter().find(|view| view.leader == view.id);
         let view = view.unwrap_or_else(|| panic!("{before:?}, {views:?}"));
         assert_eq!(
@@ -38,10 +41,12 @@ async fn a_leader_that_is_asked_to_stop_hands_over_first() {
             before.term + 1,
             "one election, and nobody contested it"
         );
+
         load.progress(100).await;
         gaps.add(load.longest_gap(asked, load.clock().nanos()));
         cluster.restart(leader);
     }
+
     println!("longest time without a write around a leader's stop: {gaps}");
     let history = load.stop().await;
     history_check::expect_sound(&cluster, &history, "handover").await;
@@ -90,12 +95,14 @@ async fn a_rolling_restart_fails_no_call_of_the_official_client() {
     let Some(program) = client_libraries::go_client() else {
         return;
     };
+
     let _one = one_at_a_time().await;
     let mut cluster = Cluster::start("rolling", 3);
     let rounds = crate::number_from_env("KVORUM_TEST_CLUSTER_ROLLS", 1);
     let endpoints = cluster.urls().join(",");
     let steady = BackgroundClient::start(&program, &endpoints);
     writes_on(&cluster).await;
+
     for _ in 0..rounds {
         for place in 0..3 {
             cluster.stop(place);
@@ -105,6 +112,7 @@ async fn a_rolling_restart_fails_no_call_of_the_official_client() {
             writes_on(&cluster).await;
         }
     }
+
     let printed = steady.end();
     let last = printed.lines().last().unwrap_or_default();
     println!("rolling restart of three members, {rounds} times: {last}");
@@ -112,6 +120,7 @@ async fn a_rolling_restart_fails_no_call_of_the_official_client() {
         last.starts_with("ok "),
         "the client did not end well:\n{printed}"
     );
+
     // etcd loses proposals that were on their way to a leader that stops; its clients wait for them in vain.
     let none_failed = last.ends_with(" 0 failed");
     assert!(none_failed || cluster.side == ServerKind::Etcd, "{printed}");

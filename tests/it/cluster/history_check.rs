@@ -66,6 +66,7 @@ pub(crate) async fn judge(cluster: &Cluster, history: &History) -> Result<Figure
         Err(early) if cluster.side == ServerKind::Etcd => println!("etcd: {early}"),
         outcome => outcome?,
     }
+
     judge_log(history, &log)
 }
 
@@ -86,11 +87,13 @@ pub(crate) fn judge_log(history: &History, log: &Log) -> Result<Figures, String>
         watch_guarantees::check(received, &model)
             .map_err(|broken| format!("{broken}; request {:?}", received.request))?;
     }
+
     let undecided = match linearizable::check(&history.calls, STEPS_MAX) {
         Ok(CheckResult::Linearizable) => 0,
         Ok(CheckResult::Unknown(keys)) => keys.len(),
         Err(wrong) => return Err(wrong.to_string()),
     };
+
     Ok(Figures {
         calls: history.calls.len(),
         unanswered: unanswered(&history.calls),
@@ -132,6 +135,7 @@ async fn equal_logs(cluster: &Cluster) -> Result<Log, String> {
         {
             continue;
         }
+
         let log = read_log(&cluster.rpc(place).await)
             .await
             .map_err(|wrong| format!("member {place}: {wrong}"))?;
@@ -148,6 +152,7 @@ async fn equal_logs(cluster: &Cluster) -> Result<Log, String> {
             }
         }
     }
+
     Ok(first.expect("some member runs").1)
 }
 
@@ -165,6 +170,7 @@ pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
         ..Default::default()
     };
     stream.create(everything).await;
+
     while now > 1 && log.last_key_value().is_none_or(|(at, _)| *at < now) {
         let answer = timeout(Duration::from_secs(30), stream.next())
             .await
@@ -173,11 +179,13 @@ pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
         if answer.canceled {
             return Err(format!("the history cannot be watched: {answer:?}"));
         }
+
         for event in answer.events {
             let at = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
             log.entry(at).or_default().push(event);
         }
     }
+
     Ok(log.into_iter().collect())
 }
 
@@ -195,6 +203,7 @@ pub(crate) async fn equal_hashes(cluster: &Cluster) -> Result<(), String> {
     if hashes.windows(2).all(|pair| pair[0].1 == pair[1].1) {
         return Ok(());
     }
+
     Err(format!("the hashes differ: {hashes:?}"))
 }
 
@@ -210,6 +219,7 @@ async fn hashes(cluster: &Cluster) -> Result<Vec<(MemberIndex, u32, i64)>, Strin
             at = at.min(view.revision);
         }
     }
+
     let mut hashes = Vec::new();
     for place in voters {
         let request = pb::HashKvRequest { revision: at };
@@ -219,6 +229,7 @@ async fn hashes(cluster: &Cluster) -> Result<Vec<(MemberIndex, u32, i64)>, Strin
             .map_err(|status| status.to_string())?;
         hashes.push((place, answer.hash, answer.compact_revision));
     }
+
     Ok(hashes)
 }
 
@@ -232,11 +243,13 @@ fn no_lease_ended_early(history: &History, log: &Log) -> Result<(), String> {
             *first = call.returned.min(*first);
         }
     }
+
     let mut earliest = u64::MAX;
     for first in seen.values_mut().rev() {
         earliest = earliest.min(*first);
         *first = earliest;
     }
+
     let mut ends: BTreeMap<&[u8], i64> = BTreeMap::new();
     for (revision, events) in log {
         for kv in events.iter().filter_map(|event| event.kv.as_ref()) {
@@ -245,6 +258,7 @@ fn no_lease_ended_early(history: &History, log: &Log) -> Result<(), String> {
             }
         }
     }
+
     for lease in &history.leases {
         if let Some(told) = lease.told_gone.filter(|told| *told < lease.alive_until) {
             let early = Duration::from_nanos(lease.alive_until - told);
@@ -253,6 +267,7 @@ fn no_lease_ended_early(history: &History, log: &Log) -> Result<(), String> {
         let Some(revision) = ends.get(lease.key.as_bytes()) else {
             continue;
         };
+
         let known = seen.range(revision..).next();
         let known = known.map_or(u64::MAX, |(_, first)| *first);
         if known < lease.alive_until {
@@ -263,5 +278,6 @@ fn no_lease_ended_early(history: &History, log: &Log) -> Result<(), String> {
             ));
         }
     }
+
     Ok(())
 }

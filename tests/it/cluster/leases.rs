@@ -54,6 +54,7 @@ async fn one(shared: &LoadState, id: i64, random: &mut Seed) -> Option<LeaseReco
         told_gone: None,
         calls: Vec::new(),
     };
+
     let leased = pb::PutRequest {
         lease: id,
         ..put(&story.key, &format!("lease {id}"))
@@ -65,13 +66,16 @@ async fn one(shared: &LoadState, id: i64, random: &mut Seed) -> Option<LeaseReco
         if shared.stopped() || answered.is_err() {
             break;
         }
+
         shared
             .rest(Duration::from_millis(300 + random.below(400)))
             .await;
+
         // Through any member: all of them have to know.
         if let Some(other) = shared.connect(random).await {
             rpc = other;
         }
+
         let called = shared.clock.nanos();
         match timeout(ANSWER_MAX, renew(&rpc, id)).await {
             Ok(Some(ttl)) if ttl > 0 => story.alive_until = called + lifetime(ttl),
@@ -82,6 +86,7 @@ async fn one(shared: &LoadState, id: i64, random: &mut Seed) -> Option<LeaseReco
             Ok(None) | Err(_) => {}
         }
     }
+
     Some(story)
 }
 

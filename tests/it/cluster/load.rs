@@ -128,6 +128,7 @@ impl Load {
             stop: stop.subscribe(),
             acknowledged: Arc::default(),
         };
+
         let seed = Seed::new(size.seed);
         let own = |kind: u64, number: usize| seed.split(kind * 1000 + number as u64);
         let clients = (0..size.clients)
@@ -136,6 +137,7 @@ impl Load {
             .map(|number| tokio::spawn(watchers::watch(shared.clone(), number, own(2, number))));
         let leases = (0..size.lease_holders)
             .map(|number| tokio::spawn(leases::hold(shared.clone(), number, own(3, number))));
+
         Self {
             clients: clients.collect(),
             watchers: watchers.collect(),
@@ -200,10 +202,12 @@ impl Load {
             let calls = client.await.expect("a client does not panic");
             history.calls.extend(calls);
         }
+
         for watcher in self.watchers {
             let watches = watcher.await.expect("a watcher does not panic");
             history.watches.extend(watches);
         }
+
         for holder in self.leases {
             let stories = holder.await.expect("a lease holder does not panic");
             for mut story in stories {
@@ -211,6 +215,7 @@ impl Load {
                 history.leases.push(story);
             }
         }
+
         history
     }
 }
@@ -224,6 +229,7 @@ async fn client(shared: LoadState, number: usize, pause: Duration, mut random: S
             rpc = shared.connect(&mut random).await;
             continue;
         };
+
         let request = draw.next();
         match record(&shared, connected, request, &mut calls).await {
             Ok(reply) => draw.learn(&reply),
@@ -232,9 +238,11 @@ async fn client(shared: LoadState, number: usize, pause: Duration, mut random: S
                 shared.rest(PAUSE_AFTER_FAILURE).await;
             }
         }
+
         let most = 2 * u64::try_from(pause.as_micros()).unwrap_or(0) + 1;
         shared.rest(Duration::from_micros(random.below(most))).await;
     }
+
     calls
 }
 
@@ -263,6 +271,7 @@ pub(super) async fn record(
             reply: answer.clone().ok(),
         });
     }
+
     answer
 }
 

@@ -68,6 +68,7 @@ impl Member {
                 reference::etcd().expect("KVORUM_TEST_CLUSTER_OF=etcd needs an etcd")
             }
         };
+
         let mut command = match self.wrapper.split_first() {
             Some((wrapper, arguments)) => {
                 let mut command = Command::new(wrapper);
@@ -76,6 +77,7 @@ impl Member {
             }
             None => Command::new(program),
         };
+
         if side == ServerKind::Etcd {
             // The default since 3.5.
             command.arg("--pre-vote=true");
@@ -89,6 +91,7 @@ impl Member {
             command.args(["serve", "--log-format", "json"]).args(none);
             command.args(["--client-allow-plain", "true", "--peer-allow-plain", "true"]);
         }
+
         let listen = format!("http://127.0.0.1:{}", self.peer_port);
         command
             .args(["--name", &self.name, "--data-dir"])
@@ -172,6 +175,7 @@ impl Cluster {
         for _ in 0..count {
             cluster.new_member("new");
         }
+
         cluster
     }
 
@@ -309,6 +313,7 @@ impl Cluster {
         stream
             .set_read_timeout(Some(Duration::from_secs(15)))
             .ok()?;
+
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).ok()?;
@@ -345,6 +350,7 @@ impl Cluster {
                 views.push((place, view));
             }
         }
+
         let own = |(_, view): &&(MemberIndex, MemberStatus)| view.leader == view.id && view.id != 0;
         // A leader that was cut off may not know yet: the newest term decides.
         let (place, leader) = views.iter().filter(own).max_by_key(|(_, view)| view.term)?;
@@ -395,6 +401,7 @@ impl Cluster {
                     return None;
                 }
             }
+
             Some(leader)
         })
         .await

@@ -24,6 +24,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_one_under_load() {
     let mut random = seed();
     let mut cluster = Cluster::start("membership", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
+
     for _ in 0..cycles {
         // New members of kvorum ask for their promotion themselves if they are told to.
         if cluster.side == ServerKind::Kvorum {
@@ -35,6 +36,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_one_under_load() {
         shrink(&mut cluster, &load, 1, &mut random).await;
         grow(&mut cluster, &load, 3).await;
     }
+
     let history = load.stop().await;
     let what = format!("{cycles} times 3, 5, 3, 1, 3 members");
     history_check::expect_sound(&cluster, &history, &what).await;
@@ -84,6 +86,7 @@ async fn shrink(cluster: &mut Cluster, load: &Load, count: usize, random: &mut S
         let id = cluster.told(victim).await.id;
         load.set_urls(cluster.running_urls_but(victim));
         remove(cluster, through, id).await;
+
         let (status, log) = cluster.wait_exit(victim);
         assert!(
             log.contains(REMOVED),
@@ -115,11 +118,13 @@ async fn a_wiped_data_directory_is_refused_with_the_way_back() {
     let leader = cluster.agreed().await;
     let rpc = cluster.rpc(leader).await;
     rpc.call(put("k", "v")).await.expect("put");
+
     let wiped = (leader + 1) % 3;
     cluster.kill(wiped);
     let folder = &cluster.members[wiped].data_dir;
     std::fs::remove_dir_all(folder).expect("the test's own folder");
     cluster.spawn(wiped);
+
     let (status, log) = cluster.wait_exit(wiped);
     assert!(!status.success(), "{log}");
     println!("a wiped member ends with {status}: {}", last(&log));
@@ -127,6 +132,7 @@ async fn a_wiped_data_directory_is_refused_with_the_way_back() {
         let helps = log.contains("member remove") || log.contains("replace");
         assert!(helps, "names no command to run:\n{log}");
     }
+
     let kept = rpc.call(get("k")).await.expect("the others serve on");
     assert_eq!(kept.kvs[0].value, "v");
 }
@@ -163,6 +169,7 @@ async fn a_removed_member_can_be_added_again_at_once() {
     if cluster.side == ServerKind::Etcd {
         return;
     }
+
     let rpc = cluster.rpc(0).await;
     for _ in 0..5 {
         let request = pb::MemberAddRequest {
@@ -183,6 +190,7 @@ async fn an_emptied_member_is_rejected_even_if_it_starts_before_its_peers() {
     let good = cluster.settled().await;
     let stale = (good + 1) % 3;
     let emptied = (good + 2) % 3;
+
     // The members publish their incarnations with their first ticks.
     let enough = cluster.told(good).await.revision + 200;
     let rpc = cluster.rpc(good).await;
@@ -191,6 +199,7 @@ async fn an_emptied_member_is_rejected_even_if_it_starts_before_its_peers() {
             .await
             .expect("put");
     }
+
     cluster.stop(stale);
     rpc.call(crate::support::compare::put("acknowledged", "v"))
         .await
@@ -205,6 +214,7 @@ async fn an_emptied_member_is_rejected_even_if_it_starts_before_its_peers() {
         .server(emptied)
         .wait_log(|line| line.contains("bootstrapped this member"));
     cluster.spawn(stale);
+
     let (status, log) = cluster.wait_exit(emptied);
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("knows this member with other data"), "{log}");

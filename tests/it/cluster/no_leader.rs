@@ -65,6 +65,7 @@ async fn clients_avoid_a_member_that_restarted_without_its_peers() {
         let rpc = cluster.rpc(alone).await;
         let members = rpc.call(pb::MemberListRequest::default()).await;
         assert_eq!(members.expect("local commands work").members.len(), 3);
+
         let rejected = rpc.call(put("k", "v")).await.expect_err("no leader");
         assert_eq!(rejected.code(), Code::DeadlineExceeded);
     }

@@ -39,6 +39,7 @@ async fn serve_me(rpc: &Rpc) -> LatencyStats {
         let begin = Instant::now();
         rpc.call(put(&key)).await.expect("written");
         took.add(begin.elapsed());
+
         let get = pb::RangeRequest {
             key: key.into_bytes().into(),
             ..Default::default()
@@ -48,6 +49,7 @@ async fn serve_me(rpc: &Rpc) -> LatencyStats {
         took.add(begin.elapsed());
         assert_eq!(read.kvs.len(), 1);
     }
+
     took
 }
 
@@ -67,6 +69,7 @@ impl OverloadClient {
             served,
             calls: Vec::new(),
         };
+
         for connection in 0..CONNECTIONS {
             let rpc = Rpc::connect(url).await.expect("up");
             for call in 0..calls / CONNECTIONS {
@@ -74,6 +77,7 @@ impl OverloadClient {
                 let stop = Arc::clone(&flood.stop);
                 let served = Arc::clone(&flood.served);
                 let key = format!("flood/{connection}/{call}");
+
                 flood.calls.push(tokio::spawn(async move {
                     while !stop.load(Ordering::Relaxed) {
                         match rpc.call(put(&key)).await {
@@ -88,6 +92,7 @@ impl OverloadClient {
                 }));
             }
         }
+
         flood
     }
 
@@ -114,6 +119,7 @@ async fn a_client_that_floods_keeps_nobody_else_from_being_served() {
         .address()
         .parse()
         .expect("an address");
+
     let from = SocketAddr::from(([127, 0, 0, 2], 0));
     let quiet = Rpc::connect_from(from, to).await.expect("up");
     let alone = serve_me(&quiet).await;
@@ -125,6 +131,7 @@ async fn a_client_that_floods_keeps_nobody_else_from_being_served() {
         (served >= 2000).then_some(()).ok_or(served)
     })
     .await;
+
     let beside = serve_me(&quiet).await;
     let took = begin.elapsed();
     let served = flood.stop().await;

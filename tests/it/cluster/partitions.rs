@@ -24,6 +24,7 @@ async fn an_isolated_leader_is_replaced_and_answers_no_linearizable_read() {
     let rpc = cluster.rpc(old).await;
     rpc.call(put("k", "before")).await.expect("put");
     cluster.net.isolate(old, 0..3);
+
     let new = cluster.leader_other_than(old).await;
     let newer = cluster.rpc(new).await;
     newer.call(put("k", "after")).await.expect("put");
@@ -31,12 +32,14 @@ async fn an_isolated_leader_is_replaced_and_answers_no_linearizable_read() {
     let answer = members::ask(&url, get("k"), Duration::from_secs(12)).await;
     let status = answer.expect_err("it cannot know that it still leads");
     println!("a read on the isolated leader: {status}");
+
     let serializable = kvorum_proto::etcdserverpb::RangeRequest {
         serializable: true,
         ..get("k")
     };
     let local = rpc.call(serializable).await.expect("what it has, it gives");
     assert_eq!(local.kvs[0].value, "before");
+
     cluster.net.heal();
     cluster.settled().await;
     let now = rpc.call(get("k")).await.expect("it follows again");
@@ -48,6 +51,7 @@ async fn a_follower_that_was_cut_off_does_not_disturb_the_leader_when_it_is_back
     let _one = one_at_a_time().await;
     let cluster = Cluster::start("cut-off", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(seed().next()));
+
     // Both ways, then each way alone: it hears nobody, nobody hears it.
     for cut in 0..3 {
         // Then all members know the leader, and have logged it.
@@ -59,6 +63,7 @@ async fn a_follower_that_was_cut_off_does_not_disturb_the_leader_when_it_is_back
         let was_handed_over = now.by_disks > before.by_disks && now.others == before.others;
         assert!(is_kept || was_handed_over, "cut {cut} cost an election");
     }
+
     let history = load.stop().await;
     history_check::expect_sound(&cluster, &history, "cut-off follower").await;
 }
@@ -95,6 +100,7 @@ async fn keeps_its_leader(cluster: &Cluster, load: &Load, cut: usize) -> bool {
             _ => cluster.net.cut_one_way(follower, other),
         }
     }
+
     sleep(SEVERAL_ELECTIONS).await;
     load.progress(20).await;
     cluster.net.heal();
@@ -112,6 +118,7 @@ async fn partitions_under_load_break_no_promise() {
     let cluster = Cluster::start("partitions", 3);
     let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
     load.progress(50).await;
+
     let mut outages = LatencyStats::default();
     for cycle in 0..cycles {
         let begun = load.clock().nanos();
@@ -121,6 +128,7 @@ async fn partitions_under_load_break_no_promise() {
         cluster.net.heal();
         load.progress(30).await;
     }
+
     let history = load.stop().await;
     println!("longest time without a write in {cycles} partitions: {outages}");
     history_check::expect_sound(&cluster, &history, "partitions").await;
@@ -135,6 +143,7 @@ async fn damage(cluster: &Cluster, kind: u64, random: &mut Seed) {
     let third = 3 - leader - other;
     let net = &cluster.net;
     let span = Duration::from_millis(500 + random.below(2500));
+
     match kind {
         0 => net.isolate(leader, 0..3),
         1 => {
@@ -173,6 +182,7 @@ async fn damage(cluster: &Cluster, kind: u64, random: &mut Seed) {
                 bytes_per_second: 4_000,
                 ..slow
             };
+
             for (from, to) in [
                 (leader, other),
                 (other, leader),
@@ -181,8 +191,10 @@ async fn damage(cluster: &Cluster, kind: u64, random: &mut Seed) {
             ] {
                 net.set(from, to, slow);
             }
+
             net.set(leader, third, drip);
         }
     }
+
     sleep(span).await;
 }

@@ -80,6 +80,7 @@ impl ProxyNetwork {
     pub(crate) fn new() -> Self {
         let (runtime_out, runtime_in) = std::sync::mpsc::channel();
         let (running, ended) = oneshot::channel::<()>();
+
         // A thread of its own: the load must not delay what passes here.
         thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
@@ -90,6 +91,7 @@ impl ProxyNetwork {
             // An error is the end of the sender, which is what is waited for.
             let _ = runtime.block_on(ended);
         });
+
         let links = watch::Sender::new(Links::default());
         Self {
             shared: Arc::new(Shared {
@@ -205,6 +207,7 @@ async fn pass(
         // Dropped, they are reset.
         let _ = stream.set_zero_linger();
     }
+
     let mut links = shared.links.subscribe();
     let resets = links.borrow().resets(way);
     let (dialled_in, dialled_out) = dialled.into_split();
@@ -216,6 +219,7 @@ async fn pass(
         (way.1, way.0),
         shared.links.subscribe(),
     );
+
     let broken = links.wait_for(|links| links.resets(way) != resets);
     tokio::select! {
         _ = async { tokio::join!(there, back) } => {}
@@ -240,12 +244,14 @@ async fn half(
             let Ok(len @ 1..) = read.read(&mut buffer).await else {
                 break;
             };
+
             let link = reading_links.borrow_and_update().way(way);
             // A slow link.
             if link.bytes_per_second > 0 {
                 let seconds = len as f64 / f64::from(link.bytes_per_second);
                 sleep(Duration::from_secs_f64(seconds)).await;
             }
+
             let late = link.delay + scaled(link.jitter, &mut jitter);
             let piece = (Instant::now() + late, buffer[..len].to_vec());
             if queue.send(piece).await.is_err() {
@@ -253,6 +259,7 @@ async fn half(
             }
         }
     };
+
     let writing = async move {
         while let Some((at, bytes)) = due.recv().await {
             sleep_until(at).await;
@@ -292,6 +299,7 @@ mod tests {
             .await
             .expect("loopback");
         net.set_pid(0, std::process::id());
+
         let front = net.front(1, behind.local_addr().expect("bound").port());
         let near = TcpStream::connect((Ipv4Addr::LOCALHOST, front))
             .await
@@ -321,9 +329,11 @@ mod tests {
         let net = ProxyNetwork::new();
         let (mut near, mut far) = through(&net).await;
         assert!(sees(&mut near, &mut far, "there", PATIENCE).await);
+
         net.cut_one_way(0, 1);
         assert!(!sees(&mut near, &mut far, "held", HELD).await);
         assert!(sees(&mut far, &mut near, "back", PATIENCE).await);
+
         net.heal();
         let mut held = [0; 4];
         far.read_exact(&mut held).await.expect("it comes now");
@@ -339,9 +349,11 @@ mod tests {
             ..LinkFaults::default()
         };
         net.set(0, 1, late);
+
         let begun = Instant::now();
         assert!(sees(&mut near, &mut far, "late", PATIENCE).await);
         assert!(begun.elapsed() >= late.delay);
+
         net.reset(1, 0);
         assert!(near.read_u8().await.is_err());
         assert!(far.read_u8().await.is_err());
@@ -356,6 +368,7 @@ mod tests {
             ..LinkFaults::default()
         };
         net.set(0, 1, drip);
+
         let begun = Instant::now();
         near.write_all(b"eight by").await.expect("a live end");
         let mut got = [0; 8];

@@ -23,6 +23,7 @@ pub(super) async fn watch(shared: LoadState, number: usize, mut random: Seed) ->
         let Some(rpc) = shared.connect(&mut random).await else {
             continue;
         };
+
         let stay = Duration::from_millis(200 + random.below(STAY_MAX_MS));
         let mut part = WatcherLog {
             request: request(number, next),
@@ -32,6 +33,7 @@ pub(super) async fn watch(shared: LoadState, number: usize, mut random: Seed) ->
         next = next.max(part.last_revision() + 1);
         parts.push(part);
     }
+
     parts
 }
 
@@ -45,12 +47,14 @@ fn request(number: usize, start_revision: i64) -> pb::WatchCreateRequest {
         progress_notify: true,
         ..Default::default()
     };
+
     let shared = pb::WatchCreateRequest {
         key: "k/".into(),
         range_end: "k0".into(),
         prev_kv: number.is_multiple_of(2),
         ..everything.clone()
     };
+
     match number % 3 {
         0 => everything,
         1 => shared,

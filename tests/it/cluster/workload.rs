@@ -78,6 +78,7 @@ impl OperationSource {
     /// Puts if the key is still what this client saw last.
     fn compare_and_put(&mut self, key: &str) -> pb::TxnRequest {
         use pb::compare::{CompareResult, CompareTarget, TargetUnion};
+
         let revision = self.seen.get(key.as_bytes()).copied().unwrap_or(0);
         let compare = pb::Compare {
             result: CompareResult::Equal.into(),
@@ -100,6 +101,7 @@ impl OperationSource {
         keys.dedup();
         keys.sort();
         keys.dedup();
+
         let mut ops = Vec::new();
         for (place, key) in keys.iter().enumerate() {
             ops.push(match place {
@@ -107,6 +109,7 @@ impl OperationSource {
                 _ => op(self.put(key)),
             });
         }
+
         ops.push(op(get(&keys[0])));
         txn(ops)
     }

@@ -35,6 +35,7 @@ fn start(dir: &TestDir) -> Member {
         .args(["--listen-peer-urls", &url(peer)])
         .args(["--listen-console-url", &url(console)])
         .args(["--listen-metrics-urls", "none"]);
+
     let server = Server::spawn_on(command, "kvorum", client);
     assert!(server.wait_ready_or_end(), "{}", server.log());
     Member {
@@ -65,6 +66,7 @@ impl Member {
             "GET /admin/v1/events HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\n\r\n"
         );
         stream.write_all(request.as_bytes()).expect("is open");
+
         let mut some = [0; 4096];
         let count = stream.read(&mut some).expect("the stream begins");
         assert!(some[..count].starts_with(b"HTTP/1.1 200"));
@@ -121,9 +123,11 @@ fn an_administrators_certificate_opens_the_console_until_it_is_revoked() {
     // Who shows none is asked for a password; who shows the administrator's is let in by it.
     let refused = post(&plain, "/admin/v1/login/certificate", "", &json!({}));
     assert_eq!(refused.status, 401, "{}", refused.body);
+
     let told = certified.send(("GET", "/admin/v1/session"), "localhost", "", "");
     let told = told.expect("answers").body;
     assert_eq!(told["signed_out"]["certificate"], "root", "{told}");
+
     let root = session(&post(
         &certified,
         "/admin/v1/login/certificate",
@@ -135,6 +139,7 @@ fn an_administrators_certificate_opens_the_console_until_it_is_revoked() {
         read.map(|read| read.status)
     };
     assert_eq!(reads(&certified).expect("answers"), 200);
+
     // The session alone is worth nothing on another connection.
     assert_eq!(reads(&plain).expect("answers"), 401);
 
@@ -150,16 +155,20 @@ fn an_administrators_certificate_opens_the_console_until_it_is_revoked() {
         post(&plain, "/admin/v1/authority/revoke", &ada, &body).status,
         200
     );
+
     drain(&mut stream);
     println!("the open stream ended after {:?}", begin.elapsed());
+
     // No new connection, resumed or not, is let in with it; who needs none goes on.
     assert!(reads(&certified).is_err());
     println!("new connections were refused after {:?}", begin.elapsed());
     let read = plain.send(("GET", "/admin/v1/overview"), "localhost", &ada, "");
     assert_eq!(read.expect("answers").status, 200);
+
     let denied = &authority(&plain, &ada)["denied"];
     assert_eq!(denied[0]["target"]["serial"], serial, "{denied}");
     assert_eq!(denied[0]["denied_by"], "root (console)", "{denied}");
+
     let events = plain.send(("GET", "/admin/v1/audit"), "localhost", &ada, "");
     let events = events.expect("answers").body.to_string();
     for told in ["certificate revoked", "sign in", "root"] {
@@ -183,6 +192,7 @@ fn wait_for_another_root(member: &Member, ada: &str, own: &Value) {
         if now["rotation"].is_null() && now["roots"] != own["roots"] {
             return Ok(());
         }
+
         // The old root would stay for whoever has a copy of the administrator's certificate.
         if now["rotation"]["stage"] == "client_grace_period" && !forced {
             let force = json!({"confirm": own["domain"], "force": true});
@@ -190,6 +200,7 @@ fn wait_for_another_root(member: &Member, ada: &str, own: &Value) {
             assert_eq!(answer.status, 200, "{}", answer.body);
             forced = true;
         }
+
         Err(now)
     });
 }
@@ -209,15 +220,18 @@ fn tokens_are_made_and_the_root_changes_while_the_console_serves() {
     );
     let token = made.body["token"].as_str().expect("a token").to_owned();
     assert!(token.starts_with("kv1."), "{}", made.body);
+
     let own = authority(&plain, &ada);
     assert_eq!(own["tokens"][0]["id"], made.body["id"]);
     assert!(
         !own.to_string().contains(&token),
         "the list gives tokens away"
     );
+
     let revoke = json!({"id": made.body["id"]});
     let path = "/admin/v1/authority/tokens/revoke";
     assert_eq!(post(&plain, path, &ada, &revoke).status, 200);
+
     let again = post(&plain, path, &ada, &revoke);
     assert_eq!(again.status, 422);
     assert!(
@@ -235,17 +249,20 @@ fn tokens_are_made_and_the_root_changes_while_the_console_serves() {
         &json!({"confirm": "yes"}),
     );
     assert_eq!(wrong.status, 422, "{}", wrong.body);
+
     let confirm = json!({"confirm": own["domain"]});
     assert_eq!(
         post(&plain, "/admin/v1/authority/rotate", &ada, &confirm).status,
         200
     );
+
     wait_for_another_root(&member, &ada, &own);
     let after = shown(&member.console, "localhost").expect("answers");
     assert_ne!(
         after, before,
         "the console has a certificate of the new root"
     );
+
     // Whoever trusts the new root is served.
     let read = member
         .browser(false)
@@ -267,6 +284,7 @@ fn users_get_tokens_of_the_console_and_certificates_for_them() {
         assert_eq!(nameless.status, 422, "{}", nameless.body);
         let told = nameless.body["message"].to_string();
         assert!(told.contains("it is empty: give one"), "{told}");
+
         let made = post(&plain, path, &ada, &json!({"role": role, "name": user}));
         let token = made.body["token"].as_str().expect("a token");
         let out = dir.path().join(user);
@@ -276,6 +294,7 @@ fn users_get_tokens_of_the_console_and_certificates_for_them() {
             .output()
             .expect("the binary starts");
         assert!(joined.status.success(), "{joined:?}");
+
         let chain = certificates(&out.join(format!("{user}.crt")));
         assert!(!chain.is_empty());
         let own = authority(&plain, &ada);
@@ -284,12 +303,15 @@ fn users_get_tokens_of_the_console_and_certificates_for_them() {
         let row = row.unwrap_or_else(|| panic!("{user} is not listed: {own}"));
         assert_eq!(row["kind"], kind, "{row}");
     }
+
     let files = ["eve.crt", "eve.key"].map(|name| dir.path().join("eve").join(name));
     let eve = (&*files[0], &*files[1]);
     let browser = Https::new(&member.console, &member.pki("ca.pem"), Some(eve));
+
     // Whose certificate it is must be a user of the store.
     let path = "/admin/v1/login/certificate";
     assert_eq!(post(&browser, path, "", &json!({})).status, 401);
+
     let add = json!({"add_user": {"name": "eve", "password": null}});
     let added = post(&plain, "/admin/v1/users/change", &ada, &add);
     assert_eq!(added.status, 200, "{}", added.body);

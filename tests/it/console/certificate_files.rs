@@ -37,6 +37,7 @@ fn a_browser_signs_in_by_tls_and_only_under_the_names_of_the_certificate() {
     let made = https.send(("POST", "/admin/v1/setup"), "node1.example", "", &setup);
     let made = made.expect("answers");
     assert_eq!(made.status, 200, "{}", made.body);
+
     let cookie = made.cookie().expect("a session").to_owned();
     assert!(cookie.starts_with("__Host-kvorum="), "{cookie}");
     let set = made
@@ -48,6 +49,7 @@ fn a_browser_signs_in_by_tls_and_only_under_the_names_of_the_certificate() {
         set.ends_with("; Path=/; Secure; HttpOnly; SameSite=Strict"),
         "{set}"
     );
+
     for (host, status) in [
         ("node1.example", 200),
         ("localhost", 200),
@@ -63,6 +65,7 @@ fn a_browser_signs_in_by_tls_and_only_under_the_names_of_the_certificate() {
             read.head
         );
     }
+
     // Rebinding: the connection is fine, the name is another.
     let port = https.address.rsplit(':').next().expect("a port");
     for host in ["evil.example", "deep.any.wild.example", "10.0.0.1", "[::2]"] {
@@ -86,6 +89,7 @@ fn plain_text_gets_no_answer_from_a_console_that_speaks_tls() {
     let mut socket = std::net::TcpStream::connect(address(&server)).expect("listens");
     let request = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
     std::io::Write::write_all(&mut socket, request).expect("is open");
+
     let mut answer = Vec::new();
     let _ = std::io::Read::read_to_end(&mut socket, &mut answer);
     assert!(
@@ -102,6 +106,7 @@ fn renewed_files_are_used_at_once() {
     let server = options(&dir, &files).start();
     let trusts_renewed = Https::new(&address(&server), &renewed.ca, None);
     assert!(trusts_renewed.connect("localhost").is_err());
+
     for (new, used) in [(&renewed.cert, &files.cert), (&renewed.key, &files.key)] {
         std::fs::rename(new, used).expect("are in one directory");
     }

@@ -64,16 +64,19 @@ fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
             ])
             .args(["--listen-metrics-urls", "none"])
             .args(Some(flags[place]).filter(|flag| !flag.is_empty()));
+
         Member {
             server: Server::spawn_on(command, "kvorum", *client),
             data_dir,
             console: format!("127.0.0.1:{console}"),
         }
     });
+
     let members: Vec<Member> = members.collect();
     for member in &members {
         assert!(member.server.wait_ready_or_end(), "{}", member.server.log());
     }
+
     members
 }
 
@@ -115,10 +118,12 @@ fn a_session_goes_on_at_the_other_members_when_its_own_dies() {
     for member in &members {
         member.reads(&cookie, 200);
     }
+
     members[0].server.kill();
     for member in &members[1..] {
         member.reads(&cookie, 200);
     }
+
     // Signing out at one of those that are left is signing out at both.
     until(|| {
         let answer = members[1]
@@ -137,6 +142,7 @@ fn a_follower_s_console_moves_the_leader_and_removes_a_member() {
     let members = start(&dir, [""; 3]);
     let cookie = members[0].sign_up().cookie;
     members.iter().for_each(|member| member.reads(&cookie, 200));
+
     let (ids, leader) = until(|| {
         // It may be a second old, from before the election.
         let overview = members[0].browser(&cookie).get("/admin/v1/overview").body;
@@ -154,6 +160,7 @@ fn a_follower_s_console_moves_the_leader_and_removes_a_member() {
         &json!({"member_id": ids[other]}),
     );
     assert_eq!(moved.status, 200, "{}", moved.body);
+
     let newest = until(|| {
         let changes = browser.get("/admin/v1/leaders").body;
         let newest = changes[0].clone();
@@ -198,6 +205,7 @@ fn one_console_shows_the_settings_and_logs_of_all_members() {
         let found = found.unwrap_or_else(|| panic!("{name} is not in {settings}"));
         (found["value"].clone(), found["source"].clone())
     };
+
     let default = (json!("128"), json!("default"));
     assert_eq!(find(0, "max-txn-ops"), default);
     let flag = (json!("7"), json!("flag --max-txn-ops"));
@@ -216,10 +224,12 @@ fn one_console_shows_the_settings_and_logs_of_all_members() {
         let id = logs[place]["member_id"].as_str().expect("an id");
         after += &format!("{id}:{},", page["last"]);
     }
+
     let next = browser.get(&format!("/admin/v1/log?text=STARTING&after={after}"));
     for place in 0..3 {
         assert_eq!(next.body[place]["report"]["lines"], json!([]), "{after}");
     }
+
     // The link for the first login is in the log of the process only.
     let hidden = browser.get("/admin/v1/log?text=setup%23").body;
     assert_eq!(hidden[0]["report"]["lines"], json!([]));

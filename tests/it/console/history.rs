@@ -40,15 +40,18 @@ async fn a_restart_keeps_the_figures_and_a_damaged_file_does_not_stop_the_member
     let mut browser = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
     // The time of a revision is known if the one before it is recorded.
     wait_points(&mut browser, |point| point["revision"] == 1);
     let writer = Rpc::connect(&server.url()).await.expect("accepts");
     writer.call(put("a", "1")).await.expect("written");
+
     let is_busy = |point: &Value| point["puts_per_s"].as_f64() > Some(0.0);
     let busy = wait_points(&mut browser, is_busy);
     let busy = busy.into_iter().find(is_busy).expect("it was found");
     let key = browser.get("/admin/v1/key/history?key=a").body;
     assert!(key["versions"][0]["unix_s"].is_u64(), "{key}");
+
     let first = terms(&mut browser);
     assert_eq!(first.len(), 1);
 
@@ -57,6 +60,7 @@ async fn a_restart_keeps_the_figures_and_a_damaged_file_does_not_stop_the_member
     let mut browser = reopen(&server, &browser);
     let same_time = |point: &Value| point["unix_s"] == busy["unix_s"];
     wait_points(&mut browser, same_time);
+
     let second = terms(&mut browser);
     assert_eq!(second[1..], first[..], "the election before the restart");
 
@@ -65,6 +69,7 @@ async fn a_restart_keeps_the_figures_and_a_damaged_file_does_not_stop_the_member
     let file = std::fs::File::options().write(true).open(path);
     let file = file.expect("it is there");
     file.write_all_at(b"?", 3).expect("in the file");
+
     let server = options(&dir).start();
     server.wait_log(|line| line.contains("they begin anew"));
     let mut browser = reopen(&server, &browser);

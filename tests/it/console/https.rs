@@ -37,6 +37,7 @@ impl Files {
         let leaf = CertificateParams::new(names).expect("names");
         let key = KeyPair::generate().expect("a key");
         let leaf = leaf.signed_by(&key, &issuer).expect("a certificate");
+
         let write = |kind: &str, text: &str| {
             let path = dir.path().join(format!("{name}.{kind}"));
             kvorum_tests::process::write_private(&path, text.as_bytes());
@@ -66,6 +67,7 @@ impl Https {
         for root in certificates(ca) {
             roots.add(root).expect("a root");
         }
+
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .expect("versions")
@@ -79,6 +81,7 @@ impl Https {
             }
             None => builder.with_no_client_auth(),
         };
+
         // As browsers do, whatever the console speaks.
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Self {
@@ -116,6 +119,7 @@ impl Https {
              content-length: {length}\r\n\r\n{body}"
         );
         stream.write_all(request.as_bytes())?;
+
         let mut answer = Vec::new();
         // A peer that ends without a farewell has still answered.
         let read = stream.read_to_end(&mut answer);
@@ -148,6 +152,7 @@ pub(super) fn anybody(address: &str) -> Https {
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Anything(provider)))
         .with_no_client_auth();
+
     Https {
         address: address.to_owned(),
         config: Arc::new(config),

@@ -18,6 +18,7 @@ async fn with_authentication(server: &Server) {
         };
         rpc.call(put).await.expect("written");
     }
+
     rpc.call(pb::AuthEnableRequest {}).await.expect("enabled");
     let get = pb::RangeRequest {
         key: "secret/a".into(),
@@ -38,6 +39,7 @@ async fn add_root(server: &Server) {
     rpc.call(pb::AuthRoleAddRequest { name: root() })
         .await
         .expect("added");
+
     let grant = pb::AuthUserGrantRoleRequest {
         user: root(),
         role: root(),
@@ -60,6 +62,7 @@ async fn an_administrator_who_is_signed_in_sees_keys_also_with_authentication_on
     let mut browser = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
     with_authentication(&server).await;
     let mut stranger = Browser::of(&server);
     for page in PAGES {
@@ -68,6 +71,7 @@ async fn an_administrator_who_is_signed_in_sees_keys_also_with_authentication_on
         assert!(seen.body.to_string().contains("secret/"), "{}", seen.body);
         assert_eq!(stranger.get(page).status, 401, "{page}");
     }
+
     let changes = browser.get(PAGES[2]).body;
     assert_eq!(changes["versions"].as_array().map(Vec::len), Some(2));
     assert_eq!(browser.post("/admin/v1/logout", &json!({})).status, 200);
@@ -81,6 +85,7 @@ async fn a_console_without_a_login_shows_no_keys_once_authentication_is_on() {
     let server = ServerOptions::new(&dir).flag("--console-login=off").start();
     let mut browser = Browser::of(&server);
     assert_eq!(browser.get(PAGES[0]).status, 200);
+
     add_root(&server).await;
     with_authentication(&server).await;
     for page in PAGES {
@@ -89,5 +94,6 @@ async fn a_console_without_a_login_shows_no_keys_once_authentication_is_on() {
         let told = refused.body["message"].as_str().unwrap_or_default();
         assert!(told.contains("--console-login required"), "{told}");
     }
+
     assert_eq!(browser.get("/admin/v1/overview").status, 200);
 }

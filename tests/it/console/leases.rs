@@ -72,9 +72,11 @@ async fn a_lock_is_released_and_the_next_client_holds_it() {
     let mut browser = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
     let holder = client(&server, "127.0.0.2:0", HOLDER).await;
     let waiter = client(&server, "127.0.0.3:0", WAITER).await;
     assert_eq!(take_lock(holder.clone(), HOLDER).await, "deploy/1a");
+
     let waiting = tokio::spawn(take_lock(waiter, WAITER));
     assert_eq!(renew(&holder, HOLDER).await, TTL_S);
 
@@ -84,9 +86,11 @@ async fn a_lock_is_released_and_the_next_client_holds_it() {
     let second = &lock["places"][1];
     assert_eq!(first["lease_id"], "000000000000001a");
     assert_eq!(second["lease_id"], "000000000000002b");
+
     let renewal = &first["lease"]["renewal"];
     assert_eq!(renewal["client"]["address"], "127.0.0.2", "{lock}");
     assert_eq!(second["lease"]["renewal"], Value::Null, "{lock}");
+
     let leases = browser.get("/admin/v1/leases?id=1a").body;
     assert_eq!((&leases["total"], &leases["keys"]), (&json!(2), &json!(2)));
     let lease = &leases["leases"][0];
@@ -109,10 +113,12 @@ async fn a_lock_is_released_and_the_next_client_holds_it() {
     assert_eq!(granted.status, 200, "{}", granted.body);
     let renewed = browser.post("/admin/v1/leases/renew", &granted.body);
     assert_eq!(renewed.status, 200, "{}", renewed.body);
+
     let id = granted.body["id"].as_str().expect("an id");
     let lease = browser.get(&format!("/admin/v1/leases?id={id}")).body;
     let client = &lease["leases"][0]["renewal"]["client"];
     assert_eq!(client["user"], "root", "{lease}");
+
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events");
     let mut revoked = recorded.iter().filter(|it| it["what"] == "lease revoked");

@@ -42,6 +42,7 @@ async fn a_full_store_is_compacted_its_alarm_cleared_and_writes_go_on() {
         .start();
     let mut browser = Browser::of(&server);
     sign_up(&mut browser, invitation(&server));
+
     let rpc = Rpc::connect(&server.url()).await.expect("accepts");
     let value = "x".repeat(1000);
     while rpc.call(put("k", &value)).await.is_ok() {}
@@ -50,6 +51,7 @@ async fn a_full_store_is_compacted_its_alarm_cleared_and_writes_go_on() {
     assert_eq!(raised[0]["kind"], "NOSPACE", "{raised}");
     let early = browser.post("/admin/v1/alarms/clear", &raised[0]);
     assert_eq!(early.status, 409, "{}", early.body);
+
     let plans = format!("{COMPACTIONS}?keep=5");
     assert_eq!(Browser::of(&server).get(&plans).status, 401);
 
@@ -57,11 +59,13 @@ async fn a_full_store_is_compacted_its_alarm_cleared_and_writes_go_on() {
     let plan = &plans[0];
     assert_eq!(plan["kept"], json!({"revisions": 5}), "{plans}");
     assert!(plan["bytes"].as_u64() > Some(100_000), "{plans}");
+
     let wish = json!({"revision": plan["revision"], "clear_alarm": true});
     assert_eq!(browser.post(COMPACTIONS, &wish).status, 200);
     wait_alarms(&mut browser, 0).await;
     let written = rpc.call(put("k", &value)).await;
     written.expect("there is room again");
+
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events").iter();
     let recorded: Vec<&Value> = recorded.map(|event| &event["what"]).take(2).collect();
@@ -74,6 +78,7 @@ async fn a_downloaded_snapshot_is_accepted_until_a_bit_is_flipped() {
     let server = options(&dir).start();
     let mut browser = Browser::of(&server);
     sign_up(&mut browser, invitation(&server));
+
     let rpc = Rpc::connect(&server.url()).await.expect("accepts");
     for number in 0..3000 {
         let key = format!("key/{number}");
@@ -87,6 +92,7 @@ async fn a_downloaded_snapshot_is_accepted_until_a_bit_is_flipped() {
     let (head, file) = answer.split_at(end.expect("a head") + 4);
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     assert!(head.starts_with("http/1.1 200"), "{head}");
+
     let length = format!("content-length: {}\r\n", file.len());
     assert!(head.contains(&length), "{head}");
     assert!(head.contains("-revision-3001-"), "{head}");
@@ -97,10 +103,12 @@ async fn a_downloaded_snapshot_is_accepted_until_a_bit_is_flipped() {
     };
     let intact = check(&browser, file);
     assert_eq!(intact.status, 200, "{}", intact.body);
+
     let summary = [&intact.body["revision"], &intact.body["keys"]];
     assert_eq!(summary, [&json!(3001), &json!(3000)]);
     let mut damaged = file.to_vec();
     damaged[file.len() / 2] ^= 1;
+
     let refused = check(&browser, &damaged);
     assert_eq!(refused.status, 422, "{}", refused.body);
     let message = refused.body["message"].as_str().expect("a message");
@@ -109,6 +117,7 @@ async fn a_downloaded_snapshot_is_accepted_until_a_bit_is_flipped() {
     let Some(tool) = reference::etcdutl() else {
         return;
     };
+
     let path = dir.path().join("downloaded.db");
     fs::write(&path, file).expect("the test directory is writable");
     let path = path.to_str().expect("UTF-8");

@@ -26,6 +26,7 @@ fn a_deleted_prefix_is_restored_as_it_was() {
         let mut browser = Browser::of(&server);
         let setup = json!({"code": invitation(&server), "password": PASSWORD});
         assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
         let line = |number: usize| {
             let value = "Value ".repeat(number % 90);
             let line = json!({"key": STANDARD.encode(format!("app/{number:05}")), "value": STANDARD.encode(value)});
@@ -38,6 +39,7 @@ fn a_deleted_prefix_is_restored_as_it_was() {
             [compared["created"].clone(), compared["unchanged"].clone()]
         };
         assert_eq!(compare(&mut browser), [json!(keys), json!(0)]);
+
         let import = "/admin/v1/keys/import?seen_revision=1";
         assert_eq!(browser.send("POST", import, &file).body["created"], keys);
         assert_eq!(compare(&mut browser), [json!(0), json!(keys)]);
@@ -46,6 +48,7 @@ fn a_deleted_prefix_is_restored_as_it_was() {
         let found = browser.get(search).body;
         assert_eq!(found["total"], keys);
         assert_eq!(found["matches"][0]["key"]["text"], "app/00002");
+
         let outline = browser.get("/admin/v1/keys/outline?prefix=app/").body;
         assert_eq!(outline["lines"], keys);
 
@@ -60,6 +63,7 @@ fn a_deleted_prefix_is_restored_as_it_was() {
         let mut browser = Browser::of(&server);
         let login = json!({"user": "root", "password": PASSWORD});
         assert_eq!(browser.post("/admin/v1/login", &login).status, 200);
+
         let deletion = &browser.get("/admin/v1/keys/deletions").body[0];
         let wish = json!({"prefix": deletion["prefix"], "revision": deletion["revision"]});
         assert_eq!(browser.post("/admin/v1/keys/restore", &wish).status, 200);

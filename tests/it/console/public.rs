@@ -50,6 +50,7 @@ impl Pebble {
         if program_or_skip("pebble").is_none() || program_or_skip("pebble-challtestsrv").is_none() {
             return None;
         }
+
         let [listen, manage, http, dns, dns_manage] = free_ports();
         let files = Files::new(dir, "pebble", &["localhost", "127.0.0.1"]);
         let config = json!({ "pebble": {
@@ -59,6 +60,7 @@ impl Pebble {
             "httpPort": http, "tlsPort": console_port,
             "ocspResponderURL": "", "externalAccountBindingRequired": false,
         }});
+
         let file = dir.path().join("pebble.json");
         std::fs::write(&file, config.to_string()).expect("the folder is ours");
         let dns = format!("127.0.0.1:{dns}");
@@ -78,6 +80,7 @@ impl Pebble {
             "-management",
             &format!("127.0.0.1:{dns_manage}"),
         ]));
+
         let ca = quiet(
             Command::new("pebble")
                 .arg("-config")
@@ -127,15 +130,18 @@ fn the_console_gets_a_public_certificate_for_that_name_only() {
     let Some(pebble) = Pebble::start(&dir, port) else {
         return;
     };
+
     let own = Files::new(&dir, "own", &["localhost", "127.0.0.1"]);
     let options = public_options(&dir, &own, port, &pebble.directory_url, &pebble.files);
     let server = options.start();
     let own_leaf = certificates(&own.cert).remove(0);
     let console = address(&server);
     let public = wait_for_public(&console, &own_leaf);
+
     // For the name it was made for, and for nothing else.
     assert_eq!(shown(&console, "localhost").expect("answers"), own_leaf);
     assert_eq!(shown(&console, NAME).expect("answers"), public);
+
     let line = server.wait_log(|line| line.contains("new public certificate"));
     assert!(!line.contains("PRIVATE KEY"), "{line}");
 
@@ -149,17 +155,20 @@ fn the_console_gets_a_public_certificate_for_that_name_only() {
     );
     let made = made.expect("answers");
     let cookie = made.cookie().expect("a session").to_owned();
+
     // Only there a browser is told to insist on TLS.
     assert!(
         !made.head.contains("Strict-Transport-Security"),
         "{}",
         made.head
     );
+
     let told = https.send(("GET", "/admin/v1/authority"), "localhost", &cookie, "");
     let told = told.expect("answers").body;
     assert_eq!(told["public"]["names"], json!([NAME]), "{told}");
     assert_eq!(told["public"]["failures"], 0, "{told}");
     assert!(told["public"]["not_after_unix_s"].is_i64(), "{told}");
+
     let strict = strict_transport(&console);
     assert!(
         strict.contains("strict-transport-security: max-age="),
@@ -182,6 +191,7 @@ fn the_console_gets_a_public_certificate_for_that_name_only() {
 /// The head of an answer to a browser that believes the public name.
 fn strict_transport(console: &str) -> String {
     use std::io::{Read as _, Write as _};
+
     let port = console.rsplit(':').next().expect("a port");
     let mut stream = super::https::anybody(console)
         .connect(NAME)
@@ -190,6 +200,7 @@ fn strict_transport(console: &str) -> String {
         "GET /admin/v1/session HTTP/1.1\r\nhost: {NAME}:{port}\r\nconnection: close\r\n\r\n"
     );
     stream.write_all(request.as_bytes()).expect("is open");
+
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
     String::from_utf8_lossy(&answer).to_ascii_lowercase()
@@ -204,9 +215,11 @@ fn a_ca_that_is_not_there_keeps_nothing_from_starting() {
     let server = public_options(&dir, &own, port, &directory_url, &own).start();
     let own_leaf = certificates(&own.cert).remove(0);
     assert_eq!(shown(&address(&server), NAME).expect("answers"), own_leaf);
+
     let line = server.wait_log(|line| line.contains("could not renew its public certificate"));
     assert!(line.contains(&format!("127.0.0.1:{nobody}")), "{line}");
     server.wait_log(|line| line.contains("has no valid public certificate"));
+
     // What nobody outside vouches for is not insisted on.
     let head = strict_transport(&address(&server));
     assert!(head.starts_with("http/1.1 200"), "{head}");

@@ -68,6 +68,7 @@ fn invent(document: &Value, schema: &Value, draw: &mut Draw) -> Value {
     if let Some(choices) = schema["enum"].as_array() {
         return draw.of(choices).clone();
     }
+
     let kind = match &schema["type"] {
         Value::Array(kinds) => draw.of(kinds).as_str(),
         kind => kind.as_str(),
@@ -105,10 +106,12 @@ fn invent_call(document: &Value, draw: &mut Draw) -> [String; 3] {
     let is_meant = |path: &str| !LEFT_OUT.iter().any(|part| path.contains(part));
     let routes: Vec<_> = routes.filter(|(path, ..)| is_meant(path)).collect();
     let (path, method, operation) = *draw.of(&routes);
+
     // These refuse others whatever is sent.
     if operation["description"] == "Needs the role root." && draw.below(8) > 0 {
         return invent_call(document, draw);
     }
+
     let mut target = format!("{path}?");
     for parameter in operation["parameters"].as_array().into_iter().flatten() {
         let is_sent = parameter["required"] == true || draw.below(4) == 0;
@@ -119,6 +122,7 @@ fn invent_call(document: &Value, draw: &mut Draw) -> [String; 3] {
             target += &format!("{name}={text}&");
         }
     }
+
     let content = &operation["requestBody"]["content"]["application/json"];
     let body = match content.get("schema") {
         _ if method == "get" => String::new(),
@@ -129,6 +133,7 @@ fn invent_call(document: &Value, draw: &mut Draw) -> [String; 3] {
             json!({"key": key, "value": value}).to_string()
         }
     };
+
     let is_stream = operation["responses"]["200"]["content"]["text/event-stream"].is_object();
     // The head of a stream says whether it would be open to the user.
     let method = if is_stream { "head" } else { method };
@@ -149,6 +154,7 @@ fn send(browser: &mut Browser, [method, target, body]: &[String; 3], writes: boo
     if let Some(fields) = told.as_object_mut().filter(|_| writes) {
         fields.remove("revision");
     }
+
     // What this call has begun must be over before the next one.
     let is_bulk = method == "POST" && target.starts_with("/admin/v1/keys/");
     while is_bulk && browser.get("/admin/v1/keys/bulk").body["state"] == "running" {}
@@ -156,6 +162,7 @@ fn send(browser: &mut Browser, [method, target, body]: &[String; 3], writes: boo
     if FIGURES.iter().any(is_of) {
         told = HIDDEN.iter().any(|it| answer.text.contains(it)).into();
     }
+
     if told.is_null() {
         format!("{} {}", answer.status, answer.text)
     } else {
@@ -199,6 +206,7 @@ fn users(hidden: &str) -> Vec<Value> {
             changes.push(json!({"grant_permission": {"role": user, "permission": permission}}));
         }
     }
+
     changes
 }
 
@@ -216,14 +224,17 @@ impl Member {
         let mut root = Browser::of(&server);
         let setup = json!({"code": invitation(&server), "password": PASSWORD});
         assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
+
         for change in &users(hidden) {
             let answer = root.post("/admin/v1/users/change", change);
             assert_eq!(answer.status, 200, "{change}: {}", answer.body);
         }
+
         let rpc = Rpc::connect(&server.url()).await.expect("up");
         let id = i64::from_str_radix(LEASE, 16).expect("a number");
         let lease = pb::LeaseGrantRequest { ttl: 99_999, id };
         rpc.call(lease).await.expect("granted");
+
         let key = format!("secret/{hidden}/{LEASE}");
         // The number of keys with a lease differs, too.
         let other = if hidden == HIDDEN[0] { id } else { 0 };
@@ -236,15 +247,18 @@ impl Member {
             let request = pb::PutRequest { lease, ..request };
             rpc.call(request).await.expect("written");
         }
+
         let watch = rpc.open::<pb::WatchRequest>();
         let create = pb::WatchCreateRequest {
             key: key.clone().into(),
             ..Default::default()
         };
         watch.create(create).await;
+
         let file = json!({"key": URL_SAFE_NO_PAD.encode(&key), "value": ""});
         let compared = root.post("/admin/v1/keys/import", &file).body;
         assert_eq!(compared["replaced"], 1, "{compared}");
+
         Self {
             server,
             root,
@@ -268,6 +282,7 @@ impl Member {
         let overview = self.root.get("/admin/v1/overview").body;
         let store = &overview["now"]["store"];
         let raft = &overview["raft"];
+
         [
             keys.collect(),
             self.root.get("/admin/v1/users").body,
@@ -304,6 +319,7 @@ async fn nobody_learns_or_changes_what_the_roles_forbid() {
     let document = members[0].root.get("/admin/v1/openapi.json").body;
     let before = members.each_mut().map(Member::state);
     let mut draw = Draw(0x9E37_79B9_7F4A_7C15);
+
     // The last one may write the hidden keys, but not read them.
     for user in ["", "nil", "eve", "bob", "writer"] {
         let mut browsers = members.each_ref().map(|member| member.sign_in(user));
@@ -315,10 +331,12 @@ async fn nobody_learns_or_changes_what_the_roles_forbid() {
             "{user:?} changes something: {before:#?} {after:#?}"
         );
     }
+
     // Root finds what there is by reading keys.
     let mut reads = document.clone();
     let paths = reads["paths"].as_object_mut().expect("there are paths");
     paths.retain(|path, _| path.starts_with("/admin/v1/key/h") || path.ends_with("/keys"));
+
     let mut roots = members.each_ref().map(|member| member.sign_in("root"));
     let found = find_difference(&reads, &mut roots, &mut draw, false);
     assert!(found.is_some(), "the calls would not find a leak");
@@ -328,6 +346,7 @@ async fn nobody_learns_or_changes_what_the_roles_forbid() {
         let on = json!({"set_authentication": {"enabled": true}});
         assert_eq!(member.root.post("/admin/v1/users/change", &on).status, 200);
     }
+
     drop(members);
     let open = dirs.each_ref().map(|dir| {
         let options = ServerOptions::new(dir);

@@ -15,6 +15,7 @@ fn the_api_does_what_its_document_says() {
     let Some(python) = python_with("schemathesis") else {
         return;
     };
+
     let dir = TestDir::new("console-schemathesis");
     let server = options(&dir).start();
     let nobody = Browser::of(&server);
@@ -22,12 +23,15 @@ fn the_api_does_what_its_document_says() {
     let mut bob = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
+
     add_bob(&server);
     let login = json!({"user": "bob", "password": PASSWORD});
     assert_eq!(bob.post("/admin/v1/login", &login).status, 200);
+
     // `app/1` in base64.
     let put = json!({"key": {"base64": "YXBwLzE="}, "value": {"base64": ""}, "seen_revision": 0});
     assert_eq!(bob.post("/admin/v1/key", &put).status, 200);
+
     let document = dir.path().join("openapi.json");
     let text = root.get("/admin/v1/openapi.json").text;
     std::fs::write(&document, text).expect("the folder is writable");
@@ -56,6 +60,7 @@ fn the_api_does_what_its_document_says() {
         let printed = String::from_utf8_lossy(&checked.stdout);
         assert!(checked.status.success(), "{routes}: {printed}");
     }
+
     let session = root.get("/admin/v1/session").body;
     let is_root = &session["signed_in"]["is_root"];
     assert_eq!(is_root, true, "the last calls were not made as root");

@@ -44,6 +44,7 @@ async fn a_client_may_do_what_the_console_has_granted_and_nothing_else() {
     let mut browser = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
     for change in [
         json!({"add_role": {"name": "app"}}),
         json!({"add_user": {"name": "web", "password": PASSWORD}}),
@@ -52,6 +53,7 @@ async fn a_client_may_do_what_the_console_has_granted_and_nothing_else() {
     ] {
         make(&mut browser, &change);
     }
+
     let rpc = Rpc::connect(&server.url()).await.expect("accepts");
     let login = pb::AuthenticateRequest {
         name: "web".to_owned(),
@@ -62,6 +64,7 @@ async fn a_client_may_do_what_the_console_has_granted_and_nothing_else() {
     let mut console = Browser::of(&server);
     let login = json!({"user": "web", "password": PASSWORD});
     assert_eq!(console.post("/admin/v1/login", &login).status, 200);
+
     // `app/x` as a new key. Who may not read cannot know that it exists.
     let write = json!({"key": {"base64": "YXBwL3g="}, "value": {"base64": ""}, "seen_revision": 0});
     for (access, wanted, written) in [
@@ -84,6 +87,7 @@ async fn a_client_may_do_what_the_console_has_granted_and_nothing_else() {
         &json!({"revoke_role": {"user": "web", "role": "app"}}),
     );
     assert_eq!(may(&rpc, &web, "app/x").await, [false, false]);
+
     let anonymous = rpc.call(put("app/x", "1")).await;
     anonymous.expect_err("a client must be a user");
     make(

@@ -31,6 +31,7 @@ async fn watch(server: &Server, from: &str) -> Duplex<pb::WatchRequest> {
         ..Default::default()
     };
     stream.create(create).await;
+
     let created = next(&mut stream).await;
     assert!(created.created && !created.canceled, "{created:?}");
     stream
@@ -61,6 +62,7 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
     let mut browser = Browser::of(&server);
     let setup = json!({"code": invitation(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
     let mut reader = watch(&server, "127.0.0.2:0").await;
     let mut sleeper = watch(&server, "127.0.0.3:0").await;
     let writer = Rpc::connect(&server.url()).await.expect("accepts");
@@ -85,6 +87,7 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
         (&json!(0), &json!(true))
     );
     assert_eq!(slow["key"]["text"], "app/");
+
     let behind = slow["behind_revisions"].as_u64();
     assert!(
         (1..=PUTS as u64).contains(&behind.expect("a number")),
@@ -95,6 +98,7 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
     let wish = json!({"member_id": member["member_id"], "id": slow["id"]});
     let ended = browser.post("/admin/v1/watches/cancel", &wish);
     assert_eq!(ended.status, 200, "{}", ended.body);
+
     let again = browser.post("/admin/v1/watches/cancel", &wish);
     assert_eq!(again.status, 404, "{}", again.body);
     let mut events = 0;
@@ -114,6 +118,7 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
     // Nobody else is concerned.
     writer.call(put("app/more", "1")).await.expect("written");
     assert_eq!(next(&mut reader).await.events.len(), 1);
+
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events");
     let mut canceled = recorded.iter().filter(|it| it["what"] == "watch canceled");

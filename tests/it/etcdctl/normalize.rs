@@ -21,6 +21,7 @@ impl Normal {
         if let Some((_, rest)) = granted {
             self.lease = rest.split(' ').next().unwrap_or_default().to_owned();
         }
+
         let mut text = text.to_owned();
         for time in [
             "took = ",
@@ -31,6 +32,7 @@ impl Normal {
         ] {
             text = cut_after(&text, time, ",\n");
         }
+
         text = cut_after(&text, "remaining(", "s)");
         text = cut_after(&text, "etcdctl version: 3.6.", "\n");
         text = cut_after(&text, "http://", "\",]} ");
@@ -38,6 +40,7 @@ impl Normal {
         for number in ["\"raft_term\":", "\"RaftTerm\" : ", "\"raftTerm\":"] {
             text = cut_after(&text, number, ",}\n");
         }
+
         self.name_ids(&text)
     }
 
@@ -50,6 +53,7 @@ impl Normal {
                 word.push(letter);
                 continue;
             }
+
             if word.len() > 10 && word.chars().all(|letter| letter.is_ascii_hexdigit()) {
                 word = self.name(&word);
             }
@@ -57,6 +61,7 @@ impl Normal {
             named.push(letter);
             word.clear();
         }
+
         named.trim_end().to_owned()
     }
 
@@ -85,6 +90,7 @@ fn cut_after(text: &str, mark: &str, ends: &str) -> String {
         cut.push('…');
         cut.push_str(&piece[end..]);
     }
+
     cut
 }
 

@@ -27,6 +27,7 @@ fn a_body_that_breaks_off_is_not_taken_for_an_empty_message() {
             let mut socket = begin(&asked, "/v3/lease/grant", 30, body);
             socket.shutdown(Shutdown::Write).expect("open");
             let mut answer = String::new();
+
             // A reset after the answer is as good an end as any.
             let _ = socket.read_to_string(&mut answer);
             assert!(
@@ -35,6 +36,7 @@ fn a_body_that_breaks_off_is_not_taken_for_an_empty_message() {
                 asked.side
             );
         }
+
         let leases = asked.post("/v3/lease/leases", "{}").body;
         assert!(!leases.contains("\"leases\""), "{:?}: {leases}", asked.side);
     }
@@ -53,6 +55,7 @@ fn a_caller_who_dies_with_an_unfinished_body_takes_the_watch_along() {
         assert_eq!(&answer, b"HTTP/1.1 200");
         callers.push(socket);
     }
+
     wait_for_watchers(&asked, 5.0);
     drop(callers);
     wait_for_watchers(&asked, 0.0);
@@ -62,6 +65,7 @@ fn a_caller_who_dies_with_an_unfinished_body_takes_the_watch_along() {
 fn large_answers_take_turns() {
     const CALLERS: usize = 12;
     const MIB: u64 = 1 << 20;
+
     let asked = Asked::kvorum("gateway-large", &["--large-request-memory=4MiB"]);
     let value = "A".repeat(1_000_000);
     for number in 0..24 {
@@ -69,6 +73,7 @@ fn large_answers_take_turns() {
         let answer = Curl::post_large(&asked.server, "/v3/kv/put", put.as_bytes());
         assert_eq!(answer.status, 200, "{}", answer.body);
     }
+
     let before = status_bytes(asked.server.pid(), "VmHWM");
     let lengths: Vec<usize> = thread::scope(|scope| {
         // On a slow host the last callers wait longer than the member lets them, and retry as clients do.
@@ -89,6 +94,7 @@ fn large_answers_take_turns() {
         lengths.iter().all(|bytes| *bytes > 24_000_000),
         "{lengths:?}"
     );
+
     let grown = status_bytes(asked.server.pid(), "VmHWM") - before;
     // Each takes 18 MB as a message and 24 MB as JSON; all at once would be over 500 MB.
     println!("{CALLERS} large answers took {} MiB", grown / MIB);

@@ -31,6 +31,7 @@ fn any_page_may_read_unless_origins_are_named() {
         );
         assert_eq!(answer.header(ALLOWED), Some("https://b.example:8443"));
         assert_eq!(answer.status, 200);
+
         for header in ["Origin: https://evil.example", "X: y"] {
             let answer = Curl::ask(&asked.server, RANGE, &with(header));
             assert_eq!(
@@ -66,6 +67,7 @@ fn a_name_that_is_not_listed_is_misdirected() {
             Curl::ask(&asked.server, RANGE, &with("Host: localhost:1")).status,
             200
         );
+
         for path in [RANGE, "/health"] {
             let answer = Curl::ask(&asked.server, path, &with("Host: evil.example"));
             assert_eq!(answer.status, 421, "{answer:?}");
@@ -101,6 +103,7 @@ fn a_gateway_that_is_off_is_not_there() {
                 asked.side
             );
         }
+
         assert_eq!(Curl::get(&asked.server, "/health").status, 200);
         assert!(matches!(asked.side, ServerKind::Kvorum | ServerKind::Etcd));
     }

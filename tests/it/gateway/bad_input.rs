@@ -20,6 +20,7 @@ fn refused(name: &str, path: &str, cases: &[(&str, u16, &str)]) {
                 asked.side
             );
         }
+
         let alive = asked.post("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
         assert_eq!(alive.status, 200, "{alive:?}");
     }
@@ -142,6 +143,7 @@ fn depth_without_end_is_refused() {
             r#"{"code":3,"message":"invalid character '[' exceeded max depth"}"#,
         )],
     );
+
     // Transactions within transactions stop where prost, which reads them, stops; etcd goes on to 10,000.
     let asked = Asked::kvorum("gateway-nested", &[]);
     let nested = |levels: usize| {
@@ -192,6 +194,7 @@ fn a_path_nobody_knows_is_not_found() {
                 "{path}"
             );
         }
+
         let answer = asked.post("/v3", "{}");
         assert_eq!(
             (answer.status, answer.header("location")),
@@ -212,6 +215,7 @@ fn a_wrong_method_is_not_implemented() {
                 "{method}"
             );
         }
+
         let answer = Curl::ask(&asked.server, RANGE, &["-I"]);
         assert_eq!((answer.status, answer.body.as_str()), (501, ""));
     }
@@ -224,6 +228,7 @@ fn ranges_and_compression_change_nothing() {
         let body = ["--data-binary", r#"{"key":"Zm9v"}"#];
         let plain = Curl::ask(&asked.server, RANGE, &body);
         assert!(plain.body.contains(r#""value":"YmFy""#), "{plain:?}");
+
         for trick in [
             "Range: bytes=0-1",
             "Accept-Encoding: gzip, br",
@@ -233,6 +238,7 @@ fn ranges_and_compression_change_nothing() {
             let options = [&["-H", trick], &body[..]].concat();
             assert_eq!(Curl::ask(&asked.server, RANGE, &options), plain, "{trick}");
         }
+
         // What is really compressed is no JSON.
         let answer = Curl::post_large(&asked.server, RANGE, b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xab");
         assert_eq!(answer.status, 400, "{answer:?}");

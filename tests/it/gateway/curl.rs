@@ -58,6 +58,7 @@ impl Curl {
             .spawn()
             .expect("curl is installed");
         let mut input = child.stdin.take().expect("piped");
+
         // The server may refuse before it has read everything.
         let _ = input.write_all(body);
         drop(input);
@@ -102,6 +103,7 @@ fn parse(printed: &str) -> Answer {
             rest = body;
             continue;
         }
+
         return Answer {
             status,
             headers: headers(lines),

@@ -22,6 +22,7 @@ fn gateway_calls_share_one_limit_of_open_streams() {
         let answer = Curl::ask(&asked.server, RANGE, &impatient);
         assert_eq!(answer.status, 504, "{answer:?}");
         assert!(answer.body.contains("deadline exceeded"), "{answer:?}");
+
         drop(first);
         let answer = Curl::post(&asked.server, RANGE, KEY);
         assert_eq!(answer.status, 200, "{answer:?}");
@@ -55,6 +56,7 @@ fn a_body_without_end_is_refused_before_it_is_read() {
         answer.body,
         r#"{"code":8,"message":"kvorum: a JSON message is larger than max (4194304 bytes)"}"#
     );
+
     let mut stream = Curl::stream(&asked.server, "/v3/lease/keepalive", r#"{"ID":"7"}"#);
     assert_eq!(stream.head().status, 200);
 }
@@ -65,13 +67,16 @@ fn a_flood_of_headers_is_refused_and_cookies_are_not_passed_on() {
     let cookie = format!("Cookie: {}", "a=b; ".repeat(8_000));
     let answer = Curl::ask(&asked.server, RANGE, &["-H", &cookie, "--data-binary", KEY]);
     assert_eq!(answer.status, 200, "{answer:?}");
+
     let flood = format!("Cookie: {}", "a=b; ".repeat(16_000));
     let answer = Curl::ask(&asked.server, RANGE, &["-H", &flood, "--data-binary", KEY]);
     assert_eq!(answer.status, 431, "{answer:?}");
+
     let mut many: Vec<String> = Vec::new();
     for number in 0..500 {
         many.extend(["-H".to_owned(), format!("Grpc-Metadata-H{number}: x")]);
     }
+
     let mut options: Vec<&str> = many.iter().map(String::as_str).collect();
     options.extend(["--data-binary", KEY]);
     let answer = Curl::ask(&asked.server, RANGE, &options);
@@ -87,8 +92,10 @@ fn a_deadline_is_kept() {
         let options = ["-H", "Grpc-Timeout: 5S", "--data-binary", watch];
         let mut stream = Curl::stream_with(&asked.server, "/v3/watch", &options);
         stream.head();
+
         let lines = stream.rest();
         let last = lines.last().expect("a last line");
+
         // Inside etcd two timers race; the loser's words are its HTTP/2 library's.
         let told =
             |words: &str| *last == format!(r#"{{"error":{{"code":4,"message":"{words}"}}}}"#);
@@ -100,6 +107,7 @@ fn a_deadline_is_kept() {
             asked.side
         );
     }
+
     let asked = Asked::kvorum("gateway-no-time", &[]);
     assert_eq!(asked.side, ServerKind::Kvorum);
     let options = [
@@ -113,6 +121,7 @@ fn a_deadline_is_kept() {
         (answer.status, answer.body.as_str()),
         (504, r#"{"code":4,"message":"context deadline exceeded"}"#)
     );
+
     // What came too late was not done.
     let answer = Curl::post(&asked.server, RANGE, KEY);
     assert!(!answer.body.contains("kvs"), "{answer:?}");

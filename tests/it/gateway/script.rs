@@ -143,6 +143,7 @@ fn normal(text: &str) -> String {
             plain.push(if letter == '\u{a0}' { ' ' } else { letter });
         }
     }
+
     for name in VOLATILE {
         let key = format!("\"{name}\":");
         let pieces: Vec<&str> = plain.split(&key).collect();
@@ -156,8 +157,10 @@ fn normal(text: &str) -> String {
             let value = piece.find(ends).unwrap_or(piece.len());
             joined += &format!("{key}_{}", &piece[value..]);
         }
+
         plain = joined;
     }
+
     // A member's own id; those that a test has chosen are short.
     let long_id = |piece: &str| {
         let digits = piece.bytes().take_while(u8::is_ascii_digit).count();
@@ -189,6 +192,7 @@ fn play(asked: &Asked, step: &Step) -> Answer {
         assert!(answer.body.contains(r#""result":{"#), "{}", step.path);
         answer.body.clear();
     }
+
     answer.body = normal(&answer.body);
     answer
 }
@@ -198,6 +202,7 @@ fn every_route_answers_as_a_real_etcd_does() {
     let Some(etcd) = Asked::etcd("gateway-script", &[]) else {
         return;
     };
+
     let kvorum = Asked::kvorum("gateway-script", &[]);
 
     let mut findings = Vec::new();
@@ -210,12 +215,14 @@ fn every_route_answers_as_a_real_etcd_does() {
             !ours.body.contains(r#""message":"Not Found""#),
             "{path} is not served"
         );
+
         if ours != theirs {
             findings.push(format!(
                 "{path} {body}\n  kvorum {ours:?}\n  etcd   {theirs:?}"
             ));
         }
     }
+
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 

@@ -69,6 +69,7 @@ fn a_request_that_breaks_off_ends_the_requests_not_the_stream() {
                 .expect("an answer")
                 .contains(r#""created":true"#)
         );
+
         put(&asked, "YmFy");
         assert!(
             stream
@@ -125,12 +126,14 @@ fn a_keep_alive_answers_each_message_as_it_comes() {
         let body = r#"{"ID":"7"}{"ID":7}{"ID":"8"}"#;
         let mut stream = Curl::stream(&asked.server, "/v3/lease/keepalive", body);
         stream.head();
+
         let lines = stream.rest();
         assert_eq!(lines.len(), 3, "{lines:?}");
         assert!(
             lines[1].ends_with(r#""ID":"7","TTL":"1000"}}"#),
             "{lines:?}"
         );
+
         // A lease that is not there has no time to live.
         assert!(lines[2].ends_with(r#""ID":"8"}}"#), "{lines:?}");
     }
@@ -144,6 +147,7 @@ fn http_2_carries_the_gateway_too() {
     let answer = Curl::ask(&asked.server, "/v3/kv/put", &put);
     assert_eq!(answer.status, 200, "{answer:?}");
     assert!(answer.body.contains(r#""revision":"2""#), "{answer:?}");
+
     let create = r#"{"create_request":{"key":"Zm9v","start_revision":2}}"#;
     let watch = [&http2[..], &[create]].concat();
     let mut stream = Curl::stream_with(&asked.server, WATCH, &watch);
@@ -160,6 +164,7 @@ fn http_2_carries_the_gateway_too() {
             .expect("an event")
             .contains(r#""value":"YmFy""#)
     );
+
     drop(stream);
     wait_for_watchers(&asked, 0.0);
     assert_eq!(asked.side, ServerKind::Kvorum);

@@ -16,16 +16,19 @@ fn ask(asked: &Asked, path: &str, headers: &str) -> (TcpStream, String) {
     socket
         .set_read_timeout(Some(std::time::Duration::from_secs(30)))
         .expect("a socket");
+
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n{headers}\r\n"
     );
     socket.write_all(request.as_bytes()).expect("open");
+
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         let mut byte = [0];
         socket.read_exact(&mut byte).expect("an answer");
         head.push(byte[0]);
     }
+
     (
         socket,
         String::from_utf8(head).expect("text").to_lowercase(),
@@ -79,6 +82,7 @@ fn a_watch_takes_a_message_for_a_message() {
         let created = socket.hear().expect("an answer");
         assert!(created.starts_with(r#"{"result":{"header":"#), "{created}");
         assert!(created.ends_with(r#""created":true}}"#), "{created}");
+
         asked.post("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
         assert!(
             socket
@@ -86,6 +90,7 @@ fn a_watch_takes_a_message_for_a_message() {
                 .expect("an event")
                 .contains(r#""value":"YmFy""#)
         );
+
         socket.say(1, r#"{"create_request":{"key":"YQ==","watch_id":"9"}}"#);
         let second = socket.hear().expect("an answer");
         assert!(
@@ -119,6 +124,7 @@ fn a_caller_who_leaves_takes_the_watch_along() {
     super::streams::wait_for_watchers(&asked, 1.0);
     socket.say(8, "");
     super::streams::wait_for_watchers(&asked, 0.0);
+
     let mut socket = Socket::open(&asked, "/v3/watch");
     socket.say(1, r#"{"create_request":{"key":"Zm9v"}}"#);
     socket.hear().expect("an answer");

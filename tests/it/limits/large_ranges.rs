@@ -116,6 +116,7 @@ async fn others(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
         took.push(begun.elapsed());
         tokio::time::sleep(PACE).await;
     }
+
     took.sort_unstable();
     took
 }
@@ -129,12 +130,14 @@ async fn clients_that_all_list_everything_at_once_are_all_served_in_little_memor
     let server = start(&dir, mib);
     let rpc = connect(&server).await;
     fill(&rpc, keys).await;
+
     let before = status_bytes(server.pid(), "VmRSS");
     let stop = Arc::new(AtomicBool::new(false));
     let others = tokio::spawn(others(rpc.clone(), stop.clone()));
     let refused = AtomicUsize::new(0);
     let begun = Instant::now();
     let mut lists = Vec::new();
+
     for number in 0..clients {
         let mut request = range("list/", "list0");
         // Some want it sorted, which takes more memory than to pass it on.
@@ -146,11 +149,13 @@ async fn clients_that_all_list_everything_at_once_are_all_served_in_little_memor
             request,
         )));
     }
+
     for listed in lists {
         let (pairs, often) = listed.await.expect("no panic");
         assert_eq!(pairs, keys);
         refused.fetch_add(often, Ordering::Relaxed);
     }
+
     let elapsed = begun.elapsed();
     stop.store(true, Ordering::Relaxed);
     let took = others.await.expect("others are served");
@@ -188,6 +193,7 @@ async fn the_memory_of_large_responses_returns_to_the_system() {
                 range("list/", "list0"),
             ));
         }
+
         lists.join_all().await;
         (resident() > before + 2 * MARGIN)
             .then_some(())

@@ -46,6 +46,7 @@ async fn watch(rpc: &Rpc, from: &str, to: &str) -> Duplex<pb::WatchRequest> {
             ..Default::default()
         })
         .await;
+
     let created = duplex.next().await.expect("the stream is open");
     assert!(created.created && !created.canceled, "{created:?}");
     duplex
@@ -70,9 +71,11 @@ async fn write(rpc: &Rpc, begun: Instant, seconds: u64, last: &Arc<AtomicI64>) -
                 last.fetch_max(revision, Ordering::Relaxed);
                 written[group as usize] += 1;
             }
+
             written
         }));
     }
+
     let mut all = vec![0; GROUPS as usize];
     for writer in writers {
         let written = writer.await.expect("writers do not panic");
@@ -80,6 +83,7 @@ async fn write(rpc: &Rpc, begun: Instant, seconds: u64, last: &Arc<AtomicI64>) -
             .zip(written)
             .for_each(|(sum, one)| *sum += one);
     }
+
     all
 }
 
@@ -123,6 +127,7 @@ async fn read(
         if enough.is_some_and(|enough| seen.count >= enough) {
             return seen;
         }
+
         tokio::select! {
             told = wanted.changed(), if enough.is_none() => told.expect("told before the end"),
             answer = timeout(SILENCE, stream.next()) => {
@@ -158,12 +163,14 @@ async fn run(url: &str, seconds: u64, sleepers: usize, pid: u32) -> (Figures, Du
         let groups = group as usize..group as usize + 1;
         readers.push(tokio::spawn(read(stream, begun, wanted.clone(), groups)));
     }
+
     let mut asleep = Vec::new();
     for number in 0..sleepers {
         // Connections of their own: what is not read fills the window that all streams of a connection share.
         if number % 10 == 0 {
             rpc = Rpc::connect(url).await.expect("accepts");
         }
+
         let first = number % 4 * 25;
         let stream = watch(
             &rpc,
@@ -173,16 +180,19 @@ async fn run(url: &str, seconds: u64, sleepers: usize, pid: u32) -> (Figures, Du
         .await;
         asleep.push((stream, first..first + 25));
     }
+
     let writer = Rpc::connect(url).await.expect("accepts");
     let last = Arc::new(AtomicI64::new(0));
     let started = Instant::now();
     let written = Arc::new(write(&writer, begun, seconds, &last).await);
     let puts_per_second = written.iter().sum::<u64>() as f64 / started.elapsed().as_secs_f64();
     tell.send_replace(Some(written.clone()));
+
     let mut delays = Vec::new();
     for reader in readers {
         delays.extend(reader.await.expect("every event once, in order").delays_us);
     }
+
     let grown = status_bytes(pid, "VmRSS") >> 20;
     println!("slow watchers: {sleepers} asleep, resident {grown} MiB at the end of the writing");
     let woken = Instant::now();
@@ -193,6 +203,7 @@ async fn run(url: &str, seconds: u64, sleepers: usize, pid: u32) -> (Figures, Du
     for sleeper in waking {
         sleeper.await.expect("every event once, in order");
     }
+
     delays.sort_unstable();
     let at = |share: usize| Duration::from_micros(delays[(delays.len() - 1) * share / 100]);
     let figures = Figures {
@@ -221,6 +232,7 @@ async fn streams_that_are_not_read_harm_nobody_and_lose_nothing() {
             status_bytes(server.pid(), "VmHWM") >> 20,
         );
     }
+
     let most = status_bytes(server.pid(), "VmHWM");
     assert!(most < 512 << 20, "{most} bytes were resident");
 }

@@ -36,10 +36,12 @@ async fn call_and_never_read(server: &Server, method: &str) -> impl Sized + use<
         .expect("nothing is awaited");
     let connection = tokio::spawn(connection);
     let message = get(KEY).encode_to_vec();
+
     let mut framed = BytesMut::new();
     framed.put_u8(0);
     framed.put_u32(u32::try_from(message.len()).expect("short"));
     framed.put_slice(&message);
+
     let framed = framed.freeze();
     let mut answers = Vec::new();
     for _ in 0..CALLS {
@@ -53,6 +55,7 @@ async fn call_and_never_read(server: &Server, method: &str) -> impl Sized + use<
         sending.send_data(framed.clone(), true).expect("open");
         answers.push(answer);
     }
+
     (unread, kept, connection, answers)
 }
 
@@ -69,6 +72,7 @@ async fn flood(method: &str, kind: &str) {
     let rpc = Rpc::connect(&server.url()).await.expect("up");
     let stored = rpc.call(put(KEY, &"v".repeat(VALUE_BYTES))).await;
     stored.expect("stored");
+
     let before = status_bytes(server.pid(), "VmRSS");
     let unread = call_and_never_read(&server, method).await;
     let begun = format!(
@@ -83,6 +87,7 @@ async fn flood(method: &str, kind: &str) {
         let read: pb::RangeResponse = rpc.call(get(KEY)).await.expect("served");
         assert_eq!(read.kvs.len(), 1);
     }
+
     let growth = status_bytes(server.pid(), "VmHWM") - before;
     println!("{method}: resident memory grew by {} MiB", growth >> 20);
     assert!(growth < GROWTH_MAX);
@@ -92,6 +97,7 @@ async fn flood(method: &str, kind: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_keep_alive_stream_that_is_not_read_holds_no_call_permit() {
     const RENEWALS: usize = 50_000;
+
     let dir = TestDir::new("unread-renewals");
     let server = ServerOptions::new(&dir)
         .flag("--max-client-calls=4")
@@ -107,6 +113,7 @@ async fn a_keep_alive_stream_that_is_not_read_holds_no_call_permit() {
         .handshake::<_, Bytes>(socket);
     let (sender, connection) = handshake.await.expect("accepted");
     tokio::spawn(connection);
+
     let request = Request::post("http://localhost/etcdserverpb.Lease/LeaseKeepAlive")
         .header("content-type", "application/grpc")
         .header("te", "trailers")
@@ -117,6 +124,7 @@ async fn a_keep_alive_stream_that_is_not_read_holds_no_call_permit() {
     let renewal_of_lease_1 = [0, 0, 0, 0, 2, 8, 1];
     let sent = requests.send_data(renewal_of_lease_1.repeat(RENEWALS).into(), false);
     sent.expect("open");
+
     let _unread = response.await.expect("headers need no window");
 
     // The stream has stalled once it has stopped renewing.

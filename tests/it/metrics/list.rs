@@ -139,6 +139,7 @@ fn line(line: &'static str) -> Listed {
     let [name, kind, labels, buckets, marks] = columns[..] else {
         panic!("{line:?} has not five columns");
     };
+
     let labels = labels.split(',').filter(|label| *label != "-");
     Listed {
         name,

@@ -102,6 +102,7 @@ impl Scrape {
         let (name, labels) = series.split_once('{').unwrap_or((series, ""));
         let family = self.family(name);
         let mut names = Vec::new();
+
         for pair in labels.trim_end_matches('}').split("\",") {
             match pair.split_once('=') {
                 Some(("le", end)) => {
@@ -114,10 +115,12 @@ impl Scrape {
                 None => assert!(pair.is_empty(), "{line}"),
             }
         }
+
         assert!(
             names.is_sorted(),
             "labels are in alphabetical order: {line}"
         );
+
         if family.kind != Kind::Summary {
             family.labels.extend(names);
         }

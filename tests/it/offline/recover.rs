@@ -30,6 +30,7 @@ async fn three(dir: &TestDir) -> Vec<PathBuf> {
         "--endpoints",
         &member.address(),
     ]);
+
     let names = [("a", "1"), ("b", "2"), ("c", "3")];
     let restore = |(name, port): (&str, &str)| {
         let data = dir.path().join(name);
@@ -61,6 +62,7 @@ fn append(data: &Path, last: u64, commit: u64) {
         ..RaftLogOptions::default()
     };
     let (mut log, _) = RaftLog::open(disk, behind_first_state).expect("opens");
+
     let entries = (2..=last).map(|index| {
         let command = Command {
             request_id: 1 << 44 | index,
@@ -71,6 +73,7 @@ fn append(data: &Path, last: u64, commit: u64) {
         let batch = EntryBatch {
             commands: vec![command],
         };
+
         Entry {
             term: 3,
             index,
@@ -78,6 +81,7 @@ fn append(data: &Path, last: u64, commit: u64) {
             data: batch.encode_to_vec().into(),
         }
     });
+
     let hard_state = HardState {
         term: 3,
         vote: 0,
@@ -104,6 +108,7 @@ async fn the_longest_log_goes_on_alone_and_loses_nothing() {
     let data = three(&dir).await;
     append(&data[0], 12, 9);
     append(&data[1], 20, 9);
+
     let lines: Vec<String> = data[..2]
         .iter()
         .map(|data| done(&["recover", "inspect", "--data-dir", path(data)]))
@@ -125,6 +130,7 @@ async fn the_longest_log_goes_on_alone_and_loses_nothing() {
             "{said}"
         );
     }
+
     let said = not_done(&force(&data[1], &[]));
     assert!(said.contains("--sole-survivor"), "{said}");
 
@@ -133,6 +139,7 @@ async fn the_longest_log_goes_on_alone_and_loses_nothing() {
         printed.contains("11 entries of it not known to be committed"),
         "{printed}"
     );
+
     let line = done(&["recover", "inspect", "--data-dir", path(&data[1])]);
     assert!(line.contains("applied=20"), "{line}");
 
@@ -145,14 +152,17 @@ async fn the_longest_log_goes_on_alone_and_loses_nothing() {
     let (revision, pairs) = everything(&rpc, 0).await;
     assert_eq!(pairs.len(), 20);
     assert_eq!(revision, 21 + 1_000_000_000);
+
     let members = rpc
         .call(pb::MemberListRequest::default())
         .await
         .expect("members");
     assert_eq!(members.members.len(), 1);
+
     let written = rpc.call(put("after", "1")).await.expect("put");
     assert_eq!(written.header.expect("header").revision, revision + 1);
     assert!(member.terminate().success());
+
     let said = not_done(&force(&data[1], &["--sole-survivor"]));
     assert!(said.contains("only voter"), "{said}");
     let member = options.start();
@@ -167,6 +177,7 @@ async fn a_member_that_runs_and_a_directory_without_one_are_refused() {
     let member = options.start();
     let said = not_done(&["recover", "inspect", "--data-dir", path(&options.data_dir)]);
     assert!(said.contains(&format!("pid {}", member.pid())), "{said}");
+
     let nothing = dir.path().join("nothing");
     let said = not_done(&["recover", "inspect", "--data-dir", path(&nothing)]);
     assert!(

@@ -42,6 +42,7 @@ async fn comes_back(dir: &TestDir, server: &Server) {
         &server.url(),
     ]);
     assert!(printed.contains("Snapshot saved at"), "{printed}");
+
     let printed = done(&[
         "snapshot",
         "restore",
@@ -57,6 +58,7 @@ async fn comes_back(dir: &TestDir, server: &Server) {
     let before = everything(&saved, 0).await;
     let after = everything(&restored, 0).await;
     assert!(before == after, "the pairs or their revisions differ");
+
     let status = restored.call(pb::StatusRequest {}).await.expect("status");
     assert_eq!(status.leader, ids(&restored).await.1);
     for back in 0..30 {
@@ -67,6 +69,7 @@ async fn comes_back(dir: &TestDir, server: &Server) {
             "at {at}"
         );
     }
+
     assert_eq!(leases(&restored).await, leases(&saved).await);
     assert_ne!(ids(&restored).await.0, ids(&saved).await.0);
     let header = restored.call(put("new", "1")).await.expect("put").header;
@@ -76,10 +79,12 @@ async fn comes_back(dir: &TestDir, server: &Server) {
     let own = ids(&restored).await;
     member.kill();
     options.client_port = 0;
+
     let member = options.start();
     let restored = connect(&member).await;
     assert_eq!(ids(&restored).await, own);
     assert_eq!(everything(&restored, before.0).await.1, before.1);
+
     let found = restored.call(get("new")).await.expect("range");
     assert_eq!(found.kvs.len(), 1);
 }
@@ -124,6 +129,7 @@ async fn the_figures_are_those_that_etcds_tool_shows() {
     let ours = done(&["snapshot", "status", path(&file)]);
     let ours: Vec<&str> = ours.trim().split(", ").collect();
     assert_eq!(ours.len(), 5, "{ours:?}");
+
     // 170 of mixed() are left of 256, and beside them leased, large and 99 of several.
     assert_eq!((ours[2], ours[4]), ("271", "3.6.0"));
     let table = done(&["snapshot", "status", path(&file), "-w", "table"]);
@@ -131,6 +137,7 @@ async fn the_figures_are_those_that_etcds_tool_shows() {
         table.contains("TOTAL KEYS") && table.contains(ours[0]),
         "{table}"
     );
+
     let json = done(&["snapshot", "status", path(&file), "--write-out=json"]);
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!(json["totalKey"], 271);
@@ -173,11 +180,13 @@ async fn a_damaged_snapshot_is_refused_and_leaves_nothing() {
         assert!(!data.exists(), "{place}");
         not_done(&["snapshot", "status", path(&bad)]);
     }
+
     for length in [0, 31, 512, sound.len() - 32, sound.len() - 4096] {
         fs::write(&bad, &sound[..length]).expect("a file");
         not_done(&["snapshot", "restore", path(&bad), "--data-dir", path(&data)]);
         assert!(!data.exists(), "cut to {length}");
     }
+
     // Without its digest it is the file of a data directory, which is taken if one says so.
     fs::write(&bad, &sound[..sound.len() - 32]).expect("a file");
     done(&[
@@ -199,6 +208,7 @@ async fn a_directory_that_holds_something_is_not_restored_into() {
     let directory = path(&data);
     let restore = ["snapshot", "restore", file, "--data-dir", directory];
     done(&restore);
+
     let identity = data.join("member.json");
     let before = fs::read(&identity).expect("the identity");
     let said = not_done(&restore);
@@ -226,6 +236,7 @@ async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
         "--bump-revision=5",
     ]);
     assert!(said.contains("mark-compacted"), "{said}");
+
     let bump = ["--bump-revision=1000000", "--mark-compacted"];
     let words = [
         "snapshot",
@@ -237,6 +248,7 @@ async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
         bump[1],
     ];
     done(&words);
+
     let ours = done(&["snapshot", "status", path(&file)]);
     let saved: i64 = ours
         .split(", ")
@@ -244,10 +256,12 @@ async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
         .expect("a revision")
         .parse()
         .expect("a number");
+
     let member = member_in(&dir, &data).start();
     let rpc = connect(&member).await;
     let (revision, pairs) = everything(&rpc, 0).await;
     assert_eq!((revision, pairs.len()), (saved + 1_000_000, 271));
+
     let old = pb::RangeRequest {
         revision: saved,
         ..get("leased")
@@ -293,6 +307,7 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
             "--initial-advertise-peer-urls",
             url,
         ]);
+
         let line = done(&["recover", "inspect", "--data-dir", path(&data)]);
         assert!(line.contains("last=1.1 commit=1 applied=1"), "{line}");
         let word = |name: &str| {
@@ -301,10 +316,12 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
         };
         seen.push((word("member="), word("cluster="), word("voters=")));
     }
+
     assert!(
         seen.iter()
             .all(|(_, cluster, voters)| (cluster, voters) == (&seen[0].1, &seen[0].2))
     );
+
     let voters: Vec<&str> = seen[0].2.split(',').collect();
     let mut members: Vec<&str> = seen.iter().map(|s| s.0.as_str()).collect();
     members.sort_by_key(|id| u64::from_str_radix(id, 16).expect("an id"));
@@ -323,6 +340,7 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
         cluster,
     ]);
     assert!(said.contains("no member called \"d\""), "{said}");
+
     let said = not_done(&[
         "snapshot",
         "restore",

@@ -29,6 +29,7 @@ fn serve(authority: &CertifiedIssuer<'_, KeyPair>, name: &str) -> u16 {
             .with_single_cert(vec![certificate.der().clone()], key)
             .expect("belong together");
     let config = Arc::new(config);
+
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
     let port = listener.local_addr().expect("is bound").port();
     thread::spawn(move || {
@@ -36,6 +37,7 @@ fn serve(authority: &CertifiedIssuer<'_, KeyPair>, name: &str) -> u16 {
             let session = ServerConnection::new(Arc::clone(&config)).expect("is valid");
             let mut stream = StreamOwned::new(session, socket);
             let mut request = [0; 4096];
+
             // A client that refuses the certificate sends no request.
             if stream.read(&mut request).is_ok_and(|length| length > 0) {
                 let length = EMPTY_BUCKET.len();
@@ -72,6 +74,7 @@ fn a_private_authority_is_trusted_if_it_is_named() {
     let authority = CertifiedIssuer::self_signed(params, key).expect("signs");
     let [ca_file, missing] = ["ca.pem", "missing.pem"].map(|name| dir.path().join(name));
     fs::write(&ca_file, authority.pem()).expect("writes");
+
     let port = serve(&authority, "127.0.0.1");
     let other = serve(&authority, "another.example");
     for (port, ca_file, expected) in [

@@ -21,10 +21,12 @@ async fn save(rpc: &Rpc, metadata: MetadataMap, file: &Path) {
     stream.send(pb::SnapshotRequest {}).await;
     stream.half_close();
     let mut bytes = Vec::new();
+
     // An etcd tells the end by the end of the stream only.
     while let Ok(part) = stream.next().await {
         bytes.extend_from_slice(&part.blob);
     }
+
     assert!(bytes.len() > 4096, "{} bytes came", bytes.len());
     std::fs::write(file, bytes).expect("the folder is writable");
 }
@@ -38,6 +40,7 @@ async fn member_restored(dir: &TestDir, file: &Path) -> (Server, PathBuf) {
         "--data-dir",
         path(&data_dir),
     ]);
+
     let options = ServerOptions {
         data_dir: data_dir.clone(),
         ..ServerOptions::new(dir)
@@ -62,12 +65,14 @@ async fn tables(rpc: &Rpc, root: &MetadataMap) -> Vec<String> {
         let user = rpc.with(root, request).await.expect("root may");
         all.push(format!("user {name} {:?}", user.roles));
     }
+
     let roles = rpc.with(root, pb::AuthRoleListRequest {}).await;
     for role in roles.expect("root may").roles {
         let request = pb::AuthRoleGetRequest { role: role.clone() };
         let answer = rpc.with(root, request).await.expect("root may");
         all.push(format!("role {role} {:?}", answer.perm));
     }
+
     let status = rpc.with(root, pb::AuthStatusRequest {}).await;
     let status = status.expect("root may");
     all.push(format!(
@@ -93,6 +98,7 @@ async fn with_users(dir: &TestDir, server: &Server) -> (MetadataMap, Vec<String>
         .await
         .expect("root may");
     rpc.with(&root, put("z", "hidden")).await.expect("root may");
+
     let before = tables(&rpc, &root).await;
     let file = dir.path().join("saved.db");
     save(&rpc, root.clone(), &file).await;
@@ -110,6 +116,7 @@ async fn the_same_may_come_in(dir: &TestDir, server: &Server) {
             Code::InvalidArgument,
             "etcdserver: user name is empty",
         );
+
         let old = rpc.with(&root, get("k1")).await;
         refused(old, Code::Unauthenticated, "etcdserver: invalid auth token");
         let wrong = pb::AuthenticateRequest {
@@ -121,20 +128,24 @@ async fn the_same_may_come_in(dir: &TestDir, server: &Server) {
             Code::InvalidArgument,
             "etcdserver: authentication failed, invalid user ID or password",
         );
+
         let user = with_token(&log_in(&rpc, "user").await);
         let found = rpc.with(&user, get("k1")).await.expect("it has k to l");
         assert_eq!(found.kvs[0].value, "before");
+
         rpc.with(&user, put("k2", "after")).await.expect("the same");
         is_denied(rpc.with(&user, get("z")).await);
         is_denied(rpc.with(&user, put("z", "")).await);
         let many = with_token(&log_in(&rpc, "many").await);
         let found = rpc.with(&many, get("z")).await.expect("it has x and on");
         assert_eq!(found.kvs[0].value, "hidden");
+
         is_denied(rpc.with(&many, get("k1")).await);
         let stranger = with_token(&log_in(&rpc, "stranger").await);
         is_denied(rpc.with(&stranger, get("k1")).await);
         let again = with_token(&log_in(&rpc, "root").await);
         assert_eq!(tables(&rpc, &again).await, before);
+
         if life == 0 {
             // What was restored is as durable as anything else.
             member.kill();
@@ -145,6 +156,7 @@ async fn the_same_may_come_in(dir: &TestDir, server: &Server) {
             .start();
         }
     }
+
     let rpc = connect(&member).await;
     let root = with_token(&log_in(&rpc, "root").await);
     rpc.with(&root, pb::AuthDisableRequest {})
@@ -176,14 +188,17 @@ async fn users_of_kvorum_come_back_in_a_real_etcd() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
+
     let dir = TestDir::new("restore-users-into-etcd");
     let member = ServerOptions::new(&dir).start();
     let rpc = connect(&member).await;
     switch_on(&rpc).await;
+
     let root = with_token(&log_in(&rpc, "root").await);
     rpc.with(&root, put("k1", "before"))
         .await
         .expect("root may");
+
     let file = dir.path().join("saved.db");
     save(&rpc, root, &file).await;
     drop(member);
@@ -198,6 +213,7 @@ async fn users_of_kvorum_come_back_in_a_real_etcd() {
         "{}",
         String::from_utf8_lossy(&restored.stderr)
     );
+
     let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
     let rpc = connect(&server).await;
     let user = with_token(&log_in(&rpc, "user").await);

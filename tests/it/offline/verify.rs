@@ -30,6 +30,7 @@ async fn damage_is_found_and_named_and_a_whole_directory_is_told_so() {
     let rpc = connect(&member).await;
     mixed(&rpc).await;
     many(&rpc, 2000, 100).await;
+
     let (code, said) = tool(&["verify", "--data-dir", path(&options.data_dir)]);
     assert_eq!(code, BAD_DATA_DIR, "{said}");
     assert!(said.contains(&member.pid().to_string()), "{said}");
@@ -39,11 +40,13 @@ async fn damage_is_found_and_named_and_a_whole_directory_is_told_so() {
     assert!(said.contains("everything is whole"), "{said}");
     let state = largest(&options.data_dir, ".redb");
     let sound = fs::read(&state).expect("the state");
+
     // A page that holds keys of ours, and thus something that a checksum covers.
     let at = sound.windows(5).position(|bytes| bytes == b"many/");
     let mut bytes = sound.clone();
     bytes[at.expect("the keys are there") + 2] ^= 1;
     fs::write(&state, &bytes).expect("the state");
+
     let said = not_done(&["verify", "--data-dir", path(&options.data_dir)]);
     assert!(
         said.contains("DAMAGED") && said.contains("state.redb"),
@@ -53,6 +56,7 @@ async fn damage_is_found_and_named_and_a_whole_directory_is_told_so() {
         fs::read(&state).expect("the state") == bytes,
         "verify wrote"
     );
+
     fs::write(&state, &sound).expect("the state");
     done(&["verify", "--data-dir", path(&options.data_dir)]);
 

@@ -56,11 +56,13 @@ fn write_keys(dir: &Path) {
     let write = |name: &str, text: &str| write_private(&dir.join(name), text.as_bytes());
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+
     let key = KeyPair::generate().expect("a key");
     let ca = CertifiedIssuer::self_signed(params, key).expect("signs");
     for name in ["ca", "server-ca", "peer-ca"] {
         write(&format!("{name}.crt"), &ca.pem());
     }
+
     for name in [
         "server",
         "peer",
@@ -78,6 +80,7 @@ fn write_keys(dir: &Path) {
         write(&format!("{name}.crt"), &certificate.pem());
         write(&format!("{name}.key"), &key.serialize_pem());
     }
+
     let token_key = include_str!("../../../server/member/src/auth/tokens/jwt/rsa_test_key.pem");
     write("jwt-token.pem", token_key);
 }
@@ -99,6 +102,7 @@ fn command(program: &Path, text: &str, dir: &Path) -> Command {
         std::fs::write(&file, text).expect("written");
         command.arg("--config-file").arg(file);
     }
+
     command
 }
 
@@ -108,6 +112,7 @@ fn files_of_installers_start_this_program_unchanged() {
         let dir = TestDir::new("installer");
         let keys = dir.path().join("keys");
         write_keys(&keys);
+
         // Only places differ, so that tests can run side by side.
         let ports: [u16; 4] = free_ports();
         let port = |usual: u16| ports[usize::from(usual - 2379)];
@@ -118,9 +123,11 @@ fn files_of_installers_start_this_program_unchanged() {
         for (usual, own) in [(installation.keys, &keys), (installation.data, &data)] {
             text = text.replace(usual, &own.display().to_string());
         }
+
         let program = under_the_name_etcd(&dir);
         let server = Server::spawn_on(command(&program, &text, dir.path()), "etcd", port(2379));
         assert!(server.wait_ready_or_end(), "{text}{}", server.log());
+
         let log = server.log();
         // The container has variables of its own, too.
         let is_ignored =
@@ -130,6 +137,7 @@ fn files_of_installers_start_this_program_unchanged() {
         for (usual, path) in installation.probes {
             fetch(&format!("127.0.0.1:{}", port(*usual)), path);
         }
+
         let file = |name: &str| keys.join(name).display().to_string();
         let ca = file("ca.crt");
         let cert = file("client.crt");
@@ -146,6 +154,7 @@ fn files_of_installers_start_this_program_unchanged() {
         ctl(&["endpoint", "health"]);
         ctl(&["put", "greeting", "hello"]);
         assert_eq!(ctl(&["get", "greeting"]), "greeting\nhello\n");
+
         let without_certificate = Command::new(kvorum_bin())
             .args([
                 "ctl",

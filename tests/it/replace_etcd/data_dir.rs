@@ -20,6 +20,7 @@ async fn visit(program: &Path, dir: &TestDir, value: &str) -> String {
     if !value.is_empty() {
         rpc.call(put("k", value)).await.expect("put");
     }
+
     let found = rpc.call(get("k")).await.expect("range").kvs;
     drop(rpc);
     server.terminate();
@@ -46,11 +47,13 @@ async fn etcd_fails_on_the_directory_until_it_is_converted() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
+
     let dir = TestDir::new("both-ways");
     let kvorum = under_the_name_etcd(&dir);
     let data = dir.path().join("etcd");
     let mut old = start_etcd(&etcd, &dir, &[]);
     mixed(&Rpc::connect(&old.url()).await.expect("it is ready")).await;
+
     let original = content(&old).await;
     old.terminate();
 
@@ -62,12 +65,14 @@ async fn etcd_fails_on_the_directory_until_it_is_converted() {
         .args(["snapshot", "status"])
         .arg(data.join("member/snap/db"));
     assert!(!status.output().expect("it starts").status.success());
+
     let current = content(&start_etcd(&kvorum, &dir, &[])).await;
 
     for _ in 0..2 {
         run(&["convert-to-etcd", "--data-dir", &data.to_string_lossy()]);
     }
     assert_eq!(content(&start_etcd(&etcd, &dir, &[])).await, current);
+
     visit(&etcd, &dir, "by etcd").await;
     assert_eq!(visit(&kvorum, &dir, "").await, "by etcd");
 }
@@ -77,6 +82,7 @@ async fn a_restore_or_wipe_of_only_etcds_files_is_rejected() {
     let (Some(etcd), other) = (reference::etcd(), TestDir::new("other-etcd")) else {
         return;
     };
+
     let dir = TestDir::new("partial");
     let kvorum = under_the_name_etcd(&dir);
     let member = dir.path().join("etcd/member");
@@ -88,6 +94,7 @@ async fn a_restore_or_wipe_of_only_etcds_files_is_rejected() {
         member.join("snap/db"),
     )
     .expect("copies");
+
     let log = fail_to_start(&kvorum, &dir.path().join("etcd"));
     assert!(log.contains("data of both etcd and kvorum"), "{log}");
 
@@ -95,6 +102,7 @@ async fn a_restore_or_wipe_of_only_etcds_files_is_rejected() {
         fs::remove_dir_all(member.join(name)).expect("exists");
         fs::create_dir(member.join(name)).expect("creates");
     }
+
     let log = fail_to_start(&kvorum, &dir.path().join("etcd"));
     assert!(log.contains("To wipe the member"), "{log}");
 
@@ -158,6 +166,7 @@ async fn a_takeover_that_was_interrupted_between_its_renames_is_completed() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new("interrupted");
     let kvorum = under_the_name_etcd(&dir);
     let member = dir.path().join("etcd/member");
@@ -169,6 +178,7 @@ async fn a_takeover_that_was_interrupted_between_its_renames_is_completed() {
     for name in ["snap", "wal"] {
         fs::remove_dir_all(member.join(name)).expect("exists");
     }
+
     fs::rename(member.join("etcd.old/wal"), member.join("wal")).expect("renames");
 
     assert_eq!(visit(&kvorum, &dir, "").await, "value");
@@ -180,11 +190,13 @@ async fn a_directory_in_kvorums_own_layout_migrates_also_after_etcd_has_started_
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new("flat");
     let kvorum = under_the_name_etcd(&dir);
     let data = dir.path().join("etcd");
     let mut options = ServerOptions::new(&dir);
     options.data_dir.clone_from(&data);
+
     let mut own = options.start();
     let rpc = Rpc::connect(&own.url()).await.expect("it is ready");
     rpc.call(put("k", "own")).await.expect("put");
@@ -200,6 +212,7 @@ async fn a_directory_in_kvorums_own_layout_migrates_also_after_etcd_has_started_
     let mut left: Vec<_> = left.collect();
     left.sort_unstable();
     assert_eq!(left, ["member", "name"]);
+
     run_tool(
         &kvorum_tests::process::kvorum_bin(),
         &["verify", "--data-dir", &data.to_string_lossy()],
@@ -211,11 +224,13 @@ async fn an_earlier_takeover_migrates_unless_etcd_has_written_since() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new("nested");
     let kvorum = under_the_name_etcd(&dir);
     let data = dir.path().join("etcd");
     visit(&etcd, &dir, "old").await;
     visit(&kvorum, &dir, "new").await;
+
     for (from, to) in [
         ("member/kvorum", "kvorum"),
         ("member/etcd.old", "old"),

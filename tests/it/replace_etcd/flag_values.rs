@@ -58,6 +58,7 @@ fn check(step: usize) {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let dir = TestDir::new("flag-values");
     let kvorum = under_the_name_etcd(&dir);
 

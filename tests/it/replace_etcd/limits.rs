@@ -22,6 +22,7 @@ async fn twenty_thousand_concurrent_puts_are_all_served() {
         let rpc = rpc.clone();
         calls.spawn(async move { rpc.call(put(&number.to_string(), "value")).await.err() });
     }
+
     server.signal("CONT");
 
     let errors: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
@@ -46,6 +47,7 @@ async fn a_client_with_an_old_password_does_not_block_the_right_one() {
         ..Default::default()
     };
     rpc.call(user).await.expect("user add");
+
     let user = name.clone();
     let role = name.clone();
     rpc.call(pb::AuthUserGrantRoleRequest { user, role })
@@ -63,6 +65,7 @@ async fn a_client_with_an_old_password_does_not_block_the_right_one() {
         codes.push(login("old").await.expect_err("wrong").code());
         login("right").await.expect("not throttled");
     }
+
     assert!(codes.contains(&Code::ResourceExhausted), "{codes:?}");
     assert!(
         rpc.call(pb::AuthStatusRequest {})

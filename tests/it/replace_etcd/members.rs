@@ -47,6 +47,7 @@ fn start_three_with(etcd: &Path, dir: &TestDir, prepare: impl Fn(usize, &[&str])
     for member in &members {
         assert!(member.wait_ready_or_end(), "{}", member.log());
     }
+
     members
 }
 
@@ -55,6 +56,7 @@ async fn all_members_of_an_etcd_have_the_same_copy() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let first = TestDir::new("copy-of-one");
     let second = TestDir::new("copy-in-three");
     let source = start_etcd(&under_the_name_etcd(&first), &first, &[]);
@@ -63,6 +65,7 @@ async fn all_members_of_an_etcd_have_the_same_copy() {
         let changed = put(&format!("key{}", number % 100), &number.to_string());
         rpc.call(changed).await.expect("put");
     }
+
     let members = start_three(&etcd, &second);
     let from = source.url();
     let to = members[0].url();
@@ -76,6 +79,7 @@ async fn all_members_of_an_etcd_have_the_same_copy() {
         "--",
         "true",
     ]);
+
     let expected = content(&source).await;
     for member in &members {
         assert_eq!(content(member).await, expected);
@@ -119,6 +123,7 @@ async fn clients_do_not_move_while_a_member_of_the_copy_is_different_or_gone() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
+
     let first = TestDir::new("equal-one");
     let second = TestDir::new("differ-three");
     let (source, equal) = start_with_snapshot(&first, ["2", "3"]).await;
@@ -141,15 +146,18 @@ async fn clients_do_not_move_while_a_member_of_the_copy_is_different_or_gone() {
     let names = |member: &Server| errors.contains(&format!("({}) of the target", member.url()));
     assert!(names(&members[1]) || names(&members[2]), "{errors}");
     assert!(errors.contains("differ at revision 3"), "{errors}");
+
     rpc.call(put("x", "4")).await.expect("writes go on");
 
     members[2].kill();
     let left = Rpc::connect(&members[0].url()).await.expect("it is ready");
+
     // It may have been the leader.
     until_async(async || left.call(get("x")).await).await;
     let errors = fail_to_move(&source.url(), &members[0].url(), &command);
     let expected = format!("({}) of the target does not answer", members[2].url());
     assert!(errors.contains(&expected), "{errors}");
+
     rpc.call(put("x", "5")).await.expect("writes go on");
     assert!(!marker.exists(), "the command has run");
 }
@@ -159,17 +167,20 @@ async fn a_stopped_move_is_undone_though_the_member_that_refused_writes_is_gone(
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let first = TestDir::new("undo-three");
     let second = TestDir::new("undo-one");
     let members = start_three(&etcd, &first);
     let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
     let undone = second.path().join("undone");
+
     // It stops the program that has started it.
     let command = format!(
         "trap 'touch {}; exit 1' TERM; kill -KILL {}; kill -TERM $PPID; while :; do :; done",
         undone.display(),
         members[0].pid()
     );
+
     let source = members.each_ref().map(Server::url).join(",");
     let errors = fail_to_move(&source, &target.url(), &command);
     assert!(
@@ -177,6 +188,7 @@ async fn a_stopped_move_is_undone_though_the_member_that_refused_writes_is_gone(
         "{errors}"
     );
     assert!(undone.exists(), "{errors}");
+
     let rpc = Rpc::connect(&members[1].url()).await.expect("it is ready");
     rpc.call(put("x", "1")).await.expect("put");
 }
@@ -186,6 +198,7 @@ async fn three_members_that_etcds_own_tool_has_restored_start() {
     let (Some(etcdutl), dir) = (reference::etcdutl(), TestDir::new("restored-three")) else {
         return;
     };
+
     let (source, snapshot) = start_with_snapshot(&dir, ["1", "2"]).await;
 
     let program = dir.path().join("bin-etcd/etcd");

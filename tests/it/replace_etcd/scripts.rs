@@ -47,6 +47,7 @@ fn compare(name: &str) {
     ) else {
         return;
     };
+
     let kvorum = kvorum_bin();
 
     let (theirs, ours) = std::thread::scope(|scope| {

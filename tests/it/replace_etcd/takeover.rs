@@ -80,6 +80,7 @@ impl Cluster {
             until_async(async || rpc.call(get("started")).await).await;
             assert_eq!(content(member).await, content(&members[0]).await);
         }
+
         members
     }
 }
@@ -104,6 +105,7 @@ async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
                 }
                 count.fetch_add(1, Ordering::SeqCst);
             }
+
             acknowledged
         });
     }
@@ -122,6 +124,7 @@ async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
         // Only the leader accepts it.
         let _ = rpc.call(pb::MoveLeaderRequest { target_id }).await;
     }
+
     for member in &mut members[..2] {
         let wanted = count.load(Ordering::SeqCst) + 300;
         until_async(async || {
@@ -132,6 +135,7 @@ async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
         .await;
         member.kill();
     }
+
     members[2].kill();
 
     writers.join_all().await.concat()
@@ -152,6 +156,7 @@ async fn a_cluster_that_crashed_under_load_changes_its_program_twice_and_loses_n
     let Some(etcd) = reference::etcd() else {
         return;
     };
+
     let cluster = Cluster {
         dir: TestDir::new("takeover"),
         ports: free_ports(),
@@ -159,6 +164,7 @@ async fn a_cluster_that_crashed_under_load_changes_its_program_twice_and_loses_n
     let kvorum = under_the_name_etcd(&cluster.dir);
     let members = cluster.start(&etcd, &[]).await;
     mixed(&Rpc::connect(&members[0].url()).await.expect("it is ready")).await;
+
     let original_ids = ids(&members[0]).await;
     let mut acknowledged = crash(members, 0).await;
 
@@ -193,6 +199,7 @@ async fn a_member_that_changed_its_program_alone_returns_without_rolling_back_th
             let trial = cluster.spawn(&kvorum, 2);
             trial.wait_log(|line| line.contains("recovered the log"));
         }
+
         run(&["convert-to-etcd", "--data-dir", &cluster.data_dir(2)]);
         let rpc = Rpc::connect(&first.url()).await.expect("it is ready");
         until_async(async || rpc.call(put("meanwhile", "")).await).await;

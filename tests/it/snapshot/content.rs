@@ -37,12 +37,14 @@ pub(crate) async fn mixed(rpc: &Rpc) {
         let grant = pb::LeaseGrantRequest { id, ttl: 5000 };
         rpc.call(grant).await.expect("grant");
     }
+
     for byte in 0..=255u8 {
         let key = [byte, 0, 255, byte];
         rpc.call(put_bytes(&key, vec![byte; usize::from(byte) * 40]))
             .await
             .expect("put");
     }
+
     for byte in (0..=255u8).step_by(3) {
         let gone = pb::DeleteRangeRequest {
             key: vec![byte, 0, 255, byte].into(),
@@ -50,6 +52,7 @@ pub(crate) async fn mixed(rpc: &Rpc) {
         };
         rpc.call(gone).await.expect("delete");
     }
+
     let leased = pb::PutRequest {
         lease: 77,
         ..put("leased", "1")
@@ -70,6 +73,7 @@ pub(crate) async fn mixed(rpc: &Rpc) {
     rpc.call(put_bytes(b"large", vec![b'x'; 1_400_000]))
         .await
         .expect("put");
+
     let several = (0..100)
         .map(|n| op(put(&format!("several/{n}"), "1")))
         .collect();

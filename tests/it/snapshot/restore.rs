@@ -27,10 +27,12 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
     ) else {
         return;
     };
+
     let dir = TestDir::new(name);
     let member = ServerOptions::new(&dir).start();
     let kvorum = connect(&member).await;
     fill(&kvorum).await;
+
     let file = dir.path().join("saved.db");
     let data = dir.path().join("etcd");
     let path = |path: &Path| path.to_str().expect("UTF-8").to_owned();
@@ -44,6 +46,7 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
             &path(&file),
         ],
     );
+
     let status = run_tool(&etcdutl, &["snapshot", "status", &path(&file)]);
     run_tool(
         &etcdutl,
@@ -55,6 +58,7 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
             &path(&data),
         ],
     );
+
     let restored = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
     let etcd = connect(&restored).await;
 
@@ -63,11 +67,13 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
         everything(&etcd, 0).await == ours,
         "{name}: the pairs or their revisions differ"
     );
+
     let shown: Vec<&str> = status.trim().split(", ").collect();
     let file = std::fs::read(&file).expect("the snapshot can be read");
     let (summary, _) = read(&file);
     assert_eq!(shown[0], format!("{:x}", summary.hash), "{name}: {status}");
     assert_eq!(summary.revision, ours.0);
+
     let compacted = summary.tables.finished_compact.unwrap_or(0);
     for back in 0..30 {
         let at = ours.0 - back;
@@ -78,12 +84,14 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
                 "{name} at {at}"
             );
         }
+
         if at > compacted.max(1) && back % 10 == 3 {
             let ours = everything(&kvorum, at).await;
             let theirs = everything(&etcd, at).await;
             assert!(ours == theirs, "{name}: history differs at {at}");
         }
     }
+
     assert_eq!(leases(&etcd).await, leases(&kvorum).await, "{name}");
     // A store that can be read only would be half a store: etcd writes into these pages too.
     many(&etcd, 300, 700).await;
@@ -131,6 +139,7 @@ fn newest(items: &[SnapshotItem]) -> BTreeMap<Vec<u8>, KeyValue> {
             }
         }
     }
+
     alive
 }
 
@@ -139,20 +148,24 @@ async fn a_snapshot_of_a_real_etcd_is_read_as_that_etcd_shows_itself() {
     let (Some(tool), Some(etcd)) = (reference::etcdctl(), reference::etcd()) else {
         return;
     };
+
     let dir = TestDir::new("read-etcd");
     let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
     let rpc = connect(&server).await;
     mixed(&rpc).await;
     many(&rpc, 3000, 50).await;
+
     let path = dir.path().join("etcd.db");
     let path = path.to_str().expect("UTF-8");
     etcdctl(
         &tool,
         &["--endpoints", &server.address(), "snapshot", "save", path],
     );
+
     let (summary, items) = read(&std::fs::read(path).expect("the snapshot can be read"));
     let (revision, pairs) = everything(&rpc, 0).await;
     assert_eq!(summary.revision, revision);
+
     let alive: Vec<KeyValue> = newest(&items).into_values().collect();
     assert!(alive == pairs, "the pairs differ");
     let read_leases = items.iter().filter_map(|item| match item {
@@ -164,6 +177,7 @@ async fn a_snapshot_of_a_real_etcd_is_read_as_that_etcd_shows_itself() {
     assert_eq!(read_leases.collect::<Vec<_>>(), known);
     assert_eq!(summary.tables.members.len(), 1);
     assert_eq!(summary.tables.members[0].name, "default");
+
     assert_eq!(
         summary.tables.scheduled_compact,
         summary.tables.finished_compact
@@ -176,13 +190,16 @@ async fn kvorums_snapshot_is_read_as_kvorum_shows_itself() {
     let member = ServerOptions::new(&dir).start();
     let rpc = connect(&member).await;
     mixed(&rpc).await;
+
     let (summary, items) = read(&save(&rpc).await.expect("a snapshot"));
     let (revision, pairs) = everything(&rpc, 0).await;
     assert_eq!(summary.revision, revision);
+
     let alive: Vec<KeyValue> = newest(&items).into_values().collect();
     assert!(alive == pairs, "the pairs differ");
     let tables = &summary.tables;
     assert_eq!(tables.members.len(), 1);
+
     let voters = tables.conf_state.as_ref().map(|state| state.voters.clone());
     assert_eq!(voters, Some(vec![tables.members[0].id]));
     assert_eq!(tables.cluster_version.as_deref(), Some("3.6.0"));

@@ -31,6 +31,7 @@ async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
     let member = ServerOptions::new(&dir).start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     many(&rpc, 5000, 500).await;
+
     let done = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn({
         let rpc = rpc.clone();
@@ -46,6 +47,7 @@ async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
             count
         }
     });
+
     for round in 0..8 {
         let mark = format!("mark/{round}");
         let written = rpc
@@ -54,11 +56,13 @@ async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
             .expect("put")
             .header
             .expect("header");
+
         let (summary, items) = read(&save(&rpc).await.expect("a snapshot"));
         assert!(
             summary.revision >= written.revision,
             "an acknowledged write is missing"
         );
+
         let (left, right) = pair_in(&items);
         assert_eq!(left, right, "half a transaction");
         let marks = items.iter().filter(
@@ -66,6 +70,7 @@ async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
         );
         assert_eq!(marks.count(), round + 1);
     }
+
     done.store(true, Ordering::SeqCst);
     assert!(writer.await.expect("the writer ends") > 0);
 }
@@ -76,8 +81,10 @@ async fn clients_that_go_away_leave_nothing_behind() {
     let options = ServerOptions::new(&dir);
     let member = options.start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
+
     // More than the windows of a connection hold, so that the work stands still until the client reads.
     many(&rpc, 20_000, 1000).await;
+
     // More than there may be at once: each must give its place back.
     for _ in 0..12 {
         let other = Rpc::connect(&member.url()).await.expect("connects");
@@ -96,6 +103,7 @@ async fn clients_that_go_away_leave_nothing_behind() {
         };
         assert!(first.remaining_bytes > 10 << 20);
     }
+
     let names: Vec<_> = std::fs::read_dir(&options.data_dir)
         .expect("the data directory can be listed")
         .map(|entry| entry.expect("an entry").file_name())
@@ -106,6 +114,7 @@ async fn clients_that_go_away_leave_nothing_behind() {
             .all(|name| !name.to_string_lossy().ends_with(".spool")),
         "{names:?}"
     );
+
     loop {
         match save(&rpc).await {
             Ok(file) => break assert!(read(&file).0.records >= 20_000),
@@ -120,6 +129,7 @@ async fn more_snapshots_than_the_disk_should_bear_are_refused() {
     let member = ServerOptions::new(&dir).start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     many(&rpc, 20_000, 1000).await;
+
     let mut waiting = Vec::new();
     let mut begin = async |client: Rpc| {
         let mut stream = client.open::<pb::SnapshotRequest>();
@@ -130,6 +140,7 @@ async fn more_snapshots_than_the_disk_should_bear_are_refused() {
     for _ in 0..3 {
         begin(Rpc::connect(&member.url()).await.expect("connects")).await;
     }
+
     // One client leaves one for others.
     let own = "kvorum: 3 snapshots are being sent to this client already: wait for one to end";
     refused(save(&rpc).await.map(|_| ()), Code::ResourceExhausted, own);
@@ -139,9 +150,11 @@ async fn more_snapshots_than_the_disk_should_bear_are_refused() {
         Rpc::connect_from(from, to).await.expect("connects")
     };
     begin(somebody_else().await).await;
+
     let text = "kvorum: 4 snapshots are in progress already, and each needs space on the disk; wait for one to finish";
     let fifth = save(&somebody_else().await).await;
     refused(fifth.map(|_| ()), Code::ResourceExhausted, text);
+
     // Writes do not wait for those who do not read.
     rpc.call(put("meanwhile", "1")).await.expect("put");
 }

@@ -19,6 +19,7 @@ async fn history_older_than_the_period_goes_by_itself_and_newer_one_stays() {
     let old = rpc.call(put("k", "old")).await.expect("put").header;
     let old = old.expect("header").revision;
     let mut newest = old;
+
     // The clock decides, and it is only waited for.
     until_async(async || {
         let header = rpc.call(put("k", "new")).await.expect("put").header;
@@ -33,6 +34,7 @@ async fn history_older_than_the_period_goes_by_itself_and_newer_one_stays() {
         }
     })
     .await;
+
     let recent = pb::RangeRequest {
         revision: newest - 1,
         ..get("k")

@@ -79,6 +79,7 @@ async fn no_damage_of_the_state_file_ends_in_a_raw_panic() {
     let dir = TestDir::new("damaged-state");
     let mut options = ServerOptions::new(&dir);
     filled(&options).await;
+
     let sound = options.data_dir.clone();
     options.data_dir = dir.path().join("damaged");
     let mut refused = 0;
@@ -88,6 +89,7 @@ async fn no_damage_of_the_state_file_ends_in_a_raw_panic() {
         let mut bytes = fs::read(&file).expect("the state file");
         damage(&mut bytes, &mut dice);
         fs::write(&file, &bytes).expect("the state file");
+
         let (status, log) = options.start_and_stop();
         assert!(!log.contains("panic"), "start {number}: {log}");
         let told = log.contains("state.redb") && log.contains("restore this member");
@@ -100,6 +102,7 @@ async fn no_damage_of_the_state_file_ends_in_a_raw_panic() {
             _ => panic!("start {number} ended with {status}: {log}"),
         }
     }
+
     println!(
         "damaged state files: {refused} of {starts} refused in one line, the others not needed"
     );

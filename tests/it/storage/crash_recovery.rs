@@ -33,6 +33,7 @@ async fn no_acknowledged_write_is_lost_and_no_revision_issued_twice() {
     let mut ledger = AckHistory::default();
     let mut server = options.start();
     fill(&server, &mut ledger).await;
+
     let mut recoveries = Vec::new();
     for cycle in 0..cycles {
         let moment = Duration::from_micros(5_000 + random.below(400_000));
@@ -40,12 +41,14 @@ async fn no_acknowledged_write_is_lost_and_no_revision_issued_twice() {
         let started = Instant::now();
         server = options.start();
         recoveries.push(started.elapsed());
+
         let rpc = connect(&server).await;
         ledger
             .check(&rpc, outcome)
             .await
             .unwrap_or_else(|wrong| panic!("seed {seed}, cycle {cycle}: {wrong}"));
     }
+
     let rpc = connect(&server).await;
     ledger
         .check_from_the_start(&rpc)
@@ -61,6 +64,7 @@ fn report(cycles: u64, ledger: &AckHistory, mut recoveries: Vec<Duration>) {
         .copied()
         .unwrap_or_default();
     let slowest = recoveries.last().copied().unwrap_or_default();
+
     println!(
         "kill -9: {cycles} cycles, {} writes acknowledged, {} changes in the history, {FIRST_KEYS} keys and more; \
          from start to serving: median {} ms, slowest {} ms",

@@ -34,6 +34,7 @@ fn state_file(dir: &Path) -> PathBuf {
             }
         }
     }
+
     panic!("no state file under {}", dir.display());
 }
 
@@ -54,6 +55,7 @@ async fn fill_and_compact(rpc: &Rpc, total_mib: u64) {
             .await
             .expect("put");
     }
+
     let request = pb::CompactionRequest {
         revision: current(rpc).await,
         physical: true,
@@ -69,9 +71,11 @@ async fn a_compaction_makes_the_file_smaller_without_a_command() {
     let mut member = options.start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     fill_and_compact(&rpc, total_mib).await;
+
     let file = state_file(dir.path());
     let full = mib(&file);
     assert!(full * 10 > total_mib * 9, "{full} MiB of {total_mib}");
+
     let begun = Instant::now();
     let mut written = 0_u64;
     let mut slowest = Duration::ZERO;
@@ -90,12 +94,14 @@ async fn a_compaction_makes_the_file_smaller_without_a_command() {
         begun.elapsed()
     );
     member.wait_log(|log| log.contains("defragmented the state file"));
+
     // No stop: what is on disk must do.
     member.kill();
     let member = options.start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     let found = rpc.call(get("counter")).await.expect("get").kvs;
     assert_eq!(found[0].value, (written - 1).to_string().into_bytes());
+
     for key in 0..KEYS {
         let found = rpc.call(get(&format!("big/{key:02}"))).await.expect("get");
         let newest = (0..total_mib).rev().find(|n| n % KEYS == key);
@@ -112,6 +118,7 @@ async fn a_member_killed_while_the_file_is_copied_has_everything() {
     let mut member = options.start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     fill_and_compact(&rpc, 120).await;
+
     for kill in 0..kills {
         member.wait_log(|log| log.contains("defragmenting it"));
         // The moment of the kill, each time another one.
@@ -121,15 +128,18 @@ async fn a_member_killed_while_the_file_is_copied_has_everything() {
         rpc.call(put("kill", &text)).await.expect("put");
         member.kill();
         member = options.start();
+
         let rpc = Rpc::connect(&member.url()).await.expect("connects");
         let found = rpc.call(get("kill")).await.expect("get").kvs;
         assert_eq!(found[0].value, text.into_bytes());
+
         let files = fs::read_dir(state_file(dir.path()).parent().expect("a folder"));
         let names = files
             .expect("a folder")
             .map(|entry| entry.expect("entry").file_name());
         let names: Vec<String> = names.map(|n| n.to_string_lossy().into_owned()).collect();
         let incoming = names.iter().filter(|n| n.contains("incoming"));
+
         // A new copy may have begun already.
         assert!(incoming.count() <= 1, "{names:?}");
         let grown = mib(&state_file(dir.path()));
@@ -138,5 +148,6 @@ async fn a_member_killed_while_the_file_is_copied_has_everything() {
             break;
         }
     }
+
     assert!(member.terminate().success(), "{}", member.log());
 }

@@ -23,6 +23,7 @@ async fn no_reply_leaves_before_the_sync_that_covers_it() {
     let Some(program) = program_or_skip("strace") else {
         return;
     };
+
     let dir = TestDir::new("sync-trace");
     let trace = dir.path().join("trace");
     let mut options = ServerOptions::new(&dir);
@@ -41,6 +42,7 @@ async fn no_reply_leaves_before_the_sync_that_covers_it() {
     options.wrapper.push(program.display().to_string());
     options.wrapper.extend(words.map(str::to_owned));
     options.wrapper.push(trace.display().to_string());
+
     let mut server = options.start();
     let mut clients = Vec::new();
     for client in 0..CLIENTS {
@@ -55,9 +57,11 @@ async fn no_reply_leaves_before_the_sync_that_covers_it() {
             }
         }));
     }
+
     for client in clients {
         client.await.expect("a client does not panic");
     }
+
     server.terminate();
     let text = fs::read_to_string(&trace).expect("strace wrote its trace");
     let calls = strace::parse(&text);

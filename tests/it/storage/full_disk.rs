@@ -28,6 +28,7 @@ fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Server, PathBuf)> {
         skip("mount namespaces", "this user cannot mount a file system");
         return None;
     }
+
     let mount = dir.path().join("disk");
     fs::create_dir_all(&mount).expect("a directory");
     let script = format!(
@@ -35,6 +36,7 @@ fn start_on_small_disk(dir: &TestDir, size: &str) -> Option<(Server, PathBuf)> {
         mount.display()
     );
     let words = ["unshare", "-rm", "sh", "-c", &script, "sh"];
+
     let options = ServerOptions {
         data_dir: mount.join("member"),
         wrapper: words.map(str::to_owned).into(),
@@ -95,17 +97,20 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
     let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
+
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     for number in 0..100 {
         rpc.call(put(&format!("k/{number:06}"), &value()))
             .await
             .expect("there is room");
     }
+
     let lease = rpc
         .call(pb::LeaseGrantRequest { id: 7, ttl: 9999 })
         .await
         .expect("grant");
     let mut written = 100;
+
     for round in 0..3 {
         let filler = fill(&disk);
         let (next, status) = write_until_refused(&rpc, written).await;
@@ -115,6 +120,7 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
             "{}",
             member.log()
         );
+
         // What is there stays, and what makes room goes on.
         let all = pb::RangeRequest {
             range_end: b"k0".to_vec().into(),
@@ -123,6 +129,7 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
         };
         let found = rpc.call(all.clone()).await.expect("reads go on");
         assert_eq!(found.count, i64::try_from(next).expect("small") - round);
+
         let gone = rpc.call(delete(&format!("k/{round:06}"))).await;
         let header = gone.expect("deletes go on").header.expect("header");
         let later = pb::CompactionRequest {
@@ -134,6 +141,7 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
             let revoke = pb::LeaseRevokeRequest { id: lease.id };
             rpc.call(revoke).await.expect("leases are revoked");
         }
+
         let alarms = rpc.call(pb::AlarmRequest::default()).await.expect("alarms");
         assert_eq!(alarms.alarms, [], "a full disk is no alarm");
 
@@ -145,12 +153,14 @@ async fn a_full_disk_refuses_puts_until_there_is_room_without_a_restart() {
         })
         .await;
         written += 1;
+
         let found = rpc.call(all).await.expect("reads go on");
         assert_eq!(
             found.count,
             i64::try_from(written).expect("small") - round - 1
         );
     }
+
     let last = rpc.call(get(&format!("k/{:06}", written - 1))).await;
     assert_eq!(last.expect("range").kvs[0].value.len(), VALUE_BYTES);
 }
@@ -176,6 +186,7 @@ async fn a_tiny_disk_can_be_filled_again_and_again() {
     let Some((member, _disk)) = start_on_small_disk(&dir, "64m") else {
         return;
     };
+
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     for _ in 0..4 {
         for number in 0..10 {
@@ -193,6 +204,7 @@ async fn a_member_survives_a_disk_that_fills_during_flushes() {
     let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
+
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     let state = disk.join("member/state.redb");
     let blocks = || state.metadata().expect("the state file").blocks();
@@ -203,8 +215,10 @@ async fn a_member_survives_a_disk_that_fills_during_flushes() {
             let request = large_put(&format!("k/{round}/{number}"));
             until_async(async || rpc.call(request.clone()).await).await;
         }
+
         let before = blocks();
         let filler = fill(&disk);
+
         // Enough to start a flush, and little enough to be taken again before its end.
         give_back(&filler, 40 << 20);
         let mut file = File::options()
@@ -218,11 +232,13 @@ async fn a_member_survives_a_disk_that_fills_during_flushes() {
         let refused =
             until_async(async || rpc.call(put("probe", "v")).await.err().ok_or("accepted")).await;
         assert_eq!(refused.message(), NO_SPACE, "{}", member.log());
+
         let found = rpc.call(get("k/0/0")).await.expect("reads continue");
         assert_eq!(found.count, 1);
         drop(file);
         std::fs::remove_file(filler).expect("the filler is removed");
     }
+
     until_async(async || rpc.call(put("last", "v")).await).await;
 }
 
@@ -233,15 +249,18 @@ async fn the_state_file_gives_its_free_space_to_a_full_disk() {
     let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
+
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     for number in 0..100 {
         let request = large_put(&format!("k/first/{number}"));
         rpc.call(request).await.expect("there is room");
     }
+
     rpc.call(compact(101)).await.expect("all is flushed");
     // Written last, so that the file cannot simply be cut off.
     rpc.call(large_put("kept")).await.expect("there is room");
     rpc.call(compact(102)).await.expect("all is flushed");
+
     let filler = fill(&disk);
     member.wait_log(|line| line.contains("the state is not flushed"));
     give_back(&filler, 28 << 20);
@@ -263,6 +282,7 @@ async fn fill_and_empty(rpc: &Rpc) -> usize {
         Err("every write is taken")
     });
     assert_eq!(refused.await.message(), NO_SPACE);
+
     let all = pb::DeleteRangeRequest {
         range_end: b"k0".to_vec().into(),
         ..delete("k/")
@@ -281,16 +301,19 @@ async fn a_compaction_that_waited_for_space_survives_a_crash() {
     let Some((member, disk)) = start_on_small_disk(&dir, DISK_BYTES) else {
         return;
     };
+
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     for key in ["a", "b"] {
         rpc.call(put(key, "v")).await.expect("there is room");
     }
+
     rpc.call(compact(2)).await.expect("both keys are flushed");
     let filler = fill(&disk);
     member.wait_log(|line| line.contains("the state is not flushed"));
     for key in ["a", "b"] {
         rpc.call(delete(key)).await.expect("deletes go on");
     }
+
     let free_some_space = async {
         let waits = || member.log().contains("a compaction waits for disk space");
         until_async(async || waits().then_some(()).ok_or("no such line")).await;
@@ -307,6 +330,7 @@ async fn a_compaction_that_waited_for_space_survives_a_crash() {
     copy.arg("-aT")
         .args([&disk.join("member"), &options.data_dir]);
     assert!(copy.status().expect("cp runs").success());
+
     let restarted = options.start();
     let rpc = Rpc::connect(&restarted.url()).await.expect("connects");
     let found = rpc.call(get("a")).await.expect("range");

@@ -53,6 +53,7 @@ async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
                 [pb::AlarmType::Nospace as i32],
                 "{side:?}"
             );
+
             let status = rpc.call(pb::StatusRequest {}).await.expect("status");
             assert!(
                 status.errors.iter().any(|text| text.contains("NOSPACE")),
@@ -65,6 +66,7 @@ async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
                 Code::ResourceExhausted,
                 NO_SPACE,
             );
+
             let writes = txn(vec![op(put("a", ""))]);
             refused(rpc.call(writes).await, Code::ResourceExhausted, NO_SPACE);
             let grant = pb::LeaseGrantRequest { ttl: 60, id: 0 };
@@ -72,6 +74,7 @@ async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
             rpc.call(txn(vec![op(get("k"))]))
                 .await
                 .expect("reads continue");
+
             let deleted = rpc.call(delete("k")).await.expect("deletes go on");
             let revision = deleted.header.expect("header").revision;
 
@@ -92,6 +95,7 @@ async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
                 alarm(rpc, Deactivate).await,
                 [pb::AlarmType::Nospace as i32]
             );
+
             rpc.call(put("a", "v")).await.expect("there is room again");
             assert_eq!(alarm(rpc, Get).await, [] as [i32; 0]);
         },

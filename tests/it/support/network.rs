@@ -30,6 +30,7 @@ impl Network {
     /// Returns `None`, after reporting a skip, where namespaces cannot be created.
     pub(crate) fn new() -> Option<Self> {
         static CREATED: AtomicU32 = AtomicU32::new(0);
+
         program_or_skip("ip")?;
         let tag = format!(
             "kv{}-{}",
@@ -59,6 +60,7 @@ impl Network {
             skip("network namespaces", "this user cannot create them");
             return None;
         }
+
         Some(network)
     }
 

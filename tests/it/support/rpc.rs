@@ -104,6 +104,7 @@ impl Rpc {
             stream.set_nodelay(true)?;
             Ok::<_, io::Error>(TokioIo::new(stream))
         });
+
         let endpoint = Endpoint::from_static("http://127.0.0.1");
         Ok(Self {
             channel: endpoint.connect_with_connector(connector).await?,
@@ -123,6 +124,7 @@ impl Rpc {
                 Ok::<_, io::Error>(TokioIo::new(tls.connect(name, socket).await?))
             }
         });
+
         let endpoint = Endpoint::from_static("http://127.0.0.1").tcp_nodelay(true);
         Ok(Self {
             channel: endpoint.connect_with_connector(connector).await?,
@@ -154,6 +156,7 @@ impl Rpc {
         grpc.ready()
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
+
         let mut request = Request::new(message);
         *request.metadata_mut() = metadata;
         let path = PathAndQuery::try_from(method.path()).expect("a path");
@@ -197,6 +200,7 @@ impl Rpc {
     pub(crate) fn open_with<Q: Call>(&self, metadata: MetadataMap) -> Duplex<Q> {
         let mut grpc = self.grpc();
         let (requests, waiting) = mpsc::channel(1024);
+
         // A server may send its headers with the first answer only, which needs a request first.
         let opening = tokio::spawn(async move {
             grpc.ready()
@@ -208,6 +212,7 @@ impl Rpc {
             let answers = grpc.streaming(request, path, Wire::new()).await?;
             Ok(answers.into_inner())
         });
+
         Duplex {
             requests,
             answers: Answers::Opening(opening),
@@ -253,6 +258,7 @@ impl<Q: Call> Duplex<Q> {
                 .map_err(|error| Status::internal(error.to_string()))?;
             self.answers = Answers::Open(Box::new(opened?));
         }
+
         let Answers::Open(answers) = &mut self.answers else {
             unreachable!("opened above")
         };

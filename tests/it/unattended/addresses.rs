@@ -40,6 +40,7 @@ fn a_member_follows_its_address_across_a_restart_and_while_it_runs() {
     let Some(mut site) = Site::new("new-address") else {
         return;
     };
+
     // Host 2 chooses its address, and host 3 is given one.
     site.create_cluster(3, |host| (host != 2).then(|| address(host)));
 
@@ -66,6 +67,7 @@ fn members_that_exchange_their_addresses_find_each_other() {
     for host in MEMBERS {
         site.network.set_address(host, &address(host % 3 + 1));
     }
+
     site.start(&MEMBERS);
 
     wait_settled(&site, ["10.77.0.2", "10.77.0.3", "10.77.0.1"]);
@@ -96,6 +98,7 @@ fn one_command_reunites_a_cluster_in_another_subnet() {
     let Some(mut site) = Site::with_members("subnet", 3) else {
         return;
     };
+
     site.power_off(&MEMBERS);
     let [first, second, third] = move_all(&site);
     site.start(&MEMBERS);
@@ -114,6 +117,7 @@ fn one_command_reunites_a_cluster_in_another_subnet() {
     };
     let error = relocate("10.88.0.99").expect_err("a typing error");
     assert!(error.contains("failed to reach member m3"), "{error}");
+
     relocate(&third).expect("succeeds");
 
     wait_settled(&site, [&first, &second, &third]);
@@ -137,6 +141,7 @@ fn a_copy_of_a_running_member_does_not_take_its_place() {
     let Some(mut site) = Site::with_members("copy", 3) else {
         return;
     };
+
     site.power_off(&[3]);
     let copied = Command::new("cp")
         .arg("-a")
@@ -155,6 +160,7 @@ fn a_copy_of_a_running_member_does_not_take_its_place() {
             line.contains("another process is connected") && line.contains("10.77.0.4")
         });
     }
+
     wait_settled(&site, ["10.77.0.1", "10.77.0.2", "10.77.0.3"]);
 }
 
@@ -163,6 +169,7 @@ fn members_serve_ipv4_and_ipv6() {
     let Some(mut site) = Site::new("dual-stack") else {
         return;
     };
+
     for host in [1, 2, CLIENT] {
         site.network
             .configure(host, &format!("addr add fd77::{host}/64 dev eth0 nodad"));

@@ -32,6 +32,7 @@ fn set_targets(site: &Site, others: &[Server]) {
             .expect("a URL")
             .replace("http://", "")
     };
+
     let members = MEMBERS.map(|host| format!("{}:2381", address(host)));
     let all = members.into_iter().chain(others.iter().map(url));
     let targets = json!([{"targets": all.collect::<Vec<_>>()}]);
@@ -48,6 +49,7 @@ fn query(site: &Site, expression: &str, label: &str) -> Result<BTreeSet<String>,
         "http://127.0.0.1:9090/api/v1/query",
         "--data-urlencode",
     ]);
+
     let response = succeeded(
         &curl
             .arg(format!("query={expression}"))
@@ -83,6 +85,7 @@ fn no_rule_matches_a_healthy_cluster_and_each_matches_a_broken_one() {
     let Some(mut site) = tools.and_then(|_| Site::new("alerts")) else {
         return;
     };
+
     fs::create_dir(site.path("backups")).expect("creates");
     site.flags = vec![
         "--listen-metrics-urls=http://0.0.0.0:2381".to_owned(),
@@ -94,6 +97,7 @@ fn no_rule_matches_a_healthy_cluster_and_each_matches_a_broken_one() {
     site.wait_serving(&MEMBERS);
     site.servers[&1].wait_log(|line| line.contains("proven to be restorable"));
     set_targets(&site, &[]);
+
     let _prometheus = start_prometheus(&site);
 
     site.until(|| {
@@ -106,6 +110,7 @@ fn no_rule_matches_a_healthy_cluster_and_each_matches_a_broken_one() {
             .then_some(())
             .ok_or(format!("{scraped:?}"))
     });
+
     // The disk of a loaded test host may be slow indeed.
     let active = query(&site, r#"ALERTS{alertname!="KvorumSlowDisk"}"#, "alertname");
     assert_eq!(active, Ok(BTreeSet::new()));
@@ -126,6 +131,7 @@ fn no_rule_matches_a_healthy_cluster_and_each_matches_a_broken_one() {
             ],
         );
     }
+
     site.set_clocks(&[3], DAY_S);
     let wait_for = |site: &Site, expected: &BTreeSet<String>| {
         site.until(|| {
@@ -148,6 +154,7 @@ fn no_rule_matches_a_healthy_cluster_and_each_matches_a_broken_one() {
         exec strace -D -f -o /dev/null --seccomp-bpf -e trace=$calls -e inject=$calls:delay_exit=150ms "$@""#;
     let three_days_ago = r#"export FAKETIME=-3d FAKETIME_DONT_FAKE_MONOTONIC=1
         exec env 'LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1' "$@""#;
+
     let broken = [
         start_broken(&site, &dirs[0], small_disk, &[]),
         start_broken(&site, &dirs[1], slow_disk, &[]),

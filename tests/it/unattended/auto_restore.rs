@@ -26,6 +26,7 @@ fn stop_after_backup(site: &mut Site) {
             .then_some(())
             .ok_or(folder)
     });
+
     assert!(
         site.servers
             .get_mut(&1)
@@ -40,6 +41,7 @@ fn a_member_without_its_state_store_does_not_serve_the_rest() {
     let Some(mut site) = Site::with_members("no-state", 1) else {
         return;
     };
+
     site.power_off(&[1]);
     fs::remove_file(site.data_dir(1).join("state.redb")).expect("exists");
 
@@ -54,11 +56,13 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
     let Some(mut site) = Site::new("auto-restore") else {
         return;
     };
+
     let target = site.path("backups");
     let data_dir = site.data_dir(1);
     fs::create_dir(&target).expect("creates");
     site.flags = vec![format!("--backup-to={}", target.display())];
     site.create_cluster(1, |_| Some("auto".into()));
+
     let exit_code = |site: &mut Site, flags| {
         site.start_with(1, flags);
         site.servers
@@ -79,6 +83,7 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
         // While the backups are unavailable, it fails in a way that systemd retries.
         fs::rename(&target, site.path("unmounted")).expect("renames");
         assert_eq!(exit_code(&mut site, &["--auto-restore=true"]), Some(1));
+
         fs::rename(site.path("unmounted"), &target).expect("renames");
 
         site.start_with(1, &["--auto-restore=true"]);
@@ -87,6 +92,7 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
             site.eventually(1, &["get", "k"])
                 .contains(&format!("round {round}"))
         );
+
         site.wait_serving(&[1]);
         let found = site.must(1, &["get", "k", "--write-out=json"]);
         let found: serde_json::Value = serde_json::from_str(&found).expect("JSON");
@@ -94,6 +100,7 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
             found["header"]["revision"].as_i64() > Some(round * 1_000_000_000),
             "{found}"
         );
+
         let kept = fs::read(data_dir.join("damaged").join(file)).expect("kept");
         assert!(kept[4096.min(intact_bytes)..] == corrupted[4096.min(intact_bytes)..]);
 
@@ -101,6 +108,7 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
             status.contains("Restored from backup")
         });
         fs::remove_file(data_dir.join("restore-report")).expect("exists");
+
         site.until(|| {
             let status = text(&site.kvorum(1, &["status"]));
             (!status.contains("Restored")).then_some(()).ok_or(status)

@@ -16,6 +16,7 @@ fn expired_certificates_are_renewed_after_a_downtime_unless_revoked() {
     let Some(mut site) = Site::with_members("renewal", 1) else {
         return;
     };
+
     site.issue("owned", &["--managed", "--owner=65534"]);
     site.issue("revoked", &[]);
     site.issue("guest", &["--no-renewal"]);
@@ -41,6 +42,7 @@ fn expired_certificates_are_renewed_after_a_downtime_unless_revoked() {
             &out_dir(&site, "remote"),
         ],
     );
+
     let renew = |site: &Site, user| {
         succeeded(&site.kvorum(CLIENT, &["cert", "renew", &out_dir(site, user)]))
     };
@@ -62,6 +64,7 @@ fn expired_certificates_are_renewed_after_a_downtime_unless_revoked() {
     renew(&site, "remote").expect("within the grace period");
     site.put("remote", &address(1)).expect("renewed");
     fs::copy(site.path("remote/endpoints"), site.path("guest/endpoints")).expect("copies");
+
     for (user, reason) in [("revoked", "revoked"), ("guest", "without the right")] {
         let error = renew(&site, user).expect_err(user);
         assert!(error.contains(reason), "{error}");
@@ -73,6 +76,7 @@ fn a_revocation_covers_what_an_administrator_has_renewed() {
     let Some(site) = Site::with_members("replaced", 1) else {
         return;
     };
+
     site.issue("own", &[]);
     let out_dir = |user| format!("--out-dir={}", site.path(user).display());
     fs::create_dir(site.path("copy")).expect("creates");
@@ -88,6 +92,7 @@ fn a_revocation_covers_what_an_administrator_has_renewed() {
     let endpoints = format!("--endpoints=https://{}:2379", address(1));
     let renewal = site.kvorum(CLIENT, &["cert", "renew", &out_dir("copy"), &endpoints]);
     assert!(succeeded(&renewal).is_err_and(|error| error.contains("replaced")));
+
     site.put("copy", &address(1))
         .expect("valid until it expires");
 
@@ -102,6 +107,7 @@ fn the_status_names_certificates_in_use_that_expire_soon() {
     let Some(site) = Site::with_members("expiring", 1) else {
         return;
     };
+
     site.issue("used", &[]);
     site.issue("unused", &[]);
 
@@ -121,6 +127,7 @@ fn local_commands_work_without_a_quorum() {
     let Some(mut site) = Site::with_members("no-quorum", 2) else {
         return;
     };
+
     site.must(1, &["put", "k", "value"]);
     site.power_off(&[2]);
     site.wait_output(1, &["status"], |status| status.starts_with("No quorum"));
@@ -132,6 +139,7 @@ fn local_commands_work_without_a_quorum() {
     assert!(site.must(1, &["member", "list"]).contains("m2"));
     assert!(site.must(1, &["cert", "list"]).contains("app"));
     assert!(site.must(1, &["ca", "status"]).contains("trust domain"));
+
     site.must(1, &["token", "list"]);
     site.must(
         1,
@@ -144,6 +152,7 @@ fn an_expired_server_certificate_fails_readiness_but_no_local_command() {
     let Some(mut site) = Site::new("expired-server") else {
         return;
     };
+
     let ca = KnownCa::made_at(now());
     let subject = CertificateSubject::Console {
         names: vec!["127.0.0.1".into()],
@@ -170,6 +179,7 @@ fn an_expired_server_certificate_fails_readiness_but_no_local_command() {
     });
     site.must(1, &["put", "k", "value"]);
     assert!(site.must(1, &["get", "k"]).contains("value"));
+
     let mut probe = site.on(1, "curl");
     let probe = probe.args([
         "-s",

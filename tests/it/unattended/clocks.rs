@@ -24,6 +24,7 @@ fn a_cluster_serves_after_70_and_400_days_without_power() {
     let Some(mut site) = Site::with_members("shelf", 3) else {
         return;
     };
+
     site.issue("thief", &["--ttl=3000d"]);
     site.until(|| site.put("thief", &address(1)));
     site.must(1, &["cert", "revoke", "--user=thief"]);
@@ -45,6 +46,7 @@ fn a_removed_member_stays_out_at_every_date() {
     let Some(mut site) = Site::with_members("removed-shelf", 3) else {
         return;
     };
+
     let list = site.must(1, &["member", "list"]);
     let id = list
         .lines()
@@ -57,6 +59,7 @@ fn a_removed_member_stays_out_at_every_date() {
     site.set_clocks(&ALL, 800 * DAY_S);
     site.start(&[1, 2]);
     site.wait_serving(&[1, 2]);
+
     let admin_certificate = site.data_dir(3).join("pki/admin.crt");
     let revoked = std::fs::read(&admin_certificate).expect("exists");
     site.start(&[3]);
@@ -78,11 +81,13 @@ fn one_start_in_the_future_locks_no_one_out_and_deletes_no_backup() {
     let Some(mut site) = Site::new("future") else {
         return;
     };
+
     let target = site.path("backups");
     fs::create_dir(&target).expect("creates");
     site.flags = vec![format!("--backup-to={}", target.display())];
     site.create_cluster(1, |_| Some("auto".into()));
     site.issue("held", &[]);
+
     let wait_verified = |site: &Site, count| {
         site.until(|| {
             let files = files_below(&target);
@@ -104,6 +109,7 @@ fn one_start_in_the_future_locks_no_one_out_and_deletes_no_backup() {
                 .terminate()
                 .success()
         );
+
         let before = files_below(&target);
         site.set_clocks(&[1], days * DAY_S);
         site.start(&[1]);
@@ -133,6 +139,7 @@ fn a_leader_whose_clock_was_a_year_ahead_leaves_no_trace() {
     let Some(mut site) = Site::with_members("leader-ahead", 3) else {
         return;
     };
+
     let status = site.must(1, &["status"]).to_lowercase();
     let leads = |host: &usize| {
         status
@@ -160,6 +167,7 @@ fn a_cluster_that_was_created_in_1970_works_before_and_after_ntp() {
     let Some(mut site) = Site::new("created-1970") else {
         return;
     };
+
     site.set_clocks(&MEMBERS, in_1970());
     site.create_cluster(2, |_| Some("auto".into()));
     wait_status(&site, 1, "No member's clock is set");

@@ -64,6 +64,7 @@ impl Site {
                 let line = self.eventually(1, &["token", "create"]);
                 self.must(host, &[&["join", token_of(&line)], &flags[..]].concat());
             }
+
             self.start_with(host, &flags);
             self.wait_output(1, &["member", "list"], |list| {
                 list.matches(", false").count() == host

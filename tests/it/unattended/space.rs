@@ -34,6 +34,7 @@ async fn overwrites_of_twenty_times_the_quota_never_fail() {
             }
         });
     }
+
     writers.join_all().await;
 
     let status = rpc.call(pb::StatusRequest {}).await.expect("status");
@@ -42,6 +43,7 @@ async fn overwrites_of_twenty_times_the_quota_never_fail() {
         status.db_size as usize <= QUOTA_BYTES + WRITERS * 2 * VALUE_BYTES,
         "{status:?}"
     );
+
     let recent = pb::RangeRequest {
         revision: status.header.expect("a header").revision - 20,
         ..get("k0")
@@ -67,6 +69,7 @@ async fn deleting_keys_is_enough_to_clear_the_alarm() {
         );
     };
     assert_eq!(rejection.code(), Code::ResourceExhausted);
+
     rpc.call(put("small", ""))
         .await
         .expect_err("the alarm is raised");

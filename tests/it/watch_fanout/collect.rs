@@ -39,6 +39,7 @@ pub(super) async fn run(
             }
         }
     }
+
     let last = end.map_or(0, |(_, last)| last);
     progress(&mut stream, &mut collected, last).await?;
     Ok(collected)
@@ -86,10 +87,12 @@ fn take(collected: &mut Collected, answer: pb::WatchResponse) -> Result<usize, S
     if answer.canceled {
         return Err(format!("canceled: {answer:?}"));
     }
+
     let count = answer.events.len();
     if count == 0 {
         return Ok(0);
     }
+
     let seen = collected.get_mut(&answer.watch_id).ok_or_else(|| {
         format!(
             "events for watcher {}, which is not on this stream",
@@ -100,6 +103,7 @@ fn take(collected: &mut Collected, answer: pb::WatchResponse) -> Result<usize, S
     for event in answer.events {
         seen.push(read(event)?);
     }
+
     let first = seen[seen.len() - count].revision;
     if first <= before {
         let id = answer.watch_id;
@@ -107,6 +111,7 @@ fn take(collected: &mut Collected, answer: pb::WatchResponse) -> Result<usize, S
             "watcher {id}: revision {first} comes in an answer after revision {before}"
         ));
     }
+
     Ok(count)
 }
 
@@ -117,6 +122,7 @@ fn read(event: mvccpb::Event) -> Result<Seen, String> {
         Some(previous) => Some((previous.mod_revision, name(&previous.value)?)),
         None => None,
     };
+
     Ok(Seen {
         revision: kv.mod_revision,
         key: key_number(&kv.key)

@@ -65,6 +65,7 @@ impl Watcher {
             _ => None,
         };
         let without = if index < 100 { without } else { None };
+
         Self {
             watched,
             previous: index % 2 == 1,
@@ -130,6 +131,7 @@ impl History {
                 });
             }
         }
+
         Ok(Self(history))
     }
 
@@ -168,6 +170,7 @@ pub(super) fn difference(seen: &[Seen], expected: &[Seen]) -> Option<String> {
     if same == seen.len() && same == expected.len() {
         return None;
     }
+
     Some(format!(
         "{} events, {} expected; after {same}: {:?}, expected {:?}",
         seen.len(),
@@ -212,6 +215,7 @@ mod tests {
         let all = history().seen_by(&watcher(Watched::Everything, true, None));
         let before: Vec<_> = all.iter().map(|seen| seen.previous).collect();
         assert_eq!(before, [None, Some((2, 1)), Some((3, 2)), None]);
+
         let key = history().seen_by(&watcher(Watched::Key(5), false, Some(FilterType::Nodelete)));
         assert_eq!(key.len(), 2);
         assert!(key.iter().all(|seen| seen.previous.is_none()));

@@ -30,12 +30,14 @@ pub(super) async fn load(rpc: Rpc, duration: Duration) -> Result<Acknowledged, S
                 .map_err(|error| Status::internal(error.to_string()))??,
         );
     }
+
     Ok(all)
 }
 
 async fn write(rpc: Rpc, number: u64, until: Instant) -> Result<Acknowledged, Status> {
     let mut random = Seed::new(7).split(number);
     let mut acknowledged = Acknowledged::new();
+
     // Every writer has its place in the second; who is late catches up.
     let mut pace =
         tokio::time::interval(Duration::from_micros(1_000_000 * WRITERS / PUTS_PER_SECOND));
@@ -49,6 +51,7 @@ async fn write(rpc: Rpc, number: u64, until: Instant) -> Result<Acknowledged, St
             acknowledged.push((revision, changes));
         }
     }
+
     Ok(acknowledged)
 }
 
@@ -66,6 +69,7 @@ fn draw(random: &mut Seed, name: u64) -> Vec<Change> {
             });
         }
     }
+
     changes
 }
 

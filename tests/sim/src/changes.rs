@@ -50,6 +50,7 @@ impl Simulation {
         else {
             return Vec::new();
         };
+
         if voters {
             return running
                 .replica
@@ -59,6 +60,7 @@ impl Simulation {
                 .map(|v| v.0)
                 .collect();
         }
+
         running
             .replica
             .state_machine()
@@ -88,6 +90,7 @@ impl Simulation {
         if up.is_empty() {
             return;
         }
+
         let contact = self.dice.pick(&up);
         let voters = self.voters();
         let learners: Vec<u64> = self
@@ -95,6 +98,7 @@ impl Simulation {
             .into_iter()
             .filter(|id| !voters.contains(id))
             .collect();
+
         let leader = self.leader();
         let what = match fault {
             Fault::Transfer => match leader {
@@ -125,6 +129,7 @@ impl Simulation {
             _ => return,
         };
         self.figures.changes += 1;
+
         let change = MemberChange {
             request_id: 0,
             ops: what,
@@ -167,6 +172,7 @@ impl Simulation {
         if !learners.is_empty() && self.dice.one_in(2) {
             return Some(self.dice.pick(learners));
         }
+
         (voters.len() > 1).then(|| self.dice.pick(voters))
     }
 }

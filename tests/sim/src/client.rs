@@ -113,19 +113,23 @@ impl Simulation {
         if self.clients[client].call.is_some() || (done && !self.healing) || self.quiet {
             return Ok(());
         }
+
         let unnoticed = self.plan.unnoticed;
         let running = self.members.values().filter(|m| m.running.is_some());
         let seen = running.filter(|m| unnoticed || !m.paused);
         let mut up: Vec<u64> = seen.map(|m| m.id).collect();
+
         // A removed member that waits for the others answers nobody; clients find that out, and go elsewhere.
         if self.healing || !self.dice.one_in(8) {
             let listed = self.listed(false);
             up.retain(|id| listed.contains(id));
         }
+
         if up.is_empty() {
             self.queue.after(20_000, Event::Client(client));
             return Ok(());
         }
+
         let what = if self.healing {
             self.probe()
         } else {
@@ -158,6 +162,7 @@ impl Simulation {
         if let Some(client) = self.clients.get_mut(client) {
             client.call = Some(call);
         }
+
         let made = &self.calls.made[call];
         let now = self.queue.now_us();
         self.story.line(now, format!("client {client}"), || {
@@ -166,6 +171,7 @@ impl Simulation {
                 crate::report::brief(&made.what)
             )
         });
+
         let life = self.members.get(&member).map_or(0, |m| m.life);
         let way = within(&mut self.dice, (20, 500));
         self.queue.after(way, Event::Request(call, member, life));
@@ -188,6 +194,7 @@ impl Simulation {
             let read = range_now(&running.store.0.borrow(), range);
             return self.read_done(member, call, read);
         }
+
         running.requests += 1;
         let id = request_id(running.boot, 0, running.requests);
         running.waiters.insert(id, call);
@@ -208,6 +215,7 @@ impl Simulation {
                 return self.failed(member, &e.to_string());
             }
         };
+
         let way = within(&mut self.dice, (20, 500));
         self.queue.after(way, Event::Reply(call, outcome));
         Ok(())
@@ -236,6 +244,7 @@ impl Simulation {
                 let Some((running, _)) = self.running(member, self.now_us()) else {
                     return Outcome::Unknown;
                 };
+
                 match confirmed_read(&running.store.0.borrow(), &what) {
                     Ok(reply) => Outcome::Keys(reply),
                     Err(ReadError::Rejected(e)) => Outcome::Declined(e),
@@ -253,6 +262,7 @@ impl Simulation {
         if made.outcome.is_some() {
             return Ok(());
         }
+
         made.returned_us = now_us;
         made.outcome = Some(outcome.clone());
         let client = made.client;
@@ -286,6 +296,7 @@ impl Simulation {
             self.figures.count(&Outcome::Unknown);
             self.goes_on(client, call, true);
         }
+
         Ok(())
     }
 
@@ -294,6 +305,7 @@ impl Simulation {
         if elsewhere {
             think += 10_000;
         }
+
         let Some(client) = self
             .clients
             .get_mut(client)
@@ -301,10 +313,12 @@ impl Simulation {
         else {
             return;
         };
+
         client.call = None;
         if elsewhere {
             client.member = 0;
         }
+
         let id = client.id;
         self.queue.after(think, Event::Client(id));
     }
@@ -362,6 +376,7 @@ impl Simulation {
             let behind = self.dice.up_to(60);
             return ClientOp::Compact((self.clients[client].revision - behind).max(1));
         }
+
         match self.dice.below(100) {
             0..30 => ClientOp::Keys(Request::Put(self.put(client))),
             30..52 => ClientOp::Keys(Request::Range(self.range(client))),
@@ -378,6 +393,7 @@ impl Simulation {
         } else {
             0
         };
+
         // Keys that end with a lease are keys of their own.
         let key = if lease == 0 {
             self.key()
@@ -399,6 +415,7 @@ impl Simulation {
             serializable: self.dice.one_in(5),
             ..Default::default()
         };
+
         match self.dice.below(10) {
             0 | 1 => {
                 range.key = "k".into();
@@ -412,6 +429,7 @@ impl Simulation {
             }
             _ => {}
         }
+
         range
     }
 
@@ -439,6 +457,7 @@ impl Simulation {
             };
             return ClientOp::Grant(pb::LeaseGrantRequest { id, ttl });
         }
+
         // The owner of a lease may renew it after another client has revoked it.
         let other = &self.clients[self.dice.index(self.clients.len())].leases;
         let is_foreign = !other.is_empty() && self.dice.one_in(4);
@@ -467,6 +486,7 @@ impl Simulation {
         if self.dice.one_in(3) {
             leases.push(oldest);
         }
+
         ClientOp::KeepAlive(oldest)
     }
 
@@ -480,6 +500,7 @@ impl Simulation {
                 ..Default::default()
             }))
         };
+
         let get = op(pb::request_op::Request::RequestRange(pb::RangeRequest {
             key: key.clone(),
             ..Default::default()
@@ -490,6 +511,7 @@ impl Simulation {
                 ..Default::default()
             },
         ));
+
         let mut txn = pb::TxnRequest::default();
         match self.dice.below(5) {
             0 | 1 => {
@@ -523,6 +545,7 @@ impl Simulation {
             }
             _ => txn.success.push(get),
         }
+
         txn
     }
 }

@@ -283,10 +283,12 @@ impl SimConfig {
             _ => all.to_vec(),
         };
         let calm = profile == Profile::Calm;
+
         let members = match profile {
             Profile::Swarm => dice.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
             _ => dice.pick(&[3, 3, 3, 5]),
         };
+
         Self {
             order,
             members,

@@ -24,10 +24,12 @@ impl Simulation {
         if self.healing {
             return Ok(());
         }
+
         let mean = self.plan.fault_every_us;
         let pause = within(&mut self.dice, (mean / 4, mean * 2));
         self.queue.after(pause, Event::Fault);
         self.start_newcomers();
+
         let faults = self.plan.faults.clone();
         let fault = self.dice.pick(&faults);
         self.figures.fault(fault);
@@ -40,6 +42,7 @@ impl Simulation {
         if ids.is_empty() {
             return Ok(());
         }
+
         let id = self.dice.pick(&ids);
         match fault {
             Fault::Crash | Fault::Kill => {
@@ -79,6 +82,7 @@ impl Simulation {
             Fault::Rollback => self.roll_back(id),
             Fault::RaiseLevel => self.operate(ClientOp::RaiseLevel, id),
         }
+
         Ok(())
     }
 
@@ -89,6 +93,7 @@ impl Simulation {
         if member.running.is_none() || member.paused {
             return;
         }
+
         member.paused = true;
         let us = within(&mut self.dice, span);
         self.tell(id, || format!("stands still for {} ms", us / 1000));
@@ -100,6 +105,7 @@ impl Simulation {
         if others.is_empty() {
             return;
         }
+
         let other = self.dice.pick(&others);
         let both = |a: u64, b: u64| vec![(a, b), (b, a)];
         let ways: Vec<(u64, u64)> = match fault {
@@ -124,6 +130,7 @@ impl Simulation {
         self.tell("net", || format!("cuts {ways:?}"));
         ways.iter().for_each(|(from, to)| self.net.cut(*from, *to));
         self.figures.cuts += 1;
+
         let mending = if fault == Fault::Flap {
             FaultEnd::Flap(ways, 6)
         } else {
@@ -139,12 +146,14 @@ impl Simulation {
             crate::panics::note_rot();
             return self.flip_bits(id);
         }
+
         let slow_us = within(&mut self.dice, (5_000, 60_000));
         let nth = self.dice.below(4);
         let of_log = self.dice.one_in(2);
         let Some(member) = self.members.get_mut(&id) else {
             return;
         };
+
         match fault {
             Fault::SlowDisk => member.slow_us = slow_us,
             Fault::HangDisk => member.hung = true,
@@ -155,6 +164,7 @@ impl Simulation {
             _ if of_log => member.disks.log.fail_sync_at(nth),
             _ => member.disks.state.fail_sync_at(nth),
         }
+
         self.tell(id, || format!("{fault:?} for {} ms", us / 1000));
         if fault != Fault::SyncError {
             self.queue.after(us, Event::Mend(FaultEnd::Disk(id)));
@@ -171,10 +181,12 @@ impl Simulation {
         if !already && bad >= allowed {
             return;
         }
+
         let flips = 1 + self.dice.below(8);
         let Some(member) = self.members.get_mut(&id) else {
             return;
         };
+
         for _ in 0..flips {
             let files = member.disks.state.dump();
             let Some((name, bytes)) = files.first().filter(|(_, b)| !b.is_empty()) else {
@@ -185,6 +197,7 @@ impl Simulation {
             // The file is there and as long as it was found to be.
             let _flipped = member.disks.state.flip_bit(name, offset, bit);
         }
+
         member.rotten = true;
         self.tell(id, || format!("{flips} bits of its state rot"));
     }
@@ -216,6 +229,7 @@ impl Simulation {
                         self.net.mend(*from, *to);
                     }
                 }
+
                 if left > 0 || open {
                     let us = within(&mut self.dice, (20_000, 800_000));
                     let next = FaultEnd::Flap(ways, left.saturating_sub(1));
@@ -230,8 +244,10 @@ impl Simulation {
         let Some(member) = self.members.get_mut(&id) else {
             return;
         };
+
         member.paused = false;
         self.tell(id, || "goes on");
+
         // The replica thread looks at its clock first. Clients and peers have connections of their own, so that what clients
         // asked meanwhile may come before what peers sent much earlier (etcd #20418); of each the order stays.
         let asked_first = self.plan.unnoticed && self.dice.one_in(2);
@@ -262,12 +278,14 @@ impl Simulation {
         self.tell("all", || "faults end");
         self.net.calm_down();
         self.start_newcomers();
+
         let ids: Vec<u64> = self.members.keys().copied().collect();
         for id in ids {
             self.mend_disk(id);
             if self.members.get(&id).is_some_and(|m| m.paused) {
                 self.resume(id);
             }
+
             if self
                 .members
                 .get(&id)
@@ -276,6 +294,7 @@ impl Simulation {
                 self.queue.after(1_000, Event::Start(id));
             }
         }
+
         for client in 0..self.clients.len() {
             self.queue.after(0, Event::Client(client));
         }

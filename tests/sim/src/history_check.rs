@@ -66,12 +66,14 @@ impl<'a> Replay<'a> {
             reads: BTreeMap::new(),
             renewals: BTreeMap::new(),
         };
+
         for (at, made) in calls.made.iter().enumerate() {
             if made.request != 0 {
                 replay.by_request.insert(made.request, at);
             }
             replay.note(at, made);
         }
+
         replay
     }
 
@@ -101,6 +103,7 @@ impl<'a> Replay<'a> {
                 self.command(*index, applied.term, applied.at_us, command)?;
             }
         }
+
         self.nothing_is_lost()?;
         Ok(self.model)
     }
@@ -113,6 +116,7 @@ impl<'a> Replay<'a> {
         {
             return Ok(());
         }
+
         let id = command.request_id;
         if id != 0 && self.by_request.contains_key(&id) && !self.done.insert(id) {
             return wrong(format!(
@@ -132,12 +136,14 @@ impl<'a> Replay<'a> {
             Op::LeaseRevoke(r) => self.no_renewal_after_the_end(r.id, at_us)?,
             _ => {}
         }
+
         if id != 0 {
             self.compare(id, index, &effect)?;
         }
         if self.model.revision() > before {
             self.check_reads()?;
         }
+
         Ok(())
     }
 
@@ -167,6 +173,7 @@ impl<'a> Replay<'a> {
         else {
             return Ok(());
         };
+
         let fits = match (&made.outcome, &effect.outcome) {
             (Some(Outcome::Keys(got)), Ok(Some(expected))) => got == expected,
             (Some(Outcome::Done(_)), Ok(None)) => true,
@@ -183,6 +190,7 @@ impl<'a> Replay<'a> {
         if fits {
             return Ok(());
         }
+
         wrong(format!(
             "entry {index}: {}, but the model says {:?}",
             self.describe(id),
@@ -206,6 +214,7 @@ impl<'a> Replay<'a> {
             else {
                 continue;
             };
+
             let expected = match request {
                 Request::Range(r) => self.model.range(r).map(Reply::Range),
                 Request::Txn(r) => self.model.txn(r).map(Reply::Txn),
@@ -218,6 +227,7 @@ impl<'a> Replay<'a> {
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -256,6 +266,7 @@ impl<'a> Replay<'a> {
             let Some(outcome) = &made.outcome else {
                 continue;
             };
+
             let through_the_log = match &made.what {
                 ClientOp::Keys(request) => !reads_only(request),
                 ClientOp::Grant(_) | ClientOp::Revoke(_) | ClientOp::Compact(_) => true,
@@ -321,6 +332,7 @@ pub(crate) fn real_time(calls: &Calls) -> Checked {
     let mut by_return = by_call.clone();
     by_call.sort_by_key(|(_, made)| made.called_us);
     by_return.sort_by_key(|(_, made)| made.returned_us);
+
     let mut returned = by_return.into_iter().peekable();
     let mut seen = 0;
     let mut by = 0;
@@ -331,10 +343,12 @@ pub(crate) fn real_time(calls: &Calls) -> Checked {
                 (seen, by) = (revision, who);
             }
         }
+
         let (ClientOp::Keys(request), Some(Outcome::Keys(reply))) = (&made.what, &made.outcome)
         else {
             continue;
         };
+
         let serializable = matches!(request, Request::Range(r) if r.serializable);
         let stale = if wrote(reply) {
             reply.revision() <= seen
@@ -349,6 +363,7 @@ pub(crate) fn real_time(calls: &Calls) -> Checked {
             ));
         }
     }
+
     Ok(())
 }
 
@@ -388,10 +403,12 @@ fn as_call(made: &CallRecord) -> Option<Call> {
     let ClientOp::Keys(request) = &made.what else {
         return None;
     };
+
     // Their keys end with a lease, of which a register knows nothing.
     if matches!(request, Request::Put(put) if put.lease != 0) {
         return None;
     }
+
     let reply = match &made.outcome {
         Some(Outcome::Keys(reply)) => Some(reply.clone()),
         Some(Outcome::Declined(_)) => return None,
@@ -400,6 +417,7 @@ fn as_call(made: &CallRecord) -> Option<Call> {
     if reply.is_none() && reads_only(request) {
         return None;
     }
+
     Some(Call {
         called: made.called_us,
         returned: made.returned_us,

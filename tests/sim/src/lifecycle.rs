@@ -18,12 +18,14 @@ impl Simulation {
         if member.running.is_some() || member.gone {
             return Ok(());
         }
+
         self.next_boot += 1;
         member.life += 1;
         member.disks.clear_faults();
         if member.full {
             member.disks.fill();
         }
+
         // Power may go again before the member is up.
         let cut = !self.healing && self.dice.one_in(8);
         if cut {
@@ -31,6 +33,7 @@ impl Simulation {
             member.disks.log.cut_power_at(op);
             member.disks.state.cut_power_at(op);
         }
+
         match member.start(&self.plan, boot, seed) {
             Ok(started) => self.started(id, started, cut),
             Err(refusal) => self.not_started(id, refusal, cut),
@@ -51,18 +54,22 @@ impl Simulation {
         });
         self.ledger
             .recovered(id, recovered.base.0, &recovered.entries)?;
+
         let digest = running.store.0.borrow().digest();
         if applied > 0 {
             self.ledger.digest(id, applied, digest)?;
         }
+
         if let Some(member) = self.members.get_mut(&id) {
             member.running = Some(running);
         }
+
         if cut {
             // The power went just after: nothing that follows may be missed.
             self.crash(id, true);
             return Ok(());
         }
+
         self.later(id, 0, MemberEvent::Tick);
         let us = self.dice.below(self.plan.flush_every_us);
         self.later(id, us, MemberEvent::Store);
@@ -73,6 +80,7 @@ impl Simulation {
         let Some(member) = self.members.get_mut(&id) else {
             return Ok(());
         };
+
         let again = 50_000 + self.dice.below(1_000_000);
         match refusal {
             Refusal::Disk(reason) => {
@@ -113,14 +121,17 @@ impl Simulation {
         let Some(mut running) = member.running.take() else {
             return;
         };
+
         member.life += 1;
         member.paused = false;
         interrupt(&mut running, &member.disks, power, &mut self.dice);
+
         // The image is taken before the files are closed, which writes too.
         let mut disks = member.disks.after(power, &mut self.dice);
         std::mem::swap(&mut member.disks, &mut disks);
         self.held.remove(&id);
         self.hang_up(&running);
+
         // Who sends to this member notices at the next piece.
         self.transfers.retain(|_, t| t.from != id);
         drop(running);
@@ -142,6 +153,7 @@ impl Simulation {
         let Some(member) = self.members.get_mut(&id) else {
             return Ok(());
         };
+
         member.gone = true;
         member.life += 1;
         if let Some(running) = member.running.take() {
@@ -149,6 +161,7 @@ impl Simulation {
             // Closing would write what is not to be trusted, and may panic once more.
             std::mem::forget(running);
         }
+
         self.held.remove(&id);
         // Who sends to this member notices at the next piece.
         self.transfers.retain(|_, t| t.from != id);
@@ -167,10 +180,12 @@ fn interrupt(
         disks.log.cut_power_at(dice.below(3));
         disks.state.cut_power_at(dice.below(60));
     }
+
     if !running.writing.is_empty() && dice.one_in(2) {
         // Whether it failed or not, nobody is told any more.
         let _lost = write(running);
     }
+
     if !running.replica.node().is_installing() && dice.one_in(4) {
         interrupted_flush(running);
     }

@@ -105,6 +105,7 @@ impl LogOracle {
                     shadow.last()
                 ));
             }
+
             drop(shadow.entries.split_off(&entry.index));
             let own = Own {
                 term: entry.term,
@@ -113,6 +114,7 @@ impl LogOracle {
             };
             shadow.entries.insert(entry.index, own);
         }
+
         Ok(())
     }
 
@@ -144,6 +146,7 @@ impl LogOracle {
             if *index > to {
                 break;
             }
+
             if let Some(applied) = self.applied.get(index) {
                 if applied.term != own.term || applied.data != own.data {
                     return wrong(format!(
@@ -153,6 +156,7 @@ impl LogOracle {
                 }
                 continue;
             }
+
             let last = self
                 .applied
                 .keys()
@@ -165,6 +169,7 @@ impl LogOracle {
                     last + 1
                 ));
             }
+
             let applied = Applied {
                 term: own.term,
                 data: own.data.clone(),
@@ -173,6 +178,7 @@ impl LogOracle {
             };
             self.applied.insert(*index, applied);
         }
+
         // What is applied by this member needs no second look.
         let rest = shadow.entries.split_off(&to.max(1));
         shadow.base = shadow.base.max(to.saturating_sub(1));
@@ -192,6 +198,7 @@ impl LogOracle {
         let Some((index, applied)) = self.applied.last_key_value() else {
             return Ok(());
         };
+
         let shadow = self.shadows.entry(member).or_default();
         let own = shadow.entries.get(index).map(|own| own.term);
         let has = *index <= shadow.base || own == Some(applied.term);
@@ -203,6 +210,7 @@ impl LogOracle {
                 shadow.last()
             ));
         }
+
         Ok(())
     }
 

@@ -55,6 +55,7 @@ impl Options {
             story: false,
             keep_going: false,
         };
+
         while let Some(word) = words.next() {
             match word.as_str() {
                 "--seeds" => options.seeds = number(&mut words, "--seeds")?,
@@ -82,6 +83,7 @@ impl Options {
                 _ => bail!("unknown argument {word:?}\n\n{USAGE}"),
             }
         }
+
         Ok(options)
     }
 
@@ -164,6 +166,7 @@ fn run_all(options: Options) -> bool {
         // Nobody listens any more: then nobody misses it.
         let _ = lost.send(WorkerMessage::Lost(seed, place.to_owned()));
     });
+
     let next = Arc::new(AtomicU64::new(0));
     let begin = || {
         let worker = Worker {
@@ -173,6 +176,7 @@ fn run_all(options: Options) -> bool {
         };
         thread::spawn(move || worker.work());
     };
+
     let seeds = usize::try_from(options.seeds).unwrap_or(usize::MAX);
     let mut working = options.jobs.min(seeds);
     (0..working).for_each(|_| begin());
@@ -198,10 +202,12 @@ fn run_all(options: Options) -> bool {
             Err(_) => return false,
         }
     }
+
     println!("{}", sum.figures);
     if sum.lost > 0 {
         println!("{} seeds more ended without a judgement", sum.lost);
     }
+
     println!("{} violations, {} s", sum.failed, begun.elapsed().as_secs());
     sum.failed == 0
 }

@@ -258,6 +258,7 @@ impl Member {
         if restored.applied != Index(0) {
             return Ok(());
         }
+
         let conf_state = MetadataWrite::MetaPut(META_CONF_STATE.into(), encode_conf_state(voters));
         let rows = voters.iter().map(|id| {
             let member = pb::Member {
@@ -267,6 +268,7 @@ impl Member {
             };
             MetadataWrite::MetaPut(format!("member/{id:016x}"), member.encode_to_vec().into())
         });
+
         let mark = FlushMetadata {
             applied: Index(1),
             term: Term(1),
@@ -287,6 +289,7 @@ impl Member {
         let supported = SupportedLevels::from_wire(1, self.level_max);
         let level = FeatureLevelState::from_meta(&restored.meta).level;
         supported.check(level).map_err(Refusal::Unsupported)?;
+
         let base = state.base()?.map(|(index, term)| (index.0, term.0));
         let log_options = RaftLogOptions {
             segment_bytes: plan.segment_bytes,
@@ -296,6 +299,7 @@ impl Member {
         };
         let (log, recovered) = RaftLog::open(Arc::new(self.disks.log.clone()), log_options)?;
         state.clear_base(restored.applied)?;
+
         let state = Arc::new(state);
         let (store, machine) = rebuild(&state, &restored, plan)?;
         let start = RaftStart {
@@ -305,6 +309,7 @@ impl Member {
             applied: restored.applied,
             applied_term: restored.term,
         };
+
         let options = replica_options(self.id, plan, (boot, seed), supported);
         let replica = Replica::new(options, start, machine).map_err(Refusal::Damaged)?;
         let running = Running {
@@ -330,6 +335,7 @@ impl Member {
             retained_segments: plan.retained_segments,
             log_read: None,
         };
+
         Ok(Started {
             running: Box::new(running),
             recovered,
@@ -373,10 +379,12 @@ pub(crate) fn rebuild(
     if let Some(at) = broken {
         return Err(Refusal::Damaged(format!("no pair at {at:?}")));
     }
+
     let compact = restored_compact_revision(restored);
     let applied = (restored.applied, restored.term);
     let mut store = restore.finish(state.clone(), plan.recent_bytes, compact, applied);
     store.set_digest(restored_digest(restored));
+
     let mut machine = StateMachine::new(StateMachineOptions {
         quota_bytes: i64::MAX,
         lease_ttl_min_s: LEASE_TTL_MIN_S,

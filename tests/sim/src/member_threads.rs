@@ -55,9 +55,11 @@ impl Simulation {
         let Some(running) = self.members.get(&id).and_then(|m| m.running.as_deref()) else {
             return false;
         };
+
         // The others write down that this one is committed, and nothing that comes after it.
         let left = running.replica.node().removed_at().map_or(0, |at| at.0);
         let voters = running.replica.node().voters();
+
         // A state on disk that has it says the same: who started from one, or got one, need not apply it again.
         let wrote = |id: &kvorum_core::MemberId| {
             self.members.get(&id.0).is_some_and(|m| {
@@ -98,14 +100,17 @@ impl Simulation {
         if self.members.get(&to).is_none_or(|m| m.life != life) {
             return Ok(());
         }
+
         let build = self.build_of(from);
         let Some((running, now_ms)) = self.running(to, now_us) else {
             return Ok(());
         };
+
         let from = kvorum_core::MemberId(from);
         if running.connected.insert(from.0) {
             running.replica.on_connected(from, build, now_ms);
         }
+
         let refused = running
             .replica
             .receive(from, message, now_ms, &mut running.out)
@@ -113,6 +118,7 @@ impl Simulation {
         if let Some(refused) = refused {
             self.refused(to, from.0, &refused)?;
         }
+
         self.turn_soon(to);
         Ok(())
     }
@@ -125,6 +131,7 @@ impl Simulation {
         refused: &kvorum_core::raft_node::MessageError,
     ) -> Checked {
         use kvorum_core::raft_node::MessageError;
+
         self.figures.refused += 1;
         self.tell(to, || format!("refuses a message of {from}: {refused}"));
         let rotten = self.members.values().any(|m| m.rotten);
@@ -159,6 +166,7 @@ impl Simulation {
             let Some((running, now_ms)) = self.running(id, now_us) else {
                 return Ok(());
             };
+
             running.turn_due = false;
             let holding = running.store.0.borrow().unflushed_bytes() > 64 << 10;
             running.replica.set_backpressure(holding);
@@ -167,6 +175,7 @@ impl Simulation {
                 .replica
                 .advance(&store, &mut (), now_ms, &mut running.out);
             let out = std::mem::take(&mut running.out);
+
             match more {
                 Ok(more) => {
                     self.drain(id, out)?;
@@ -183,6 +192,7 @@ impl Simulation {
                 Err(reason) => return self.failed(id, &reason.to_string()),
             }
         }
+
         wrong(format!("member {id} turns without end"))
     }
 
@@ -193,11 +203,13 @@ impl Simulation {
             let us = within(&mut self.dice, (100, 20_000));
             self.later(id, us, MemberEvent::Install);
         }
+
         if let (Some(read), Some((running, _))) = (out.log_read, self.running(id, self.now_us())) {
             running.log_read = Some(read);
             let us = within(&mut self.dice, (100, 20_000));
             self.later(id, us, MemberEvent::LogRead);
         }
+
         self.hand_to_log(id, out.log_batches)?;
         self.note_applied(id)?;
         if let Some(leadership) = out.leadership {
@@ -206,6 +218,7 @@ impl Simulation {
                 self.ledger.leads(id, leadership.term.0)?;
             }
         }
+
         for OutgoingMessage {
             to,
             channel: lane,
@@ -214,16 +227,20 @@ impl Simulation {
         {
             self.send(id, to.0, lane, message)?;
         }
+
         for SnapshotRequest { to, raft } in out.snapshots {
             self.begin_transfer(id, to.0, raft);
         }
+
         self.publish(id, out.events)?;
         for (request, answer) in out.responses {
             self.answered(id, request, answer);
         }
+
         if let (Some(at), Some((running, _))) = (out.compacted, self.running(id, self.now_us())) {
             running.decided = Some(at);
         }
+
         if let Some(divergence) = out.divergence {
             self.divergence(id, &format!("{divergence:?}"))?;
         }
@@ -231,6 +248,7 @@ impl Simulation {
             self.figures.removed += 1;
             self.later(id, 1_000_000, MemberEvent::Leave);
         }
+
         Ok(())
     }
 
@@ -246,6 +264,7 @@ impl Simulation {
         let Some((running, _)) = self.running(id, now_us) else {
             return Ok(());
         };
+
         let store = running.store.0.borrow();
         let applied = store.applied().0.0;
         let digest = store.digest();
@@ -253,6 +272,7 @@ impl Simulation {
         if applied <= running.told_applied {
             return Ok(());
         }
+
         running.told_applied = applied;
         let level = running.replica.state_machine().feature_level().level;
         self.check_level(id, applied, level)?;
@@ -269,6 +289,7 @@ impl Simulation {
         let Some(call) = running.waiters.remove(&request.0) else {
             return;
         };
+
         let outcome = self.outcome(id, call, answer);
         let way = self.net.way_us();
         self.queue.after(way, Event::Reply(call, outcome));
@@ -280,11 +301,13 @@ impl Simulation {
         if batch.last == 0 {
             return Ok(());
         }
+
         let busy = self.dice.one_in(30);
         let now_us = self.now_us();
         let Some((running, _)) = self.running(id, now_us) else {
             return Ok(());
         };
+
         running.unpublished = Some(batch);
         if busy { Ok(()) } else { self.publish_now(id) }
     }
@@ -301,6 +324,7 @@ impl Simulation {
         if running.hub.watchers() == 0 {
             return Ok(());
         }
+
         let store = running.store.0.borrow();
         let published = running.hub.publish(&batch, &*store);
         drop(store);
@@ -317,12 +341,14 @@ impl Simulation {
                 self.story.mix(&[entry.index, entry.term]);
             }
         }
+
         let now_us = self.now_us();
         if let Some((running, _)) = self.running(id, now_us) {
             running
                 .log_queue
                 .extend(groups.into_iter().map(LogItem::Append));
         }
+
         self.begin_write(id);
         Ok(())
     }
@@ -335,6 +361,7 @@ impl Simulation {
         if !running.writing.is_empty() || running.log_queue.is_empty() {
             return;
         }
+
         // A log that begins anew is a step of its own.
         let is_append = |item: &LogItem| matches!(item, LogItem::Append(_));
         let groups = running
@@ -343,10 +370,12 @@ impl Simulation {
             .take_while(|item| is_append(item))
             .count();
         running.writing = running.log_queue.drain(..groups.max(1)).collect();
+
         let mut us = within(&mut self.dice, self.plan.sync_us);
         if self.dice.below(1_000_000) < self.plan.sync_late_ppm && !self.healing {
             us += self.dice.below(60_000);
         }
+
         us += self.members.get(&id).map_or(0, |m| m.slow_us);
         self.later(id, us, MemberEvent::Written);
     }
@@ -357,10 +386,12 @@ impl Simulation {
             self.later(id, TRY_AGAIN_US, MemberEvent::Written);
             return Ok(());
         }
+
         let now_us = self.now_us();
         let Some((running, _)) = self.running(id, now_us) else {
             return Ok(());
         };
+
         let groups = running.writing.clone();
         match write(running) {
             Ok(()) => {
@@ -375,6 +406,7 @@ impl Simulation {
                             .known(id, entries.map(|e| (e.index, e.term, &e.data)))?;
                     }
                 }
+
                 self.begin_write(id);
                 self.turn(id)
             }
@@ -397,6 +429,7 @@ impl Simulation {
             running.replica.on_log_read(read, entries);
             self.figures.entries_read += count;
         }
+
         self.turn(id)
     }
 
@@ -406,6 +439,7 @@ impl Simulation {
         if self.members.get(&id).is_some_and(|m| m.hung || m.full) {
             return Ok(());
         }
+
         let slice = self.plan.compact_slice;
         let now_us = self.now_us();
         let Some((running, _)) = self.running(id, now_us) else {
@@ -414,6 +448,7 @@ impl Simulation {
         if running.replica.node().is_installing() {
             return Ok(());
         }
+
         match store_turn(running, slice) {
             Ok(()) => self.turn(id),
             Err(e) => self.failed(id, &e.to_string()),
@@ -426,6 +461,7 @@ impl Simulation {
         let Some(member) = self.members.get(&id) else {
             return Ok(());
         };
+
         let expected = reason.contains("os error 5")
             || reason.contains("failed earlier")
             || reason.contains("previous")
@@ -436,6 +472,7 @@ impl Simulation {
         if !expected {
             return wrong(format!("member {id} ends: {reason}"));
         }
+
         self.stop(id, false);
         let after = 50_000 + self.dice.below(1_450_000);
         self.queue.after(after, Event::Start(id));
@@ -459,6 +496,7 @@ pub(crate) fn write(running: &mut Running) -> Result<(), StorageError> {
         running.writing.clear();
         return running.state.clear_base(begins);
     }
+
     let groups: Vec<LogBatch> = running
         .writing
         .iter()
@@ -472,6 +510,7 @@ pub(crate) fn write(running: &mut Running) -> Result<(), StorageError> {
     if let Some(last) = groups.last() {
         running.replica.on_persisted(last.number);
     }
+
     Ok(())
 }
 
@@ -492,10 +531,12 @@ fn flush(running: &mut Running) -> Result<(), StorageError> {
     let Some(plan) = plan else {
         return Ok(());
     };
+
     let records = records_of(running, &plan);
     running.state.flush(records.into_iter(), &plan.metadata)?;
     while running.store.0.borrow_mut().finish_flush(plan.to) {}
     running.flushed = plan.metadata.applied;
+
     let needed = running.replica.log_retention().all;
     running.log.release(running.flushed.0.min(needed));
     running
@@ -508,6 +549,7 @@ fn flush(running: &mut Running) -> Result<(), StorageError> {
     if running.compacting.is_none() {
         running.compacting = running.decided.take().map(CompactionCursor::new);
     }
+
     Ok(())
 }
 
@@ -529,12 +571,14 @@ fn compact(running: &mut Running, slice: usize) -> Result<(), StorageError> {
     let Some(cursor) = running.compacting.as_mut() else {
         return Ok(());
     };
+
     let mut removed: Vec<Revision> = Vec::new();
     let more = running
         .store
         .0
         .borrow_mut()
         .compact_slice(cursor, slice, &mut removed);
+
     let freed = if removed.is_empty() {
         Vec::new()
     } else {
@@ -545,6 +589,7 @@ fn compact(running: &mut Running, slice: usize) -> Result<(), StorageError> {
     if !more && let Some(done) = running.compacting.take() {
         store.finish_compaction(done.at);
     }
+
     Ok(())
 }
 

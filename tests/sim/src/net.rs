@@ -101,6 +101,7 @@ impl SimNetwork {
         if !self.passes(from, to) {
             return DeliveryOutcome::Lost(self.dice.one_in(2));
         }
+
         let mut arrivals = Vec::new();
         let times = 1 + usize::from(self.dice.below(1_000_000) < self.doubled_ppm);
         for _ in 0..times {
@@ -110,6 +111,7 @@ impl SimNetwork {
             self.last_us.insert(line, at);
             arrivals.push(at);
         }
+
         DeliveryOutcome::Arrives(arrivals)
     }
 }

@@ -48,6 +48,7 @@ fn heard(info: &PanicHookInfo<'_>) {
         PLACE.with(|p| *p.borrow_mut() = place);
         return;
     }
+
     let first = PLACE.with(|p| p.borrow().clone());
     match LOST.get() {
         Some(tell) if ROTTEN.get() && first.contains("/redb-") => {

@@ -171,6 +171,7 @@ pub(crate) fn brief(what: &ClientOp) -> String {
             } else {
                 format!("..{}", text(&r.range_end))
             };
+
             let at = if r.revision > 0 {
                 format!(" at {}", r.revision)
             } else {

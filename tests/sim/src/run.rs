@@ -46,6 +46,7 @@ pub fn run(order: SimRequest, told: bool) -> SimResult {
         let plan = format!("{:?}", world.plan);
         world.tell("plan", || plan);
     }
+
     let played = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
     let violation = match played {
         Ok(result) => result.err(),
@@ -55,11 +56,13 @@ pub fn run(order: SimRequest, told: bool) -> SimResult {
     let flipped = world.figures.faults.contains_key(&Fault::BitFlip);
     let violation = violation.filter(|v| !is_rot(flipped, v));
     kvorum_core::mutants::set(None);
+
     let mut figures = world.figures.clone();
     figures.seeds = 1;
     figures.elections = world.ledger.elections() as u64;
     figures.entries = world.ledger.applied.len() as u64;
     figures.virtual_ms = world.now_us() / 1000;
+
     let hash = world.story.hash();
     let closed = if broken {
         // What a panic left behind may panic once more.
@@ -72,6 +75,7 @@ pub fn run(order: SimRequest, told: bool) -> SimResult {
             .map(|panic| Violation(format!("panic: {}", panics::text(&*panic))))
     };
     let closed = closed.filter(|v| !is_rot(flipped, v));
+
     SimResult {
         figures,
         hash,
@@ -97,10 +101,12 @@ fn play(world: &mut Simulation) -> Checked {
         w.calls.made.len() as u64 >= ops && w.clients.iter().all(|c| c.call.is_none())
     };
     world.run_until(CALLS_US, all_made)?;
+
     // What clients saw is judged before anything else: a cluster that went wrong may not come right.
     history_check::real_time(&world.calls)?;
     let made = world.calls.made.len() as u64;
     world.heal()?;
+
     let probes = PROBES * world.clients.len() as u64;
     let probed = move |w: &Simulation| {
         let answered = w
@@ -113,6 +119,7 @@ fn play(world: &mut Simulation) -> Checked {
             .count() as u64
             >= probes
     };
+
     let until = world.now_us() + HEAL_US;
     if !world.run_until(until, probed)? {
         if world.damage_took_the_quorum() {
@@ -126,11 +133,13 @@ fn play(world: &mut Simulation) -> Checked {
             world.standing()
         ));
     }
+
     world.quiet = true;
     let until = world.now_us() + LEASES_US;
     if !world.run_until(until, Simulation::is_settled)? {
         return wrong(world.unsettled());
     }
+
     judge(world)
 }
 
@@ -163,16 +172,19 @@ impl Simulation {
             let Some(running) = member.running.as_ref() else {
                 return format!("member {id} does not run");
             };
+
             let applied = running.replica.applied().0;
             if applied < last {
                 return format!("member {id} has applied {applied} of {last}");
             }
+
             revision = running.store.0.borrow().current();
             let short = running.replica.state_machine().lessor().ids().len();
             if short > 0 && self.has_short_lease(running) {
                 return format!("member {id} still has leases that are over");
             }
         }
+
         let told = |w: &crate::watcher::Watcher| w.complete_to >= revision;
         match self.watchers.iter().position(|w| !told(w)) {
             Some(at) => format!("watcher {at} was not told everything up to {revision}"),
@@ -186,6 +198,7 @@ impl Simulation {
             let Some(running) = self.members.get(&id).and_then(|m| m.running.as_deref()) else {
                 return format!("{id} does not run");
             };
+
             let node = running.replica.node();
             format!(
                 "{id}: {node:?}, applied {}, {} and {} to write, installing {}, listed {}, pending {}, holding {}, \
@@ -200,6 +213,7 @@ impl Simulation {
                 running.replica.is_ready_leader()
             )
         };
+
         let mut ids = self.listed(false);
         let others = self.members.iter().filter(|(_, m)| m.running.is_some());
         let others: Vec<u64> = others
@@ -229,6 +243,7 @@ impl Simulation {
             let Some(running) = self.members.get(&id).and_then(|m| m.running.as_ref()) else {
                 continue;
             };
+
             let store = running.store.0.borrow();
             let hash = match hash(&store) {
                 Ok(hash) => hash,
@@ -236,6 +251,7 @@ impl Simulation {
                 Err(_) if self.members.get(&id).is_some_and(|m| m.rotten) => continue,
                 Err(e) => return wrong(format!("member {id}: {e}")),
             };
+
             let current = store.current();
             let compacted = store.compacted();
             let got = (current, compacted, hash);
@@ -245,6 +261,7 @@ impl Simulation {
                     "member {id} holds {got:?} (revision, compacted, hash), but the model {wanted:?}"
                 ));
             }
+
             let leases: Vec<i64> = running
                 .replica
                 .state_machine()
@@ -255,6 +272,7 @@ impl Simulation {
                 .collect();
             let mut leases = leases;
             leases.sort_unstable();
+
             let known: Vec<i64> = model.leases().map(|(id, _)| id).collect();
             if leases != known {
                 return wrong(format!(
@@ -262,6 +280,7 @@ impl Simulation {
                 ));
             }
         }
+
         Ok(())
     }
 }
@@ -280,5 +299,6 @@ fn hash(store: &MvccStore) -> Result<u32, BackendError> {
         }
         from = page.complete_to + 1;
     }
+
     Ok(hasher.finish())
 }

@@ -155,17 +155,20 @@ impl Simulation {
             self.members.insert(*id, member);
             self.queue.after(self.dice.below(50_000), Event::Start(*id));
         }
+
         self.next_member = self.plan.members + 1;
         for client in 0..self.plan.clients {
             self.clients.push(Client::new(client));
             self.queue
                 .after(1_000_000 + self.dice.below(100_000), Event::Client(client));
         }
+
         for watcher in 0..self.plan.watchers {
             self.watchers.push(Watcher::new());
             self.queue
                 .after(500_000 + self.dice.below(2_000_000), Event::Watch(watcher));
         }
+
         if !self.plan.faults.is_empty() {
             self.queue.after(1_500_000, Event::Fault);
         }
@@ -188,9 +191,11 @@ impl Simulation {
             let Some(event) = self.queue.next() else {
                 return wrong("nothing happens any more");
             };
+
             self.figures.events += 1;
             self.step(event)?;
         }
+
         Ok(done(self))
     }
 
@@ -200,6 +205,7 @@ impl Simulation {
             None => return Ok(()),
         };
         let member = concerned(&event);
+
         // A member with rotten files may panic inside redb: that is the end of its process, and no more.
         match catch_unwind(AssertUnwindSafe(|| self.happen(event))) {
             Ok(result) => result,
@@ -301,9 +307,11 @@ impl Simulation {
         message: PeerMessage,
     ) -> Checked {
         use crate::net::DeliveryOutcome;
+
         let Some(life) = self.members.get(&to).map(|m| m.life) else {
             return Ok(());
         };
+
         self.figures.messages += 1;
         if let Some(Body::Raft(raft)) = &message.body {
             self.ledger.known(
@@ -314,6 +322,7 @@ impl Simulation {
                     .map(|e| (e.index, e.term, &e.data)),
             )?;
         }
+
         match self.net.send(self.queue.now_us(), from, to, lane) {
             DeliveryOutcome::Arrives(times) => {
                 for at in times {
@@ -336,6 +345,7 @@ impl Simulation {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -356,6 +366,7 @@ impl Simulation {
                 .is_some_and(|r| r.replica.leadership().is_leader)
         };
         let term = |m: &&Member| m.running.as_ref().map(|r| r.replica.leadership().term);
+
         self.members
             .values()
             .filter(leads)

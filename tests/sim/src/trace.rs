@@ -41,6 +41,7 @@ impl Trace {
         if !self.told {
             return;
         }
+
         let line = format!(
             "{:>10}.{:03} ms  {who:<10} {}",
             now_us / 1000,

@@ -58,10 +58,12 @@ impl Simulation {
         if !self.net.passes(from, to) || !self.net.passes(to, from) {
             return None;
         }
+
         let sender = self.members.get(&from)?;
         let source = SnapshotReader::new(sender.running.as_ref()?.state.clone(), id).ok()?;
         let receiver = self.members.get(&to)?;
         receiver.running.as_ref()?;
+
         let sink = SnapshotWriter::new(Arc::new(receiver.disks.state.clone())).ok()?;
         Some(Transfer {
             from,
@@ -86,6 +88,7 @@ impl Simulation {
         let Some(mut transfer) = self.transfers.remove(&id) else {
             return Ok(());
         };
+
         let from = transfer.from;
         let to = transfer.to;
         let life = |id: u64| {
@@ -100,6 +103,7 @@ impl Simulation {
             }
             return Ok(());
         }
+
         let still = |id: u64| self.members.get(&id).is_some_and(|m| m.paused || m.hung);
         if still(from) || still(to) {
             self.transfers.insert(id, transfer);
@@ -110,6 +114,7 @@ impl Simulation {
             self.transfer_ends(from, to, false);
             return Ok(());
         }
+
         let spoilt = self.dice.one_in(20) && !self.healing;
         match piece(&mut transfer, spoilt) {
             Ok(Progress::More) => {
@@ -173,6 +178,7 @@ impl Simulation {
                 ));
             }
         }
+
         self.turn_soon(to);
         Ok(())
     }
@@ -190,6 +196,7 @@ impl Simulation {
                 "member {id} is to install a snapshot that it has not got"
             ));
         };
+
         match swap(running, *staged, &self.plan) {
             Ok(index) => {
                 self.figures.installs += 1;
@@ -219,10 +226,12 @@ fn piece(transfer: &mut Transfer, spoilt: bool) -> Result<Progress, TransferErro
     let Some(chunk) = chunk else {
         return Ok(Progress::Failed);
     };
+
     let mut bytes = chunk.to_vec();
     if spoilt && let Some(last) = bytes.last_mut() {
         *last ^= 1;
     }
+
     match transfer.sink.write_chunk(&bytes) {
         Ok(false) => Ok(Progress::More),
         Ok(true) => {
@@ -263,6 +272,7 @@ fn swap(running: &mut Running, staged: StagedDatabase, plan: &SimConfig) -> Resu
     *running.store.0.borrow_mut() = store;
     running.flushed = index;
     running.told_applied = index.0;
+
     let mut hard_state = running.replica.node().hard_state();
     hard_state.commit = hard_state.commit.min(index.0);
     running
@@ -271,6 +281,7 @@ fn swap(running: &mut Running, staged: StagedDatabase, plan: &SimConfig) -> Resu
     running
         .replica
         .on_installed(machine, index, &mut running.out);
+
     let revision = running.store.0.borrow().current();
     running.out.events.first = revision + 1;
     running.out.events.last = revision;

@@ -37,6 +37,7 @@ impl Simulation {
         if self.members[&id].running.is_some() {
             self.crash(id, false);
         }
+
         if let Some(member) = self.members.get_mut(&id) {
             member.level_max = level_max;
             member.level_max_ever = member.level_max_ever.max(level_max);

@@ -88,16 +88,19 @@ impl Watcher {
             }
             return Ok(());
         }
+
         let place = self.watches.iter().position(|w| w.id == response.watch_id);
         let Some(place) = place else {
             return wrong(format!("a response to no watch: {response:?}"));
         };
+
         let watch = &mut self.watches[place];
         if response.created {
             watch.created = true;
             watch.received.created_revision = revision;
             return Ok(());
         }
+
         if response.canceled {
             let watch = self.watches.remove(place);
             if response.compact_revision > 0 {
@@ -108,6 +111,7 @@ impl Watcher {
             self.end(watch);
             return Ok(());
         }
+
         watch.received.responses.push(response);
         Ok(())
     }
@@ -120,10 +124,12 @@ fn resumed(watch: &Watch) -> pb::WatchCreateRequest {
     while trimmed.responses.last().is_some_and(|r| r.fragment) {
         trimmed.responses.pop();
     }
+
     let told = trimmed.last_revision();
     if watch.created {
         request.start_revision = watch.received.first_revision().max(told + 1);
     }
+
     request
 }
 
@@ -140,11 +146,13 @@ fn draw(dice: &mut SeededRandom, revision: i64) -> pb::WatchCreateRequest {
         request.key = format!("k{}", dice.below(5)).into();
         request.range_end = bytes::Bytes::new();
     }
+
     match dice.below(6) {
         0 => request.filters.push(FilterType::Noput as i32),
         1 => request.filters.push(FilterType::Nodelete as i32),
         _ => {}
     }
+
     request.start_revision = match dice.below(6) {
         0 | 1 => 0,
         2 => 1,
@@ -175,6 +183,7 @@ impl Simulation {
                 return Ok(());
             }
         }
+
         let alive = self
             .members
             .get(&member)
@@ -190,6 +199,7 @@ impl Simulation {
             }
             return Ok(());
         }
+
         if !self.quiet && self.dice.one_in(4) {
             return Ok(());
         }
@@ -197,6 +207,7 @@ impl Simulation {
         if self.watchers[at].stream.is_some() {
             self.fidget(at, member, stream);
         }
+
         Ok(())
     }
 
@@ -206,21 +217,25 @@ impl Simulation {
             let listed = self.listed(false);
             up.retain(|id| listed.contains(id));
         }
+
         let revision = self.clients.iter().map(|c| c.revision).max().unwrap_or(1);
         if up.is_empty() {
             return;
         }
+
         let member = self.dice.pick(&up);
         let fragment_bytes = self.dice.pick(&[60, 1 << 20]);
         let mut wanted = std::mem::take(&mut self.watchers[at].wanted);
         if wanted.is_empty() && !self.quiet {
             wanted.push(draw(&mut self.dice, revision));
         }
+
         let life = self.members.get(&member).map_or(0, |m| m.life);
         let now_us = self.now_us();
         let Some((running, _)) = self.running(member, now_us) else {
             return;
         };
+
         let stream = running.hub.open_stream(fragment_bytes);
         self.watchers[at].stream = Some((member, life, stream));
         self.tell(format!("watcher {at}"), || format!("connects to {member}"));
@@ -256,6 +271,7 @@ impl Simulation {
         let Some((running, _)) = self.running(member, now_us) else {
             return;
         };
+
         let current = running.store.0.borrow().current();
         let request = pb::WatchRequest {
             request_union: Some(request),
@@ -273,9 +289,11 @@ impl Simulation {
         let Some((running, _)) = self.running(member, now_us) else {
             return Ok(());
         };
+
         if ticks {
             running.hub.tick_progress();
         }
+
         let mut frames: Vec<WatchFrame> = Vec::new();
         let mut broken = None;
         for _ in 0..PAGES {
@@ -289,12 +307,15 @@ impl Simulation {
                 }
             }
         }
+
         while let Some(frame) = running.hub.take_response(stream) {
             frames.push(frame);
         }
+
         if let Some(reason) = broken {
             return self.failed(member, &reason);
         }
+
         for frame in frames {
             let bytes = [frame.head.as_ref(), frame.body.as_ref()].concat();
             let response = match pb::WatchResponse::decode(bytes.as_slice()) {
@@ -304,6 +325,7 @@ impl Simulation {
             self.figures.watched += response.events.len() as u64;
             self.watchers[at].take(response)?;
         }
+
         Ok(())
     }
 
@@ -312,11 +334,13 @@ impl Simulation {
         if self.quiet {
             return self.conclude(at, member, stream);
         }
+
         let revision = self.clients.iter().map(|c| c.revision).max().unwrap_or(1);
         let wanted = std::mem::take(&mut self.watchers[at].wanted);
         for request in wanted {
             self.create(at, member, stream, request);
         }
+
         match self.dice.below(40) {
             0..4 => self.ask_hub(
                 member,
@@ -355,6 +379,7 @@ impl Simulation {
         let Some((running, _)) = self.running(member, now_us) else {
             return;
         };
+
         let current = running.store.0.borrow().current();
         let watcher = &mut self.watchers[at];
         let wanted = std::mem::take(&mut watcher.wanted);
@@ -362,6 +387,7 @@ impl Simulation {
             .into_iter()
             .filter(|w| w.start_revision <= current)
             .collect();
+
         let wanted = std::mem::take(&mut watcher.wanted);
         let future: Vec<i64> = watcher
             .watches
@@ -369,6 +395,7 @@ impl Simulation {
             .filter(|w| w.created && w.received.first_revision() > current)
             .map(|w| w.id)
             .collect();
+
         // A watch that stands at the end is told so; one that begins later has nothing to be told.
         let waits = |w: &Watch| {
             w.received.last_revision() < current && w.received.first_revision() <= current
@@ -378,6 +405,7 @@ impl Simulation {
         for request in wanted {
             self.create(at, member, stream, request);
         }
+
         for watch_id in future {
             self.ask_hub(
                 member,
@@ -385,6 +413,7 @@ impl Simulation {
                 RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id }),
             );
         }
+
         if waiting {
             self.ask_hub(
                 member,

@@ -29,12 +29,14 @@ fn issue_13766_a_crash_amid_an_entry_loses_none_of_it() {
             member.propose(puts, holds)?;
             must(member.answered() == 80, || "not all were answered".into())?;
             amid += u32::from(member.flushed_on_the_way());
+
             let before = member.state();
             let after = member.lose_power(u64::from(holds))?.state();
             must(before == after, || {
                 format!("revision and keys were {before:?}, and are {after:?} after the crash")
             })?;
         }
+
         must(amid >= 3, || "no flush fell amid an entry".into())
     });
 }
@@ -48,10 +50,12 @@ fn issue_15220_progress_never_overtakes_events() {
         for n in 0..500 {
             member.put("k", &n.to_string());
         }
+
         member.watch("k", 2);
         member.ask_progress();
         member.catch_up();
         member.ask_progress();
+
         let told = member.told();
         let mut promised = None;
         for response in &told {
@@ -65,6 +69,7 @@ fn issue_15220_progress_never_overtakes_events() {
                 format!("an event at {late:?} after progress at {promised:?}")
             })?;
         }
+
         must(promised == Some(501), || {
             format!("progress was {promised:?}")
         })
@@ -83,14 +88,17 @@ fn issue_15271_a_snapshot_sends_no_watcher_back_in_time() {
             let _events = ahead.apply(put("k", &n.to_string()));
             member.put("k", &n.to_string());
         }
+
         let mut told = member.told();
         for n in 4..8 {
             let _events = ahead.apply(put("k", &n.to_string()));
         }
+
         member.install(ahead);
         member.put("k", "last");
         member.catch_up();
         told.extend(member.told());
+
         let seen = revisions(&told);
         must(seen == (2..=10).collect::<Vec<_>>(), || {
             format!("the watcher got {seen:?}")
@@ -108,6 +116,7 @@ fn issue_17529_a_starved_watcher_hears_of_the_compaction() {
         for n in 0..1_200 {
             member.put("k", &n.to_string());
         }
+
         member.catch_up();
         member.past.compact(1_190);
         member.catch_up();
@@ -115,11 +124,13 @@ fn issue_17529_a_starved_watcher_hears_of_the_compaction() {
         member.catch_up();
         member.put("k", "last");
         told.extend(member.told());
+
         let seen = revisions(&told);
         let gap = seen.windows(2).find(|w| w[1] != w[0] + 1);
         must(gap.is_none(), || {
             format!("nothing was said of what is between {gap:?}")
         })?;
+
         let last = told.last().ok_or("nothing was told")?;
         must(last.canceled && last.compact_revision == 1_190, || {
             format!("the watcher ends with {last:?}")
@@ -137,10 +148,12 @@ fn issue_18089_a_compaction_at_a_deletion_keeps_its_event() {
         member.delete("k");
         member.put("other", "v");
         member.past.compact(3);
+
         let left = member.past.records().len();
         must(left <= 2, || format!("{left} records are left"))?;
         member.watch("k", 3);
         member.catch_up();
+
         let told = member.told();
         let events: Vec<_> = told.iter().flat_map(|r| &r.events).collect();
         must(revisions(&told) == [3], || format!("got {events:?}"))?;
@@ -162,11 +175,13 @@ fn issue_18667_all_members_judge_a_transaction_alike() {
         let mut answers = AppliedHistory::new();
         let first = read_compacted(&mut answers);
         mutants::set(chosen);
+
         let mut follows = AppliedHistory::new();
         let _unheard = read_compacted(&mut follows);
         must(first == Some(Error::Compacted), || {
             format!("the transaction came to {first:?}")
         })?;
+
         let state = |p: &AppliedHistory| (p.store.current(), p.store.key_count(), p.store.digest());
         let one = state(&answers);
         let other = state(&follows);
@@ -179,15 +194,18 @@ fn issue_18667_all_members_judge_a_transaction_alike() {
 /// Three puts, a compaction, a transaction that writes and reads below it, and one put more.
 fn read_compacted(past: &mut AppliedHistory) -> Option<Error> {
     use pb::request_op::Request;
+
     for n in 0..3 {
         let _events = past.apply(put("k", &n.to_string()));
     }
+
     past.compact(4);
     let write = pb::PutRequest {
         key: "x".into(),
         value: "v".into(),
         ..Default::default()
     };
+
     let read = pb::RangeRequest {
         key: "k".into(),
         revision: 2,
@@ -212,6 +230,7 @@ fn issue_20418_a_leader_that_stood_still_serves_no_old_read() {
         trio.ticks(40);
         let old = trio.leader().ok_or("nobody leads")?;
         trio.propose(old, put("k", "before"));
+
         let _early = trio.read(old);
         trio.turn_and_pause(old);
         trio.ticks(40);
@@ -221,6 +240,7 @@ fn issue_20418_a_leader_that_stood_still_serves_no_old_read() {
         must(matches!(written, ReplicaResponse::Applied(Ok(_))), || {
             format!("the write came to {written:?}")
         })?;
+
         let acknowledged = trio.revision(new);
         let read = trio.resume_reading(old);
         trio.ticks(30);

@@ -44,11 +44,13 @@ impl HeatMap {
             if part < 0.0 {
                 continue;
             }
+
             let column = ((part * COLUMNS as f64) as usize).min(COLUMNS - 1);
             map.places = map.places.max(point.commit_counts.len());
             let Some(column) = map.columns.get_mut(column) else {
                 continue;
             };
+
             column.resize(column.len().max(point.commit_counts.len()), 0);
             for (place, (sum, count)) in column.iter_mut().zip(&point.commit_counts).enumerate() {
                 *sum += u64::from(*count);
@@ -58,6 +60,7 @@ impl HeatMap {
                 }
             }
         }
+
         map
     }
 
@@ -79,6 +82,7 @@ impl HeatMap {
             .max()
             .copied()
             .unwrap_or_default();
+
         let (first, rows) = self.rows();
         let width = WIDTH / COLUMNS as f64;
         let height = HEIGHT / rows as f64;
@@ -93,6 +97,7 @@ impl HeatMap {
                 }
             }
         }
+
         paths
     }
 
@@ -117,10 +122,12 @@ impl HeatMap {
                 *sum += count;
             }
         }
+
         let total: u64 = counts.iter().sum();
         if total == 0 {
             return "No writes.".to_owned();
         }
+
         let within = |share: f64| {
             let wanted = (total as f64 * share).ceil() as u64;
             let mut sum = 0;
@@ -136,6 +143,7 @@ impl HeatMap {
                 _ => format!("after {}", show_bound(self.places.saturating_sub(1))),
             }
         };
+
         let writes = format::plural(total, "write", "writes");
         format!(
             "{writes}: half done {}, 99 % {}.",
@@ -191,6 +199,7 @@ mod tests {
         let paths = map.paths();
         assert_eq!(paths[SHADES - 1], "M0.0 125.0h9.2v24.2h-9.2z");
         assert_eq!(paths[1], "M590.0 75.0h9.2v24.2h-9.2z");
+
         assert_eq!(
             map.scale(),
             [(0.0, "4.1 ms".into()), (0.5, "0.51 ms".into())]

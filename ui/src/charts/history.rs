@@ -67,6 +67,7 @@ impl HistoryContext {
             Ok(history)
         });
         Effect::new(move || repeat_while_open(again, span.get().refresh_ms()));
+
         let history = Self {
             span,
             state,
@@ -115,6 +116,7 @@ impl SpanHistory {
                 member.answer = MemberAnswer::Report(std::mem::take(points));
             }
         }
+
         Self {
             span,
             response,
@@ -145,21 +147,25 @@ impl SpanHistory {
         if new.step_s != known.step_s || new.end_unix_s < known.end_unix_s {
             return false;
         }
+
         let first_unix_s = new.end_unix_s.saturating_sub(self.span.seconds().into());
         for member in &mut new.members {
             let MemberAnswer::Report(points) = &mut member.answer else {
                 continue;
             };
+
             let mut before = known.members.iter();
             let before = before.find(|it| it.member_id == member.member_id && !self.is_missing(it));
             let Some(before) = before.and_then(MemberReport::report) else {
                 return false;
             };
+
             let before = before
                 .iter()
                 .filter(|point| (first_unix_s..since_unix_s).contains(&point.unix_s));
             points.splice(..0, before.cloned());
         }
+
         true
     }
 
@@ -178,11 +184,13 @@ async fn request(span: ChartSpan, known: Option<SpanHistory>) -> Result<SpanHist
         let response = api::recorded_history(span.seconds(), 0).await?;
         return Ok(SpanHistory::new(span, response, Vec::new()));
     };
+
     let since_unix_s = known.newest_unix_s();
     let mut response = api::recorded_history(span.seconds(), since_unix_s).await?;
     if !known.extend(since_unix_s, &mut response) {
         response = api::recorded_history(span.seconds(), 0).await?;
     }
+
     Ok(SpanHistory::new(span, response, known.response.members))
 }
 
@@ -232,12 +240,14 @@ pub(crate) fn combined(
         .filter(|unix_s| !is_off(history, *unix_s));
     let complete_unix_s = newest.min().unwrap_or(u64::MAX);
     let mut values: BTreeMap<u64, f64> = BTreeMap::new();
+
     for point in reports().flatten() {
         if point.unix_s <= complete_unix_s {
             let slot = values.entry(point.unix_s).or_insert(0.0);
             *slot = combine(*slot, value(point));
         }
     }
+
     let points = values
         .into_iter()
         .map(|(unix_s, value)| (unix_s, Some(value)));
@@ -271,11 +281,13 @@ fn with_gaps(
         line.push((unix_s.min(history.end_unix_s) * 1000, value));
         before = Some(unix_s);
     }
+
     if let Some(last) = before
         && is_off(history, last)
     {
         line.push(((last + step_s) * 1000, None));
     }
+
     line
 }
 
@@ -329,18 +341,22 @@ mod tests {
         ]);
         let known = SpanHistory::new(span, known, Vec::new());
         assert_eq!(known.newest_unix_s(), 100);
+
         let mut new = history(vec![member("a", &[100, 102]), member("b", &[])]);
         new.end_unix_s = 102;
         new.members[1].answer = MemberAnswer::Missing("it does not answer".into());
         assert!(known.extend(100, &mut new));
+
         let later = SpanHistory::new(span, new.clone(), known.response.members);
         let points = [
             member("a", &[80, 90, 98, 100, 102]),
             member("b", &[90, 100]),
         ];
         assert_eq!(later.response.members, points);
+
         let reason = ("b".to_owned(), "it does not answer".to_owned());
         assert_eq!(later.missing, [reason]);
+
         // Once it answers again, the points of the time between are missing.
         assert_eq!(later.newest_unix_s(), 102);
         new.members[1] = member("b", &[103]);
@@ -372,6 +388,7 @@ mod tests {
         let history = history(vec![a, b, off]);
         let line = combined(&history, ("gets", "b"), |p| p.gets_per_s, |a, b| a + b);
         let gap = (62_000, None);
+
         assert_eq!(
             line.points,
             [

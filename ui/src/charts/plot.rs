@@ -106,6 +106,7 @@ pub(crate) struct Mark {
 pub(crate) fn marks(events: impl IntoIterator<Item = (u64, String)>, time: TimeRange) -> Vec<Mark> {
     /// Distance below which events share a mark.
     const CLOSE: f64 = 3.0;
+
     let mut marks: Vec<Mark> = Vec::new();
     for (time_ms, title) in events {
         let part = time.part(time_ms);
@@ -118,6 +119,7 @@ pub(crate) fn marks(events: impl IntoIterator<Item = (u64, String)>, time: TimeR
             _ => marks.push(Mark { x, title }),
         }
     }
+
     marks
 }
 
@@ -133,6 +135,7 @@ pub(crate) fn line(points: &Points, frame: PlotRange) -> String {
             let _ = write!(path, "L{x:.1} {y:.1}");
         }
     }
+
     path
 }
 
@@ -148,6 +151,7 @@ pub(crate) fn area(points: &Points, frame: PlotRange) -> String {
             let _ = write!(path, "L{:.1} {HEIGHT}Z", last.0);
         }
     }
+
     path
 }
 

@@ -32,6 +32,7 @@ pub(crate) fn Answered(
             let asked_ms = status.with_untracked(|status| status.asked_ms);
             let unix_ms = asked_ms.unwrap_or_default();
             let retry = move |_| again.update(|again| *again = again.wrapping_add(1));
+
             view! {
                 <p class="remark" role="status">
                     <span>"Nothing new since "<Moment unix_ms/>": "{failure.message}</span>
@@ -40,6 +41,7 @@ pub(crate) fn Answered(
             }
         })
     };
+
     let absent = move || match failure.get() {
         Some(failure) => view! { <ErrorView failure again newest=""/> }.into_any(),
         None => view! { <Skeleton lines/> }.into_any(),

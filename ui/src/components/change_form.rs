@@ -55,6 +55,7 @@ pub(crate) fn ChangeForm(
     let is_kept = kept.is_some();
     let typed = RwSignal::new(kept.unwrap_or_else(|| initial.clone()));
     keep_typed(slot, typed, initial.clone(), &fields);
+
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
     let submit = move |event: SubmitEvent| {
@@ -62,10 +63,12 @@ pub(crate) fn ChangeForm(
         if busy.get_untracked() {
             return;
         }
+
         busy.set(true);
         failure.set(None);
         let running = run(typed.get_untracked());
         let initial = initial.clone();
+
         spawn_local(async move {
             let answer = running.await;
             // Without effect if the page no longer exists.
@@ -81,6 +84,7 @@ pub(crate) fn ChangeForm(
             }
         });
     };
+
     let fields = fields.into_iter().enumerate();
     let fields = fields
         .map(|(index, field)| view_field(field, index, typed))
@@ -94,6 +98,7 @@ pub(crate) fn ChangeForm(
             }
         })
     };
+
     view! {
         <details class="more" open=is_kept>
             <summary>{summary}</summary>
@@ -146,6 +151,7 @@ fn view_field(field: FormField, index: usize, typed: RwSignal<Vec<String>>) -> A
         hint,
         kind,
     } = field;
+
     let value = move || typed.with(|typed| typed.get(index).cloned().unwrap_or_default());
     let change = move |event| {
         typed.update(|typed| {
@@ -154,6 +160,7 @@ fn view_field(field: FormField, index: usize, typed: RwSignal<Vec<String>>) -> A
             }
         });
     };
+
     let (input_type, fills) = match kind {
         FieldKind::Password => ("password", "new-password"),
         _ => ("text", "off"),
@@ -180,6 +187,7 @@ fn view_field(field: FormField, index: usize, typed: RwSignal<Vec<String>>) -> A
         }
         .into_any(),
     };
+
     view! {
         <div class="field">
             <label for=id>{label}</label>

@@ -52,6 +52,7 @@ pub(crate) fn Chart(
     });
     let summary =
         Signal::derive(move || lines.with(|lines| summarize(title, lines, range.get().time, unit)));
+
     let scale = Signal::derive(move || {
         let top = range.get().top;
         let label = |part: f64| (part, format::plain(&unit.show(top * (1.0 - part))));
@@ -87,6 +88,7 @@ pub(crate) fn ChartFrame(
             </g>
         }
     };
+
     let under_cursor = move || {
         cursor
             .get()
@@ -95,6 +97,7 @@ pub(crate) fn ChartFrame(
     let label = |(part, label): (f64, String)| {
         view! { <span class="tick" style:top=format!("{:.1}%", part * 100.0)>{label}</span> }
     };
+
     view! {
         <figure class="card chart">
             <figcaption>
@@ -134,6 +137,7 @@ fn TimeAxis() -> impl IntoView {
         let left = format!("{:.2}%", part.clamp(0.12, 0.88) * 100.0);
         Some(view! { <b style:left=left>{group.moment.get()}</b> })
     };
+
     view! {
         <div class="times" aria-hidden="true">
             {move || group.ticks.get().into_iter().map(tick).collect_view()}

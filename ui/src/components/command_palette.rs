@@ -33,6 +33,7 @@ fn choices(typed: &str, is_root: bool) -> Vec<(String, String)> {
         let keys = KeysUrl::default().under(typed.as_bytes());
         choices.push((format!("Keys that begin with {typed}"), keys.href()));
     }
+
     choices
 }
 
@@ -58,6 +59,7 @@ pub(crate) fn CommandPalette(open: RwSignal<bool>) -> impl IntoView {
             dialog.close();
         }
     });
+
     let navigate = StoredValue::new_local(use_navigate());
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
@@ -70,6 +72,7 @@ pub(crate) fn CommandPalette(open: RwSignal<bool>) -> impl IntoView {
             navigate.with_value(|navigate| navigate(&href, Default::default()));
         }
     };
+
     let step = move |event: KeyboardEvent| {
         step(&event, chosen, found.with_untracked(Vec::len));
     };
@@ -77,10 +80,12 @@ pub(crate) fn CommandPalette(open: RwSignal<bool>) -> impl IntoView {
         let is_chosen = move || (chosen.get() == index).then_some("true");
         view! { <li><a href=href aria-current=is_chosen on:click=move |_| open.set(false)>{name}</a></li> }
     };
+
     let type_text = move |event: Event| {
         typed.set(event_target_value(&event));
         chosen.set(0);
     };
+
     view! {
         <dialog
             class="help palette"

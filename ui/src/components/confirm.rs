@@ -97,6 +97,7 @@ pub(crate) fn ConfirmDialog(asking: ConfirmContext, again: RwSignal<u32>) -> imp
             _ => {}
         }
     });
+
     // The question belongs to the page that asked it.
     let location = use_location();
     Effect::new(move |before: Option<(String, String)>| {
@@ -106,11 +107,13 @@ pub(crate) fn ConfirmDialog(asking: ConfirmContext, again: RwSignal<u32>) -> imp
         }
         now
     });
+
     let question = move || {
         change
             .get()
             .map(|asked| view! { <Question asked change again/> })
     };
+
     view! {
         <dialog
             class="help ask"
@@ -140,12 +143,14 @@ fn Question(
             .is_some_and(|word| typed.with(|typed| typed.trim() != word));
         differs || busy.get()
     });
+
     let run = asked.run;
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         if unsure.get_untracked() {
             return;
         }
+
         busy.set(true);
         failure.set(None);
         let running = run();
@@ -163,6 +168,7 @@ fn Question(
             }
         });
     };
+
     let command = if asked.command.is_empty() {
         view! { <p class="quiet small ask-same">"No command of etcdctl does the same."</p> }
             .into_any()
@@ -173,12 +179,14 @@ fn Question(
         }
         .into_any()
     };
+
     let field = asked.typed.map(|(_, hint)| {
         view! {
             <p class="quiet small">{hint}</p>
             <Field id="ask-word" label="Type it to confirm" value=typed fills="off" focus=true/>
         }
     });
+
     view! {
         <h2 id="ask-title">{asked.title}</h2>
         <p class="ask-text">{asked.text}</p>

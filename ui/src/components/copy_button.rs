@@ -30,6 +30,7 @@ pub(crate) fn CopyButton(#[prop(into)] text: Signal<String>, what: &'static str)
             }
         });
     };
+
     let shape = move || {
         if copied.get() {
             IconName::Done
@@ -37,6 +38,7 @@ pub(crate) fn CopyButton(#[prop(into)] text: Signal<String>, what: &'static str)
             IconName::Copy
         }
     };
+
     let label = move || {
         if copied.get() {
             "Copied".to_owned()

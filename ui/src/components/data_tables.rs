@@ -97,10 +97,12 @@ fn card(table: Signal<Option<DataTable>>, asking: ConfirmContext) -> AnyView {
             String::new()
         }
     });
+
     let remarks = Memo::new(move |_| {
         table.with(|it| it.as_ref().map_or_else(Vec::new, |it| it.remarks.clone()))
     });
     let remark = |text: String| view! { <p class="quiet">{sentence(&text)}</p> };
+
     // Rows stay while newer answers arrive, as a new button would lose the focus.
     let ids = Memo::new(move |_| {
         let ids = |it: &DataTable| it.rows.iter().map(|row| row.id.clone()).collect();
@@ -111,6 +113,7 @@ fn card(table: Signal<Option<DataTable>>, asking: ConfirmContext) -> AnyView {
         let head = |name: &&'static str| view! { <th scope="col">{*name}</th> };
         columns.iter().map(head).collect_view()
     };
+
     let body = move || {
         match empty.get() {
         text if !text.is_empty() => view! { <p class="quiet">{text}</p> }.into_any(),
@@ -127,6 +130,7 @@ fn card(table: Signal<Option<DataTable>>, asking: ConfirmContext) -> AnyView {
         .into_any(),
     }
     };
+
     view! {
         <section class="card">
             <h2>{title}</h2>
@@ -146,6 +150,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, asking: ConfirmContext) -> 
         })
     };
     let cells = Memo::new(move |_| find().map(|row| row.cells).unwrap_or_default());
+
     // Without a login, the server refuses every change.
     let may_change = use_auth().who();
     let labels = Memo::new(move |_| {
@@ -153,6 +158,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, asking: ConfirmContext) -> 
         let changes = row.map(|row| row.changes).unwrap_or_default();
         changes.into_iter().map(|it| it.0).collect::<Vec<_>>()
     });
+
     let button = move |(index, label): (usize, &'static str)| {
         let ask = move |_| {
             let question = untrack(find).and_then(|row| row.changes.into_iter().nth(index));
@@ -163,6 +169,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, asking: ConfirmContext) -> 
         let named = id.with_value(|id| format!("{label}: {id}"));
         view! { <button aria-label=named on:click=ask>{label}</button> }
     };
+
     let buttons = move || {
         labels
             .get()
@@ -171,6 +178,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, asking: ConfirmContext) -> 
             .map(button)
             .collect_view()
     };
+
     let columns = move || table.with(|it| it.as_ref().map_or(&[][..], |it| it.columns));
     let cells = move || {
         let columns = untrack(columns).iter().chain(std::iter::repeat(&""));
@@ -182,6 +190,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, asking: ConfirmContext) -> 
             .map(cell)
             .collect_view()
     };
+
     view! {
         <tr>
             {cells}

@@ -46,6 +46,7 @@ pub(crate) fn Diff(before: String, after: String, label: &'static str) -> impl I
     if before.lines().count() + after.lines().count() > COMPARED_MAX {
         return view! { <p class="absent">"Too many lines to compare here."</p> }.into_any();
     }
+
     let lines = compare(&before, &after).into_iter().map(line);
     view! { <div class="diff" role="group" aria-label=label tabindex="0">{lines.collect_view()}</div> }
         .into_any()
@@ -91,6 +92,7 @@ fn compare(before: &str, after: &str) -> Vec<DiffLine> {
         None if marks_end => format!("{line}  (no line end)"),
         None => (*line).to_owned(),
     };
+
     let old: Vec<&str> = before.split_inclusive('\n').collect();
     let new: Vec<&str> = after.split_inclusive('\n').collect();
     let mut lines = Vec::new();
@@ -100,20 +102,24 @@ fn compare(before: &str, after: &str) -> Vec<DiffLine> {
         if begin > shown {
             lines.push(DiffLine::Gap(begin - shown));
         }
+
         for op in &group {
             let removed = old[op.old_range()].iter().map(text);
             if op.tag() == DiffTag::Equal {
                 lines.extend(removed.map(DiffLine::Same));
                 continue;
             }
+
             let removed = removed.collect();
             let added = new[op.new_range()].iter().map(text);
             let (removed, added) = mark_changes(removed, added.collect());
             lines.extend(removed.into_iter().map(DiffLine::Removed));
             lines.extend(added.into_iter().map(DiffLine::Added));
         }
+
         shown = group.last().map_or(shown, |op| op.old_range().end);
     }
+
     if old.len() > shown {
         lines.push(DiffLine::Gap(old.len() - shown));
     }
@@ -141,6 +147,7 @@ fn compare_words(old: &str, new: &str) -> (Vec<LinePart>, Vec<LinePart>) {
         let plain = |words: Vec<&str>| vec![LinePart::Plain(words.concat())];
         return (plain(old), plain(new));
     }
+
     let mut removed = Vec::new();
     let mut added = Vec::new();
     for op in find_changes(&old, &new) {
@@ -152,12 +159,14 @@ fn compare_words(old: &str, new: &str) -> (Vec<LinePart>, Vec<LinePart>) {
             added.extend(parts);
             continue;
         }
+
         for (parts, text) in [(&mut removed, before), (&mut added, after)] {
             if !text.is_empty() {
                 parts.push(LinePart::Changed(text));
             }
         }
     }
+
     (removed, added)
 }
 
@@ -218,6 +227,7 @@ mod tests {
                 DiffLine::Added(vec![start, changed("41}")]),
             ]
         );
+
         let long = "é ".repeat(500);
         let (removed, _) = compare_words(&format!("{long}x"), &format!("{long}y"));
         let end = plain(&"é ".repeat(30));

@@ -19,6 +19,7 @@ pub(crate) fn FilterBox(
     let query = use_query();
     let navigate = use_navigate();
     Effect::new(move || filter.set(query.with(|query| query.get(parameter)).unwrap_or_default()));
+
     let store = move |_| {
         let text = filter.get_untracked();
         let text = Some(&*text).filter(|text| !text.is_empty());
@@ -29,11 +30,13 @@ pub(crate) fn FilterBox(
             scroll: false,
             ..NavigateOptions::default()
         };
+
         navigate(
             &replace_parameters(&path, &search, &[(parameter, text)]),
             options,
         );
     };
+
     view! {
         <div class="prefix">
             <label for="find">"Filter"</label>

@@ -29,10 +29,12 @@ pub(crate) fn Field(
             }
         });
     }
+
     let slot = kept.then(|| format!("field.{id}"));
     if let Some(earlier) = slot.as_deref().and_then(tab_storage::load) {
         value.set(earlier);
     }
+
     let typed = move |event| {
         let text = event_target_value(&event);
         if let Some(slot) = &slot {
@@ -40,6 +42,7 @@ pub(crate) fn Field(
         }
         value.set(text);
     };
+
     let hint_id = format!("{id}-hint");
     let described = (!hint.is_empty()).then(|| hint_id.clone());
     let hint = (!hint.is_empty()).then(|| view! { <p class="quiet small" id=hint_id>{hint}</p> });

@@ -32,6 +32,7 @@ pub(crate) fn HeatChart() -> impl IntoView {
             HeatMap::new(points, shown.time(), shown.response.step_s)
         })
     });
+
     let text = move || map.with(|map| map.describe(group.cursor.get()));
     let summary = Signal::derive(move || {
         format!("Duration of writes. {}", map.with(|map| map.describe(None)))
@@ -44,12 +45,14 @@ pub(crate) fn HeatChart() -> impl IntoView {
         let paths = map.with(HeatMap::paths).into_iter();
         paths.enumerate().map(shade).collect_view()
     };
+
     let legend = view! {
         <div class="legends">
             <span class="legend heat-text">{text}</span>
             <LinkTabs label="Member" choices=choices(history, member)/>
         </div>
     };
+
     view! {
         <ChartFrame
             title="All writes by duration"
@@ -74,6 +77,7 @@ fn choices(history: HistoryContext, chosen: Memo<Option<String>>) -> Memo<Vec<Li
             chosen: chosen.with(|chosen| *chosen == member),
             label: member.unwrap_or_else(|| "All members".to_owned()),
         };
+
         let members = history.shown.with(|shown| {
             let members = shown.iter().flat_map(|shown| &shown.response.members);
             members.map(member_name).collect::<Vec<_>>()

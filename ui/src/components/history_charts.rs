@@ -47,12 +47,14 @@ pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl I
         shown.map_or_else(Vec::new, |shown| shown.missing.clone())
     });
     let is_outdated = Memo::new(move |_| status.with(|status| status.failure.is_some()));
+
     let is_stale = Memo::new(move |_| {
         let span = history.span.get();
         history
             .shown
             .with(|shown| shown.as_ref().is_some_and(|shown| shown.span != span))
     });
+
     view! {
         <Answered status again=history.again lines=9>
             <MissingMembers missing/>
@@ -76,6 +78,7 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
             .with(|shown| shown.as_deref().map(SpanHistory::time));
         time.unwrap_or_default()
     });
+
     let ticks = Memo::new(move |_| {
         let tick_s = history
             .shown
@@ -84,6 +87,7 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
             time_axis::ticks(time.get(), tick_s, offset_ms)
         })
     });
+
     let moment = move |unix_ms| time_axis::moment(unix_ms, time.get().span_ms, offset_ms);
     let known = last_answer::answer(changes.state);
     let marks = Memo::new(move |_| {
@@ -97,6 +101,7 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
         });
         plot::marks(events, time.get())
     });
+
     let cursor = RwSignal::new(None);
     let group = ChartGroup {
         time,

@@ -14,6 +14,7 @@ pub(crate) fn Moment(unix_ms: u64) -> impl IntoView {
         date.get_minutes(),
         date.get_seconds()
     );
+
     let day = if is_today {
         String::new()
     } else {

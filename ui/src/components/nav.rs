@@ -18,6 +18,7 @@ pub(crate) fn Nav() -> impl IntoView {
         let link = |page: &'static PageInfo| view! { <li><PageLink page/></li> };
         PAGES.iter().filter(shown).map(link).collect_view()
     };
+
     view! {
         <nav class="nav" aria-label="Pages">
             <A href="/" exact=true attr:class="brand" attr:aria-label="kvorum, to the overview">
@@ -67,6 +68,7 @@ fn Foot() -> impl IntoView {
                 .map(|overview| overview.identity.member_name.clone())
         })
     };
+
     let version = move || {
         live.with(|live| {
             live.overview
@@ -74,6 +76,7 @@ fn Foot() -> impl IntoView {
                 .map(|overview| format!("v{}", overview.identity.version))
         })
     };
+
     view! {
         <p class="nav-foot">
             <span class="nav-member">{name}</span>

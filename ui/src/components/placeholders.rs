@@ -39,6 +39,7 @@ pub(crate) fn ErrorView(
         let retry = move |_| again.update(|again| *again += 1);
         view! { <button on:click=retry>"Try again"</button> }.into_any()
     };
+
     let request = failure.request_id.map(|id| {
         view! { <p class="quiet small">"Request " <code>{id}</code></p> }
     });

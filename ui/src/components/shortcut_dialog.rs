@@ -16,11 +16,13 @@ pub(crate) fn ShortcutDialog(open: RwSignal<bool>) -> impl IntoView {
             let _ = dialog.show_modal();
         }
     });
+
     let close = move |_| {
         if let Some(dialog) = dialog.get_untracked() {
             dialog.close();
         }
     };
+
     // Esc triggers `cancel` at once, but `close` only later, when the next key may have been pressed already.
     view! {
         <dialog
@@ -50,6 +52,7 @@ pub(crate) fn Shortcuts() -> impl IntoView {
     };
     let pages = PAGES.iter();
     let pages = pages.map(|page| line("g", page.key, format!("Go to {}", page.name)));
+
     view! {
         <dl class="shortcuts">
             {line("Ctrl", "k", "Find a page, a task or a key".to_owned())}

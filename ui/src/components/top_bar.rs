@@ -24,6 +24,7 @@ pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl Into
         };
         now.live.with(named).unwrap_or_else(|| "kvorum".to_owned())
     };
+
     // Says on a page about one member which one it is; all others are about the cluster.
     let path = use_location().pathname;
     let member = move || {
@@ -34,6 +35,7 @@ pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl Into
         };
         of_member.then(|| now.live.with(name))
     };
+
     view! {
         <header class="top">
             <p class="cluster"><span class="quiet">"Cluster"</span> <strong>{cluster}</strong>{member}</p>
@@ -111,6 +113,7 @@ fn Connection() -> impl IntoView {
         ConnectionStatus::Stale => "Stale",
         ConnectionStatus::Reconnecting => "Reconnecting",
     };
+
     let state = move || match now.link() {
         ConnectionStatus::Live => "live",
         ConnectionStatus::Connecting => "connecting",
@@ -157,6 +160,7 @@ pub(crate) fn ThemeSwitch() -> impl IntoView {
             </button>
         }
     };
+
     view! {
         <div class="switch icons" role="group" aria-label="Theme">
             {Theme::ALL.map(button).into_iter().collect_view()}

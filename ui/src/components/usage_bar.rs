@@ -17,6 +17,7 @@ pub(crate) fn UsageBar(
         part if part > 0.8 => "warning",
         _ => "good",
     };
+
     view! {
         <div
             class="meter"

@@ -35,12 +35,14 @@ fn Server() -> impl IntoView {
     };
     let version = of(|it| &it.version);
     let member = of(|it| &it.member_name);
+
     let cluster_id = of(|it| &it.cluster_id);
     let member_id = of(|it| &it.member_id);
     let uptime = move || {
         let started = identity.with(|it| it.as_ref().map(|it| it.started_unix_ms));
         started.map(|started| format::duration(now.clock_ms.get().saturating_sub(started)))
     };
+
     view! {
         <section class="card">
             <h2>"This member"</h2>
@@ -67,6 +69,7 @@ fn Access() -> impl IntoView {
             </p>
         }
     };
+
     view! {
         <section class="card prose">
             <h2>"Who may use this console"</h2>
@@ -104,6 +107,7 @@ fn Preferences() -> impl IntoView {
             </label>
         }
     };
+
     view! {
         <section class="card">
             <h2>"Preferences"</h2>

@@ -24,6 +24,7 @@ pub(crate) fn DiskPage() -> impl IntoView {
     let chart = |title, note, lines, unit| {
         view! { <div class="half"><Chart title note lines unit/></div> }.into_any()
     };
+
     view! {
         <div class="page disk">
             <header class="head">

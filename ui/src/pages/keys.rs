@@ -66,6 +66,7 @@ pub(crate) fn KeysPage() -> impl IntoView {
             shortcuts::focus_search();
         });
     }
+
     let searching = Memo::new(move |_| address.with(|address| address.find.is_some()));
     let opened = Memo::new(move |_| address.with(OpenPanel::of));
     let panel = move || match opened.get()? {
@@ -73,6 +74,7 @@ pub(crate) fn KeysPage() -> impl IntoView {
         OpenPanel::Key => Some(view! { <KeyPanel/> }.into_any()),
         OpenPanel::Whole => Some(view! { <WholePrefix/> }.into_any()),
     };
+
     let asking = ConfirmContext::provide();
     view! {
         <div class="page keys" class:opened=move || opened.with(Option::is_some)>
@@ -156,6 +158,7 @@ fn Readable() -> impl IntoView {
         let href = address.under(&key).href();
         view! { <li><a href=href><code>{crate::text::bytes::escaped(&key)}</code></a></li> }
     };
+
     let readable = use_auth().readable();
     if let ([only], true) = (&readable[..], address.prefix.is_empty()) {
         let options = NavigateOptions {
@@ -166,6 +169,7 @@ fn Readable() -> impl IntoView {
         let to = address.under(&only.bytes()).href();
         request_animation_frame(move || navigate(&to, options));
     }
+
     let links: Vec<_> = readable.into_iter().map(link).collect();
     let (title, text) = match (links.is_empty(), address.prefix.is_empty()) {
         (true, _) => (
@@ -178,6 +182,7 @@ fn Readable() -> impl IntoView {
             "Your roles let you read the keys under:",
         ),
     };
+
     view! {
         <div class="notice">
             <h2>{title}</h2>
@@ -287,6 +292,7 @@ mod tests {
             ListingState::of(&answered(KeyListing::default()), false),
             ListingState::There
         );
+
         let leads_on = KeyListing {
             next_cursor: Some("YQ".into()),
             ..KeyListing::default()

@@ -24,6 +24,7 @@ pub(crate) fn LatencyPage() -> impl IntoView {
     let part = |title, note, lines| {
         view! { <div class="quarter"><Chart title note lines unit=Unit::Millis/></div> }.into_any()
     };
+
     view! {
         <div class="page latency">
             <header class="head">

@@ -55,6 +55,7 @@ pub(crate) fn LeasesPage() -> impl IntoView {
             .into_any()
         }
     };
+
     view! {
         <div class="page leases">
             <header class="head">
@@ -124,6 +125,7 @@ fn GrantForm(again: RwSignal<u32>) -> impl IntoView {
         hint,
         kind,
     };
+
     move || {
         let fields = vec![
             field(

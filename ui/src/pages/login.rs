@@ -76,6 +76,7 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
         if busy.get_untracked() {
             return;
         }
+
         busy.set(true);
         failure.set(None);
         let name = user.get_untracked();
@@ -92,6 +93,7 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
             }
         });
     };
+
     let notice = move || {
         access.expired.get().then(|| {
             view! { <p class="gate-note" role="status">"Your session has ended. Sign in to go on where you were."</p> }
@@ -127,10 +129,12 @@ fn ByCertificate(certificate: Option<String>) -> impl IntoView {
             }
         });
     };
+
     // A client certificate signs in automatically, but not after a session has ended or the user has signed out.
     if certificate.is_some() && access.is_fresh() {
         go();
     }
+
     certificate.map(|name| {
         view! {
             <div class="gate-or">
@@ -151,6 +155,7 @@ fn FirstRun(certificate: Option<String>) -> impl IntoView {
         setup::keep(code);
         navigate("/setup", Default::default());
     };
+
     view! {
         <p class="gate-lead">
             "There is no administrator yet. The member has written a link to its log that sets the password of root; it "

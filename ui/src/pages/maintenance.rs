@@ -32,6 +32,7 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
         let keep = keep.filter(|keep| keep.parse::<u64>().is_ok());
         keep.unwrap_or_else(|| KEEP_DEFAULT.to_owned())
     });
+
     let asking = ConfirmContext::provide();
     let changed = RwSignal::new(0);
     let alarms = RwSignal::new(0);
@@ -40,6 +41,7 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
     let raised = Memo::new(move |_| {
         live.with(|live| live.overview.as_ref().map_or(0, |it| it.alarms.len()))
     });
+
     // Alarms come and go also without this page.
     Effect::new(move |before: Option<()>| {
         changed.track();
@@ -50,6 +52,7 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
             room.update(|again: &mut u32| *again += 1);
         }
     });
+
     let nothing = Memo::new(|_| String::new());
     view! {
         <div class="page narrow security">
@@ -83,6 +86,7 @@ fn KeepForm(keep: Memo<String>) -> impl IntoView {
         let keep = typed.with_untracked(|typed| escape(typed.trim()));
         navigate(&format!("/maintenance?{KEEP}={keep}"), options);
     };
+
     view! {
         <section class="card">
             <form class="form" on:submit=submit>

@@ -56,6 +56,7 @@ pub(crate) fn MembersPage() -> impl IntoView {
     let query = use_query();
     let guide = Memo::new(move |_| query.with(|query| Guide::parse(|name| query.get(name))));
     close_on_esc(guide);
+
     let asking = ConfirmContext::provide();
     let again = RwSignal::new(0);
     let known = Memo::new(move |_| now.live.with(|live| live.overview.is_some()));
@@ -64,6 +65,7 @@ pub(crate) fn MembersPage() -> impl IntoView {
             .get()
             .map(|guide| view! { <GuideCard guide asking/> }.into_any())
     };
+
     view! {
         <div class="page">
             <header class="head">
@@ -150,6 +152,7 @@ fn Roster(again: RwSignal<u32>, asking: ConfirmContext) -> impl IntoView {
     let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::member_processes());
     let processes = last_answer::answer(state);
     let now = use_live();
+
     // A member that begins to answer has a new process.
     let answering = Memo::new(move |_| {
         now.live.with(|live| {
@@ -166,12 +169,14 @@ fn Roster(again: RwSignal<u32>, asking: ConfirmContext) -> impl IntoView {
             again.update(|again: &mut u32| *again += 1);
         }
     });
+
     let quorum = Memo::new(move |_| {
         now.live.with(|live| {
             let overview = live.overview.as_ref();
             overview.map(|overview| Quorum::of(&overview.members))
         })
     });
+
     let outdated = Memo::new(move |_| now.live.with(|live| live.is_outdated(now.clock_ms.get())));
     let tolerance = move || {
         if outdated.get() {
@@ -180,18 +185,21 @@ fn Roster(again: RwSignal<u32>, asking: ConfirmContext) -> impl IntoView {
         let quorum = quorum.get();
         quorum.map(|it| format!("{}; {}.", it.describe(), it.describe_tolerance()))
     };
+
     let level = move || match quorum.get() {
         _ if outdated.get() => "unknown",
         Some(quorum) if !quorum.is_met() => "critical",
         Some(quorum) if quorum.answering < quorum.voters => "warning",
         _ => "good",
     };
+
     let ids = Memo::new(move |_| {
         now.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
             members.map(|member| member.id.clone()).collect::<Vec<_>>()
         })
     });
+
     view! {
         <div class:outdated=outdated>
             <p class="sum" data-level=level><i class="dot"></i><span>{tolerance}</span></p>

@@ -25,6 +25,7 @@ pub(crate) fn OverviewPage() -> impl IntoView {
     LeaderChanges::provide();
     let known = Memo::new(move |_| now.live.with(|live| live.overview.is_some()));
     let outdated = Memo::new(move |_| now.live.with(|live| live.is_outdated(now.clock_ms.get())));
+
     view! {
         <div class="page overview">
             <header class="head">

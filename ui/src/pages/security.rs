@@ -23,6 +23,7 @@ use tokens::CreatedToken;
 pub(crate) fn SecurityPage() -> impl IntoView {
     let who = use_auth().who();
     let is_root = use_auth().is_root();
+
     // Shared counter, so that changes in one card update the others.
     let again = RwSignal::new(0);
     provide_context(CreatedToken(RwSignal::new(None)));

@@ -51,6 +51,7 @@ fn SettingsInForce() -> impl IntoView {
     ];
     let only = choices("only", fixed(&options));
     let filter = RwSignal::new(String::new());
+
     let again = RwSignal::new(0);
     let asking = ConfirmContext::provide();
     view! {

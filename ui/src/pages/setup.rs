@@ -61,6 +61,7 @@ pub(crate) fn SetupPage() -> impl IntoView {
         let told = answer.map_or_else(SetupLinkState::Refused, SetupLinkState::Usable);
         let _ = link.try_set(told);
     });
+
     move || match link.get() {
         SetupLinkState::Asking => {
             view! { <SignedOutLayout title="Set-up"><Skeleton lines=3/></SignedOutLayout> }
@@ -95,6 +96,7 @@ fn SetUp(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoVi
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
     let navigate = StoredValue::new_local(use_navigate());
+
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         if busy.get_untracked() {
@@ -104,6 +106,7 @@ fn SetUp(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoVi
             failure.set(Some(password_mismatch()));
             return;
         }
+
         busy.set(true);
         failure.set(None);
         let secret = password.get_untracked();
@@ -120,6 +123,7 @@ fn SetUp(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoVi
             }
         });
     };
+
     let lead = if link.first_run {
         "The user root may see and change everything, here and with etcdctl. Choose its password."
     } else {

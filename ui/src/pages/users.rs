@@ -26,6 +26,7 @@ pub(crate) fn UsersPage() -> impl IntoView {
     let asking = ConfirmContext::provide();
     let again = RwSignal::new(0);
     close_on_esc(view);
+
     let back = move || {
         view.with(|view| *view != UsersView::All).then(|| {
             view! { <a class="button" href=UsersView::All.href()>"All users and roles"</a> }
@@ -44,6 +45,7 @@ pub(crate) fn UsersPage() -> impl IntoView {
                 view! { <GrantForm role again/> }.into_any(),
             ),
         };
+
         let question = Memo::new(move |_| name.clone());
         view! {
             // Before the lists, which push down what follows them when they arrive.
@@ -52,6 +54,7 @@ pub(crate) fn UsersPage() -> impl IntoView {
         }
         .into_any()
     };
+
     view! {
         <div class="page narrow security">
             <header class="head">

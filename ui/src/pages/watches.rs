@@ -36,6 +36,7 @@ pub(crate) fn WatchesPage() -> impl IntoView {
         }
         address
     });
+
     let is_tail = Memo::new(move |_| address.with(|address| address.tail.is_some()));
     let opened = move || address.with(|address| address.client.is_some() && address.tail.is_none());
     view! {

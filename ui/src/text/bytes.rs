@@ -17,6 +17,7 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
             let _ = write!(line, "\\x{byte:02x}");
         }
     }
+
     line
 }
 
@@ -62,6 +63,7 @@ fn escape(text: String, hides: fn(char) -> bool) -> String {
     if !text.contains(hides) {
         return text;
     }
+
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         if hides(c) {
@@ -70,6 +72,7 @@ fn escape(text: String, hides: fn(char) -> bool) -> String {
             shown.push(c)
         }
     }
+
     shown
 }
 
@@ -98,6 +101,7 @@ pub(crate) fn hex_dump(bytes: &[u8]) -> String {
                 dump.push(' ');
             }
         }
+
         dump.push(' ');
         let visible = |byte: &u8| matches!(byte, 0x20..=0x7e);
         dump.extend(chunk.iter().map(|byte| {
@@ -109,6 +113,7 @@ pub(crate) fn hex_dump(bytes: &[u8]) -> String {
         }));
         dump.push('\n');
     }
+
     dump
 }
 
@@ -154,6 +159,7 @@ pub(crate) fn shell_word(bytes: &[u8]) -> String {
     if !bytes.is_empty() && bytes.iter().all(safe) {
         return String::from_utf8_lossy(bytes).into_owned();
     }
+
     match readable(bytes).filter(|text| !text.contains(reorders)) {
         // A terminal takes a pasted carriage return for the Enter key.
         Some(text) if text.contains('\r') => {

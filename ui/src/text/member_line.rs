@@ -56,6 +56,7 @@ pub(crate) fn line(live: &LiveState, id: &str, now_ms: u64) -> Option<MemberLine
         false => status(overview, member),
     };
     let is_silent = state == MemberState::Silent && !member.is_self;
+
     Some(MemberLine {
         name: health::member_label(member),
         is_self: member.is_self,
@@ -77,11 +78,13 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
             format!("No answer for {}", format::duration(silent_ms)),
         );
     }
+
     let behind = match member.behind {
         None => String::new(),
         Some(0) => ", up to date".to_owned(),
         Some(behind) => format!(", {} behind", format::plural(behind, "entry", "entries")),
     };
+
     match member.role {
         MemberRole::Leader => (MemberState::Leader, "Leader".to_owned()),
         MemberRole::Learner => (
@@ -137,6 +140,7 @@ mod tests {
             },
             ..Overview::default()
         };
+
         let mut live = LiveState::default();
         live.apply(
             OverviewEvent::Full {
@@ -159,6 +163,7 @@ mod tests {
         lagging.behind = Some(1203);
         let mut gone = member("c", MemberRole::Follower);
         gone.silent_since_unix_ms = Some(88_000);
+
         let mut new = member("d", MemberRole::Learner);
         new.name.clear();
         let live = live(vec![
@@ -168,6 +173,7 @@ mod tests {
             new,
             member("e", MemberRole::Learner),
         ]);
+
         for (id, state, status) in [
             ("a", MemberState::Leader, "Leader"),
             ("b", MemberState::Follower, "Follower, 1,203 entries behind"),
@@ -181,6 +187,7 @@ mod tests {
         ] {
             assert_eq!(text(&live, id, 100_000), (state, status.to_owned()));
         }
+
         assert_eq!(line(&live, "f", 100_000), None);
     }
 
@@ -193,6 +200,7 @@ mod tests {
             text(&live, "a", 120_000),
             (MemberState::Silent, "No answer for 20 s".to_owned())
         );
+
         assert_eq!(
             text(&live, "b", 120_000),
             (MemberState::Unknown, "Unknown".to_owned())

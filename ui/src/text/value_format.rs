@@ -183,6 +183,7 @@ fn string_len(rest: &str) -> usize {
             _ => {}
         }
     }
+
     rest.len()
 }
 

@@ -65,6 +65,7 @@ fn digits(value: &[u8]) -> String {
         }
         let _ = write!(text, "{byte:02x}");
     }
+
     text
 }
 
@@ -84,6 +85,7 @@ fn parse_digits(text: &str) -> Result<Vec<u8>, String> {
             })?);
         }
     }
+
     Ok(value)
 }
 

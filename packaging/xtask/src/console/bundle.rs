@@ -65,6 +65,7 @@ pub(super) fn assemble(
         size += store(&staging.join(&new_name), &bytes, profile)?;
         renamed.push((name, new_name));
     }
+
     ensure!(
         profile == ConsoleProfile::Dev || size <= SIZE_BUDGET,
         "the console exceeds its size budget: {size} bytes as brotli, of {SIZE_BUDGET}"
@@ -108,6 +109,7 @@ fn store(path: &Path, bytes: &[u8], profile: ConsoleProfile) -> Result<usize> {
         smallest = smallest.min(copy.len());
         write(&path.with_added_extension(extension), copy)?;
     }
+
     Ok(smallest)
 }
 

@@ -138,10 +138,12 @@ mod tests {
     fn program(machine: Machine, segment: ProgramType) -> Vec<u8> {
         const HEADER: u8 = 64;
         const SEGMENT: u8 = 56;
+
         let mut bytes = vec![0; usize::from(HEADER + SEGMENT)];
         // 64 bits, little endian, version 1.
         bytes[..7].copy_from_slice(b"\x7fELF\x02\x01\x01");
         bytes[18..20].copy_from_slice(&machine.0.to_le_bytes());
+
         // Place, size and number of the segments' headers.
         (bytes[32], bytes[54], bytes[56]) = (HEADER, SEGMENT, 1);
         bytes[64..68].copy_from_slice(&segment.0.to_le_bytes());
@@ -161,6 +163,7 @@ mod tests {
             let entry = format!(r#""architecture":"{name}""#);
             assert!(String::from_utf8_lossy(&image).contains(&entry), "{name}");
         }
+
         // `ldd` says of any program for another processor that it is not dynamic.
         fs::write(&server, program(EM_AARCH64, PT_INTERP)).expect("a server");
         Architecture::of(&server).expect_err("a server that needs shared libraries");

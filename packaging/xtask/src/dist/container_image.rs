@@ -120,6 +120,7 @@ pub(super) fn write(
     for name in ["etcd", "etcdctl", "etcdutl"] {
         files.add_link(&format!("usr/bin/{name}"), "kvorum")?;
     }
+
     files.add("var/lib/kvorum/", EntryType::Directory, 0o700, USER, &[])?;
     let files = files.entries.into_inner()?;
     let mut layer = GzEncoder::new(Vec::new(), Compression::best());
@@ -135,6 +136,7 @@ pub(super) fn write(
         "org.opencontainers.image.title": name,
         "org.opencontainers.image.version": version,
     });
+
     let config = json!({
         "architecture": architecture,
         "os": "linux",
@@ -143,6 +145,7 @@ pub(super) fn write(
     });
     let config = image.add_blob(CONFIG, config.to_string().as_bytes())?;
     let layer = image.add_blob(LAYER, &layer.finish()?)?;
+
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST,
@@ -154,6 +157,7 @@ pub(super) fn write(
         "io.containerd.image.name": format!("localhost/{name}:{version}"),
         "org.opencontainers.image.ref.name": version,
     });
+
     let index = json!({"schemaVersion": 2, "manifests": [manifest]});
     image.add_file("index.json", index.to_string().as_bytes())?;
     image.add_file("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;

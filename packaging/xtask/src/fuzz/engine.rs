@@ -63,6 +63,7 @@ impl Run<'_> {
         };
         let seeds = fresh("seeds")?;
         let crashes = fresh("crashes")?;
+
         // What earlier runs have found stays, and is where this one begins.
         let corpus = self.folder.join("corpus").join(self.target);
         fs::create_dir_all(&corpus).with_context(|| format!("make {}", corpus.display()))?;
@@ -70,6 +71,7 @@ impl Run<'_> {
         let output = File::create(&log).with_context(|| format!("make {}", log.display()))?;
         let copy = output.try_clone().context("duplicate a file")?;
         eprintln!("fuzz: {} for {} s", self.target, self.time.as_secs());
+
         let begun = Instant::now();
         let mut child = Command::new(self.program)
             .env("KVORUM_TEST_FUZZ_TARGET", self.target)
@@ -88,10 +90,12 @@ impl Run<'_> {
             .stderr(copy)
             .spawn()
             .with_context(|| format!("start {}", self.program.display()))?;
+
         let (status, first_mib, last_mib) = watch(&mut child, begun)?;
         let told = fs::read_to_string(&log).unwrap_or_default();
         let status_line = told.lines().rfind(|line| line.contains(" cov: "));
         let status_line = status_line.unwrap_or_default();
+
         Ok(Ended {
             status,
             executions: stat(&told, "number_of_executed_units")
@@ -117,12 +121,14 @@ fn watch(child: &mut Child, begun: Instant) -> Result<(ExitStatus, u64, u64)> {
         if let Some(status) = child.try_wait().context("wait for the fuzzer")? {
             return Ok((status, if first == 0 { last } else { first }, last));
         }
+
         if let Some(now) = resident_mib(child.id()) {
             last = now;
             if first == 0 && begun.elapsed() >= WARM_UP {
                 first = now;
             }
         }
+
         thread::sleep(LOOK_INTERVAL);
     }
 }
@@ -147,6 +153,7 @@ fn crashing(folder: &Path) -> Result<Vec<PathBuf>> {
             files.push(entry.path());
         }
     }
+
     Ok(files)
 }
 

@@ -31,6 +31,7 @@ pub(super) fn encode(key: &FileKey, public_keys: &[PublicKey]) -> Result<Vec<u8>
         let [sender, body] = [sender.as_bytes(), &body[..]].map(|it| BASE64.encode(it));
         text += &format!("{KIND}{sender}\n{body}\n");
     }
+
     text += END;
     let checksum = hmac::sign(&checksum_key(key)?, text.as_bytes());
     text += &format!(" {}\n", BASE64.encode(checksum));
@@ -73,6 +74,7 @@ impl<'a> Header<'a> {
         if file[..known] != VERSION.as_bytes()[..known] {
             return Err(EncryptionError::Unknown);
         }
+
         let mut covered = 0;
         for line in file.split_inclusive(|byte| *byte == b'\n') {
             let is_end = line.starts_with(END.as_bytes());
@@ -85,8 +87,10 @@ impl<'a> Header<'a> {
                 covered += END.len();
                 return Ok(Some((Self { text, covered }, rest)));
             }
+
             covered += line.len();
         }
+
         if file.len() > BYTES_MAX {
             Err(EncryptionError::Unknown)
         } else {
@@ -104,6 +108,7 @@ impl<'a> Header<'a> {
                 found.ok_or(EncryptionError::WrongKey)?
             }
         };
+
         let (text, checksum) = self.text.split_at(self.covered);
         let checksum = checksum
             .strip_prefix(' ')

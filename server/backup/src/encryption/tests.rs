@@ -55,6 +55,7 @@ fn files_of_any_size_come_back_with_any_of_the_keys() {
         for part in content.chunks(40_000) {
             file.extend_from_slice(&encryptor.update(part).expect("encrypts"));
         }
+
         file.extend_from_slice(&encryptor.finish().expect("encrypts"));
         for keys in [
             &private(&[&keys[0]]),
@@ -69,6 +70,7 @@ fn files_of_any_size_come_back_with_any_of_the_keys() {
                 );
             }
         }
+
         let refused = [private(&[]), private(&[&new_key()])].map(|keys| decrypt(&file, &keys));
         let reasons = [EncryptionError::NoKey, EncryptionError::WrongKey];
         assert_eq!(refused, reasons.map(Err));
@@ -87,6 +89,7 @@ fn every_cut_and_every_flipped_bit_is_found() {
     };
     let (file, keys) = seal(b"greeting");
     assert_eq!(decrypt(&file, &keys), Ok(Bytes::from_static(b"greeting")));
+
     for at in 0..file.len() {
         assert!(decrypt(&file[..at], &keys).is_err(), "cut at {at}");
         for bit in 0..8 {
@@ -95,6 +98,7 @@ fn every_cut_and_every_flipped_bit_is_found() {
             assert!(decrypt(&flipped, &keys).is_err(), "flipped at {at}");
         }
     }
+
     // A cut between two chunks, which leaves only sound ones.
     let (file, keys) = seal(&vec![0; 2 * CHUNK_BYTES]);
     let cut = &file[..file.len() - CHUNK_BYTES - TAG_BYTES];
@@ -115,9 +119,11 @@ fn keys_are_read_as_written_and_others_refused() {
     let text = key.to_text().expect("is encoded");
     let public = key.public_key().to_string();
     assert_eq!(public.parse(), Ok(key.public_key()));
+
     let read = PrivateKey::parse_file(&text).expect("is a key");
     assert_eq!(read[0].public_key(), key.public_key());
     assert_eq!(text.parse::<PublicKey>(), Err(KeyError::Private));
+
     for other in ["", "age1", &public[1..], &public[..61], "age1pq1xyz"] {
         assert_eq!(
             other.parse::<PublicKey>(),
@@ -125,6 +131,7 @@ fn keys_are_read_as_written_and_others_refused() {
             "{other}"
         );
     }
+
     for (file, error) in [
         ("# nothing\n", KeyError::NoPrivate),
         (&public, KeyError::NoPrivate),

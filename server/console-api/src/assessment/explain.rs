@@ -18,6 +18,7 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
         _ if previous == leader => format!("{leader} was elected again"),
         _ => format!("{leader} took over from {previous}"),
     };
+
     let previous = match previous.as_str() {
         "" => "the leader before",
         name => name,
@@ -39,6 +40,7 @@ pub fn explain_leader_change(change: &LeaderChange) -> String {
         LeaderChangeCause::Requested { by } if by.is_empty() => "a client asked for it".to_owned(),
         LeaderChangeCause::Requested { by } => format!("{by} asked for it"),
     };
+
     let pause = match change.leaderless_ms {
         None | Some(0) => String::new(),
         Some(ms) => format!(" Nobody led for {}.", format::short_duration(ms)),
@@ -61,6 +63,7 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         let text = "The alarm NOSPACE is raised: writes are refused until it is cleared.";
         return (Severity::Critical, text.to_owned());
     }
+
     let database = (disk.quota_full_in_s, "the database reaches its quota");
     let file_system = (disk.disk_full_in_s, "the file system is full");
     let first = [database, file_system]
@@ -75,10 +78,12 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         };
         return (Severity::Good, text.to_owned());
     };
+
     if left_s > PREDICTABLE_S {
         let text = "Not full within a year at this pace.";
         return (Severity::Good, text.to_owned());
     }
+
     let severity = match left_s {
         ..FULL_SOON_S => Severity::Warning,
         _ => Severity::Good,
@@ -103,6 +108,7 @@ mod tests {
                 ..LeaderChange::default()
             })
         };
+
         let silent = LeaderChangeCause::Silent { silent_ms: 1200 };
         let by = |by: &str| LeaderChangeCause::Requested { by: by.into() };
         for (text, expected) in [
@@ -144,6 +150,7 @@ mod tests {
             disk_full_in_s: Some(9 * 86_400),
             ..DiskReport::default()
         };
+
         let soon = DiskReport {
             disk_full_in_s: Some(3600),
             ..disk.clone()
@@ -153,6 +160,7 @@ mod tests {
             disk_full_in_s: Some(u64::MAX),
             ..disk.clone()
         };
+
         let idle = DiskReport {
             disk_full_in_s: None,
             ..slow.clone()
@@ -161,6 +169,7 @@ mod tests {
             db_size: 100,
             ..disk.clone()
         };
+
         let new = DiskReport {
             is_growth_unknown: true,
             ..idle.clone()
@@ -169,6 +178,7 @@ mod tests {
             has_alarm: true,
             ..new.clone()
         };
+
         for (disk, severity, text) in [
             (
                 disk,

@@ -49,6 +49,7 @@ pub fn assess_disks(disks: &[MemberReport<DiskReport>], health: HealthSummary) -
     if full.is_empty() || health.severity == Severity::Critical {
         return health;
     }
+
     let reason = format!(
         "The disk of {} is almost full: writes are refused until there is space.",
         full.join(" and ")
@@ -117,6 +118,7 @@ fn alarm(overview: &Overview) -> Option<HealthSummary> {
     } else {
         return None;
     };
+
     Some(HealthSummary::new(
         Severity::Critical,
         title,
@@ -140,6 +142,7 @@ fn leaderless(overview: &Overview) -> Option<HealthSummary> {
     if !overview.raft.leader_id.is_empty() && !lost && leader.is_none() {
         return None;
     }
+
     let reason = match (lost, leader) {
         (true, _) => format!(
             "{}. Only {} of {} voters {}, {} are needed: writes and linearizable reads wait.",
@@ -175,6 +178,7 @@ fn silent_members(overview: &Overview) -> Option<HealthSummary> {
     if silent.is_empty() {
         return None;
     }
+
     let consequence = match (
         quorum.voters - quorum.answering,
         quorum.answering.saturating_sub(quorum.needed()),
@@ -196,6 +200,7 @@ fn silence(silent: &[&MemberStatus], now_unix_ms: u64) -> String {
         Some((last, rest)) => format!("{} and {last}", rest.join(", ")),
         None => return "All voters answer".to_owned(),
     };
+
     let since = silent
         .iter()
         .filter_map(|member| member.silent_since_unix_ms)
@@ -216,6 +221,7 @@ fn outdated_member(overview: &Overview) -> Option<HealthSummary> {
     let member = member_label(overview.members.iter().find(is_outdated)?);
     let reason =
         format!("{member} runs a version that does not support feature level {level}; upgrade it.");
+
     Some(HealthSummary::new(
         Severity::Warning,
         "Outdated member",
@@ -230,12 +236,14 @@ fn slow_sync(samples: &[MetricsSample]) -> Option<HealthSummary> {
         .filter_map(|sample| Some(sample.sync?.p99_ms))
         .collect();
     p99.sort_by(f64::total_cmp);
+
     let typical = *p99.get(p99.len() / 2)?;
     let severity = match typical {
         ms if ms > SYNC_CRITICAL_MS => Severity::Critical,
         ms if ms > SYNC_WARN_MS => Severity::Warning,
         _ => return None,
     };
+
     let reason = format!(
         "The slowest percent of log syncs took {} or more during the last minute; every write waits for one.",
         format::millis(typical)
@@ -401,6 +409,7 @@ mod tests {
         overview.members[3].role = MemberRole::Learner;
         let summary = assess_health(&overview, &[]);
         assert_eq!(summary.severity, Severity::Warning);
+
         assert!(
             summary
                 .reason
@@ -418,10 +427,12 @@ mod tests {
             assess_health(&overview, &synced_in(2000.0)).title,
             "No leader"
         );
+
         overview.alarms.push(Alarm {
             kind: "NOSPACE".into(),
             member_id: "1".into(),
         });
+
         assert_eq!(
             assess_health(&overview, &synced_in(2000.0)).title,
             "Out of space"
@@ -435,12 +446,15 @@ mod tests {
         assert_eq!(severity(&synced_in(400.0)), Severity::Good);
         assert_eq!(severity(&synced_in(600.0)), Severity::Warning);
         assert_eq!(severity(&synced_in(1100.0)), Severity::Critical);
+
         let mut one_slow_second = synced_in(2.0);
         one_slow_second.push(synced_in(5000.0)[0]);
         assert_eq!(severity(&one_slow_second), Severity::Good);
+
         let mut overview = cluster("abc", "");
         overview.now.store.db_size = 96;
         assert_eq!(assess_health(&overview, &[]).title, "Nearly full");
+
         overview.now.store.db_size = 1;
         overview.members[2].behind = Some(12_000);
         assert_eq!(assess_health(&overview, &[]).title, "Catching up");

@@ -21,6 +21,7 @@ impl Quorum {
         let answering = voters
             .clone()
             .filter(|member| member.silent_since_unix_ms.is_none());
+
         Self {
             voters: voters.count(),
             answering: answering.count(),

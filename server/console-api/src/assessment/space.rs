@@ -73,6 +73,7 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
         );
         Advice::new(Remedy::FreeDisk, Benefit::Enough, text)
     }));
+
     let with_quota = disks(members).filter(|(_, disk)| disk.quota > 0);
     let Some((name, disk)) = with_quota.max_by_key(|(_, disk)| percent(disk.db_size, disk.quota))
     else {
@@ -86,6 +87,7 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
         advice.push(Advice::new(Remedy::Wait, Benefit::Enough, text));
         return advice;
     }
+
     let newest_bytes = disk.db_size.saturating_sub(old_bytes);
     let compact = match percent(newest_bytes, disk.quota) {
         ..TIGHT_PERCENT => Benefit::Enough,
@@ -93,12 +95,14 @@ pub fn advise(members: &[MemberReport<DiskReport>], old_bytes: u64) -> Vec<Advic
         _ => Benefit::Useless,
     };
     let is_enough = compact == Benefit::Enough;
+
     let sizes = format!(
         "Old versions take about {} of {}.",
         format::bytes(old_bytes.min(disk.db_size)),
         format::bytes(disk.db_size)
     );
     advice.push(Advice::new(Remedy::Compact, compact, sizes));
+
     let text =
         "kvorum does this by itself, and the quota counts the data, not the file.".to_owned();
     advice.push(Advice::new(Remedy::Defragment, Benefit::Useless, text));
@@ -234,6 +238,7 @@ mod tests {
     fn each_case_has_its_remedy() {
         use Benefit::{Enough, Partial, Useless};
         use Remedy::{Compact, Defragment, DeleteKeys, FreeDisk, RaiseQuota, Wait};
+
         let disk = |db_mib: u64, free_mib: u64| DiskReport {
             db_size: db_mib * MIB,
             disk_free: free_mib * MIB,
@@ -243,6 +248,7 @@ mod tests {
             is_full: true,
             ..disk(50, 1)
         };
+
         let is_compacting = DiskReport {
             is_compacting: true,
             ..disk(100, 900)
@@ -255,6 +261,7 @@ mod tests {
                 (RaiseQuota, raise),
             ]
         };
+
         for (case, disk, old_mib, wanted) in [
             ("there is room", disk(79, 900), 70, vec![]),
             (
@@ -298,6 +305,7 @@ mod tests {
             let found: Vec<_> = advice.iter().map(|it| (it.remedy, it.benefit)).collect();
             assert_eq!(found, wanted, "{case}: {advice:?}");
         }
+
         let advice = advise(&members(disk(100, 900)), 0);
         assert!(advice[3].text.contains("quota-backend-bytes = \"200MiB\""));
     }
@@ -311,6 +319,7 @@ mod tests {
             }))
         };
         assert_eq!(obstacle(98 * MIB), None);
+
         let reason = obstacle(99 * MIB).expect("it would come back");
         assert!(
             reason.contains("a uses 99 MiB of its quota of 100 MiB"),

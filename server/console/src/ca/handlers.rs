@@ -92,6 +92,7 @@ pub(crate) async fn rotate(
             "confirm must be the trust domain of this cluster, so that no other cluster's root is replaced by mistake",
         ));
     }
+
     let wanted = if wish.force {
         CaChange::ForceRotation {
             without_members: true,

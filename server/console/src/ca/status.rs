@@ -37,6 +37,7 @@ pub(super) fn ca_status(handle: &MemberHandle, trust: &CaState) -> ClusterCaStat
         .chain(trust.revoked_users.values())
         .collect();
     denied.sort_by_key(|denial| std::cmp::Reverse(denial.since_unix_s));
+
     ClusterCaStatus {
         domain: format!("{:x}", trust.trust_domain()),
         roots: roots(trust),
@@ -79,6 +80,7 @@ fn certificates(trust: &CaState, members: &[Member]) -> Vec<CertificateSummary> 
         of_newest_root: newest.is_none_or(|newest| newest == root),
         ..CertificateSummary::default()
     };
+
     let of_members = trust
         .member_statuses
         .values()
@@ -88,6 +90,7 @@ fn certificates(trust: &CaState, members: &[Member]) -> Vec<CertificateSummary> 
             member_id: Some(hex(status.member_id)),
             ..summary(&status.serial, status.root, status.not_after_unix_s)
         });
+
     let mut listed: Vec<_> = trust.certificates.values().collect();
     listed.sort_by_key(|certificate| (&certificate.subject, certificate.not_after_unix_s));
     let of_users = listed.into_iter().map(|entry| {
@@ -115,6 +118,7 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
     } else {
         TokenState::Open
     };
+
     let role = ROLES.iter().find(|role| role.1 == token.role());
     JoinTokenSummary {
         id: token.id.clone(),
@@ -150,6 +154,7 @@ fn rotation(handle: &MemberHandle, trust: &CaState, members: &[Member]) -> Optio
         ca::RotationStage::ClientGracePeriod => RotationStage::ClientGracePeriod,
         ca::RotationStage::RemoveOldRoot => RotationStage::RemoveOldRoot,
     };
+
     let named = |ids: &[u64]| ids.iter().map(|id| name_of(members, *id)).collect();
     let unreached = handle.unreachable_members().into_iter().map(|id| id.0);
     let unreached = unreached.filter(|id| !begun.without_members.contains(id));

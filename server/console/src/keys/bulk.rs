@@ -70,6 +70,7 @@ impl BulkPermit {
                 "another change of many keys is running; wait for its end, or stop it",
             ));
         }
+
         let number = before.map_or(1, |before| before.number + 1);
         let change = BulkChange {
             number,
@@ -94,6 +95,7 @@ impl BulkPermit {
             ..Newest::default()
         };
         drop(newest);
+
         Ok(Self {
             console: Arc::clone(console),
             caller,
@@ -170,6 +172,7 @@ impl BulkPermit {
             Ok(()) => BulkChangeState::Done,
             Err(_) => BulkChangeState::Failed,
         };
+
         let error = result.as_ref().err().map(ToString::to_string);
         Some(BulkChange {
             state,
@@ -197,6 +200,7 @@ impl BulkPermit {
         let Some(change) = self.ended(result) else {
             return Ok(None);
         };
+
         let counts = [
             (change.created, "created"),
             (change.replaced, "replaced"),
@@ -207,16 +211,19 @@ impl BulkPermit {
         let counts: Vec<String> = counts
             .map(|(keys, what)| format!("{} {what}", format::count(*keys)))
             .collect();
+
         let end = match change.state {
             BulkChangeState::Stopped => "stopped",
             _ => "ended",
         };
+
         // A file has no prefix that would tell which keys it has changed.
         let keys = match change.kind {
             BulkChangeKind::Import => format!("first keys: {changed}"),
             _ => readable(&change.prefix.bytes()),
         };
         let detail = format!("{end}: {}; {keys}", counts.join(", "));
+
         // Who sees the end finds it in the audit log, and with it what can be undone.
         let recorded = self.record_change(&change, detail, result).await;
         self.update(|it| it.clone_from(&change));
@@ -291,6 +298,7 @@ pub(crate) async fn stop(
             let result = Ok::<(), StoreError>(());
             record(&console.gate, &caller, &peer, event, &result).await?;
         }
+
         Ok(console.bulk.seen_by(&caller))
     });
     Ok(json_response(&newest.await?))
@@ -328,6 +336,7 @@ async fn begin(
             "revision is {revision}; it must be one that was read"
         )));
     }
+
     let all = ListRequest {
         prefix: prefix.clone(),
         revision: if kind == BulkChangeKind::Restore {
@@ -341,6 +350,7 @@ async fn begin(
     if revision > outline.current {
         return Err(StoreError::FutureRevision.into());
     }
+
     // A deletion is undone from its start: what others have deleted between reading and deletion stays deleted.
     let about = (&prefix[..], outline.revision);
     let permit = BulkPermit::begin(&console, author, kind, about, outline.entries)?;
@@ -350,6 +360,7 @@ async fn begin(
         outline.revision
     );
     permit.record(detail, &Ok(())).await?;
+
     let state = json_response(&console.bulk.newest().change);
     tokio::spawn(async move {
         let store = &*console.source;
@@ -386,6 +397,7 @@ async fn delete_keys(
                 permit.skip(&kv.key);
                 continue;
             }
+
             let change = KeyChange {
                 key: kv.key,
                 value: None,
@@ -394,6 +406,7 @@ async fn delete_keys(
             batch.add(store, permit, change).await?;
         }
     }
+
     batch.apply(store, permit).await
 }
 
@@ -418,11 +431,13 @@ async fn restore_keys(
                 permit.update(|change| change.unchanged += 1);
                 continue;
             }
+
             // Without its lease, the key of a lock or an election would never go away.
             if kv.lease != 0 {
                 permit.skip(&kv.key);
                 continue;
             }
+
             let change = KeyChange {
                 key: kv.key.clone(),
                 value: Some(whole_value(store, by.clone(), kv, revision).await?),
@@ -431,6 +446,7 @@ async fn restore_keys(
             batch.add(store, permit, change).await?;
         }
     }
+
     batch.apply(store, permit).await
 }
 
@@ -465,10 +481,12 @@ impl KeyPages {
         if !permit.may_go_on()? {
             return Ok(None);
         }
+
         permit.update(|change| change.done += self.listed);
         let Some(request) = self.request.take() else {
             return Ok(None);
         };
+
         let page = store.list(permit.author(), request.clone()).await?;
         self.request = page.next.map(|from| ListRequest { from, ..request });
         let keys: Vec<KeyValue> = page.entries.into_iter().filter_map(key_of).collect();
@@ -518,6 +536,7 @@ impl Batch {
         if changes.is_empty() || !permit.may_go_on()? {
             return Ok(());
         }
+
         match store.change(permit.author(), changes.clone()).await {
             Ok(_) => {
                 changes.iter().for_each(|change| permit.count(change));
@@ -527,6 +546,7 @@ impl Batch {
             Err(StoreError::Conflict | StoreError::TooLarge(_)) => {}
             Err(error) => return Err(with_uncertainty(error, changes.len())),
         }
+
         for change in changes {
             match store.change(permit.author(), vec![change.clone()]).await {
                 Ok(_) => permit.count(&change),
@@ -538,6 +558,7 @@ impl Batch {
                 Err(error) => return Err(with_uncertainty(error, 1)),
             }
         }
+
         Ok(())
     }
 }

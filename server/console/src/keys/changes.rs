@@ -61,6 +61,7 @@ async fn make(
         (Some(_), 0) => "key created",
         (Some(_), _) => "key changed",
     };
+
     let revision = to_the_end(async move {
         let changed = console
             .source

@@ -29,11 +29,13 @@ pub(crate) async fn deletions(
         let Some(change) = &event.prefix_change else {
             continue;
         };
+
         let deletion = (&change.prefix, change.revision);
         if change.is_restored {
             restored.insert(deletion);
             continue;
         }
+
         let is_seen = caller.is_root() || caller.user() == Some(&event.who);
         if is_seen && change.revision >= compacted && !restored.contains(&deletion) {
             deletions.push(PrefixDeletion {
@@ -44,6 +46,7 @@ pub(crate) async fn deletions(
             });
         }
     }
+
     json_response(&deletions)
 }
 
@@ -63,6 +66,7 @@ pub(crate) fn prefix_change(
         }
         _ => return None,
     };
+
     let prefix = change.prefix.bytes();
     (prefix.len() <= RECORDED_PREFIX_BYTES).then(|| PrefixChange {
         prefix: prefix.into(),

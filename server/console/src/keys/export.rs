@@ -75,6 +75,7 @@ pub(crate) async fn export(
         caller,
         peer,
     };
+
     // An error at the beginning is an answer; a later one breaks the connection, so that no client takes half a file
     // for a whole one.
     export.list().await?;
@@ -84,6 +85,7 @@ pub(crate) async fn export(
     );
     let parts = stream::try_unfold(export, Export::next_part);
     let parts = parts.map(|part| part.map_err(|error: StoreError| error.to_string()));
+
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
         (header::CONTENT_DISPOSITION, name),
@@ -109,6 +111,7 @@ impl Export {
         if !self.console.gate.may_go_on(&self.caller, &self.peer) {
             return Err(StoreError::Unavailable("the session has ended".to_owned()));
         }
+
         let mut part = Vec::new();
         while part.len() < PART_BYTES {
             let Some(kv) = self.listed.pop_front() else {
@@ -118,6 +121,7 @@ impl Export {
                 self.list().await?;
                 continue;
             };
+
             let store = &*self.console.source;
             let by = self.caller.auth_info();
             let line = FileLine {
@@ -129,6 +133,7 @@ impl Export {
                 .map_err(|error| StoreError::Unavailable(error.to_string()))?;
             part.push(b'\n');
         }
+
         Ok((!part.is_empty()).then(|| (part.into(), self)))
     }
 }

@@ -69,10 +69,12 @@ async fn receive(
         let result = read_file(store, &permit, lines, None).await;
         return Ok(permit.finish(&result));
     };
+
     // Nothing would count as changed since then.
     if seen > current {
         return Err(StoreError::FutureRevision.into());
     }
+
     let about = (&b""[..], seen);
     let permit = BulkPermit::begin(console, author, BulkChangeKind::Import, about, size)?;
     permit.record("begun".to_owned(), &Ok(())).await?;
@@ -93,6 +95,7 @@ async fn read_file(
     {
         permit.update(|change| change.done = lines.read_bytes);
         let (key, value, lease) = lines.parse(&line)?;
+
         // Without its lease, the key of a lock or an election would never go away.
         if lease != 0 {
             match seen {
@@ -102,6 +105,7 @@ async fn read_file(
             }
             continue;
         }
+
         let now = store.get(permit.author(), key.clone(), 0).await?.found;
         let mod_revision = now.as_ref().map_or(0, |now| now.mod_revision);
         match (now, seen) {
@@ -125,6 +129,7 @@ async fn read_file(
             }
         }
     }
+
     batch.apply(store, permit).await
 }
 
@@ -197,6 +202,7 @@ impl Lines {
             if self.number.is_multiple_of(LINES_PER_TURN) {
                 tokio::task::yield_now().await;
             }
+
             if !line.trim_ascii().is_empty() {
                 return Ok(Some(line));
             }
@@ -214,6 +220,7 @@ impl Lines {
                 "line {number} is not {{\"key\": …, \"value\": …}} with base64"
             )));
         };
+
         if parsed.0.starts_with(&self.prefix) {
             Ok(parsed)
         } else {
@@ -245,6 +252,7 @@ impl Lines {
                 LINE_BYTES_MAX / 1024
             )));
         }
+
         let piece = self.upload.next().await?;
         self.buffer
             .extend_from_slice(piece.as_deref().unwrap_or_default());

@@ -28,6 +28,7 @@ pub(crate) fn listing(request: &ListRequest, page: ListingPage) -> KeyListing {
         next_cursor: page.next.as_deref().map(base64::encode_url),
         ..KeyListing::default()
     };
+
     for entry in page.entries {
         match entry {
             ListingEntry::Folder {
@@ -44,6 +45,7 @@ pub(crate) fn listing(request: &ListRequest, page: ListingPage) -> KeyListing {
             ListingEntry::Key(kv) => listing.keys.push(row(&kv, PREVIEW_BYTES)),
         }
     }
+
     listing
 }
 

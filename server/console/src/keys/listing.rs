@@ -50,6 +50,7 @@ pub(crate) fn search(
     };
     let found = handle.search_keys(by, &request).map_err(refusal)?;
     let matches = found.matches.into_iter();
+
     Ok(SearchPage {
         revision: found.revision,
         matches: matches
@@ -114,6 +115,7 @@ mod tests {
         }) else {
             panic!("a key became a folder");
         };
+
         assert_eq!(
             (kv.value.as_slice(), kv.value_bytes),
             (b"begin".as_slice(), 900)

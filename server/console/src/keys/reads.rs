@@ -56,6 +56,7 @@ pub(crate) async fn value(
         .await?;
     let missing = || ApiError::new(ErrorCode::NotFound, "the key does not exist");
     let value = at.found.ok_or_else(missing)?.value;
+
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream"),
         (header::CONTENT_DISPOSITION, "attachment"),

@@ -36,6 +36,7 @@ pub(crate) async fn search(
         let outline = store.outline(by.clone(), all).await?;
         (total, request.revision) = (Some(outline.entries), outline.revision);
     }
+
     let page = store.search(by, request).await?;
     Ok(json_response(&json_views::matches(page, total)))
 }
@@ -64,6 +65,7 @@ async fn has_kubernetes(
     if !prefix.starts_with(KUBERNETES) && !KUBERNETES.starts_with(prefix) {
         return Ok(false);
     }
+
     let request = ListRequest {
         prefix: prefix.max(KUBERNETES).to_vec(),
         delimiter: b"/".to_vec(),

@@ -61,6 +61,7 @@ pub(crate) fn readable(value: &[u8]) -> Option<String> {
     if is_cut || budget.nodes == 0 {
         text.push_str("\n# The value goes on; only its beginning is shown.\n");
     }
+
     Some(text)
 }
 

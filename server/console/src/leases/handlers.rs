@@ -64,6 +64,7 @@ pub(crate) async fn locks(
         let mut found = leases.leases.iter();
         place.lease = found.find(|it| it.id == place.lease_id).cloned();
     }
+
     locks.silent_members = leases.silent_members;
     Ok(json_response(&locks))
 }
@@ -88,6 +89,7 @@ async fn report(
     let mut report = answer.map_err(|code| refusal(Error::from_code(code)))?;
     let ids = report.leases.iter();
     let ids = ids.filter_map(|lease| parse_lease_id(&lease.id)).collect();
+
     // Who renews a lease tells of other clients.
     let everything = WatchedRange::prefix(b"");
     let renewals = match console.source.check_read(by.clone(), &everything) {
@@ -142,6 +144,7 @@ pub(crate) async fn grant(
         let text = format!("ttl_s is {ttl_s}; it must be a number of seconds from 1");
         return Err(ApiError::invalid(text));
     }
+
     let source = Arc::clone(&console.source);
     let by = caller.auth_info();
     let granted = async move { source.grant_lease(by, id, ttl_s).await.map(lease_id_text) };
@@ -166,6 +169,7 @@ pub(crate) async fn keep_alive(
         user: caller.user().unwrap_or_default().to_owned(),
         user_agent: "console".to_owned(),
     };
+
     let source = Arc::clone(&console.source);
     let by = caller.auth_info();
     let renewed = async move {
@@ -229,6 +233,7 @@ fn name_keys(keys: &[Vec<u8>]) -> String {
     if keys.len() > RECORDED_KEYS {
         let _ = write!(text, " and {} more", keys.len() - RECORDED_KEYS);
     }
+
     if keys.is_empty() {
         text
     } else {

@@ -193,11 +193,13 @@ pub(super) fn is_easy(password: &str, user: &str) -> bool {
     if is_repetition(&plain) || of_few_letters(&plain) {
         return true;
     }
+
     let mut rest = plain;
     let name = self::plain(user);
     if name.chars().count() >= RUN_MIN {
         rest = rest.replace(&name, " ");
     }
+
     // Keyboard runs first, as they are not in the list of words.
     let rest = without_runs(&rest);
     rest_of_words(&rest) < REST_MIN
@@ -246,6 +248,7 @@ fn without_runs(text: &str) -> String {
             at += 1;
         }
     }
+
     rest
 }
 
@@ -263,6 +266,7 @@ fn run_from(letters: &[char]) -> usize {
             }
         }
     }
+
     longest
 }
 

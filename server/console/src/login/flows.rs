@@ -111,6 +111,7 @@ impl Gate {
         if let Some(signer) = self.signer() {
             return Ok(signer);
         }
+
         let mut key = [0; SESSION_KEY_BYTES];
         getrandom::fill(&mut key).map_err(|_| refusal(ConsoleRequestError::NoRandom))?;
         let key = SessionKey {
@@ -222,6 +223,7 @@ impl Gate {
                 admin.user
             ))
         })?;
+
         let via = LoginMethod::Certificate(admin.serial.clone());
         self.open(&admin.user, &user.password, via, (headers, peer))
             .await
@@ -233,6 +235,7 @@ impl Gate {
         let console = self.users.console();
         let users = self.users.users();
         let link = console.link(&digest(code.0.as_bytes()), &users, self.users.now_ms());
+
         // A clock that was ahead has dated a link that lasts this long.
         let link =
             link.and_then(
@@ -303,6 +306,7 @@ impl Gate {
         let Some(session) = session.filter(|session| self.is_valid(session, peer)) else {
             return;
         };
+
         self.remember_ended(&session.id);
         let end = SessionEnd {
             // A copy of the cookie cannot be renewed any more.

@@ -148,6 +148,7 @@ impl Gate {
         let (Some(signer), Some(user)) = (self.signer(), users.user(&session.user)) else {
             return false;
         };
+
         let fits = match &session.via {
             LoginMethod::Certificate(serial) => peer
                 .admin

@@ -160,6 +160,7 @@ pub(crate) async fn sign_out(
     if let Some(cookie) = console.gate.cookie.clear() {
         response.headers_mut().insert(header::SET_COOKIE, cookie);
     }
+
     let everything = HeaderValue::from_static("\"cache\"");
     response.headers_mut().insert("clear-site-data", everything);
     Ok(response)

@@ -24,12 +24,14 @@ pub(crate) fn check(password: &str, user: &str) -> Result<(), ApiError> {
             "the password is too long: {BYTES_MAX} bytes are the limit"
         )));
     }
+
     if deny::is_easy(password, user) {
         return Err(ApiError::unprocessable(
             "this password is among the first that are guessed: take one without common words, names, rows of the \
              keyboard or repetitions",
         ));
     }
+
     Ok(())
 }
 

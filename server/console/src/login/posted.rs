@@ -36,10 +36,12 @@ impl<T: DeserializeOwned, S: Send + Sync, const BYTES_MAX: usize> FromRequest<S>
         if announced.is_some_and(|length| length > BYTES_MAX) {
             return Err(too_large());
         }
+
         let body = to_bytes(request.into_body(), BYTES_MAX);
         let body = tokio::time::timeout(BODY_TIMEOUT, body).await;
         let body = body.map_err(|_| ApiError::invalid("the body was not received in time"))?;
         let body = body.map_err(|_| too_large())?;
+
         // The error of serde may contain parts of the body, which may have a password. Serde would take a list for an
         // object, too.
         let parsed = serde_json::from_slice(&body).and_then(|mut body: Map<String, Value>| {

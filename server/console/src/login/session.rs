@@ -86,6 +86,7 @@ impl SessionSigner {
             let text = format!("the system provides no random numbers: {error}");
             ApiError::new(ErrorCode::Internal, text)
         })?;
+
         Ok(Session {
             password: self.fingerprint(&user, password_hash),
             user,
@@ -148,6 +149,7 @@ mod tests {
         let cookie = signer.sign(&session).expect("it is JSON");
         assert_eq!(signer.verify(&cookie), Some(session.clone()));
         assert_eq!(SessionSigner::new(&[2; 32]).verify(&cookie), None);
+
         for place in 0..cookie.len() {
             let mut bytes = cookie.clone().into_bytes();
             bytes[place] = if bytes[place] == b'A' { b'B' } else { b'A' };
@@ -158,6 +160,7 @@ mod tests {
                 "{changed}"
             );
         }
+
         assert!(signer.has_password(&session, b"$2a$"));
         assert!(!signer.has_password(&session, b"$2b$"));
     }

@@ -74,6 +74,7 @@ pub(crate) async fn compact(
         if wish.clear_alarm {
             tokio::spawn(clear_once_solved(console, caller, peer));
         }
+
         Ok(())
     })
     .await?;
@@ -120,6 +121,7 @@ async fn clear_once_solved(console: Arc<ConsoleState>, caller: Caller, peer: Con
             }
             return;
         }
+
         let mut answered = disks.iter().filter_map(MemberReport::report);
         let timeout = if answered.any(|disk| disk.is_compacting) {
             REMOVAL_TIMEOUT
@@ -129,6 +131,7 @@ async fn clear_once_solved(console: Arc<ConsoleState>, caller: Caller, peer: Con
         if begun.elapsed() > timeout {
             return;
         }
+
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
@@ -153,6 +156,7 @@ async fn clear(
         member_id,
         alarm: kind.into(),
     };
+
     let cleared = match obstacle {
         Some(obstacle) => Err(obstacle),
         None => console

@@ -40,6 +40,7 @@ pub(crate) async fn download(
         },
     };
     record(&console.gate, &caller, &peer, attempt, &begun).await?;
+
     let (snapshot, first) = begun?;
     let bytes = first.blob.len() as u64 + first.remaining_bytes + DIGEST_BYTES;
     let identity = console.source.overview().identity;
@@ -55,6 +56,7 @@ pub(crate) async fn download(
             Ok(chunk.map(|chunk| (chunk.blob, snapshot)))
         }
     });
+
     let first = stream::iter([Ok::<Bytes, String>(first.blob)]);
     // An error, or an end before the announced size, breaks the connection: no browser takes half a file for a whole one.
     let file = first.chain(rest).take_until(console.feed.stopped());
@@ -131,6 +133,7 @@ async fn receive(
         }
         file = blocking(move || file.write(&piece).map(|()| file)).await?;
     }
+
     let status = blocking(move || file.check()).await?;
     Ok(SnapshotSummary {
         revision: status.revision,

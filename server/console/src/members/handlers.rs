@@ -94,10 +94,12 @@ async fn attempt(
     let Some(member) = overview.members.iter().find(|member| member.id == hex) else {
         return (None, Err(refusal(Error::MemberNotFound)));
     };
+
     let name = Some(member_label(member));
     if let Some(obstacle) = action.find_obstacle(&overview, member) {
         return (name, Err(ApiError::new(ErrorCode::Conflict, obstacle)));
     }
+
     let by = caller.auth_info();
     let successor = (action == MemberAction::Remove)
         .then(|| find_successor(&overview, member))
@@ -115,6 +117,7 @@ async fn attempt(
         }
         None => console.members.change(action, id, by).await,
     };
+
     let changed = changed.map_err(|error| match error {
         ChangeMemberError::Refused(error) => refusal(error),
         ChangeMemberError::NoAnswer(reason) => ApiError::new(

@@ -57,6 +57,7 @@ pub(crate) async fn log(
     };
     let after = positions(&query.after)
         .ok_or_else(|| ApiError::invalid("after is not a list of ID:NUMBER"))?;
+
     let ask = |id: MemberId| {
         let request = LogRequest {
             level: query.level,

@@ -262,6 +262,7 @@ impl ClusterQueries {
         {
             return Err("it does not answer".to_owned());
         }
+
         let timeout = match query {
             MemberQuery::Leaders => LEADERS_TIMEOUT,
             _ => TIMEOUT,
@@ -337,6 +338,7 @@ impl MemberQueries for ClusterQueries {
                 MemberAction::Promote => self.handle.member_promote(&by, member).await?,
                 MemberAction::Remove => self.handle.member_remove(&by, member).await?,
             };
+
             Ok(())
         })
     }

@@ -52,6 +52,7 @@ pub(crate) async fn history(
             "span_s is {span_s}; it must be from 1 to {SPAN_MAX_S}"
         )));
     }
+
     let end_unix_s = unix_ms() / 1000;
     let query = MemberQuery::History {
         end_unix_s,
@@ -61,6 +62,7 @@ pub(crate) async fn history(
     let answers: Vec<MemberReport<(u32, Vec<HistoryPoint>)>> =
         ask_all(&*console.members, query).await;
     let steps = answers.iter().filter_map(|answer| Some(answer.report()?.0));
+
     Ok(json_response(&HistoryResponse {
         end_unix_s,
         step_s: steps.max().unwrap_or(1),
@@ -80,6 +82,7 @@ pub(crate) async fn latest_figures(members: &dyn MemberQueries) -> Vec<MemberRep
     };
     let answers: Vec<MemberReport<(u32, Vec<HistoryPoint>)>> = ask_all(members, query).await;
     let newest = |(_, mut points): (u32, Vec<HistoryPoint>)| points.pop().unwrap_or_default();
+
     answers
         .into_iter()
         .map(|answer| answer.map(newest))
@@ -102,6 +105,7 @@ pub(crate) async fn leaders(
             *found = change;
         }
     }
+
     let mut changes: Vec<LeaderChange> = by_term.into_values().rev().cloned().collect();
     let everything = WatchedRange::prefix(b"");
     let may_read = console.source.check_read(caller.auth_info(), &everything);
@@ -112,6 +116,7 @@ pub(crate) async fn leaders(
             }
         }
     }
+
     json_response(&changes)
 }
 

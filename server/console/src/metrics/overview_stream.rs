@@ -101,6 +101,7 @@ impl OverviewStream {
             if latest.samples.len() > SAMPLES_KEPT {
                 latest.samples.pop_front();
             }
+
             let changed = !same_but_figures(&latest.overview, &overview);
             latest.overview = overview;
             let event = if changed {
@@ -113,6 +114,7 @@ impl OverviewStream {
             };
             message(latest.id, &event)
         };
+
         // Fails if no tab is connected.
         let _ = self.news.send(event);
     }

@@ -130,6 +130,7 @@ impl MemberStoreAccess {
                 peer_urls: member.peer_ur_ls,
             }
         };
+
         let mut all: Vec<_> = self.handle.members().into_iter().map(status).collect();
         all.sort_by(|a, b| {
             (a.name.is_empty(), &a.name, &a.id).cmp(&(b.name.is_empty(), &b.name, &b.id))
@@ -146,6 +147,7 @@ impl StoreAccess for MemberStoreAccess {
         let own = self.handle.identity().member_id.0;
         let leader = members.iter().find(|member| member.id == status.leader);
         let learners = members.iter().filter(|member| member.is_learner).count();
+
         Overview {
             identity: self.identity(),
             raft: RaftStatus {
@@ -234,11 +236,13 @@ impl StoreAccess for MemberStoreAccess {
                 serializable: true,
                 ..Default::default()
             };
+
             let reply = self
                 .handle
                 .range(&self.current(by), request)
                 .await
                 .map_err(refusal)?;
+
             Ok(KeyAt {
                 revision: if revision > 0 {
                     revision
@@ -277,6 +281,7 @@ impl StoreAccess for MemberStoreAccess {
                 .handle
                 .txn(&self.current(by.clone()), request.clone())
                 .await;
+
             // Users or roles have changed meanwhile, so nothing was written.
             for _ in 0..RETRIES {
                 if !matches!(reply, Err(Error::AuthOldRevision)) {
@@ -287,6 +292,7 @@ impl StoreAccess for MemberStoreAccess {
                     .txn(&self.current(by.clone()), request.clone())
                     .await;
             }
+
             // Who may write but not read cannot have seen a version.
             if matches!(reply, Err(Error::PermissionDenied)) && is_blind {
                 let unguarded = pb::TxnRequest {
@@ -295,6 +301,7 @@ impl StoreAccess for MemberStoreAccess {
                 };
                 reply = self.handle.txn(&self.current(by), unguarded).await;
             }
+
             let reply = reply.map_err(refusal)?;
             if reply.succeeded {
                 Ok(reply.header.map_or(0, |header| header.revision))
@@ -325,6 +332,7 @@ fn guarded(changes: Vec<KeyChange>) -> pb::TxnRequest {
             target_union: Some(TargetUnion::ModRevision(change.seen_revision)),
             ..Default::default()
         });
+
         let operation = match change.value {
             Some(value) => Request::RequestPut(pb::PutRequest {
                 key,
@@ -341,6 +349,7 @@ fn guarded(changes: Vec<KeyChange>) -> pb::TxnRequest {
             request: Some(operation),
         });
     }
+
     request
 }
 
@@ -358,6 +367,7 @@ fn past(
         .map(|version| (version.revision.main, version.kv.map(key_value)))
         .collect();
     let revisions: Vec<i64> = changes.iter().map(|(revision, _)| *revision).collect();
+
     Ok(KeyRevisions {
         changes,
         times: handle.revision_times(&revisions),

@@ -50,10 +50,12 @@ async fn sign_in_with(
         headers.retain(|(known, _)| known != name);
         headers.extend(value.map(|value| (*name, value)));
     }
+
     let mut request = Request::builder().method(method).uri("/admin/v1/login");
     for (name, value) in headers {
         request = request.header(name, value);
     }
+
     let body = json!({"user": "ada", "password": PASSWORD}).to_string();
     let request = request.body(Body::from(body)).expect("a valid request");
     let answer = console.send(request, &ConnectionInfo::default()).await;
@@ -64,6 +66,7 @@ async fn sign_in_with(
             request_id: String::new(),
         };
     }
+
     assert_eq!(answer.header("set-cookie"), "");
     answer.json()
 }
@@ -73,10 +76,12 @@ async fn only_the_consoles_own_page_signs_in() {
     let console = ConsoleWithLogin::with_ada().await;
     let fine = sign_in_with(&console, "POST", &[]).await;
     assert_eq!(fine.message, "signed in");
+
     let older_browser = sign_in_with(&console, "POST", &[("sec-fetch-site", None)]).await;
     assert_eq!(older_browser.message, "signed in");
     let before = console.users.changes();
     use ErrorCode::{Forbidden, HostNotAllowed, MethodNotAllowed, NotJson};
+
     for (header, value, code) in [
         ("x-kvorum", None, Forbidden),
         ("x-kvorum", Some("true"), Forbidden),
@@ -118,10 +123,12 @@ async fn only_the_consoles_own_page_signs_in() {
         let answer = sign_in_with(&console, "POST", &[(header, value)]).await;
         assert_eq!(answer.code, code, "{header}: {value:?}: {}", answer.message);
     }
+
     for method in ["PUT", "PATCH", "DELETE"] {
         let answer = sign_in_with(&console, method, &[]).await;
         assert_eq!(answer.code, MethodNotAllowed, "{method}");
     }
+
     let read = sign_in_with(&console, "GET", &[]).await;
     assert_eq!(read.code, MethodNotAllowed);
     assert_eq!(console.users.changes(), before, "nothing was tried");
@@ -135,6 +142,7 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
         .filter(|rule| rule.access == RouteAccess::Public)
         .map(|rule| rule.path)
         .collect();
+
     let login = [
         "/admin/v1/session",
         "/admin/v1/login",
@@ -144,6 +152,7 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
         "/admin/v1/logout",
     ];
     assert_eq!(open, login);
+
     let mut browser = console.browser();
     for rule in RULES
         .iter()
@@ -157,6 +166,7 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
         assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{}", rule.path);
         refused(&answer, ErrorCode::SignInRequired, "sign in");
     }
+
     for path in [
         "/admin",
         "/admin/",
@@ -172,6 +182,7 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
             "{path}"
         );
     }
+
     console.users.add("bob", PASSWORD, ("app", "app/"));
     browser.sign_in("bob", PASSWORD).await;
     let for_root = |rule: &&RouteRule| rule.access == RouteAccess::Root;
@@ -183,6 +194,7 @@ async fn every_route_is_in_the_table_and_strangers_get_the_login_only() {
         };
         refused(&answer, ErrorCode::Forbidden, "role root");
     }
+
     browser.sign_in("ada", PASSWORD).await;
     for path in [
         "/admin",
@@ -238,12 +250,15 @@ async fn a_planted_session_id_is_never_taken_over() {
     let mut victim = console.browser();
     victim.cookie = Some(planted.clone());
     assert!(!victim.may_read().await);
+
     victim.sign_in("ada", PASSWORD).await;
     assert!(victim.may_read().await);
     assert_ne!(victim.cookie.as_deref(), Some(&*planted));
+
     let mut attacker = console.browser();
     attacker.cookie = Some(planted);
     assert!(!attacker.may_read().await);
+
     // Signing in again creates a new id and ends the old session.
     let first = victim.cookie.clone();
     victim.sign_in("ada", PASSWORD).await;
@@ -268,9 +283,11 @@ async fn an_unknown_name_is_answered_like_a_known_one() {
             answers
         }
     };
+
     let known = told("ada", "203.0.113.7").await;
     let unknown = told("nobody", "203.0.113.8").await;
     assert_eq!(known, unknown);
+
     let odd = told("no name at all \u{0} ' OR 1=1", "203.0.113.9").await;
     assert_eq!(known, odd);
 }
@@ -283,6 +300,7 @@ async fn a_link_is_refused_when_used_twice_late_or_not_needed() {
     refused(&answer, ErrorCode::LinkUnusable, "kvorum admin login-link");
     assert_eq!(console.users.link(CODE, true), Ok(()));
     assert_eq!(console.users.link("another", true), Ok(()));
+
     console.users.pass(15 * 60 * 1000);
     let answer = browser.set_up(CODE, PASSWORD).await;
     refused(&answer, ErrorCode::LinkUnusable, "expired");
@@ -292,6 +310,7 @@ async fn a_link_is_refused_when_used_twice_late_or_not_needed() {
         browser.set_up("third", PASSWORD).await.status,
         StatusCode::OK
     );
+
     let mut thief = console.browser_at("203.0.113.7");
     let answer = thief.set_up("third", PASSWORD).await;
     refused(&answer, ErrorCode::LinkUnusable, "used already");
@@ -313,6 +332,7 @@ async fn a_weak_password_does_not_burn_the_link() {
             "{password}"
         );
     }
+
     assert_eq!(browser.set_up(CODE, PASSWORD).await.status, StatusCode::OK);
 }
 
@@ -354,12 +374,14 @@ async fn a_browser_insists_on_tls_only_where_the_certificate_is_a_public_one() {
         ..PublicCertificateStatus::default()
     };
     let (status, seen) = watch::channel(shown(None));
+
     let options = AdminOptions {
         https: true,
         host_names: vec!["node1.example".into()],
         public: Some(seen),
         ..AdminOptions::default()
     };
+
     let console = router_over(
         Arc::new(InMemoryStore::with_some_keys()),
         InMemoryUsers::new(),
@@ -373,10 +395,12 @@ async fn a_browser_insists_on_tls_only_where_the_certificate_is_a_public_one() {
         answer.header("strict-transport-security").to_owned()
     };
     assert_eq!(told("console.example").await, "");
+
     status.send_replace(shown(Some(i64::MAX)));
     assert_eq!(told("Console.Example:2382").await, "max-age=2592000");
     assert_eq!(told("node1.example").await, "");
     assert_eq!(told("localhost").await, "");
+
     status.send_replace(shown(Some(1)));
     assert_eq!(told("console.example").await, "");
 }

@@ -101,6 +101,7 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
     let file: String = (0..1500).map(line).collect();
     let written: BulkChange = import(&browser, Some(9), &file).await.json();
     assert_eq!(counts(&written), [1500, 0, 0, 0, 0]);
+
     let before = exported(&browser, "prefix=many/").await;
     assert_eq!(before, file);
     put(&mut browser, "many/leased", "lock", 0).await;
@@ -108,6 +109,7 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
     let seen = browser.get(path).await.json::<KeyOutline>().revision;
     let changed = put(&mut browser, "many/0700", "newer", seen - 800).await;
     put(&mut browser, "many/new", "newer", 0).await;
+
     let by_hand = json!({"key": ByteString::new(b"many/0002"), "seen_revision": 12});
     let answer = browser.post("/admin/v1/key/delete", by_hand).await;
     assert_eq!(answer.status, StatusCode::OK);
@@ -115,9 +117,11 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
     let wish = json!({"prefix": ByteString::new(b"many/"), "revision": seen});
     let begun: BulkChange = browser.post(DELETE, wish).await.json();
     assert_eq!((begun.kind, begun.total), (BulkChangeKind::Delete, 1501));
+
     let end = finished(&browser).await;
     assert_eq!((end.state, end.done), (BulkChangeState::Done, 1501));
     assert_eq!(counts(&end), [0, 0, 1499, 0, 2]);
+
     let skipped: Vec<_> = end.keys.iter().map(|key| key.text.clone()).collect();
     assert_eq!(skipped, [Some("many/0700".into()), Some("many/new".into())]);
 
@@ -127,12 +131,14 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
     let [deletion] = &deletions(&browser).await[..] else {
         panic!("there was one deletion");
     };
+
     let undo = json!({"prefix": deletion.prefix, "revision": deletion.revision});
     browser.post(RESTORE, undo).await;
     let end = finished(&browser).await;
     assert_eq!(deletions(&browser).await, []);
     assert_eq!(counts(&end), [1497, 0, 0, 3, 1]);
     assert_eq!(end.keys, [ByteString::new(b"many/leased")]);
+
     let after = exported(&browser, "prefix=many/").await;
     let differing = before.lines().filter(|line| !after.contains(line)).count();
     assert_eq!((differing, after.lines().count()), (3, 1500));
@@ -153,6 +159,7 @@ async fn an_undone_deletion_brings_back_what_it_has_deleted_and_touches_nothing_
         )
     );
     assert_eq!(told[1].0, "prefix restored");
+
     assert!(
         log.events
             .iter()
@@ -167,11 +174,13 @@ async fn an_exported_file_is_compared_and_then_imported_over_what_was_compared()
     browser.sign_in("ada", PASSWORD).await;
     let file = exported(&browser, "").await;
     assert_eq!(file.lines().count(), 6);
+
     let binary = format!(
         "{{\"key\":\"{}\",\"value\":\"/w==\"}}\n",
         base64::encode(b"app/config/y")
     );
     assert!(file.contains(&binary), "{file}");
+
     let same: BulkChange = import(&browser, None, &file).await.json();
     assert_eq!(
         (counts(&same), same.done),
@@ -185,12 +194,14 @@ async fn an_exported_file_is_compared_and_then_imported_over_what_was_compared()
     put(&mut browser, "motd", "other", 9).await;
     let wish = json!({"key": ByteString::new(b"app/b"), "seen_revision": 3});
     browser.post("/admin/v1/key/delete", wish).await;
+
     // The last line may have no line end, and etcdctl writes more than key and value.
     let more = format!("{{\"key\":\"{}\",\"version\":1}}", base64::encode(b"empty"));
     let file = format!("{file}\r\n{more}");
     let compared: BulkChange = import(&browser, None, &file).await.json();
     assert_eq!(counts(&compared), [2, 1, 0, 4, 0]);
     assert_eq!(compared.keys, [ByteString::new(b"motd")]);
+
     put(&mut browser, "empty", "mine", 0).await;
     let wish = json!({"key": ByteString::new(b"app/config/x"), "seen_revision": 4});
     browser.post("/admin/v1/key/delete", wish).await;
@@ -198,11 +209,13 @@ async fn an_exported_file_is_compared_and_then_imported_over_what_was_compared()
         .await
         .json();
     assert_eq!(counts(&written), [1, 1, 0, 3, 2]);
+
     let skipped = [&b"app/config/x"[..], b"empty"].map(ByteString::new);
     assert_eq!(written.keys, skipped);
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let told = "ended: 1 created, 1 replaced, 2 skipped; first keys: \"app/b\", \"motd\"";
     assert_eq!(log.events[0].detail, told);
+
     let last: BulkChange = import(&browser, None, &file).await.json();
     assert_eq!(counts(&last), [1, 1, 0, 5, 0]);
     let early = import(&browser, Some(i64::MAX), &file).await;
@@ -223,6 +236,7 @@ async fn an_import_ends_on_request_and_with_its_session() {
         };
         let (pieces, received) = mpsc::unbounded_channel::<io::Result<String>>();
         let body = Body::from_stream(UnboundedReceiverStream::new(received));
+
         let ending = async {
             let change = loop {
                 let change: Option<BulkChange> = browser.get("/admin/v1/keys/bulk").await.json();
@@ -231,6 +245,7 @@ async fn an_import_ends_on_request_and_with_its_session() {
                     _ => tokio::task::yield_now().await,
                 }
             };
+
             if is_signing_out {
                 browser.post("/admin/v1/logout", json!({})).await;
             } else {
@@ -243,6 +258,7 @@ async fn an_import_ends_on_request_and_with_its_session() {
                     assert_eq!(stops.count(), requests);
                 }
             }
+
             pieces.send(Ok("\n".into())).expect("it is received");
             // The permission is free although the file has not ended.
             browser.sign_in("ada", PASSWORD).await;
@@ -250,6 +266,7 @@ async fn an_import_ends_on_request_and_with_its_session() {
             pieces.send(Ok(late.clone())).expect("the rest is received");
             drop(pieces);
         };
+
         let (answer, ()) = tokio::join!(import_body(&author, Some(9), body), ending);
         let change: BulkChange = answer.json();
         let end = if is_signing_out {
@@ -279,6 +296,7 @@ async fn a_file_with_a_wrong_line_ends_there_and_names_it() {
         );
         assert_eq!(change.created, 1);
     }
+
     let long = import(&browser, None, &"x".repeat(5 << 20)).await;
     assert!(String::from_utf8_lossy(&long.body).contains("line 1 is longer than 4096 KiB"));
     for (path, revision, code) in [

@@ -26,6 +26,7 @@ async fn a_change_is_made_only_over_the_version_that_was_read() {
     browser.sign_in("ada", PASSWORD).await;
     let key = b"new/\xff\0";
     let mut seen = 0;
+
     // Each change makes the one before it outdated, a deletion included.
     for value in [Some(&b"one"[..]), Some(b"\0two"), None, Some(b"")] {
         let path = if value.is_some() { PUT } else { DELETE };
@@ -34,14 +35,17 @@ async fn a_change_is_made_only_over_the_version_that_was_read() {
             refused(&answer, ErrorCode::Conflict, "somebody else");
             assert_eq!(answer.status, StatusCode::CONFLICT);
         }
+
         let answer = browser.post(path, wish(key, value, seen)).await;
         let revision = answer.json::<KeyChangeResponse>().revision;
         assert!(revision > seen);
         seen = if value.is_some() { revision } else { 0 };
     }
+
     let read = format!("{PUT}?key64={}", base64::encode_url(key));
     let view: KeyDetail = browser.get(&read).await.json();
     assert_eq!((view.row.mod_revision, view.value.bytes()), (seen, vec![]));
+
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let changes = log
         .events
@@ -60,6 +64,7 @@ async fn a_malformed_change_says_what_is_wrong() {
     browser.sign_in("ada", PASSWORD).await;
     let empty = browser.post(PUT, wish(b"", Some(b"x"), 0)).await;
     refused(&empty, ErrorCode::Unprocessable, "key is empty");
+
     for (path, body, word) in [
         (PUT, wish(b"k", Some(b"x"), -1), "seen_revision"),
         (DELETE, wish(b"k", None, 0), "seen_revision"),
@@ -76,6 +81,7 @@ async fn a_malformed_change_says_what_is_wrong() {
             word,
         );
     }
+
     let large = wish(b"k", Some(&vec![0; 4 << 20]), 0);
     refused(
         &browser.post(PUT, large).await,

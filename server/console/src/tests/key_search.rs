@@ -13,6 +13,7 @@ async fn search(query: &str) -> (Vec<String>, u64, Option<u64>) {
     let total = page.total;
     let mut searched = page.searched;
     let mut found = Vec::new();
+
     loop {
         let text = |row: &kvorum_console_api::KeySummary| {
             row.key.text.clone().expect("test keys are text")
@@ -21,6 +22,7 @@ async fn search(query: &str) -> (Vec<String>, u64, Option<u64>) {
         let Some(cursor) = page.next_cursor else {
             return (found, searched, total);
         };
+
         let next = format!("{first}&cursor={cursor}&revision={}", page.revision);
         page = ask(&console, &next, &[]).await.json();
         assert_eq!(page.total, None);
@@ -36,6 +38,7 @@ async fn a_search_says_how_much_is_left_to_do() {
     assert_eq!(search("text=conf&prefix=app/c").await, (all.0, 2, Some(2)));
     assert_eq!(search("text=hello").await.0, found(&[]));
     assert_eq!(search("text=HELLO&values=true").await.0, found(&["motd"]));
+
     for query in ["text=", &format!("text={}", "x".repeat(1025))] {
         let (status, body) = refused(&format!("/admin/v1/keys/search?{query}")).await;
         assert_eq!(status.as_u16(), 400);
@@ -51,6 +54,7 @@ async fn every_line_is_reached_from_the_outline() {
         let outline: KeyOutline = get(&keys.replace("keys?", "keys/outline?")).await;
         assert_eq!(outline.lines, (all.folders.len() + all.keys.len()) as u64);
         assert!(!outline.has_kubernetes);
+
         for skip in 0..all.keys.len() {
             let jump = format!("{keys}&cursor={}&skip={skip}", outline.marks[0]);
             let page: KeyListing = get(&jump).await;
@@ -63,6 +67,7 @@ async fn every_line_is_reached_from_the_outline() {
             }
         }
     }
+
     // A listing may begin at any key name, also at one that does not exist.
     let from = base64::encode_url(b"app/b0");
     let page: KeyListing = get(&format!("/admin/v1/keys?prefix=app/&cursor={from}")).await;

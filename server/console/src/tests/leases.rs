@@ -77,6 +77,7 @@ async fn leases_are_listed_with_who_renews_them_and_those_that_nobody_renews_fir
     let late = ("0000000000000007", true);
     assert_eq!(found, [late, ("000000000000001a", false)]);
     assert_eq!(all.leases[0].renewal, None);
+
     let renewal = all.leases[1].renewal.as_ref().expect("eve renews it");
     assert_eq!((&*renewal.client.user, renewal.age_ms), ("eve", 900));
     assert_eq!(all.silent_members, ["b"]);
@@ -103,13 +104,16 @@ async fn every_change_of_a_lease_is_recorded() {
         let stranger = browser.post(path, json!({"id": "1a", "ttl_s": 60})).await;
         refused(&stranger, ErrorCode::SignInRequired, "sign in");
     }
+
     browser.sign_in("ada", PASSWORD).await;
     let granted = browser.post(GRANT, json!({"ttl_s": 60})).await;
     assert_eq!(granted.json::<LeaseRef>().id, "000000000000002b");
+
     for path in [RENEW, REVOKE] {
         let answer = browser.post(path, json!({"id": "1a"})).await;
         assert_eq!(answer.status, StatusCode::OK, "{path}");
     }
+
     for (path, wish, code, word) in [
         (
             GRANT,
@@ -134,6 +138,7 @@ async fn every_change_of_a_lease_is_recorded() {
     ] {
         refused(&browser.post(path, wish).await, code, word);
     }
+
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let attempts = log.events.iter().filter(|it| it.what.starts_with("lease"));
     let attempts: Vec<_> = attempts

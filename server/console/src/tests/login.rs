@@ -61,6 +61,7 @@ impl ConsoleWithLogin {
             https: true,
             ..AdminOptions::default()
         };
+
         let login = Arc::clone(&users) as Arc<dyn crate::users::store::UserStore>;
         let council = Arc::new(RecordingCaService::default());
         let authority = Arc::clone(&council) as Arc<dyn crate::ca::CaService>;
@@ -145,6 +146,7 @@ impl Browser<'_> {
         if let Some(cookie) = &self.cookie {
             request = request.header("cookie", cookie);
         }
+
         let request = request.body(Body::from(body)).expect("a valid request");
         let answer = self.console.send(request, &self.peer).await;
         let set = answer.header("set-cookie");
@@ -152,6 +154,7 @@ impl Browser<'_> {
             let gone = attributes.contains("Max-Age=0");
             self.cookie = (!gone).then(|| pair.to_owned());
         }
+
         answer
     }
 
@@ -209,10 +212,12 @@ async fn the_first_run_makes_root_and_signs_in() {
     assert_eq!(state, first_run);
     assert!(!browser.may_read().await);
     assert_eq!(console.users.link(CODE, true), Ok(()));
+
     let check = browser.post("/admin/v1/setup/check", json!({"code": CODE}));
     assert_eq!(check.await.status, StatusCode::OK);
     let answer = browser.set_up(CODE, PASSWORD).await;
     assert_eq!(answer.status, StatusCode::OK);
+
     let cookie = answer.header("set-cookie");
     assert!(cookie.starts_with("__Host-kvorum="), "{cookie}");
     assert!(
@@ -233,10 +238,12 @@ async fn a_password_opens_a_session_and_signing_out_ends_it() {
         StatusCode::OK
     );
     assert!(browser.may_read().await);
+
     let kept = browser.cookie.clone();
     let out = browser.post("/admin/v1/logout", json!({})).await;
     assert_eq!(out.status, StatusCode::OK);
     assert!(browser.cookie.is_none());
+
     browser.cookie = kept;
     assert!(
         !browser.may_read().await,
@@ -251,6 +258,7 @@ async fn a_new_password_ends_the_other_sessions() {
     let mut there = console.browser();
     here.sign_in("ada", PASSWORD).await;
     there.sign_in("ada", PASSWORD).await;
+
     let old = here.cookie.clone();
     let new = "fünf rote Fähren";
     let wrong = json!({"current": "not the password", "new": new});
@@ -260,6 +268,7 @@ async fn a_new_password_ends_the_other_sessions() {
         ErrorCode::WrongCredentials,
         "current password is wrong",
     );
+
     let easy = json!({"current": PASSWORD, "new": "password1234"});
     let answer = here.post("/admin/v1/password", easy).await;
     refused(&answer, ErrorCode::Unprocessable, "first that are guessed");
@@ -271,6 +280,7 @@ async fn a_new_password_ends_the_other_sessions() {
     assert!(here.may_read().await);
     assert!(!there.may_read().await, "a session outlived its password");
     assert_ne!(here.cookie, old, "the session's id is a new one");
+
     here.cookie = old;
     assert!(!here.may_read().await);
     let mut again = console.browser();
@@ -282,26 +292,31 @@ async fn a_new_password_ends_the_other_sessions() {
 #[tokio::test]
 async fn a_session_ends_by_silence_and_writes_nothing() {
     const MINUTE: i64 = 60_000;
+
     let console = ConsoleWithLogin::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
     let before = console.users.changes();
+
     // An hour in which the page reports its user every few minutes keeps the session alive.
     for _ in 0..12 {
         console.users.pass(5 * MINUTE);
         assert!(browser.report_presence().await);
     }
+
     for minute in 1..=30 {
         console.users.pass(MINUTE);
         let is_open = browser.may_read().await;
         assert_eq!(is_open, minute < 30, "a page that only reads, {minute} min");
     }
+
     assert_eq!(console.users.changes(), before);
     browser.sign_in("ada", PASSWORD).await;
     for _ in 0..12 * 60 / 20 {
         console.users.pass(20 * MINUTE);
         browser.report_presence().await;
     }
+
     assert!(
         !browser.may_read().await,
         "twelve hours end a session that is used"
@@ -322,6 +337,7 @@ async fn a_certificate_signs_in_and_its_session_needs_it() {
         user: "root".into(),
         serial: "0a".into(),
     });
+
     let answer = browser.post("/admin/v1/login/certificate", json!({})).await;
     refused(&answer, ErrorCode::WrongCredentials, "no such user");
     console.users.add("root", "", ("root", ""));
@@ -331,9 +347,11 @@ async fn a_certificate_signs_in_and_its_session_needs_it() {
         certificate: Some("root".into()),
     };
     assert_eq!(state, expected);
+
     let answer = browser.post("/admin/v1/login/certificate", json!({})).await;
     assert_eq!(answer.status, StatusCode::OK);
     assert!(browser.may_read().await);
+
     for other in [None, Some(("root", "0b")), Some(("eve", "0a"))] {
         browser.peer.admin = other.map(|(user, serial)| AdminIdentity {
             user: user.into(),
@@ -350,6 +368,7 @@ async fn a_session_ends_with_its_user_and_a_lost_role_counts_at_once() {
     browser.sign_in("ada", PASSWORD).await;
     let audit = async |browser: &Browser<'_>| browser.get("/admin/v1/audit").await.status;
     assert_eq!(audit(&browser).await, StatusCode::OK);
+
     console.users.change_auth(auth_op::Op::UserRevokeRole(
         kvorum_proto::kvorumpb::UserRole {
             user: "ada".into(),
@@ -358,6 +377,7 @@ async fn a_session_ends_with_its_user_and_a_lost_role_counts_at_once() {
     ));
     assert_eq!(audit(&browser).await, StatusCode::FORBIDDEN);
     assert!(browser.may_read().await);
+
     console
         .users
         .change_auth(auth_op::Op::UserDelete("ada".into()));
@@ -373,6 +393,7 @@ async fn what_happened_is_told_without_secrets() {
         .sign_in("canary-name-that-is-a-password", PASSWORD)
         .await;
     browser.sign_in("ada", PASSWORD).await;
+
     let answer = browser.get("/admin/v1/audit").await;
     let audit: AuditPage = answer.json();
     let line = |event: &kvorum_console_api::AuditEvent| {
@@ -387,6 +408,7 @@ async fn what_happened_is_told_without_secrets() {
     );
     assert_eq!(lines[2], "ada sign in refused");
     assert_eq!(audit.events[0].from, "192.0.2.9");
+
     let id = browser.cookie.clone().expect("signed in");
     let id = id.split_once('=').expect("a pair").1.to_owned();
     let everything = console.users.told() + &String::from_utf8_lossy(&answer.body);
@@ -408,6 +430,7 @@ async fn events_come_in_pages() {
         let op = kvorum_proto::kvorumpb::console_op::Op::Audit(event);
         assert_eq!(console.users.run(op), Ok(()));
     }
+
     let mut path = "/admin/v1/audit".to_owned();
     let mut seen = Vec::new();
     loop {
@@ -416,6 +439,7 @@ async fn events_come_in_pages() {
         let Some(next) = audit.next else { break };
         path = format!("/admin/v1/audit?before={next}");
     }
+
     assert_eq!(seen.len(), 251);
     assert!(seen.is_sorted_by_key(|number| std::cmp::Reverse(*number)));
 }
@@ -434,6 +458,7 @@ async fn an_open_stream_ends_with_its_session() {
     let response = console.router.clone().oneshot(request).await;
     let response = response.expect("the router cannot fail");
     assert_eq!(response.status(), StatusCode::OK);
+
     let mut body = response.into_body().into_data_stream();
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
@@ -446,6 +471,7 @@ async fn without_a_login_the_routes_of_the_login_say_so() {
     let console = super::console();
     let answer = super::ask(&console, "/admin/v1/session", &[]).await;
     assert_eq!(answer.json::<SessionState>(), SessionState::LoginDisabled);
+
     let body = json!({"user": "ada", "password": PASSWORD}).to_string();
     let request = Request::post("/admin/v1/login")
         .header("host", "localhost:2382")

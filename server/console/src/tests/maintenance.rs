@@ -73,10 +73,12 @@ impl Running {
             quota_backend_bytes,
             ..Default::default()
         };
+
         let peers = Peers::start(PeerOptions::default()).expect("a thread");
         let member = Member::start(options, peers).expect("a member starts");
         let handle = member.spawn_handle().expect("a port");
         member.ready().await;
+
         // The user with whom the tests sign in, whose permissions this store checks, too.
         let add = auth_op::Op::UserAdd(UserAdd {
             name: "ada".into(),
@@ -90,6 +92,7 @@ impl Running {
             let changed = handle.auth_change(&AuthInfo::internal(), change).await;
             changed.expect("nobody is there yet");
         }
+
         Self {
             member: Some(member),
             handle,
@@ -146,12 +149,14 @@ async fn a_full_store_gets_the_remedy_that_helps_and_its_alarm_is_cleared() {
     let plans = browser.get(&format!("{COMPACTIONS}?keep=10")).await;
     let plans: Vec<CompactionPlan> = plans.json();
     let kept: Vec<_> = plans.iter().map(|plan| plan.kept).collect();
+
     // The member has not run for an hour.
     assert_eq!(
         kept,
         [KeptHistory::Revisions(10), KeptHistory::Revisions(0)]
     );
     assert_eq!(plans[0].versions + 10, plans[1].versions);
+
     let disks: Vec<MemberReport<DiskReport>> = browser.get("/admin/v1/disk").await.json();
     let advice = advise(&disks, plans[1].bytes);
     assert_eq!(
@@ -163,12 +168,15 @@ async fn a_full_store_gets_the_remedy_that_helps_and_its_alarm_is_cleared() {
     let wish = json!({"revision": plans[0].revision, "clear_alarm": true});
     let done = browser.post(COMPACTIONS, wish.clone()).await;
     assert_eq!(done.status, StatusCode::OK);
+
     while !running.handle.status().alarms.is_empty() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     running.put("k").await.expect("there is room again");
     let size = running.handle.status().db_size;
     assert!(size < 50_000, "{size} bytes are left of ten versions");
+
     let again = browser.post(COMPACTIONS, wish).await;
     refused(&again, ErrorCode::Conflict, "compacted up to this revision");
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
@@ -193,9 +201,11 @@ async fn a_downloaded_snapshot_is_intact_and_one_flipped_bit_is_found() {
     for key in ["a", "b", "a"] {
         running.put(key).await.expect("there is room");
     }
+
     let mut file = browser.get("/admin/v1/snapshot").await;
     assert_eq!(file.status, StatusCode::OK);
     assert_eq!(file.header("content-length"), file.body.len().to_string());
+
     let name = file.header("content-disposition").to_owned();
     assert!(name.contains("\"shop-revision-4-"), "{name}");
 
@@ -204,6 +214,7 @@ async fn a_downloaded_snapshot_is_intact_and_one_flipped_bit_is_found() {
         .await;
     let summary: SnapshotSummary = checked.json();
     assert_eq!((summary.revision, summary.keys), (4, Some(2)));
+
     let middle = file.body.len() / 2;
     file.body[middle] ^= 1;
     let cut = file.body[..middle].to_vec();
@@ -211,6 +222,7 @@ async fn a_downloaded_snapshot_is_intact_and_one_flipped_bit_is_found() {
         let answer = browser.post_file("/admin/v1/snapshot/check", damaged).await;
         refused(&answer, ErrorCode::Unprocessable, "take another snapshot");
     }
+
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let newest = &log.events[0];
     assert_eq!(

@@ -32,6 +32,7 @@ async fn a_host_that_is_more_than_a_host_is_refused() {
         let status = StatusCode::MISDIRECTED_REQUEST;
         refused(&answer, status, ErrorCode::HostNotAllowed, &message);
     }
+
     let answer = ask(
         &console,
         "/",
@@ -142,6 +143,7 @@ async fn ranges_are_ignored_and_odd_encodings_get_plain_bytes() {
         assert_eq!(answer.body, plain.body);
         assert_eq!(answer.header("content-range"), "");
     }
+
     for encodings in [
         "identity",
         "br;q=0, gzip;q=0",

@@ -49,6 +49,7 @@ async fn every_page_is_served_without_login() {
                 .header("content-security-policy")
                 .starts_with("default-src 'none'")
         );
+
         let tag = answer.header("etag");
         let again = ask(&console, &path, &[("if-none-match", tag)]).await;
         assert_eq!(again.status, StatusCode::NOT_MODIFIED, "{path}");
@@ -69,9 +70,11 @@ async fn links_within_the_manual_lead_to_pages_and_headings() {
             if !checked.insert((path.to_owned(), id.to_owned())) {
                 continue;
             }
+
             assert!(path.starts_with("/manual"), "{from} links to {link}");
             let status = ask(&console(), path, &[]).await.status;
             assert_eq!(status, StatusCode::OK, "{from} links to {link}");
+
             if !id.is_empty() {
                 assert!(
                     values(&html(path).await, " id").contains(&id),
@@ -93,6 +96,7 @@ async fn an_unknown_page_is_missing_and_lists_the_others() {
             "{path}"
         );
     }
+
     let page = ask(&console(), "/manuals", &[]).await;
     assert_eq!(
         page.status,

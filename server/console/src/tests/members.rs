@@ -28,14 +28,17 @@ async fn an_administrator_changes_members_and_is_told_what_stands_in_the_way() {
         let stranger = browser.post(path, json!({"member_id": "2"})).await;
         refused(&stranger, ErrorCode::SignInRequired, "sign in");
     }
+
     browser.sign_in("ada", PASSWORD).await;
     let processes: Vec<MemberReport<MemberProcess>> = browser.get("/admin/v1/members").await.json();
     let answered: Vec<bool> = processes.iter().map(|it| it.report().is_some()).collect();
     assert_eq!(answered, [true, false], "the silent member is shown too");
+
     for (path, id) in [(LEADER, "3"), (REMOVE, "2")] {
         let answer = browser.post(path, json!({"member_id": id})).await;
         assert_eq!(answer.status, StatusCode::OK, "{path}");
     }
+
     for (path, id, code, word) in [
         (REMOVE, "3", ErrorCode::Conflict, "start b again"),
         (REMOVE, "1", ErrorCode::Conflict, "start b again"),
@@ -49,6 +52,7 @@ async fn an_administrator_changes_members_and_is_told_what_stands_in_the_way() {
         let answer = browser.post(path, json!({"member_id": id})).await;
         refused(&answer, code, word);
     }
+
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let changes = log.events.iter().filter(|event| {
         event.what.starts_with("member ") || event.what == "leadership handed over"
@@ -57,6 +61,7 @@ async fn an_administrator_changes_members_and_is_told_what_stands_in_the_way() {
         .map(|event| (&*event.what, &*event.detail, event.result == "ok"))
         .collect();
     assert_eq!(changes.len(), 8, "{changes:?}");
+
     assert_eq!(
         changes[6..],
         [

@@ -75,6 +75,7 @@ impl InMemoryStore {
             version: before.map_or(1, |before| before.version + 1),
             lease: i64::from(key.ends_with(b"/leased")),
         };
+
         self.changes
             .lock()
             .expect("no test panics inside")
@@ -98,6 +99,7 @@ impl InMemoryStore {
             mod_revision: self.current() + 1,
             ..Default::default()
         };
+
         let event = Event {
             r#type: i32::from(value.is_none()),
             kv: Some(pair(value.unwrap_or_default())),
@@ -164,6 +166,7 @@ impl InMemoryStore {
             count_capped: keys > count_max,
             ..ListingPage::default()
         };
+
         let mut to_skip = request.skip;
         for (key, kv) in state.into_iter().filter(|(key, _)| *key >= request.from) {
             let folder = folder_of(&key, request);
@@ -181,13 +184,16 @@ impl InMemoryStore {
                 *count += u64::from(!*count_capped);
                 continue;
             }
+
             if to_skip > 0 && page.entries.pop().is_some() {
                 to_skip -= 1;
             }
+
             if page.entries.len() == request.limit {
                 page.next = Some(key);
                 break;
             }
+
             page.entries.push(match folder {
                 Some(prefix) => ListingEntry::Folder {
                     prefix,
@@ -197,6 +203,7 @@ impl InMemoryStore {
                 None => ListingEntry::Key(kv),
             });
         }
+
         Ok(page)
     }
 }
@@ -281,6 +288,7 @@ impl StoreAccess for InMemoryStore {
                 ListingEntry::Key(kv) => kv.key,
             };
             let marks: Vec<_> = page.entries.into_iter().map(name).collect();
+
             ListingOutline {
                 revision: page.revision,
                 current: page.current_revision,
@@ -307,11 +315,13 @@ impl StoreAccess for InMemoryStore {
             revision: request.revision,
             ..ListRequest::default()
         };
+
         let text = request.text.to_ascii_lowercase();
         let contains = |bytes: &[u8]| {
             let bytes = bytes.to_ascii_lowercase();
             bytes.windows(text.len()).any(|part| part == text)
         };
+
         Box::pin(ready(self.page(&page).map(|page| {
             let keys = page.entries.into_iter().filter_map(key_of);
             let keys: Vec<_> = keys.collect();
@@ -354,6 +364,7 @@ impl StoreAccess for InMemoryStore {
             .collect();
         drop(changes);
         found.reverse();
+
         let cut = found.len() > limit;
         found.truncate(limit);
         Box::pin(ready(Ok(KeyRevisions {
@@ -377,12 +388,14 @@ impl StoreAccess for InMemoryStore {
         if !changes.iter().all(is_unchanged) {
             return Box::pin(ready(Err(StoreError::Conflict)));
         }
+
         for change in changes {
             match change.value {
                 Some(value) => self.put(&change.key, &value),
                 None => self.delete(&change.key),
             }
         }
+
         Box::pin(ready(Ok(self.current())))
     }
 }

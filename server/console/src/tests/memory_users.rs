@@ -67,6 +67,7 @@ impl InMemoryUsers {
             password_hash: hash(password),
             no_password: password.is_empty(),
         }));
+
         if role != "root" {
             let mut end = prefix.as_bytes().to_vec();
             *end.last_mut().expect("a prefix") += 1;
@@ -80,6 +81,7 @@ impl InMemoryUsers {
                 }),
             }));
         }
+
         self.change_auth(auth_op::Op::UserGrantRole(UserRole {
             user: user.into(),
             role: role.into(),
@@ -100,10 +102,12 @@ impl InMemoryUsers {
             rules: RULES,
             op: Some(op),
         };
+
         let mut users = self.users.lock().expect("no panic under it");
         let mut console = self.console.lock().expect("no panic under it");
         let console = Arc::make_mut(&mut console);
         console.apply(&change, &users, &mut Vec::new())?;
+
         let password = match &change.op {
             Some(Op::LinkUse(used)) => Some((&used.user, &used.password_hash)),
             Some(Op::Password(new)) => Some((&new.user, &new.password_hash)),
@@ -112,6 +116,7 @@ impl InMemoryUsers {
         if let Some((user, hash)) = password {
             AuthStore::set_password(&mut users, user, hash, &mut Vec::new());
         }
+
         Ok(())
     }
 }

@@ -14,12 +14,14 @@ async fn administrators_read_the_settings_and_logs_of_all_members() {
     let mut browser = console.browser();
     let mut limited = console.browser();
     limited.sign_in("bob", PASSWORD).await;
+
     for path in [SETTINGS, LOG, "/admin/v1/backups"] {
         let stranger = browser.get(path).await;
         refused(&stranger, ErrorCode::SignInRequired, "sign in");
         let user = limited.get(path).await;
         refused(&user, ErrorCode::Forbidden, "role root");
     }
+
     browser.sign_in("ada", PASSWORD).await;
     let settings: Vec<MemberReport<Vec<SettingReport>>> = browser.get(SETTINGS).await.json();
     let answered: Vec<bool> = settings.iter().map(|it| it.report().is_some()).collect();
@@ -28,6 +30,7 @@ async fn administrators_read_the_settings_and_logs_of_all_members() {
     let query = "?level=warn&part=member&text=a%20b&after=2:9,1:7,";
     let pages: Vec<MemberReport<LogPage>> = browser.get(&format!("{LOG}{query}")).await.json();
     assert_eq!(pages.len(), 2);
+
     let page = pages[0].report().expect("it answers");
     assert_eq!((&*page.lines[0].text, page.last), ("warn member a b", 8));
     let one: Vec<MemberReport<LogPage>> = browser.get(&format!("{LOG}?member=1")).await.json();

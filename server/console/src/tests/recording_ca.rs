@@ -80,6 +80,7 @@ async fn an_administrator_moves_the_authority_and_each_move_is_an_event() {
     let told: Told = browser.get("/admin/v1/authority").await.json();
     assert_eq!(told.own.expect("there is one").domain, DOMAIN);
     assert_eq!(told.public, None);
+
     for (path, body) in changes() {
         let answer = browser.post(path, body).await;
         let expected = if path.ends_with("/allow") {
@@ -91,6 +92,7 @@ async fn an_administrator_moves_the_authority_and_each_move_is_an_event() {
         let shown = String::from_utf8_lossy(&answer.body).contains(TOKEN);
         assert_eq!(shown, path.ends_with("/tokens"), "{path}");
     }
+
     let expected = [
         CaChange::CreateToken(TokenCreateRequest {
             role: TokenRole::Voter.into(),
@@ -105,10 +107,12 @@ async fn an_administrator_moves_the_authority_and_each_move_is_an_event() {
             end_grace: true,
         },
     ];
+
     let heard = console.council.heard();
     assert!(heard.iter().all(|(by, _)| by == "ada (console)"));
     let heard: Vec<CaChange> = heard.into_iter().map(|(_, change)| change).collect();
     assert_eq!(heard, expected);
+
     let audit: AuditPage = browser.get("/admin/v1/audit").await.json();
     for (what, result) in [
         ("join token made", "ok"),
@@ -122,6 +126,7 @@ async fn an_administrator_moves_the_authority_and_each_move_is_an_event() {
         let event = event.unwrap_or_else(|| panic!("{what}: {:?}", audit.events));
         assert_eq!((&*event.who, &*event.result), ("ada", result), "{what}");
     }
+
     assert!(!console.users.told().contains(TOKEN), "a token was kept");
 }
 
@@ -145,6 +150,7 @@ async fn nobody_moves_the_authority_without_a_name() {
         users: InMemoryUsers::new(),
         council,
     };
+
     let mut anybody = open.browser();
     let read = anybody.get("/admin/v1/authority").await;
     refused(&read, ErrorCode::Forbidden, "no login");
@@ -154,6 +160,7 @@ async fn nobody_moves_the_authority_without_a_name() {
         let answer = anybody.post(path, body).await;
         refused(&answer, ErrorCode::Forbidden, "no login");
     }
+
     assert!(console.council.heard().is_empty() && open.council.heard().is_empty());
 }
 
@@ -177,5 +184,6 @@ async fn the_root_changes_only_for_whoever_names_the_cluster() {
         let answer = browser.post("/admin/v1/authority/rotate", body).await;
         assert_eq!(answer.status, status);
     }
+
     assert!(console.council.heard().is_empty());
 }

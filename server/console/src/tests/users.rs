@@ -59,6 +59,7 @@ async fn users_and_roles_are_changed_listed_and_recorded_without_passwords() {
         json!({"delete_role": {"name": "old"}}),
         json!({"delete_user": {"name": "eve"}}),
     ];
+
     let count = changes.len();
     make(&mut browser, changes).await;
     let store: UsersResponse = browser.get(USERS).await.json();
@@ -70,6 +71,7 @@ async fn users_and_roles_are_changed_listed_and_recorded_without_passwords() {
         users,
         [("bob", true, "app".into()), ("web", false, String::new())]
     );
+
     let role = store.roles.iter().find(|it| it.name == "app");
     let permissions = json!(role.expect("it is there").permissions);
     assert_eq!(
@@ -83,6 +85,7 @@ async fn users_and_roles_are_changed_listed_and_recorded_without_passwords() {
         newest.iter().all(|event| event.result == "ok"),
         "{newest:?}"
     );
+
     let granted = newest.iter().find(|it| it.what == "permission granted");
     assert_eq!(
         granted.expect("it is recorded").detail,
@@ -111,6 +114,7 @@ async fn a_refusal_has_etcds_text_and_advice() {
         ],
     )
     .await;
+
     for (change, code, word) in [
         (
             json!({"delete_user": {"name": "root"}}),
@@ -171,6 +175,7 @@ async fn it_says_who_may_use_a_key_and_why() {
         ],
     )
     .await;
+
     // `app/x` in base64, too.
     for query in ["key=app/x", "key64=YXBwL3g", "prefix=app/"] {
         let path = format!("{USERS}/access?user=bob&{query}");
@@ -182,6 +187,7 @@ async fn it_says_who_may_use_a_key_and_why() {
         };
         assert_eq!((by, &*by[0].role), (near, "app"));
     }
+
     for (query, code, word) in [
         ("user=eve&prefix=", ErrorCode::NotFound, "user name"),
         ("user=bob&key=", ErrorCode::Unprocessable, "key is empty"),

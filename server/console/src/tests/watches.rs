@@ -30,6 +30,7 @@ async fn the_watches_of_all_members_are_listed_and_one_is_canceled() {
     let stranger = browser.post(CANCEL, wish("1", OPEN_WATCH)).await;
     refused(&stranger, ErrorCode::SignInRequired, "sign in");
     browser.sign_in("ada", PASSWORD).await;
+
     let reports: Vec<MemberReport<WatchReport>> = browser.get("/admin/v1/watches").await.json();
     let answered: Vec<bool> = reports.iter().map(|it| it.report().is_some()).collect();
     assert_eq!(answered, [true, false], "the silent member is shown too");
@@ -47,6 +48,7 @@ async fn the_watches_of_all_members_are_listed_and_one_is_canceled() {
     ] {
         refused(&browser.post(CANCEL, wish).await, code, word);
     }
+
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     let attempts = log.events.iter().filter(|it| it.what == "watch canceled");
     let results: Vec<_> = attempts.map(|it| (&*it.detail, &*it.result)).collect();
@@ -121,13 +123,16 @@ async fn a_tail_shows_each_change_with_the_value_before_and_says_what_it_skips()
     memory.put(b"app/a", &large);
     memory.put(b"other", b"1");
     memory.delete(b"app/b");
+
     let mut events = next(&mut folder).await.events;
     if events.len() == 1 {
         events.extend(next(&mut folder).await.events);
     }
+
     let [put, deleted] = &events[..] else {
         panic!("{events:?}")
     };
+
     let value = put.value.as_ref().expect("it was written");
     assert_eq!((value.start.bytes().len(), value.bytes), (8192, 100_000));
     let previous = put.previous.as_ref().expect("it existed");
@@ -138,6 +143,7 @@ async fn a_tail_shows_each_change_with_the_value_before_and_says_what_it_skips()
     for number in 0..1000 {
         memory.put(b"app/a", format!("{number}").as_bytes());
     }
+
     let mut seen = 0;
     let mut skipped = 0;
     let mut last = String::new();
@@ -149,6 +155,7 @@ async fn a_tail_shows_each_change_with_the_value_before_and_says_what_it_skips()
         let newest = message.events.last().and_then(|it| it.value.clone());
         last = newest.and_then(|it| it.start.text).expect("a number");
     }
+
     assert_eq!(seen + skipped, 1000);
 }
 
@@ -163,10 +170,12 @@ async fn a_tail_needs_one_range_and_a_free_place() {
     ] {
         assert_eq!(tail(&console, wrong).await.err(), Some(status), "{wrong}");
     }
+
     let mut open = Vec::new();
     while let Ok(more) = tail(&console, "prefix=").await {
         open.push(more);
     }
+
     assert_eq!(open.len(), 16);
     open.pop();
     assert!(tail(&console, "prefix=").await.is_ok());

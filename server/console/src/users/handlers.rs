@@ -42,10 +42,12 @@ pub(crate) async fn list(
         has_password: !user.password.is_empty(),
         roles: user.roles.clone(),
     });
+
     let roles = store.roles().map(|role| RoleSummary {
         name: text(&role.name),
         permissions: role.key_permission.iter().filter_map(summary).collect(),
     });
+
     Ok(json_response(&UsersResponse {
         auth_enabled: store.is_enabled(),
         users: users.collect(),
@@ -70,6 +72,7 @@ pub(crate) async fn access(
     };
     let read = decide(KeyAccess::Read)?;
     let write = decide(KeyAccess::Write)?;
+
     Ok(json_response(&AccessResponse {
         keys: key_range(&range.key, &range.range_end),
         read,
@@ -163,6 +166,7 @@ async fn operation(users: &dyn UserStore, change: UserChange) -> Result<Op, ApiE
                 key,
                 range_end,
             };
+
             Op::RoleGrantPermission(RoleGrant {
                 role,
                 permission: Some(permission),
@@ -215,6 +219,7 @@ fn interval(keys: &KeyRange) -> Result<(Bytes, Bytes), ApiError> {
             ));
         }
     }
+
     Ok((key.into(), end.into()))
 }
 
@@ -227,6 +232,7 @@ fn describe(change: &UserChange) -> (&'static str, String) {
         None => raw(&keys.key),
         Some(end) => format!("{} to {}", raw(&keys.key), raw(end)),
     };
+
     match change {
         UserChange::AddUser { name: user, .. } => ("user added", name(user)),
         UserChange::DeleteUser { name: user } => ("user deleted", name(user)),

@@ -45,6 +45,7 @@ async fn next_events(mut watch: WatchStream) -> Option<(Vec<Event>, WatchStream)
     loop {
         let frame = watch.next().await?;
         let response = pb::WatchResponse::decode(frame.head.chain(frame.body));
+
         // The member encodes its responses itself.
         let response = response
             .inspect_err(|error| tracing::error!(%error, "a watch response does not decode"))

@@ -59,6 +59,7 @@ pub(crate) async fn cancel(
             )),
             Err(reason) => Err(ApiError::new(ErrorCode::Unavailable, reason)),
         };
+
         let watch = canceled.clone().unwrap_or(wish.id);
         let attempt = AuditRecord {
             what: "watch canceled",

@@ -47,6 +47,7 @@ pub(crate) async fn tail(
             "you have too many live tails open; close one and try again",
         )
     })?;
+
     let client = ClientOrigin {
         address: Some(peer.address),
         port: 0,
@@ -56,6 +57,7 @@ pub(crate) async fn tail(
     let events = console.source.watch(caller.auth_info(), client, &range)?;
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(collect(events, sender));
+
     let messages = ReceiverStream::new(receiver).map(move |message: TailMessage| {
         // Held by the stream, so that the permit is free once the browser has left.
         let _open = &permit;

@@ -18,6 +18,7 @@ pub(crate) fn report(handle: &MemberHandle) -> WatchReport {
         let place = list.clients.iter().position(|it| it.client == client)?;
         Some(summary(watch, place))
     });
+
     let clients = list.clients.iter().map(|it| WatchClient {
         client: origin(&it.client),
         streams: it.streams,
@@ -27,6 +28,7 @@ pub(crate) fn report(handle: &MemberHandle) -> WatchReport {
         waiting_bytes: it.lag.bytes,
         opened_last_minute: it.opened,
     });
+
     WatchReport {
         total: list.total,
         late: list.late,
@@ -48,6 +50,7 @@ fn describe(watch: &ClientWatch) -> String {
         [0] => format!("{key} and all that follow"),
         end => format!("{key} to {}", readable(end)),
     };
+
     let client = &watch.client;
     let address = client.address_text();
     if client.user.is_empty() {
@@ -62,6 +65,7 @@ fn summary(watch: &ClientWatch, client: usize) -> WatchSummary {
     let key = &status.first_key;
     let end = &status.range_end;
     let start = |bytes| ByteString::new(beginning(bytes, KEY_BYTES_MAX));
+
     WatchSummary {
         id: watch.id.to_string(),
         client,

@@ -43,11 +43,13 @@ pub(crate) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
         let is_protected = cookie.is_some() && rule.access != RouteAccess::Public;
         paths = paths.path(rule.path, operation(rule, docs, is_protected));
     }
+
     let mut components = ComponentsBuilder::new().schemas_from_iter(schemas);
     if let Some(cookie) = cookie {
         let session = SecurityScheme::ApiKey(ApiKey::Cookie(ApiKeyValue::new(cookie)));
         components = components.security_scheme(SESSION, session);
     }
+
     let info = InfoBuilder::new()
         .title("kvorum admin API")
         .version(env!("CARGO_PKG_VERSION"))
@@ -86,6 +88,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
         RouteAccess::User => "Needs a user, whose roles decide about the keys.",
         RouteAccess::Root => "Needs the role root.",
     };
+
     let (media_type, answer) = docs.answer;
     let ok = ResponseBuilder::new().description("Done");
     let error = ResponseBuilder::new().description("Refused, with the reason");
@@ -97,6 +100,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
             .required(Some(Required::True))
             .build()
     });
+
     let method = match rule.method {
         Method::POST => HttpMethod::Post,
         _ => HttpMethod::Get,
@@ -104,6 +108,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
     if method == HttpMethod::Post {
         docs.parameters.extend(headers_of_changes());
     }
+
     let mut operation = OperationBuilder::new()
         .summary(Some(docs.summary))
         .description(Some(access))
@@ -114,6 +119,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, is_protected: bool) -> PathI
     if is_protected {
         operation = operation.security(SecurityRequirement::new(SESSION, [""; 0]));
     }
+
     PathItem::new(method, operation)
 }
 
@@ -130,6 +136,7 @@ mod tests {
             let summary = &document["paths"][rule.path][&method]["summary"];
             assert!(summary.is_string(), "{method} {}", rule.path);
         }
+
         let text = document.to_string();
         for name in text.split("#/components/schemas/").skip(1) {
             let name = name.split('"').next().unwrap_or_default();

@@ -207,6 +207,7 @@ impl SearchQuery {
                 "text has {length} characters; it must have 1 to {TEXT_CHARS_MAX}"
             )));
         }
+
         let prefix = prefix(self.prefix, self.prefix64)?;
         Ok(SearchRequest {
             text: self.text.into_bytes(),

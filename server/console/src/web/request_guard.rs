@@ -63,6 +63,7 @@ impl AllowedHosts {
         let Some(host) = host_of(authority) else {
             return false;
         };
+
         let host = host.to_ascii_lowercase();
         if let Ok(address) = host.parse::<IpAddr>() {
             let reached = reached.map(|reached| reached.to_canonical());
@@ -70,6 +71,7 @@ impl AllowedHosts {
                 || self.addresses.contains(&address)
                 || reached == Some(address.to_canonical());
         }
+
         let host = host.strip_suffix('.').unwrap_or(&host);
         host == "localhost" || self.names.iter().any(|name| covers(name, host))
     }
@@ -125,6 +127,7 @@ async fn pass(
         }
         response = error.with_request_id(&id);
     }
+
     secure(response.headers_mut(), &id);
     if strict {
         let strict = HeaderValue::from_static(STRICT_TRANSPORT);
@@ -132,6 +135,7 @@ async fn pass(
             .headers_mut()
             .insert(header::STRICT_TRANSPORT_SECURITY, strict);
     }
+
     response
 }
 
@@ -152,6 +156,7 @@ impl RequestGuard {
                 "requests from other sites are refused",
             ));
         }
+
         let caller = self.gate.caller(request.headers(), &peer);
         match routes::authorize_route(request.method(), path, &caller) {
             RouteDecision::Allow => {}
@@ -179,6 +184,7 @@ impl RequestGuard {
             }
             RouteDecision::OtherMethod(methods) => return Err(takes(methods)),
         }
+
         if !request.method().is_safe() {
             self.check_csrf(request.headers(), &authority)?;
         }
@@ -192,6 +198,7 @@ impl RequestGuard {
         let Some(public) = self.public.as_ref().filter(|_| self.https) else {
             return false;
         };
+
         let host = headers
             .get(header::HOST)
             .and_then(|host| host.to_str().ok());
@@ -226,6 +233,7 @@ impl RequestGuard {
                 ),
             ));
         }
+
         Ok(authority.to_owned())
     }
 
@@ -248,6 +256,7 @@ impl RequestGuard {
         if headers.get(OWN_HEADER).map(HeaderValue::as_bytes) != Some(b"1") {
             return forbidden("changes need the header X-Kvorum: 1");
         }
+
         let own = format!("{}{authority}", self.scheme());
         let mut origins = headers.get_all(header::ORIGIN).iter();
         let origin = origins.next();
@@ -256,6 +265,7 @@ impl RequestGuard {
         if second.is_some() || !origin.is_some_and(|origin| origin.eq_ignore_ascii_case(&own)) {
             return forbidden("changes need the header Origin with this console's own address");
         }
+
         let site = headers.get("sec-fetch-site").map(HeaderValue::as_bytes);
         if site.is_some_and(|site| site != b"same-origin") {
             return forbidden("changes are taken from this console's own pages only");
@@ -266,6 +276,7 @@ impl RequestGuard {
                 "changes are sent as content-type: application/json",
             ));
         }
+
         Ok(())
     }
 }
@@ -301,6 +312,7 @@ fn secure(headers: &mut HeaderMap, request_id: &str) {
     for (name, value) in fixed {
         headers.insert(name, HeaderValue::from_static(value));
     }
+
     if let Ok(id) = HeaderValue::from_str(request_id) {
         headers.insert(REQUEST_ID, id);
     }
@@ -319,6 +331,7 @@ fn host_of(authority: &str) -> Option<&str> {
     } else {
         host.bytes().all(of_names)
     };
+
     let port = rest.strip_prefix(':').unwrap_or(rest);
     let port_fits =
         (rest.is_empty() || rest.starts_with(':')) && port.bytes().all(|b| b.is_ascii_digit());
@@ -337,6 +350,7 @@ mod tests {
         };
         let hosts = AllowedHosts::new(&options);
         let reached = Some("::ffff:192.0.2.7".parse().expect("an address"));
+
         for (host, allowed) in [
             ("node1.example", true),
             ("NODE1.EXAMPLE.:2382", true),
@@ -351,6 +365,7 @@ mod tests {
         ] {
             assert_eq!(hosts.allow(host, reached), allowed, "{host}");
         }
+
         assert!(!hosts.allow("192.0.2.7", None));
     }
 }

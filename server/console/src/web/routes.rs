@@ -489,6 +489,7 @@ pub(crate) fn authorize_route(method: &Method, path: &str, caller: &Caller) -> R
     };
     let get = access(Method::GET);
     let post = access(Method::POST);
+
     let wanted = match *method {
         Method::GET | Method::HEAD => get,
         Method::POST => post,

@@ -27,12 +27,14 @@ pub(crate) async fn serve(uri: Uri, headers: HeaderMap) -> Response {
     if let Some(page) = manual_page(uri.path()) {
         return serve_manual(page, headers);
     }
+
     let name = uri.path().trim_start_matches('/');
     let named = ASSETS
         .iter()
         .find(|asset| asset.name == name && name != PAGE);
     let page = || ASSETS.iter().find(|asset| asset.name == PAGE);
     let is_route = !name.rsplit('/').next().unwrap_or_default().contains('.') || name == PAGE;
+
     match named {
         Some(asset) => asset.respond(&headers, IMMUTABLE),
         None if is_route => match page() {
@@ -64,6 +66,7 @@ fn serve_manual(name: &str, mut headers: HeaderMap) -> Response {
     if let Some(asset) = found {
         return asset.respond(&headers, REVALIDATE);
     }
+
     headers.remove(header::IF_NONE_MATCH);
     let mut response = match find("404.html") {
         Some(asset) => asset.respond(&headers, REVALIDATE),
@@ -93,6 +96,7 @@ impl Asset {
                 .headers_mut()
                 .insert(name, HeaderValue::from_static(value));
         };
+
         // A weak tag, as it is shared by all encodings of the content.
         set(header::ETAG, self.etag);
         set(header::CACHE_CONTROL, caching);
@@ -103,6 +107,7 @@ impl Asset {
                 set(header::CONTENT_ENCODING, encoding);
             }
         }
+
         response
     }
 

@@ -60,6 +60,7 @@ impl AuthStore {
         if user.roles.iter().any(|role| role == ROOT_ROLE) {
             return Some(AccessDecision::Root);
         }
+
         let wanted = first_key_if_empty(keys);
         let roles = user.roles.iter().filter_map(|name| {
             let role = self.role(name)?;
@@ -74,6 +75,7 @@ impl AuthStore {
             let granted = OwnedInterval::from_interval(granted)?;
             granted.overlaps(&wanted).then_some((granted, it))
         });
+
         let near: Vec<_> = near.collect();
         Some(match find_cover(&near, access, &wanted) {
             Some(cover) => AccessDecision::Allowed(cover),
@@ -103,6 +105,7 @@ fn find_cover<'a>(
         .iter()
         .filter(|(_, it)| access.is_granted_by(it.permission));
     let mut cover = Vec::new();
+
     // First key that is not covered yet.
     let mut next = &*wanted.begin;
     loop {
@@ -112,6 +115,7 @@ fn find_cover<'a>(
         let farthest = at_next.max_by(|(a, _), (b, _)| reach(a).cmp(&reach(b)));
         let (keys, permission) = farthest?;
         cover.push(*permission);
+
         match (keys.end.as_deref(), wanted.end.as_deref()) {
             (Some(end), None) => next = end,
             (Some(end), Some(wanted_end)) if end < wanted_end => next = end,

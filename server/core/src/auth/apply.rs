@@ -79,6 +79,7 @@ impl AuthStore {
             // Copies the tables only while readers still hold the previous version.
             std::sync::Arc::make_mut(this).apply_mutations(plan.mutations, writes);
         }
+
         Ok(AuthApplyResult {
             tables_changed,
             event: plan.event,
@@ -96,6 +97,7 @@ impl AuthStore {
         user.name = name.to_owned().into();
         user.password = password_hash.clone();
         user.options = Some(UserAddOptions { no_password: false });
+
         let mut mutations = Vec::new();
         if name == ROOT_USER {
             if let Err(place) = user
@@ -111,6 +113,7 @@ impl AuthStore {
                 }));
             }
         }
+
         mutations.push(AuthMutation::PutUser(user));
         std::sync::Arc::make_mut(this).apply_mutations(mutations, writes);
         AuthApplyResult {
@@ -165,6 +168,7 @@ impl AuthStore {
         if self.user(&r.name).is_some() {
             return Err(Error::UserExists);
         }
+
         let password = if r.no_password {
             Bytes::new()
         } else {
@@ -214,10 +218,12 @@ impl AuthStore {
         if r.role != ROOT_ROLE {
             self.known_role(&r.role)?;
         }
+
         // Sorted, as in etcd.
         let Err(position) = user.roles.binary_search(&r.role) else {
             return Ok(ValidatedAuthChange::default());
         };
+
         let mut user = user.clone();
         user.roles.insert(position, r.role.clone());
         Ok(AuthMutation::PutUser(user).into())
@@ -241,6 +247,7 @@ impl AuthStore {
         if self.role(name).is_some() {
             return Err(Error::RoleExists);
         }
+
         let role = Role {
             name: name.to_owned().into(),
             key_permission: Vec::new(),
@@ -252,10 +259,12 @@ impl AuthStore {
         if self.is_enabled() && name == ROOT_ROLE {
             return Err(Error::InvalidAuthMgmt);
         }
+
         self.known_role(name)?;
         let users = self.users().filter_map(|user| without_role(user, name));
         let mut mutations = vec![AuthMutation::DropRole(name.to_owned())];
         mutations.extend(users.map(AuthMutation::PutUser));
+
         Ok(ValidatedAuthChange {
             mutations,
             event: None,
@@ -267,6 +276,7 @@ impl AuthStore {
         if !is_interval(new) {
             return Err(Error::InvalidAuthMgmt);
         }
+
         let mut role = self.known_role(&r.role)?.clone();
         let permissions = &mut role.key_permission;
         let same = |p: &&mut Permission| p.key == new.key && p.range_end == new.range_end;
@@ -276,6 +286,7 @@ impl AuthStore {
             let position = permissions.partition_point(|p| p.key <= new.key);
             permissions.insert(position, new.clone());
         }
+
         Ok(AuthMutation::PutRole(role).into())
     }
 
@@ -307,10 +318,12 @@ impl AuthStore {
         if r.auth_revision != self.revision() {
             return Err(Error::AuthOldRevision);
         }
+
         let user = self.user(&r.user).filter(|user| !has_no_password(user));
         let (Some(user), Ok(token_sha256)) = (user, r.token_sha256.as_ref().try_into()) else {
             return Err(Error::AuthFailed);
         };
+
         Ok(ValidatedAuthChange {
             mutations: Vec::new(),
             event: Some(AuthEvent::TokenIssued {

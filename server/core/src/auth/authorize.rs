@@ -35,6 +35,7 @@ impl AuthStore {
         if !self.is_checked(auth_info) {
             return Ok(());
         }
+
         let user = auth_info.user_name().ok_or(Error::UserEmpty)?;
         let authorizer = Authorizer {
             store: self,

@@ -51,6 +51,7 @@ impl IntervalSet {
             .filter_map(OwnedInterval::from_interval)
             .collect();
         intervals.sort_unstable();
+
         let mut merged: Vec<OwnedInterval> = Vec::with_capacity(intervals.len());
         for interval in intervals {
             match merged.last_mut() {
@@ -68,6 +69,7 @@ impl IntervalSet {
                 _ => merged.push(interval),
             }
         }
+
         Self(merged)
     }
 
@@ -79,6 +81,7 @@ impl IntervalSet {
         let Some(found) = after.checked_sub(1).and_then(|at| self.0.get(at)) else {
             return false;
         };
+
         let end = found.end.as_deref();
         match interval {
             Interval::FromKey(_) => end.is_none(),

@@ -160,5 +160,6 @@ pub fn command(op: &Op) -> Vec<RequiredPermission<'_>> {
         | Op::FeatureLevel(_)
         | Op::Console(_) => required.push(RequiredPermission::RootRole),
     }
+
     required
 }

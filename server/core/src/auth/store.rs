@@ -193,6 +193,7 @@ impl AuthStore {
             writes.push(to_metadata_write(&mutation));
             self.apply_mutation(mutation);
         }
+
         if advances_revision {
             self.revision += 1;
             let value = Bytes::copy_from_slice(&self.revision.to_be_bytes());
@@ -243,6 +244,7 @@ impl AuthStore {
             let granted = permissions.iter().filter(|p| kinds.contains(&p.perm_type));
             IntervalSet::union(granted.map(|p| Interval::new(&p.key, &p.range_end)))
         };
+
         UserPermissions {
             root: user.roles.iter().any(|role| role == ROOT_ROLE),
             read: intervals(Type::Read),
@@ -256,6 +258,7 @@ impl AuthStore {
         if *self == Self::default() {
             return Vec::new();
         }
+
         let revision = Bytes::copy_from_slice(&self.revision.to_be_bytes());
         let mut writes = vec![
             to_metadata_write(&AuthMutation::Enable(self.enabled)),

@@ -28,6 +28,7 @@ impl Tables {
         let op = kvorumpb::AuthOp { op: Some(op) };
         let changed = AuthStore::apply(&mut self.auth, &op, self.index, &mut writes);
         assert!(changed.is_ok() || writes.is_empty(), "{writes:?}");
+
         for note in writes {
             match note {
                 crate::backend::MetadataWrite::MetaPut(key, value) => {
@@ -39,6 +40,7 @@ impl Tables {
                 lease => panic!("{lease:?} is no change of users"),
             }
         }
+
         changed
     }
 

@@ -36,6 +36,7 @@ impl CaState {
         if !self.is_initialized() && !matches!(op, Op::Init(_)) {
             return Err(CaError::NotInitialized);
         }
+
         let now_unix_s = change.now_unix_s;
         let previous = self.metadata.clone();
         let result = self.apply_op(op, members, now_unix_s)?;
@@ -46,6 +47,7 @@ impl CaState {
             let head = self.metadata.encode_to_vec().into();
             writes.push(MetadataWrite::MetaPut(METADATA_KEY.into(), head));
         }
+
         Ok(result)
     }
 
@@ -93,12 +95,14 @@ impl CaState {
         if self.is_initialized() {
             return Err(CaError::Exists);
         }
+
         let is_valid = init.domain.len() == DOMAIN_BYTES
             && is_der(&init.root_der)
             && is_der(&init.sealed_root_key);
         let issuer = init.issuer.as_ref().filter(|issuer| is_issuer(issuer));
         let issuer = issuer.filter(|_| is_valid).ok_or(CaError::Malformed)?;
         self.metadata.domain = init.domain.clone();
+
         let root = self.add_root(&init.root_der, &init.sealed_root_key, now_unix_s);
         self.metadata.issuer = Some(IssuingCaRecord {
             root,
@@ -118,6 +122,7 @@ impl CaState {
         let issuer = change.issuer.as_ref().filter(|issuer| is_issuer(issuer));
         let issuer = issuer.ok_or(CaError::Malformed)?;
         let stage = self.rotation_progress(members, now_unix_s).stage();
+
         // The issuer moves to the new root only after all members trust that root, and never back.
         let is_allowed = match self.rotation() {
             Some(r) if issuer.root == r.new_root => stage > RotationStage::DistributeRoot,
@@ -126,6 +131,7 @@ impl CaState {
         if !is_allowed {
             return Err(CaError::RotationNotReady);
         }
+
         // A renewed issuer of the same root does not restart the grace period.
         let since = self.issuer().filter(|old| old.root == issuer.root);
         let since_unix_s = since.map_or(now_unix_s, |old| old.since_unix_s);
@@ -140,6 +146,7 @@ impl CaState {
         if self.revoked_serials.len() + self.revoked_users.len() >= ROWS_MAX {
             return Err(CaError::TooMany);
         }
+
         let (row, not_after_unix_s) = match &revocation.subject {
             Some(Subject::Serial(serial)) if is_serial(serial) => {
                 let not_after_unix_s = self.not_after(serial, now_unix_s);
@@ -153,6 +160,7 @@ impl CaState {
         if revocation.denied_by.len() > NAME_BYTES {
             return Err(CaError::Malformed);
         }
+
         let revocation = Revocation {
             since_unix_s: now_unix_s,
             not_after_unix_s,
@@ -198,6 +206,7 @@ impl CaState {
         if self.certificates.len() >= ROWS_MAX {
             return Err(CaError::TooMany);
         }
+
         let certificate = CertificateEntry {
             issued_unix_s: now_unix_s,
             seen_unix_s: 0,
@@ -205,6 +214,7 @@ impl CaState {
         };
         self.writes
             .push(CaTableKey::Certificate(&certificate.serial).put(&certificate));
+
         let serial = certificate.serial.clone();
         self.certificates.insert(serial, certificate);
         self.update_removal_revocations();

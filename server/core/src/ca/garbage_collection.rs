@@ -116,6 +116,7 @@ mod tests {
         };
         let done = ca.apply(&change, &ClusterMembership::default(), &mut writes);
         let mut again = ca.clone();
+
         for write in writes {
             if let MetadataWrite::MetaDelete(key) = &write {
                 assert!(
@@ -129,6 +130,7 @@ mod tests {
                 assert!(again.restore(&key, &value));
             }
         }
+
         assert_eq!(&again, ca, "what is kept is what is known");
         done.map(drop)
     }
@@ -142,6 +144,7 @@ mod tests {
             not_after_unix_s: NOW + 365 * DAY,
             ..IssuingCaRecord::default()
         };
+
         let init = CaInit {
             domain: vec![7; 16].into(),
             root_der: Bytes::from_static(b"root"),
@@ -203,6 +206,7 @@ mod tests {
             None,
             "it can still be renewed"
         );
+
         run(&mut ca, NOW + 90 * DAY, forget()).expect("nothing is old");
         assert_eq!(ca.certificates.len(), 1);
         let (purge, unix_s) = ca.due_purge(NOW + 121 * DAY).expect("due");
@@ -223,6 +227,7 @@ mod tests {
         ] {
             run(&mut ca, NOW, denied(subject)).expect("denied");
         }
+
         for (days, known, unknown) in [
             (90, true, true),
             (91, false, true),
@@ -233,6 +238,7 @@ mod tests {
             assert_eq!(ca.is_serial_revoked(&serial(1)), known, "{days}");
             assert_eq!(ca.is_serial_revoked(&serial(2)), unknown, "{days}");
         }
+
         assert!(ca.is_user_revoked("bob"));
     }
 
@@ -246,23 +252,27 @@ mod tests {
         for number in 0..1024 {
             create(&mut ca, number, NOW + (number == 7) as i64 * -60).expect("room");
         }
+
         assert_eq!(
             create(&mut ca, 2000, NOW),
             Err(CaError::TooMany),
             "all are good"
         );
+
         let redeem = TokenRedeem {
             id: token(9, NOW).id,
             key_sha256: vec![1; 32].into(),
             role: TokenRole::Voter.into(),
         };
         run(&mut ca, NOW, Op::TokenRedeem(redeem)).expect("used");
+
         // Token 7 has expired, and token 9 was used.
         let later = NOW + 1750;
         for (new, gone) in [(2001, 7), (2002, 9)] {
             create(&mut ca, new, later).expect("room");
             assert!(!ca.tokens.contains_key(&token(gone, NOW).id), "{gone}");
         }
+
         assert_eq!(
             create(&mut ca, 2003, later),
             Err(CaError::TooMany),

@@ -42,12 +42,15 @@ impl CaState {
         if !is_well_formed(requested, now_unix_s) || self.tokens.contains_key(&requested.id) {
             return Err(CaError::Malformed);
         }
+
         if self.tokens.len() >= TOKENS_MAX {
             self.evict_token(now_unix_s);
         }
+
         if self.tokens.len() >= TOKENS_MAX {
             return Err(CaError::TooMany);
         }
+
         let token = JoinToken {
             created_unix_s: now_unix_s,
             key_sha256: Bytes::new(),
@@ -84,6 +87,7 @@ impl CaState {
         if !token.key_sha256.is_empty() && token.key_sha256 != redeem.key_sha256 {
             return Err(CaError::TokenUsed);
         }
+
         let is_valid = match token.role() {
             // A joining member need not know whether it will be a voter or a learner.
             TokenRole::Learner => matches!(redeem.role(), TokenRole::Voter | TokenRole::Learner),
@@ -94,11 +98,13 @@ impl CaState {
         if !is_valid {
             return Err(CaError::TokenRole);
         }
+
         if token.key_sha256.is_empty() {
             token.key_sha256 = redeem.key_sha256.clone();
             token.used_unix_s = now_unix_s;
             self.writes.push(CaTableKey::Token(&token.id).put(token));
         }
+
         Ok(token.clone())
     }
 

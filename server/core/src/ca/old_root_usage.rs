@@ -41,16 +41,19 @@ impl CaState {
                 *latest = next.issued_unix_s.max(*latest);
             }
         }
+
         let until = |c: &CertificateEntry| {
             let replaced = *replaced.get(&c.serial)?;
             // Certificates are reported only during a rotation, so earlier use is unknown.
             let last = replaced.max(c.seen_unix_s).max(since_unix_s);
             Some(last.saturating_add(rotation.grace_s / UNUSED_FRACTION))
         };
+
         let old = self.certificates.values().filter(|c| {
             let is_valid = c.not_after_unix_s > now_unix_s && !self.is_revoked(c);
             c.root != rotation.new_root && c.kind() != CertificateKind::Node && is_valid
         });
+
         // A clock that was ahead has dated a certificate if its renewal is older. It would be valid for that long.
         let mut renewed: BTreeMap<&String, i64> = BTreeMap::new();
         for next in self
@@ -61,6 +64,7 @@ impl CaState {
             let earliest = renewed.entry(&next.issued_by).or_insert(i64::MAX);
             *earliest = next.issued_unix_s.min(*earliest);
         }
+
         let is_misdated = |c: &CertificateEntry| {
             let is_superseded = renewed
                 .get(&c.issued_by)
@@ -100,6 +104,7 @@ impl CaState {
         if seen.serials.len() > SEEN_CERTIFICATES_MAX {
             return Err(CaError::Malformed);
         }
+
         for serial in &seen.serials {
             if let Some(entry) = self.certificates.get_mut(serial)
                 && entry.root != new_root
@@ -109,6 +114,7 @@ impl CaState {
                 self.writes.push(CaTableKey::Certificate(serial).put(entry));
             }
         }
+
         Ok(())
     }
 }

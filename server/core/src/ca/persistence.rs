@@ -53,6 +53,7 @@ impl CaState {
         let Some(name) = key.strip_prefix(PREFIX) else {
             return false;
         };
+
         let table = name.split('/').next();
         let value = value.clone();
         match table.unwrap_or_default() {
@@ -75,6 +76,7 @@ impl CaState {
             }
             _ => self.insert_revocation(Revocation::decode(value).unwrap_or_default()),
         }
+
         true
     }
 
@@ -84,16 +86,20 @@ impl CaState {
         if !self.is_initialized() {
             return Vec::new();
         }
+
         use CaTableKey as Key;
+
         let head =
             MetadataWrite::MetaPut(METADATA_KEY.into(), self.metadata.encode_to_vec().into());
         let mut writes = vec![head];
         writes.extend(self.roots.iter().map(|(id, row)| Key::Root(*id).put(row)));
         writes.extend(self.tokens.iter().map(|(id, row)| Key::Token(id).put(row)));
+
         let certificates = self.certificates.iter();
         let members = self.member_statuses.iter();
         writes.extend(certificates.map(|(serial, row)| Key::Certificate(serial).put(row)));
         writes.extend(members.map(|(id, row)| Key::MemberStatus(*id).put(row)));
+
         let serials = self.revoked_serials.iter();
         let users = self.revoked_users.iter();
         writes.extend(serials.map(|(serial, row)| Key::RevokedSerial(serial).put(row)));
@@ -109,15 +115,18 @@ impl CaState {
         let mut next = self.clone();
         next.tokens.clear();
         next.member_statuses.clear();
+
         // The new cluster does not know the removed members, so their revocations must be stored.
         for revocation in self.revoked_serials() {
             next.insert_revocation(revocation.clone());
         }
+
         next.set_removed_members(&BTreeSet::new());
         if let Some(rotation) = &mut next.metadata.rotation {
             rotation.without_members.clear();
             rotation.without_unreached = false;
         }
+
         next
     }
 

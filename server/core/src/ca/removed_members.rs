@@ -56,6 +56,7 @@ impl CaState {
             denied_by: REVOKED_BY_REMOVAL.to_owned(),
             not_after_unix_s: certificate.not_after_unix_s,
         };
+
         let all = self.certificates.iter();
         let revoked = all.filter(|(_, certificate)| {
             self_issuer(certificate).is_some_and(|member| self.removed_members.contains(&member))
@@ -109,6 +110,7 @@ mod tests {
                 assert!(ca.to_metadata_writes().contains(&write), "{key}");
             }
         }
+
         done.map(drop)
     }
 
@@ -157,6 +159,7 @@ mod tests {
         let mut ca = ready();
         list(&mut ca, 1, CertificateKind::Admin, "member a1");
         list(&mut ca, 2, CertificateKind::Admin, "member b2");
+
         // Issued for users or tokens, or with a name that only resembles a member.
         list(&mut ca, 3, CertificateKind::Admin, "root");
         list(&mut ca, 4, CertificateKind::Admin, "token 1234");
@@ -164,15 +167,18 @@ mod tests {
         list(&mut ca, 6, CertificateKind::Admin, "member 0a1");
         list(&mut ca, 7, CertificateKind::Admin, "member a1 ");
         assert_eq!(ca.next_unrecorded_revocation(), None);
+
         ca.set_removed_members(&removed(&[0xa1]));
         for of in 1..=7 {
             assert_eq!(ca.is_serial_revoked(&serial(of)), of == 1, "{of}");
         }
+
         let revocations: Vec<_> = ca.revoked_serials().collect();
         assert_eq!(revocations.len(), 1);
         assert_eq!(revocations[0].denied_by, REVOKED_BY_REMOVAL);
         assert_eq!(revocations[0].subject, Some(Subject::Serial(serial(1))));
         assert_eq!(revocations[0].not_after_unix_s, NOW + 90 * DAY);
+
         // A certificate that is listed after the removal is revoked as well.
         list(&mut ca, 8, CertificateKind::Admin, "member a1");
         assert!(ca.is_serial_revoked(&serial(8)));
@@ -189,9 +195,11 @@ mod tests {
             ..Revocation::default()
         };
         assert_eq!(ca.next_unrecorded_revocation(), Some(&serial(1)));
+
         run(&mut ca, Op::Deny(revocation.clone())).expect("allowed");
         assert_eq!(ca.next_unrecorded_revocation(), None);
         assert_eq!(ca.revoked_serials().count(), 1, "told once");
+
         let result = run(&mut ca, Op::Allow(revocation));
         assert_eq!(result, Err(CaError::MemberRemoved));
         assert!(ca.is_serial_revoked(&serial(1)));
@@ -203,15 +211,18 @@ mod tests {
         list(&mut ca, 1, CertificateKind::Admin, "member a1");
         list(&mut ca, 2, CertificateKind::Admin, "member b2");
         ca.set_removed_members(&removed(&[0xa1]));
+
         let mut next = CaState::default();
         for row in ca.for_restored_cluster().to_metadata_writes() {
             if let MetadataWrite::MetaPut(key, value) = row {
                 assert!(next.restore(&key, &value));
             }
         }
+
         next.set_removed_members(&BTreeSet::new());
         assert!(next.is_serial_revoked(&serial(1)));
         assert!(!next.is_serial_revoked(&serial(2)), "it is merely gone");
+
         // The new cluster has removed a member with the same id.
         next.set_removed_members(&removed(&[0xb2]));
         assert!(next.is_serial_revoked(&serial(2)));
@@ -230,16 +241,19 @@ mod tests {
             begun_by: "root".into(),
         };
         run(&mut ca, Op::RotationBegin(begin)).expect("begun");
+
         let change = IssuerChange {
             after: ca.version(),
             issuer: Some(issuer(2)),
         };
         run(&mut ca, Op::Issuer(change)).expect("no members to wait for");
+
         let no_members = ClusterMembership::default();
         assert_eq!(
             ca.rotation_progress(&no_members, NOW).stage(),
             RotationStage::ClientGracePeriod
         );
+
         ca.set_removed_members(&removed(&[0xa1]));
         assert_eq!(
             ca.rotation_progress(&no_members, NOW).stage(),

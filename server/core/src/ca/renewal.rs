@@ -52,6 +52,7 @@ pub fn first_serial(certificate: &CertificateEntry) -> Bytes {
             .map(|pair| u8::from_str_radix(pair?, 16).ok())
             .collect()
     };
+
     let digits = certificate.issued_by.strip_prefix(RENEWAL_PREFIX);
     digits
         .and_then(parse)
@@ -96,8 +97,10 @@ impl CaState {
                     lineage.push(earlier);
                 }
             }
+
             visited += 1;
         }
+
         lineage
     }
 
@@ -131,6 +134,7 @@ impl CaState {
         let listed = series
             .iter()
             .filter_map(|serial| self.certificates.get(serial));
+
         if self.is_user_revoked(&entry.subject) {
             Err(RenewalError::Revoked)
         } else if entry.no_renewal || !entry.has_renewal_policy || self.is_superseded(&series) {

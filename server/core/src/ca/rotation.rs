@@ -42,6 +42,7 @@ impl CaState {
         let Some(rotation) = self.rotation() else {
             return RotateCaResponse::default();
         };
+
         let pending = |is_done: &dyn Fn(&MemberCaStatus) -> bool| -> Vec<u64> {
             let ids = members.iter().map(|m| m.id);
             let required = ids.filter(|id| !rotation.without_members.contains(id));
@@ -49,6 +50,7 @@ impl CaState {
             let is_pending = |id: &u64| !statuses.get(&MemberId(*id)).is_some_and(is_done);
             required.filter(is_pending).collect()
         };
+
         let progress = |stage: RotationStage, waiting_members| RotateCaResponse {
             stage: stage.into(),
             waiting_members,
@@ -63,10 +65,12 @@ impl CaState {
                 progress(RotationStage::DistributeRoot, pending)
             };
         };
+
         let pending = pending(&|status| status.root == rotation.new_root);
         if !pending.is_empty() {
             return progress(RotationStage::ReissueMembers, pending);
         }
+
         let old_certificates =
             self.old_certificates_in_use(rotation, issuer.since_unix_s, now_unix_s);
         let users = old_certificates.iter().flat_map(|old| &old.certificate);
@@ -79,12 +83,14 @@ impl CaState {
             None => issuer.since_unix_s.saturating_add(rotation.grace_s),
         };
         let users: BTreeSet<&String> = users.map(|certificate| &certificate.subject).collect();
+
         let is_over = rotation.end_grace || now_unix_s >= grace_until_unix_s;
         let stage = if is_over || old_certificates.is_empty() {
             RotationStage::RemoveOldRoot
         } else {
             RotationStage::ClientGracePeriod
         };
+
         RotateCaResponse {
             old_users: users.into_iter().cloned().collect(),
             old_certificates,
@@ -101,6 +107,7 @@ impl CaState {
         if self.rotation().is_some() {
             return Err(CaError::RotationInProgress);
         }
+
         self.check_version(begin.after)?;
         let is_valid = is_der(&begin.root_der)
             && is_der(&begin.sealed_root_key)
@@ -109,6 +116,7 @@ impl CaState {
         if !is_valid {
             return Err(CaError::Malformed);
         }
+
         let old_root = self.issuer().map_or(0, |issuer| issuer.root);
         let new_root = self.add_root(&begin.root_der, &begin.sealed_root_key, now_unix_s);
         self.metadata.rotation = Some(CaRotation {
@@ -132,6 +140,7 @@ impl CaState {
                 rotation.without_members.push(*id);
             }
         }
+
         rotation.end_grace |= force.end_grace;
         rotation.without_unreached |= force.without_unreached;
         rotation.without_unreached &= !force.unreached_named;
@@ -149,6 +158,7 @@ impl CaState {
         if self.rotation_progress(members, now_unix_s).stage() != RotationStage::RemoveOldRoot {
             return Err(CaError::RotationNotReady);
         }
+
         let old = self.roots.extract_if(.., |id, _| *id != rotation.new_root);
         let deletions = old.map(|(id, _)| CaTableKey::Root(id).delete());
         self.writes.extend(deletions);
@@ -157,6 +167,7 @@ impl CaState {
         if let Some(issuer) = &mut self.metadata.issuer {
             issuer.cross_der.clear();
         }
+
         Ok(())
     }
 

@@ -147,6 +147,7 @@ impl Cluster {
                 "a refusal left a mark"
             );
         }
+
         for note in writes {
             match note {
                 MetadataWrite::MetaPut(key, value) => drop(self.meta.insert(key, value)),
@@ -154,6 +155,7 @@ impl Cluster {
                 _ => panic!("trust keeps no leases"),
             }
         }
+
         reply
     }
 
@@ -227,6 +229,7 @@ fn each_wrong_use_of_a_token_has_words_of_its_own() {
     ] {
         cluster.does(Op::TokenCreate(token(id, role)));
     }
+
     let mut wrong = BTreeSet::new();
     let mut expect = |found: Result<CommandResult, CaError>, refused: CaError| {
         assert_eq!(found, Err(refused));
@@ -247,16 +250,19 @@ fn each_wrong_use_of_a_token_has_words_of_its_own() {
         CaError::TokenUsed,
     );
     cluster.does(Op::TokenRedeem(burn(3, 5)));
+
     // A client need not know the role of its token, but it cannot join as a member.
     assert_eq!(
         cluster.apply(Op::TokenRedeem(burn(4, 1))),
         Err(CaError::TokenRole)
     );
+
     cluster.does(Op::TokenRedeem(TokenRedeem {
         role: TokenRole::Client.into(),
         ..burn(4, 1)
     }));
     cluster.now += 1800;
+
     expect(
         cluster.apply(Op::TokenRedeem(burn(1, 1))),
         CaError::TokenExpired,
@@ -266,6 +272,7 @@ fn each_wrong_use_of_a_token_has_words_of_its_own() {
 #[test]
 fn invalid_tokens_are_rejected() {
     type Change = fn(&mut JoinToken);
+
     let changes: [Change; 9] = [
         |t| t.id = "1".repeat(15),
         |t| t.secret_sha256 = bytes(1, 31),
@@ -277,6 +284,7 @@ fn invalid_tokens_are_rejected() {
         |t| t.member_id = 5,
         |t| t.set_role(TokenRole::Rejoin),
     ];
+
     let mut cluster = Cluster::ready(&[1]);
     for change in changes {
         let mut wrong = token(1, TokenRole::Voter);
@@ -284,6 +292,7 @@ fn invalid_tokens_are_rejected() {
         let refused = cluster.apply(Op::TokenCreate(wrong));
         assert_eq!(refused, Err(CaError::Malformed));
     }
+
     cluster.does(Op::TokenCreate(token(1, TokenRole::Voter)));
     let double = cluster.apply(Op::TokenCreate(token(1, TokenRole::Client)));
     assert_eq!(double, Err(CaError::Malformed));
@@ -312,6 +321,7 @@ fn a_rotation_does_not_wait_for_removed_members() {
     let bundle = cluster.ca.bundle_version();
     cluster.does(ack(1, bundle, 1));
     assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
+
     cluster.members = Cluster::of(&[1]).members;
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
     cluster.does(ack(2, bundle, 1));
@@ -385,6 +395,7 @@ fn random_changes_never_admit_two_requests_per_token() {
     for seed in 0..300 {
         let mut random = Dice(seed);
         let mut cluster = Cluster::ready(&[1, 2, 3]);
+
         // Certificate request admitted by each token.
         let mut let_in: BTreeMap<String, Bytes> = BTreeMap::new();
         for _ in 0..200 {
@@ -406,6 +417,7 @@ fn random_changes_never_admit_two_requests_per_token() {
                 }
                 _ => {}
             }
+
             let issuer = cluster.ca.issuer().expect("there is one");
             assert!(
                 cluster.ca.roots.contains_key(&issuer.root),
@@ -427,6 +439,7 @@ fn a_restored_cluster_keeps_revocations_but_no_tokens() {
     cluster.does(Op::Deny(deny(user)));
     cluster.does(Op::Deny(deny(serial)));
     cluster.does(ack(1, 1, 1));
+
     let begin = RotationBegin {
         waits_for_clients: false,
         after: cluster.ca.version(),
@@ -442,6 +455,7 @@ fn a_restored_cluster_keeps_revocations_but_no_tokens() {
         without_unreached: true,
         ..RotationForce::default()
     }));
+
     let read = |rows: Vec<MetadataWrite>| {
         let mut ca = CaState::default();
         for row in rows {
@@ -453,11 +467,13 @@ fn a_restored_cluster_keeps_revocations_but_no_tokens() {
         ca
     };
     assert_eq!(read(cluster.ca.to_metadata_writes()), cluster.ca);
+
     let next = read(cluster.ca.for_restored_cluster().to_metadata_writes());
     assert_eq!((next.tokens.len(), next.member_statuses.len()), (0, 0));
     assert_eq!(next.trust_domain(), cluster.ca.trust_domain());
     assert_eq!(next.roots.len(), 2);
     assert_eq!(next.certificates.len(), 1);
+
     let denied = (next.revoked_users.len(), next.revoked_serials().count());
     assert_eq!(denied, (1, 1));
     let rotation = next.rotation().expect("goes on");

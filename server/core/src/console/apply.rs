@@ -31,9 +31,11 @@ impl ConsoleStore {
         if txn.rules < RULES_WITHOUT_PURGE {
             txn.purge_expired();
         }
+
         if txn.rules >= 1 {
             txn.delete_obsolete_rows();
         }
+
         match change.op.as_ref() {
             Some(Op::Fail(fail)) => txn.record_failed_login(fail),
             Some(Op::LinkCreate(create)) => return txn.create_link(create, auth),
@@ -48,6 +50,7 @@ impl ConsoleStore {
             Some(Op::Audit(event)) => txn.push_event(event.clone()),
             None => return Err(ConsoleError::Malformed),
         }
+
         Ok(())
     }
 }
@@ -76,6 +79,7 @@ impl ConsoleTxn<'_> {
         if user.password.is_empty() || user.password != change.old_hash {
             return Err(ConsoleError::PasswordChanged);
         }
+
         self.push_event(AuditEvent {
             who: change.user.clone(),
             from: change.source.clone(),
@@ -91,10 +95,12 @@ impl ConsoleTxn<'_> {
         if change.key.len() != SESSION_KEY_BYTES {
             return Err(ConsoleError::Malformed);
         }
+
         // Two members may propose the first key at once.
         if self.console_store.session_key.is_some() && !change.replace {
             return Ok(());
         }
+
         self.put_session_key(change.key.clone());
         if change.replace {
             self.push_event(AuditEvent {
@@ -104,6 +110,7 @@ impl ConsoleTxn<'_> {
                 ..Default::default()
             });
         }
+
         Ok(())
     }
 
@@ -111,6 +118,7 @@ impl ConsoleTxn<'_> {
         if self.console_store.has_ended(&end.id) {
             return;
         }
+
         self.put_ended_session(end.clone());
         self.push_event(AuditEvent {
             who: end.user.clone(),

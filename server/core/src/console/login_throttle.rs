@@ -75,10 +75,12 @@ impl LoginThrottle {
             self.0.remove(subject);
             return None;
         }
+
         self.0.insert(subject.into(), failed);
         if self.0.len() <= SUBJECTS_MAX {
             return None;
         }
+
         let others = self.0.iter().filter(|(other, _)| ***other != *subject);
         let first = others.min_by_key(|(_, failed)| failed.free_unix_ms(failed.pause_ms()));
         let first = first.map(|(other, _)| Arc::clone(other))?;

@@ -115,6 +115,7 @@ impl ConsoleTxn<'_> {
         let Some(events) = self.console_store.events.get_mut(kind as usize) else {
             return;
         };
+
         events.insert(event.number, Arc::new(event));
         let mut removed = Vec::new();
         while events.len() > kind.max() {
@@ -126,6 +127,7 @@ impl ConsoleTxn<'_> {
             events.remove(&oldest);
             removed.push(oldest);
         }
+
         for number in removed {
             self.delete_row(table, &row(number));
         }
@@ -165,6 +167,7 @@ impl ConsoleTxn<'_> {
         ] {
             truncate(text);
         }
+
         event
     }
 
@@ -177,6 +180,7 @@ impl ConsoleTxn<'_> {
         for id in expired {
             self.remove_ended_session(&id);
         }
+
         for subject in self.console_store.throttle.remove_older(now_ms) {
             self.delete_row(THROTTLE, &subject);
         }
@@ -200,6 +204,7 @@ impl ConsoleStore {
         let Some(rest) = key.strip_prefix(META_CONSOLE) else {
             return false;
         };
+
         let (name, _) = rest.split_once('/').unwrap_or((rest, ""));
         let value = value.clone();
         match name {
@@ -229,6 +234,7 @@ impl ConsoleStore {
                 }
             }
         }
+
         true
     }
 }

@@ -47,10 +47,12 @@ impl ConsoleTxn<'_> {
         if create.code.len() != DIGEST_BYTES {
             return Err(ConsoleError::Malformed);
         }
+
         self.check_link_user(&create.user, auth)?;
         if create.first_run && auth.has_administrator() {
             return Err(ConsoleError::LinkNotNeeded);
         }
+
         while self.console_store.links.len() >= LINKS_MAX {
             let links = self.console_store.links.values();
             let oldest = links.min_by_key(|link| (link.expires_unix_ms, link.digest.clone()));
@@ -59,6 +61,7 @@ impl ConsoleTxn<'_> {
             };
             self.remove_link(&digest);
         }
+
         let lifetime_ms = create.life_ms.clamp(0, LIFETIME_MAX_MS);
         self.put_link(SetupLink {
             digest: create.code.clone(),
@@ -86,6 +89,7 @@ impl ConsoleTxn<'_> {
         if result.is_ok() {
             self.remove_link(&redeem.code);
         }
+
         self.push_event(AuditEvent {
             who: redeem.user.clone(),
             from: redeem.source.clone(),

@@ -41,6 +41,7 @@ impl Kept {
         };
         let mut writes = Vec::new();
         let result = self.console.apply(&change, &self.auth, &mut writes);
+
         for write in writes {
             match write {
                 MetadataWrite::MetaPut(key, value) => drop(self.rows.insert(key, value)),
@@ -48,6 +49,7 @@ impl Kept {
                 other => panic!("the console keeps rows of the meta table only: {other:?}"),
             }
         }
+
         result
     }
 
@@ -120,15 +122,19 @@ fn the_first_link_makes_root_and_is_worthless_after() {
     assert_eq!(kept.use_link(1, "eve"), Err(ConsoleError::Malformed));
     assert_eq!(kept.use_link(1, ROOT_USER), Ok(()));
     assert!(kept.auth.has_administrator() && kept.auth.is_root(ROOT_USER));
+
     let used = kept.use_link(1, ROOT_USER);
     assert_eq!(used, Err(ConsoleError::LinkUnknown));
     let late = kept.use_link(2, ROOT_USER);
     assert_eq!(late, Err(ConsoleError::LinkNotNeeded));
+
     let again = kept.create_link(3, true, ROOT_USER);
     assert_eq!(again, Err(ConsoleError::LinkNotNeeded));
+
     // A lost password.
     assert_eq!(kept.create_link(4, false, ROOT_USER), Ok(()));
     assert_eq!(kept.use_link(4, ROOT_USER), Ok(()));
+
     let nobody = kept.create_link(5, false, "eve");
     assert_eq!(nobody, Err(ConsoleError::NoUser));
     kept.assert_restorable();
@@ -164,6 +170,7 @@ fn the_first_session_key_stays_until_it_is_replaced() {
     assert_eq!(kept.console.session_key(), Some(&digest(1)));
     assert_eq!(kept.run(set(3, true)), Ok(()));
     assert_eq!(kept.console.session_key(), Some(&digest(3)));
+
     let short = SessionKey::default();
     let refused = kept.run(Op::SessionKey(short));
     assert_eq!(refused, Err(ConsoleError::Malformed));
@@ -181,13 +188,16 @@ fn ended_sessions_take_bounded_room_and_the_newest_stay() {
         };
         assert_eq!(kept.run(Op::SessionEnd(end)), Ok(()));
     }
+
     let ended = |n: i64| kept.console.has_ended(&n.to_be_bytes());
     assert!(!ended(0) && ended(ENDED_MAX as i64) && ended(2 * ENDED_MAX as i64 - 1));
     kept.assert_restorable();
+
     // The clock of the proposing member may be a month ahead.
     kept.now_ms = 30 * 24 * 60 * MINUTE;
     assert_eq!(kept.run(Op::Audit(AuditEvent::default())), Ok(()));
     assert!(kept.console.has_ended(&(ENDED_MAX as i64).to_be_bytes()));
+
     kept.now_ms *= 2;
     assert_eq!(kept.run(Op::Audit(AuditEvent::default())), Ok(()));
     assert!(kept.console.ended_sessions.is_empty());
@@ -205,6 +215,7 @@ fn events_are_bounded_and_nobody_can_displace_those_that_matter_more() {
         };
         assert_eq!(kept.run(Op::Audit(event)), Ok(()));
     }
+
     let done = |kept: &Kept| {
         let events = kept.console.events(u64::MAX);
         let done = events.filter(|event| event.result != "refused" && event.who.starts_with('é'));
@@ -212,9 +223,11 @@ fn events_are_bounded_and_nobody_can_displace_those_that_matter_more() {
     };
     let before = done(&kept);
     assert_eq!((before.len(), before[0].who.len()), (EVENTS_MAX, 256));
+
     for _ in 0..2 * FAILED_LOGINS_MAX {
         assert_eq!(kept.run(Op::Fail(LoginFailed::default())), Ok(()));
     }
+
     kept.add_user("bob");
     for who in iter::once("bob").chain(iter::repeat_n("alice", EVENTS_MAX + 50)) {
         let event = AuditEvent {
@@ -223,15 +236,18 @@ fn events_are_bounded_and_nobody_can_displace_those_that_matter_more() {
         };
         assert_eq!(kept.run(Op::Audit(event)), Ok(()));
     }
+
     assert!(
         kept.console
             .events(u64::MAX)
             .any(|event| event.who == "bob")
     );
     assert_eq!(done(&kept), before);
+
     let events: Vec<_> = kept.console.events(u64::MAX).collect();
     assert_eq!(events.len(), 2 * EVENTS_MAX + FAILED_LOGINS_MAX);
     assert!(events.is_sorted_by(|a, b| a.number > b.number));
+
     let older = kept.console.events(events[3].number).next();
     assert_eq!(older, Some(events[4]), "a page ends anywhere");
     kept.assert_restorable();
@@ -240,6 +256,7 @@ fn events_are_bounded_and_nobody_can_displace_those_that_matter_more() {
 #[test]
 fn pauses_double_to_a_quarter_of_an_hour_and_many_names_do_not_end_them() {
     const SECOND: i64 = 1000;
+
     let mut kept = Kept {
         now_ms: 1_700_000_000_000,
         ..Default::default()
@@ -249,17 +266,21 @@ fn pauses_double_to_a_quarter_of_an_hour_and_many_names_do_not_end_them() {
         0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 900, 900, 900,
     ];
     assert_eq!(pauses, expected);
+
     for n in 0..2 * SUBJECTS_MAX {
         assert_eq!(kept.fail(&format!("user {n}")), 0);
     }
+
     assert_eq!(kept.pause_ms("user ada"), 15 * MINUTE);
     let rows = kept.rows.keys();
     let counted = rows.filter(|key| key.starts_with("console/throttle/"));
     assert_eq!(counted.count(), SUBJECTS_MAX);
+
     kept.assert_restorable();
     kept.now_ms += 15 * MINUTE;
     assert_eq!(kept.pause_ms("user ada"), 0);
     assert_eq!(kept.fail("user ada"), 15 * MINUTE);
+
     kept.now_ms += 25 * 60 * MINUTE;
     assert_eq!(kept.fail("user ada"), 0, "a day without guesses is enough");
     kept.now_ms += 32 * 24 * 60 * MINUTE;
@@ -289,9 +310,11 @@ fn rows_of_earlier_versions_go_with_the_first_change_under_the_new_rules() {
         kept.rows.insert(key.into(), Bytes::new());
         assert!(kept.console.restore(key, &Bytes::new()));
     }
+
     let event = || Op::Audit(AuditEvent::default());
     assert_eq!(kept.run_under(0, event()), Ok(()));
     assert!(old.iter().all(|key| kept.rows.contains_key(*key)));
+
     kept.assert_restorable();
     assert_eq!(kept.run(event()), Ok(()));
     assert!(!old.iter().any(|key| kept.rows.contains_key(*key)));

@@ -35,5 +35,6 @@ pub fn decode_batch(entry: &Entry, supported: SupportedLevels) -> Result<EntryBa
         };
         supported.check(level.max(supported.min))?;
     }
+
     Ok(batch)
 }

@@ -167,6 +167,7 @@ impl FeatureLevelState {
         } else {
             store.add_local_metadata_write(row)
         }
+
         *self = new;
     }
 }

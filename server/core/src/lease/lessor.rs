@@ -168,6 +168,7 @@ impl Lessor {
         if self.contains(id) {
             return Err(Error::LeaseExists);
         }
+
         let lease = Lease {
             ttl_s: ttl_s.max(self.ttl_min_s),
             ..Lease::default()
@@ -179,6 +180,7 @@ impl Lessor {
         if self.primary {
             self.set_deadline(id, Some(now_ms.saturating_add(ttl_ms)));
         }
+
         Ok((ttl_s, write))
     }
 
@@ -224,12 +226,14 @@ impl Lessor {
         if lease.is_expiring || lease.expires_ms.is_some_and(|at| at <= now_ms) {
             return RenewResult::Expiring;
         }
+
         let ttl_s = lease.ttl_s;
         let clear_checkpoint = lease.remaining_s > 0;
         let ttl_ms = u64::try_from(ttl_s)
             .unwrap_or_default()
             .saturating_mul(1000);
         self.set_deadline(id, Some(now_ms.saturating_add(ttl_ms)));
+
         RenewResult::Renewed {
             ttl_s,
             clear_checkpoint,
@@ -254,6 +258,7 @@ impl Lessor {
         } else {
             Vec::new()
         };
+
         // Truncated to whole seconds, as in etcd.
         let remaining_s = i64::try_from(left_ms / 1000)
             .unwrap_or(i64::MAX)
@@ -329,6 +334,7 @@ impl Lessor {
                 taken.push(id);
             }
         }
+
         taken
     }
 

@@ -87,6 +87,7 @@ impl Lessor {
             report.late += usize::from(lease.is_late());
             report.keys += lease.keys.len();
         }
+
         if let Some(ids) = ids {
             let found = ids.iter().take(IDS_MAX);
             let found = found.filter_map(|id| self.running_lease(*id, now_ms));
@@ -101,6 +102,7 @@ impl Lessor {
             let is_full = report.leases.len() == LEASES_MAX && report.total > LEASES_MAX;
             report.is_cut = is_full || report.total > CHECKED_MAX;
         }
+
         report
     }
 }

@@ -63,12 +63,14 @@ fn a_new_leader_goes_on_from_the_checkpoint_and_adds_an_election() {
         l.due_checkpoints(100_000, 60, 10).is_empty(),
         "nothing newer to tell"
     );
+
     l.demote();
     assert!(
         l.take_expired(u64::MAX, 10).is_empty(),
         "only a leader counts"
     );
     assert_eq!(l.renew(ID, 0), RenewResult::NotPrimary);
+
     l.promote(1_000_000, 1000);
     assert!(l.take_expired(1_500_999, 10).is_empty());
     assert_eq!(
@@ -93,6 +95,7 @@ fn an_abandoned_lease_ends_although_leaders_change_all_the_time() {
                 assert!(!renews, "only of leases that nobody renews");
                 l.checkpoint(id, left_s);
             }
+
             if renews && now_ms % 10_000 == 0 {
                 l.renew(ID, now_ms);
             }
@@ -102,6 +105,7 @@ fn an_abandoned_lease_ends_although_leaders_change_all_the_time() {
                 l.promote(now_ms, 0);
             }
         }
+
         assert_eq!(count, leaders, "renews: {renews}");
     }
 }
@@ -113,16 +117,19 @@ fn a_report_has_the_leases_that_end_first_and_counts_all() {
         l.grant(LeaseId(number), 1000 - number, 0)
             .expect("fresh id");
     }
+
     l.attach(LeaseId(300), b"a");
     l.attach(LeaseId(299), b"secret");
     for key in [&[b'x'; 300][..], b"b", b"c", b"d", b"e"] {
         l.attach(LeaseId(298), key);
     }
+
     l.renew(LeaseId(300), 400_000);
     let may_read = |id, _| id != LeaseId(299);
     let report = l.report(None, 400_000, may_read);
     assert_eq!((report.total, report.late, report.keys), (300, 99, 7));
     assert_eq!((report.leases.len(), report.is_cut), (200, true));
+
     let first = &report.leases[0];
     assert_eq!((first.id, first.left_ms), (LeaseId(298), 302_000));
     assert!(first.is_late);
@@ -133,6 +140,7 @@ fn a_report_has_the_leases_that_end_first_and_counts_all() {
     let [renewed] = &asked.leases[..] else {
         panic!("{asked:?}")
     };
+
     assert_eq!((renewed.id, renewed.left_ms), (LeaseId(300), 700_000));
     assert!(!renewed.is_late && !asked.is_cut);
     l.demote();

@@ -108,10 +108,12 @@ impl ClusterMembership {
             .pending_promotions
             .iter()
             .map(|id| marker_write(META_PROMOTE, *id));
+
         let incarnations = self
             .incarnations
             .iter()
             .map(|(id, number)| incarnation_write(*id, *number));
+
         members
             .chain(removed)
             .chain(promote)
@@ -134,6 +136,7 @@ impl ClusterMembership {
             }
             return true;
         }
+
         for (prefix, set) in [
             (META_REMOVED, &mut self.removed),
             (META_PROMOTE, &mut self.pending_promotions),
@@ -143,6 +146,7 @@ impl ClusterMembership {
                 return true;
             }
         }
+
         false
     }
 
@@ -162,10 +166,12 @@ impl ClusterMembership {
         for op in &change.ops {
             after.apply_op(op.op.as_ref(), &mut new_writes)?;
         }
+
         // Raft needs at least one voter.
         if after.voters().next().is_none() {
             return Err(Error::NotEnoughStarted);
         }
+
         *self = after;
         writes.append(&mut new_writes);
         Ok(self.list())
@@ -202,6 +208,7 @@ impl ClusterMembership {
         if new.peer_urls.is_empty() {
             return Err(Error::MemberBadUrls);
         }
+
         self.check_urls(id, &new.peer_urls)?;
         let member = pb::Member {
             id: new.id,
@@ -214,6 +221,7 @@ impl ClusterMembership {
             writes.push(marker_write(META_PROMOTE, id));
             self.pending_promotions.insert(id);
         }
+
         self.members.insert(id, member);
         Ok(())
     }
@@ -222,12 +230,14 @@ impl ClusterMembership {
         if self.members.remove(&id).is_none() {
             return Err(Error::MemberNotFound);
         }
+
         writes.push(MetadataWrite::MetaDelete(meta_key(META_MEMBER, id)));
         writes.push(marker_write(META_REMOVED, id));
         self.removed.insert(id);
         if self.incarnations.remove(&id).is_some() {
             writes.push(MetadataWrite::MetaDelete(meta_key(META_INCARNATION, id)));
         }
+
         self.remove_pending_promotion(id, writes);
         Ok(())
     }
@@ -272,11 +282,13 @@ impl ClusterMembership {
         if !self.members.contains_key(&id) {
             return Err(Error::MemberNotFound);
         }
+
         self.check_urls(id, &update.peer_urls)?;
         if let Some(member) = self.members.get_mut(&id) {
             member.peer_ur_ls.clone_from(&update.peer_urls);
             writes.push(member_write(member));
         }
+
         Ok(self.list())
     }
 
@@ -296,15 +308,18 @@ impl ClusterMembership {
             };
             self.members.insert(id, member);
         }
+
         let Some(member) = self.members.get_mut(&id) else {
             return;
         };
+
         member.name.clone_from(&attributes.name);
         member.client_ur_ls.clone_from(&attributes.client_urls);
         writes.push(member_write(member));
         if member.is_learner && attributes.promote && self.pending_promotions.insert(id) {
             writes.push(marker_write(META_PROMOTE, id));
         }
+
         if attributes.incarnation != 0 && !self.incarnations.contains_key(&id) {
             self.incarnations.insert(id, attributes.incarnation);
             writes.push(incarnation_write(id, attributes.incarnation));

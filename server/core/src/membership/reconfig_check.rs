@@ -51,6 +51,7 @@ pub fn check_connections(
         // This member's list may be outdated. The leader and the log check the rest.
         let _checked_later = after.apply_op(op, &mut unused_writes);
     }
+
     Ok(())
 }
 
@@ -73,6 +74,7 @@ pub fn check(
             Some(Op::Promote(id)) => context.check_promote(&after, MemberId(*id))?,
             Some(Op::AddLearner(_)) | None => {}
         }
+
         after.apply_op(op, &mut unused_writes)?;
         // Learners that are promoted automatically do not count towards the limit.
         let is_new_learner = matches!(op, Some(Op::AddLearner(new)) if !new.promote);
@@ -80,6 +82,7 @@ pub fn check(
             return Err(Error::TooManyLearners);
         }
     }
+
     if after.voters().next().is_none() {
         return Err(Error::NotEnoughStarted);
     }
@@ -114,6 +117,7 @@ impl ReconfigContext {
         if !self.strict {
             return Ok(());
         }
+
         if !learner {
             self.check_started_to_add(members)?;
         }
@@ -121,6 +125,7 @@ impl ReconfigContext {
         if voters > 1 && self.count_stable(members) < quorum(voters + 1) {
             return Err(Error::Unhealthy);
         }
+
         Ok(())
     }
 
@@ -143,15 +148,18 @@ impl ReconfigContext {
     fn check_remove(&self, members: &ClusterMembership, id: MemberId) -> Result<(), Error> {
         self.check_started_without(members, id)?;
         let is_learner = members.get(id).is_some_and(|m| m.is_learner);
+
         // A disconnected member does not contribute to the quorum now either.
         let is_disconnected = id != self.id && !self.connected.contains(&id);
         if !self.strict || is_learner || is_disconnected {
             return Ok(());
         }
+
         let voters = members.voters().count();
         if self.count_stable(members) < 1 + quorum(voters.saturating_sub(1)) {
             return Err(Error::Unhealthy);
         }
+
         Ok(())
     }
 
@@ -161,10 +169,12 @@ impl ReconfigContext {
         if matched.0.saturating_mul(10) < own_index.0.saturating_mul(READY_TENTHS) {
             return Err(Error::LearnerNotReady);
         }
+
         let (voters, started) = count_started(members, None);
         if self.strict && started + 1 < quorum(voters + 1) {
             return Err(Error::NotEnoughStarted);
         }
+
         Ok(())
     }
 

@@ -120,9 +120,11 @@ fn a_learner_needs_connections_and_room() {
         check(&members, &add(9), &known(&[2])),
         Err(Error::Unhealthy)
     );
+
     applied(&mut members, [Op::AddLearner(new(9))]).expect("allowed");
     let full = check(&members, &add(10), &known(&[2, 3]));
     assert_eq!(full, Err(Error::TooManyLearners));
+
     let exists = check(&members, &add(9), &known(&[2, 3]));
     assert_eq!(exists, Err(Error::MemberExists));
 }
@@ -172,6 +174,7 @@ fn only_a_learner_that_has_caught_up_is_promoted() {
         known.matched.insert(MemberId(4), Index(matched));
         known
     };
+
     for (id, matched, verdict) in [
         (4, 100, Ok(())),
         (4, 90, Ok(())),
@@ -182,6 +185,7 @@ fn only_a_learner_that_has_caught_up_is_promoted() {
     ] {
         assert_eq!(check(&members, &promote(id), &at(matched)), verdict, "{id}");
     }
+
     applied(&mut members, [Op::Promote(4)]).expect("allowed");
     let again = applied(&mut members, [Op::Promote(4)]);
     assert_eq!(again, Err(Error::MemberNotLearner));
@@ -200,6 +204,7 @@ fn invalid_changes_have_etcds_errors() {
         peer_urls: Vec::new(),
         ..new(3)
     };
+
     for (op, refusal) in [
         (Op::Add(new(1)), Error::MemberExists),
         (Op::Add(new(2)), Error::MemberNotFound),
@@ -213,11 +218,13 @@ fn invalid_changes_have_etcds_errors() {
         let refused = applied(&mut members, [op.clone()]);
         assert_eq!(refused, Err(refusal), "{op:?}");
     }
+
     let unknown_kind = MemberChange {
         request_id: 1,
         ops: vec![MemberOp { op: None }],
         caller: None,
     };
+
     assert!(
         members
             .apply_change(&unknown_kind, &mut Vec::new())
@@ -235,6 +242,7 @@ fn a_dead_member_is_replaced_at_its_own_address_in_one_change() {
     };
     let replace = change([Op::Remove(3), Op::AddLearner(replacement)]);
     assert_eq!(check(&members, &replace, &known(&[2])), Ok(()));
+
     let mut writes = Vec::new();
     members
         .apply_change(&replace, &mut writes)
@@ -246,9 +254,11 @@ fn a_dead_member_is_replaced_at_its_own_address_in_one_change() {
         members.pending_promotions().collect::<Vec<_>>(),
         [MemberId(30)]
     );
+
     // Repeated: the old member is gone.
     let again = members.apply_change(&replace, &mut Vec::new());
     assert_eq!(again, Err(Error::MemberNotFound));
+
     // A voter that the quorum needs cannot be replaced by a learner.
     let needed = change([Op::Remove(2), Op::AddLearner(new(20))]);
     assert_eq!(
@@ -268,6 +278,7 @@ fn the_member_list_is_restored_from_its_writes() {
         };
         assert!(members.restore(key, value));
     }
+
     let wish = NewMember {
         promote: true,
         ..new(4)
@@ -279,11 +290,13 @@ fn the_member_list_is_restored_from_its_writes() {
     for step in &steps {
         members.apply_change(step, &mut writes).expect("allowed");
     }
+
     let update = MemberUpdate {
         member_id: 3,
         peer_urls: vec!["https://other:2380".into()],
     };
     members.update(&update, &mut writes).expect("allowed");
+
     let told = PublishMember {
         member_id: 4,
         name: "d".into(),
@@ -291,6 +304,7 @@ fn the_member_list_is_restored_from_its_writes() {
         ..Default::default()
     };
     members.publish(&told, &mut writes);
+
     let mut kept: BTreeMap<String, bytes::Bytes> = BTreeMap::new();
     for note in writes {
         match note {
@@ -303,10 +317,12 @@ fn the_member_list_is_restored_from_its_writes() {
             other => panic!("{other:?}"),
         }
     }
+
     let mut restored = ClusterMembership::default();
     for (key, value) in &kept {
         assert!(restored.restore(key, value), "{key}");
     }
+
     assert!(!restored.restore("alarm/0000000000000001/1", &bytes::Bytes::new()));
     assert_eq!(restored, members);
     let mut again = ClusterMembership::default();
@@ -316,6 +332,7 @@ fn the_member_list_is_restored_from_its_writes() {
         };
         again.restore(&key, &value);
     }
+
     assert_eq!(again, members);
 }
 
@@ -329,9 +346,11 @@ fn an_update_touches_only_the_peer_urls_of_a_member() {
     let mut try_update = |id, url: &str| members.update(&update(id, url), &mut Vec::new());
     assert_eq!(try_update(9, "http://x:1"), Err(Error::MemberNotFound));
     assert_eq!(try_update(2, &url(1)), Err(Error::PeerUrlExists));
+
     // A member's own URL is no conflict.
     assert!(try_update(2, &url(2)).is_ok());
     assert!(try_update(2, "http://x:1").is_ok());
+
     let changed = members.get(MemberId(2)).expect("is a member");
     assert_eq!(changed.peer_ur_ls, ["http://x:1"]);
     assert_eq!(changed.name, "m");
@@ -346,11 +365,13 @@ fn only_members_are_heard_when_they_publish() {
         name: "ghost".into(),
         ..Default::default()
     };
+
     let mut writes = Vec::new();
     members.publish(&told(2), &mut writes);
     members.publish(&told(3), &mut writes);
     assert!(writes.is_empty());
     assert_eq!(members.list().len(), 1);
+
     // A voter cannot request a promotion.
     let wish = PublishMember {
         promote: true,
@@ -376,13 +397,16 @@ fn a_learner_is_promoted_automatically_only_on_request() {
     };
     tell(&mut members, false);
     assert_eq!(next_promotion(&members, &known, Index(100)), None);
+
     tell(&mut members, true);
     let due = next_promotion(&members, &known, Index(100)).expect("caught up");
     assert_eq!(due.ops, change([Op::Promote(4)]).ops);
+
     // Too far behind, or disconnected.
     known.matched.insert(MemberId(1), Index(5000));
     known.matched.insert(MemberId(4), Index(3999));
     assert_eq!(next_promotion(&members, &known, Index(5000)), None);
+
     known.matched.insert(MemberId(4), Index(4600));
     assert!(next_promotion(&members, &known, Index(5000)).is_some());
     known.connected.remove(&MemberId(4));
@@ -425,14 +449,17 @@ fn contact_counts_from_its_beginning_and_ends_with_silence() {
         contacts.connected_for(1901, 0).is_empty(),
         "silent for too long"
     );
+
     contacts.record_message(id, 3000);
     assert!(
         contacts.connected_for(3500, 1000).is_empty(),
         "a new beginning"
     );
+
     contacts.record_connected(id, 3600);
     contacts.record_connected(id, 9000);
     assert!(contacts.connected_for(9000, 5400).contains(&id));
+
     contacts.record_disconnected(id);
     assert!(contacts.connected_for(9000, 0).is_empty());
 }
@@ -449,6 +476,7 @@ fn peer_urls_are_read_as_etcd_reads_them() {
     for (given, kept) in good {
         assert_eq!(peer_urls(&[given.into()]), Ok(vec![kept.into()]), "{given}");
     }
+
     for bad in [
         "",
         "a:1",
@@ -476,12 +504,14 @@ fn peer_urls_are_read_as_etcd_reads_them() {
             "{bad:?}"
         );
     }
+
     assert_eq!(peer_urls(&[]), Err(Error::MemberBadUrls));
     let two = ["http://b:1".to_owned(), "http://a:1".to_owned()];
     assert_eq!(
         peer_urls(&two),
         Ok(vec!["http://a:1".into(), "http://b:1".into()])
     );
+
     for (url, loopback) in [
         ("http://127.9.9.9:1", true),
         ("http://LOCALHOST.:1", true),

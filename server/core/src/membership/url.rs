@@ -41,6 +41,7 @@ impl PeerUrl {
             "https" => true,
             _ => return Err(Error::MemberBadUrls),
         };
+
         let (host, port) = rest.rsplit_once(':').ok_or(Error::MemberBadUrls)?;
         let bracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
         let host = match bracketed {
@@ -52,6 +53,7 @@ impl PeerUrl {
             None if is_name(host) => host,
             None => return Err(Error::MemberBadUrls),
         };
+
         let digits = !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit());
         let port = port.parse().ok().filter(|_| digits);
         Ok(Self {
@@ -93,6 +95,7 @@ impl std::fmt::Display for PeerUrl {
             let scheme = if self.is_https { "unixs" } else { "unix" };
             return write!(f, "{scheme}://{}", self.host);
         }
+
         let scheme = if self.is_https { "https" } else { "http" };
         let host = &self.host;
         let port = self.port;

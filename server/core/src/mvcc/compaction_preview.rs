@@ -39,6 +39,7 @@ impl CompactionPreview {
         let Some(from) = self.from.take() else {
             return false;
         };
+
         let keys = (Bound::Included(&from[..]), Bound::Unbounded);
         for (visited, (key, index)) in store.index.range::<[u8], _>(keys).enumerate() {
             if visited == PAGE_KEYS {
@@ -49,6 +50,7 @@ impl CompactionPreview {
                 removed.add(index, index.unneeded_changes(*at));
             }
         }
+
         false
     }
 

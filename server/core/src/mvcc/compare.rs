@@ -30,12 +30,14 @@ pub fn evaluate_compares(
             break;
         }
     }
+
     out.push(succeeded);
     for op in selected_ops(txn, succeeded) {
         if let Some(Op::RequestTxn(nested)) = &op.request {
             compared += evaluate_compares(store, nested, out)?;
         }
     }
+
     Ok(compared)
 }
 
@@ -55,6 +57,7 @@ fn evaluate_compare(store: &MvccStore, compare: &pb::Compare) -> Result<bool, Ba
         // A range would search for both of its ends.
         return evaluate_key(store, compare, store.latest(key));
     }
+
     let mut any = false;
     if let Some(bounds) = interval.bounds() {
         for (_, index) in store.index.range::<[u8], _>(bounds) {
@@ -67,6 +70,7 @@ fn evaluate_compare(store: &MvccStore, compare: &pb::Compare) -> Result<bool, Ba
             }
         }
     }
+
     if any {
         Ok(true)
     } else {
@@ -88,11 +92,13 @@ fn evaluate_key(
             if latest.is_none() {
                 return Ok(false);
             }
+
             let want = match union {
                 Some(TargetUnion::Value(v)) => v.as_ref(),
                 _ => &[],
             };
             let have = KeyValue::decode(store.load_newest(l.revision)?).ok();
+
             matches_ordering(
                 compare.result,
                 have.unwrap_or_default().value.as_ref().cmp(want),

@@ -52,6 +52,7 @@ pub fn encode(arena: &mut BytesMut, kv: &KeyValueRef<'_>) -> Bytes {
     if arena.capacity() < capacity {
         *arena = BytesMut::with_capacity(capacity.max(ARENA_BYTES));
     }
+
     put_bytes_field(arena, KEY, kv.key);
     put_int_field(arena, CREATE, kv.create_revision);
     put_int_field(arena, MOD, kv.mod_revision);
@@ -143,5 +144,6 @@ pub fn decode_meta(kv: &[u8]) -> Option<KeyValueMeta<'_>> {
             _ => return None,
         }
     }
+
     Some(meta)
 }

@@ -42,11 +42,13 @@ impl MvccStore {
         if applied <= last {
             return None;
         }
+
         let after = self.recent.flushed_revision();
         self.recent.begin_flush();
         let (applied_state, mut writes) = self.take_applied_state();
         let digest = encode_meta_i64(applied_state.digest.cast_signed());
         writes.push(MetadataWrite::MetaPut(META_DIGEST.into(), digest));
+
         let to = Revision::last_of(applied_state.current);
         Some(FlushPlan {
             after,
@@ -66,6 +68,7 @@ impl MvccStore {
             main: after.main,
             sub: after.sub.saturating_add(1),
         };
+
         // `after` may be the end of a transaction; the greatest `sub` has no successor.
         let from = if after.sub == u32::MAX {
             Revision::first_of(after.main + 1)
@@ -137,6 +140,7 @@ impl MvccStore {
                 removed_keys.push(key.clone());
             }
         }
+
         for key in removed_keys {
             self.index.remove(&key);
         }

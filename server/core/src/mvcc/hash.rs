@@ -36,6 +36,7 @@ impl KvHasher {
         if record.tombstone && main == self.compact {
             return;
         }
+
         self.update(&revision_key(record.revision, record.tombstone));
         // For a tombstone, etcd stores only the key; kvorum also stores the revision.
         let stored = if record.tombstone {
@@ -55,6 +56,7 @@ impl KvHasher {
             let low = table(7, w) ^ table(6, x) ^ table(5, y) ^ table(4, z);
             self.crc = low ^ table(3, *e) ^ table(2, *f) ^ table(1, *g) ^ table(0, *h);
         }
+
         for byte in rest {
             let [low, ..] = self.crc.to_le_bytes();
             self.crc = table(0, low ^ byte) ^ (self.crc >> 8);
@@ -99,11 +101,14 @@ const fn tables() -> [[u32; 256]; 8] {
                 };
                 bit += 1;
             }
+
             tables[n][byte] = crc;
             n += 1;
         }
+
         byte += 1;
     }
+
     tables
 }
 
@@ -142,6 +147,7 @@ mod tests {
             }
             !crc
         };
+
         // Standard check value of CRC-32C.
         assert_eq!(bitwise(b"123456789"), 0xe306_9283);
         for cut in 0..bytes.len() {

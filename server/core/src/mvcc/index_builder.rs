@@ -52,6 +52,7 @@ impl IndexBuilder {
     ) -> MvccStore {
         let mut changes = self.changes;
         let count = changes.len();
+
         // The sort is stable, so the changes of one key stay in revision order.
         changes.sort_by(|a, b| a.0.cmp(&b.0));
         let mut store = MvccStore::new(records, recent_bytes);
@@ -60,6 +61,7 @@ impl IndexBuilder {
             changes: changes.into_iter().peekable(),
         }
         .collect();
+
         let live = store
             .index
             .values()

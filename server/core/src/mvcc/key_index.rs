@@ -174,10 +174,12 @@ impl KeyIndex {
                 older.shrink_to_fit();
             }
         }
+
         let is_removed = self.older.is_none() && self.is_newest_unneeded(at);
         if is_removed {
             removed.push(self.newest);
         }
+
         is_removed
     }
 

@@ -97,6 +97,7 @@ impl KeyScan {
         if self.revision < store.compacted() {
             return Err(Error::Compacted);
         }
+
         let mut budget = PAGE_KEYS;
         while let Some(from) = self.from.take() {
             let Some(bounds) = bounds(&from, self.end.as_deref()) else {
@@ -107,10 +108,12 @@ impl KeyScan {
                     self.from = Some(key.to_vec());
                     return Ok(true);
                 }
+
                 budget -= 1;
                 let Some(revision) = index.revision_at(self.revision) else {
                     continue;
                 };
+
                 // The same generation of the key, which may have a newer value meanwhile.
                 let latest = index.latest();
                 let latest = latest.filter(|it| it.create_revision <= self.revision);
@@ -127,6 +130,7 @@ impl KeyScan {
                 }
             }
         }
+
         Ok(false)
     }
 }

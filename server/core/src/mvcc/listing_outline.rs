@@ -61,6 +61,7 @@ impl OutlineScan {
             distance: 1,
             ..ListingOutline::default()
         };
+
         Ok(Self {
             scan,
             prefix_len: prefix.len(),
@@ -89,6 +90,7 @@ impl OutlineScan {
                     ScanStep::NextKey
                 };
             }
+
             let prefix_len = common_prefix_len(live.key, self.prefix_len, &self.delimiter);
             let entry = prefix_len.and_then(|len| live.key.get(..len));
             *group = entry.map(|prefix| (prefix.to_vec(), 1));
@@ -99,6 +101,7 @@ impl OutlineScan {
         if let Some(last) = last {
             self.outline.last = Some(last.to_vec());
         }
+
         Ok(more)
     }
 
@@ -117,6 +120,7 @@ impl ListingOutline {
         if self.entries == 0 {
             self.first = Some(entry.to_vec());
         }
+
         if self.entries.is_multiple_of(self.distance) {
             if self.marks.len() == MARKS_MAX {
                 let mut is_kept = false;
@@ -129,6 +133,7 @@ impl ListingOutline {
             // The number of marks was even, so this position is also a multiple of the doubled distance.
             self.marks.push(entry.to_vec());
         }
+
         self.entries += 1;
     }
 }

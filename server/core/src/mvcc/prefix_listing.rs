@@ -112,11 +112,13 @@ impl PrefixScan {
     pub fn new(store: &MvccStore, request: PrefixListingRequest) -> Result<Self, Error> {
         let current = store.current();
         let at = readable_revision(store, request.revision)?;
+
         // The number of current keys is known without counting.
         let known = (request.prefix.is_empty() && at == current).then(|| store.key_count());
         let entries_max = request.limit.max(1).saturating_add(1);
         let skip_budget = request.skip.saturating_mul(SKIPPED_ENTRY_KEYS);
         let prefix_keys_max = usize::try_from(COMMON_PREFIX_COUNT_MAX).unwrap_or(usize::MAX);
+
         Ok(Self {
             end: prefix_range_end(&request.prefix),
             page: PrefixListingPage {
@@ -146,6 +148,7 @@ impl PrefixScan {
         if self.page.revision < store.compacted() {
             return Err(Error::Compacted);
         }
+
         let mut lock_budget = PAGE_KEYS;
         while let Some(from) = self.scan_from.take() {
             self.scan(store, &from, &mut lock_budget);
@@ -153,6 +156,7 @@ impl PrefixScan {
                 return Ok(true);
             }
         }
+
         if let Some(from) = self.count_from.take() {
             self.count(store, &from, &mut lock_budget);
         }
@@ -169,15 +173,18 @@ impl PrefixScan {
                 self.scan_from = Some(key.to_vec());
                 return;
             }
+
             *lock_budget -= 1;
             if self.scan_budget == 0 {
                 self.end_early(key);
                 return;
             }
+
             self.scan_budget -= 1;
             let Some(revision) = index.revision_at(self.page.revision) else {
                 continue;
             };
+
             match self.visit(key, revision) {
                 VisitResult::Added => {}
                 VisitResult::PrefixDone => {
@@ -203,12 +210,15 @@ impl PrefixScan {
             *count += 1;
             return VisitResult::Added;
         }
+
         if is_skipping && self.page.entries.pop().is_some() {
             self.to_skip -= 1;
         }
+
         if self.page.entries.len() >= self.request.limit.max(1) {
             return VisitResult::PageFull;
         }
+
         let prefix_len = common_prefix_len(key, self.request.prefix.len(), &self.request.delimiter);
         self.page
             .entries
@@ -270,6 +280,7 @@ impl PrefixScan {
                 self.count_from = Some(key.to_vec());
                 return;
             }
+
             *lock_budget -= 1;
             self.count_budget -= 1;
             self.page.count += u64::from(index.revision_at(self.page.revision).is_some());
@@ -282,6 +293,7 @@ impl PrefixScan {
         if self.to_skip > 0 {
             self.page.entries.clear();
         }
+
         if self.page.count_capped {
             // Both counts are lower bounds.
             let listed = self.page.entries.iter().map(|entry| match entry {
@@ -290,6 +302,7 @@ impl PrefixScan {
             });
             self.page.count = self.page.count.max(listed.sum());
         }
+
         self.page
     }
 }

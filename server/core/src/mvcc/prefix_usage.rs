@@ -66,11 +66,13 @@ impl UsageScan {
         let Some(bounds) = bounds(&from, self.end.as_deref()) else {
             return false;
         };
+
         for (visited, (key, index)) in store.index.range::<[u8], _>(bounds).enumerate() {
             if visited == PAGE_KEYS {
                 self.from = Some(key.to_vec());
                 return true;
             }
+
             let len = common_prefix_len(key, self.prefix_len, &self.delimiter);
             let folder = match len.and_then(|len| key.get(..len)) {
                 Some(prefix) => self.folder(prefix),
@@ -78,6 +80,7 @@ impl UsageScan {
             };
             folder.add(index);
         }
+
         false
     }
 
@@ -93,6 +96,7 @@ impl UsageScan {
                 ..FolderUsage::default()
             });
         }
+
         let last = self.folders.len() - 1;
         &mut self.folders[last]
     }

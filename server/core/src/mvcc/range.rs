@@ -93,6 +93,7 @@ pub fn fetch(rows: &[RangeRow], records: &Arc<dyn RecordReader>) -> Result<Vec<B
             None => stored.next().flatten().ok_or(Error::Compacted)?.kv,
         });
     }
+
     Ok(kvs)
 }
 
@@ -184,11 +185,13 @@ impl<'r> RangeScan<'r> {
         if self.revision < store.compacted() {
             return Err(Error::Compacted);
         }
+
         let interval = Interval::new(&self.request.key, &self.request.range_end);
         if let Interval::Key(key) = interval {
             self.visit_one(store, key);
             return Ok(false);
         }
+
         let after = self.after.take();
         let bounds = match &after {
             Some(key) => interval.bounds_after(key),
@@ -197,11 +200,13 @@ impl<'r> RangeScan<'r> {
         let Some(bounds) = bounds else {
             return Ok(false);
         };
+
         let rows_needed = self.rows_needed();
         for (visited, (key, index)) in store.index.range::<[u8], _>(bounds).enumerate() {
             if visited == PAGE_KEYS {
                 return Ok(true);
             }
+
             let visible = if self.is_latest(store) {
                 index.latest().map(|l| l.revision)
             } else {
@@ -215,10 +220,12 @@ impl<'r> RangeScan<'r> {
                     break;
                 }
             }
+
             if visited + 1 == PAGE_KEYS {
                 self.after = Some(key.clone());
             }
         }
+
         self.after = None;
         Ok(false)
     }
@@ -256,6 +263,7 @@ impl<'r> RangeScan<'r> {
             )),
             None => store.recent_kv(revision),
         };
+
         self.rows.push(RangeRow {
             revision,
             is_cached: meta.is_none() && kv.is_some(),
@@ -314,6 +322,7 @@ impl<'r> RangeScan<'r> {
         if self.request.keys_only {
             kvs.iter_mut().for_each(strip_value);
         }
+
         Ok(RangeResult {
             revision: self.header_revision,
             kvs,
@@ -369,9 +378,11 @@ fn passes(r: &pb::RangeRequest, kv: &KeyValue) -> bool {
 #[must_use]
 pub fn filter_and_sort(r: &pb::RangeRequest, mut kvs: Vec<Bytes>) -> Vec<Bytes> {
     use pb::range_request::{SortOrder, SortTarget};
+
     if has_filters(r) {
         kvs.retain(|kv| matches_filters(r, kv));
     }
+
     let target = SortTarget::try_from(r.sort_target).unwrap_or(SortTarget::Key);
     let descend = SortOrder::try_from(r.sort_order) == Ok(SortOrder::Descend);
     match target {
@@ -382,6 +393,7 @@ pub fn filter_and_sort(r: &pb::RangeRequest, mut kvs: Vec<Bytes>) -> Vec<Bytes> 
         SortTarget::Mod => sort(&mut kvs, descend, |kv| kv.mod_revision),
         SortTarget::Value => sort(&mut kvs, descend, |kv| kv.value),
     }
+
     kvs
 }
 

@@ -41,10 +41,12 @@ impl<'r> ReadTxn<'r> {
         for range in &ranges {
             check_range_revision(store, range)?;
         }
+
         let ops = OpCounts {
             ranges: compared + ranges.len() as u64,
             ..OpCounts::default()
         };
+
         Ok(Self {
             succeeded,
             ops: ops.grouped(),

@@ -61,10 +61,12 @@ impl RecentRecords {
         let Some(front) = self.records.front() else {
             return 0;
         };
+
         let ahead = revision.main.saturating_sub(front.revision.main);
         let mut low = usize::try_from(ahead.max(0))
             .unwrap_or(0)
             .min(self.records.len());
+
         // The first transaction may be cached in part, so the bound can be too high by one transaction.
         while low > 0
             && self
@@ -74,6 +76,7 @@ impl RecentRecords {
         {
             low -= 1;
         }
+
         let mut step = 1;
         let mut high = low;
         while self
@@ -85,6 +88,7 @@ impl RecentRecords {
             high += step;
             step *= 2;
         }
+
         let high = high.min(self.records.len());
         let span = self.records.range(low.min(high)..high);
         let mut a = 0;
@@ -101,6 +105,7 @@ impl RecentRecords {
                 b = middle;
             }
         }
+
         low + a
     }
 
@@ -175,6 +180,7 @@ impl RecentRecords {
                 _ => return false,
             }
         }
+
         true
     }
 }

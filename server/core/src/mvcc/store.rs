@@ -292,6 +292,7 @@ impl MvccStore {
         };
         let before = entry.latest();
         let after = entry.put(revision, lease);
+
         let key_value = KeyValueRef {
             key,
             create_revision: after.create_revision,
@@ -320,6 +321,7 @@ impl MvccStore {
         let entry = self.index.get_mut(key)?;
         let before = entry.latest()?;
         entry.tombstone(revision);
+
         let key_value = KeyValueRef {
             key,
             create_revision: 0,

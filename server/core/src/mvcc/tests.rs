@@ -55,6 +55,7 @@ fn a_key_is_read_as_it_was_at_each_revision() {
     key.put(rev(2), 0);
     key.put(rev(5), 7);
     key.tombstone(rev(6));
+
     let again = key.put(rev(9), 0);
     assert_eq!((again.create_revision, again.version), (9, 1));
     let seen: Vec<_> = (1..=9)
@@ -126,6 +127,7 @@ fn recent_records_are_found_by_revision() {
             all.push(record(main, sub));
         }
     }
+
     all.iter().for_each(|r| recent.push(r.clone()));
     // Evicts a part of a transaction as well.
     let cut = all.len() / 3;
@@ -138,6 +140,7 @@ fn recent_records_are_found_by_revision() {
             r.revision
         );
     }
+
     assert_eq!(recent.get(Revision { main: 30, sub: 77 }), None);
     assert_eq!(recent.get(rev(99)), None);
     let some: Vec<_> = recent
@@ -173,18 +176,21 @@ fn a_pair_is_encoded_canonically_and_its_numbers_are_read_in_place() {
     };
     let kv = encoding::encode(&mut BytesMut::new(), &pair);
     assert_eq!(kv.as_ref(), b"\x0a\x01k\x10\x02\x18\xac\x02\x30\x05");
+
     let numbers = decode_meta(&kv).expect("it is a pair");
     assert_eq!(
         (numbers.key, numbers.create_revision, numbers.lease),
         (b"k".as_slice(), 2, 5)
     );
     assert_eq!(key_of(&kv), b"k");
+
     for cut in 1..kv.len() {
         assert!(
             decode_meta(&kv[..cut]).is_none_or(|n| n.lease == 0),
             "cut at {cut}"
         );
     }
+
     assert_eq!(key_of(b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\x7f"), b"");
 }
 
@@ -208,16 +214,19 @@ fn a_restored_store_reads_as_the_one_before() {
         store.commit(&write);
         log.extend(write.events.into_iter().map(|e| e.record));
     }
+
     let mut restore = IndexBuilder::default();
     for r in &log {
         let numbers = decode_meta(&r.kv).expect("it is a pair");
         restore.add(r.revision, r.tombstone, &numbers, r.kv.len());
     }
+
     let again = restore.finish(Arc::new(Empty), 0, None, (Index(5), Term(1)));
     assert_eq!(
         (again.current(), again.key_count(), again.size()),
         (6, 2, store.size())
     );
+
     for key in [b"a", b"b", b"c"] {
         assert_eq!(again.history(key), store.history(key));
         assert_eq!(again.latest(key), store.latest(key));
@@ -238,6 +247,7 @@ fn a_transaction_is_serializable_if_all_its_ranges_are() {
             ..Default::default()
         })),
     };
+
     let txn = |success: Vec<_>, failure: Vec<_>| pb::TxnRequest {
         success,
         failure,
@@ -263,6 +273,7 @@ fn crc32c_of(bytes: &[u8]) -> u32 {
             };
         }
     }
+
     !crc
 }
 
@@ -297,6 +308,7 @@ fn members_that_imported_at_different_entries_agree_from_the_first_corruption_ch
             .expect("applies");
         store.digest()
     };
+
     let [mut first, mut second] = [(); 2].map(|()| {
         let mut machine = StateMachine::new(StateMachineOptions {
             quota_bytes: i64::MAX,
@@ -313,6 +325,7 @@ fn members_that_imported_at_different_entries_agree_from_the_first_corruption_ch
         digest_after_check(&mut first, 1),
         digest_after_check(&mut second, 2)
     );
+
     assert_ne!(
         digest_after_check(&mut first, 1),
         digest_after_check(&mut second, 2)

@@ -105,6 +105,7 @@ impl<'a> WriteTxn<'a> {
     fn run_put(&mut self, r: &pb::PutRequest) -> Result<pb::PutResponse, BackendError> {
         let reads = r.prev_kv || r.ignore_value || r.ignore_lease;
         self.run_ops.ranges += u64::from(reads);
+
         // The search for the key is the largest part of a put, so most search only once.
         let before = reads.then(|| self.store.latest(&r.key)).flatten();
         let old = match before {
@@ -115,6 +116,7 @@ impl<'a> WriteTxn<'a> {
             Some(kv) if r.ignore_value => &kv.value,
             _ => &r.value,
         };
+
         let lease = if r.ignore_lease {
             before.map_or(0, |l| l.lease)
         } else {
@@ -125,11 +127,13 @@ impl<'a> WriteTxn<'a> {
             .put(&mut self.revision_writes, &r.key, value, lease);
         self.run_ops.puts += 1;
         self.run_ops.put_bytes += (r.key.len() + value.len()) as u64;
+
         let old_lease = replaced.map_or(0, |l| l.lease);
         if old_lease != lease {
             self.lessor.detach(LeaseId(old_lease), &r.key);
             self.lessor.attach(LeaseId(lease), &r.key);
         }
+
         Ok(pb::PutResponse {
             header: header(self.visible_revision()),
             prev_kv: old.filter(|_| r.prev_kv),
@@ -154,6 +158,7 @@ impl<'a> WriteTxn<'a> {
                     .map(|(k, _)| k.clone()),
             );
         }
+
         let mut prev_kvs = Vec::new();
         for key in &keys {
             if r.prev_kv
@@ -163,6 +168,7 @@ impl<'a> WriteTxn<'a> {
             }
             self.remove(key);
         }
+
         let deleted = i64::try_from(keys.len()).expect("sizes are below 2^63");
         Ok(pb::DeleteRangeResponse {
             header: header(self.visible_revision()),
@@ -216,6 +222,7 @@ impl<'a> WriteTxn<'a> {
                 Some(Op::RequestDeleteRange(_)) | None => {}
             }
         }
+
         Ok(())
     }
 
@@ -244,6 +251,7 @@ impl<'a> WriteTxn<'a> {
             };
             responses.push(pb::ResponseOp { response });
         }
+
         Ok(pb::TxnResponse {
             header: header(0),
             succeeded,
@@ -287,6 +295,7 @@ pub fn read_txn(
         let response = Some(Response::ResponseRange(range::to_range_response(result)));
         responses.push(pb::ResponseOp { response });
     }
+
     let response = pb::TxnResponse {
         header: header(read_txn.revision),
         succeeded: read_txn.succeeded,

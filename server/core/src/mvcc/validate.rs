@@ -39,6 +39,7 @@ pub fn put(r: &pb::PutRequest) -> Result<(), Error> {
     if r.ignore_lease && r.lease != 0 {
         return Err(Error::LeaseProvided);
     }
+
     Ok(())
 }
 
@@ -88,6 +89,7 @@ fn check_limits(r: &pb::TxnRequest, max_ops: usize, depth: usize) -> Result<(), 
     if r.compare.iter().any(|c| c.key.is_empty()) {
         return Err(Error::EmptyKey);
     }
+
     for op in r.success.iter().chain(&r.failure) {
         match &op.request {
             None => return Err(Error::KeyNotFound),
@@ -97,6 +99,7 @@ fn check_limits(r: &pb::TxnRequest, max_ops: usize, depth: usize) -> Result<(), 
             Some(Op::RequestTxn(r)) => check_limits(r, max_ops - ops, depth + 1)?,
         }
     }
+
     Ok(())
 }
 
@@ -130,10 +133,12 @@ fn collect_writes(ops: &[pb::RequestOp]) -> Result<TxnWriteSet<'_>, Error> {
             all.deletes.push(Interval::new(&r.key, &r.range_end));
         }
     }
+
     for op in ops {
         let Some(Op::RequestTxn(nested)) = &op.request else {
             continue;
         };
+
         let then = collect_writes(&nested.success)?;
         let or_else = collect_writes(&nested.failure)?;
         let nested_puts = then.puts.iter().chain(&or_else.puts);
@@ -142,6 +147,7 @@ fn collect_writes(ops: &[pb::RequestOp]) -> Result<TxnWriteSet<'_>, Error> {
                 return Err(Error::DuplicateKey);
             }
         }
+
         let mut puts: Vec<&[u8]> = nested_puts.copied().collect();
         puts.sort_unstable();
         puts.dedup();
@@ -149,6 +155,7 @@ fn collect_writes(ops: &[pb::RequestOp]) -> Result<TxnWriteSet<'_>, Error> {
         all.deletes.extend(then.deletes);
         all.deletes.extend(or_else.deletes);
     }
+
     for op in ops {
         let Some(Op::RequestPut(r)) = &op.request else {
             continue;
@@ -158,5 +165,6 @@ fn collect_writes(ops: &[pb::RequestOp]) -> Result<TxnWriteSet<'_>, Error> {
         }
         all.puts.push(&r.key);
     }
+
     Ok(all)
 }

@@ -31,10 +31,12 @@ impl<const MAX: usize> VersionSample<MAX> {
                 // The number of samples was even, so this place is also a multiple of the doubled distance.
                 self.distance *= 2;
             }
+
             let change = usize::try_from(place - self.count).unwrap_or(usize::MAX);
             self.revisions.push(index.change_revision(change));
             place += self.distance;
         }
+
         self.count = end;
     }
 }
@@ -59,11 +61,14 @@ mod tests {
                     0,
                 );
             }
+
             sample.add(&index, index.change_count());
         }
+
         assert_eq!(sample.count, 2546);
         let places: Vec<i64> = sample.revisions.iter().map(|it| it.main - 1).collect();
         assert!((8..=16).contains(&places.len()));
+
         let distance = places[1];
         assert!(
             places

@@ -59,6 +59,7 @@ impl RaftNode {
                 retention.connected = retention.connected.min(has);
             }
         }
+
         retention
     }
 
@@ -84,13 +85,16 @@ impl RaftNode {
         self.is_reading = false;
         let peers = self.peers_behind_memory();
         let evicted = &mut self.raw.mut_store().evicted;
+
         // A snapshot may have replaced the log meanwhile.
         if evicted.term(read.last) != Some(read.term) {
             return;
         }
+
         if entries.is_empty() {
             evicted.release(read.last);
         }
+
         evicted.cached = entries.into_iter().map(convert::raft_entry).collect();
 
         let raft = &mut self.raw.raft;
@@ -108,6 +112,7 @@ impl RaftNode {
         if message.kind != MessageType::MsgAppendResponse as i32 {
             return;
         }
+
         let backlog_bytes = self.raw.store().bytes_after(message.index);
         let limit = if backlog_bytes > INFLIGHT_FULL_MESSAGES_MAX * MESSAGE_BYTES_MAX {
             INFLIGHT_FULL_MESSAGES_MAX

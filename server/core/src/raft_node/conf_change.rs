@@ -108,6 +108,7 @@ impl RaftNode {
         if self.has_pending_change() {
             return Err(Error::TooManyRequests);
         }
+
         let proposed = self
             .raw
             .propose_conf_change(Vec::new(), conf_change(change));
@@ -144,6 +145,7 @@ impl RaftNode {
             .set_conf_state(entry.index, state.clone());
         self.is_sole_voter = convert::is_sole_voter(&state, self.raw.raft.id);
         self.conf_changed_at = Some(entry.index);
+
         if self.is_member() {
             self.removal = None;
         } else if self.removal.is_none() {
@@ -154,6 +156,7 @@ impl RaftNode {
                 known_by: BTreeSet::new(),
             });
         }
+
         Ok(convert::encode(&state))
     }
 
@@ -167,11 +170,13 @@ impl RaftNode {
         else {
             return false;
         };
+
         self.saved_commit = at;
         let hard_state = HardState {
             commit: at,
             ..self.hard_state()
         };
+
         // Uses the number of the last batch: everything that waits for that batch can wait for this write as well.
         out.log_batches.push(LogBatch {
             number: self.last_batch,
@@ -229,6 +234,7 @@ impl RaftNode {
         let Some(removal) = self.removal.as_ref().filter(|removal| !removal.is_known) else {
             return true;
         };
+
         let prs = self.raw.raft.prs();
         let has_committed = |id: &MemberId| {
             let progress = prs.get(id.0).filter(|_| self.is_removed_leader());
@@ -261,6 +267,7 @@ impl RaftNode {
         if !self.voters().contains(&to) {
             return Err(Error::BadLeaderTransferee);
         }
+
         self.raw.transfer_leader(to.0);
         Ok(())
     }
@@ -322,6 +329,7 @@ fn conf_change_single(op: &kvorumpb::MemberOp) -> ConfChangeSingle {
         // Raft ignores a change of member 0.
         None => (ConfChangeType::RemoveNode, INVALID_ID),
     };
+
     let mut change = ConfChangeSingle::default();
     change.set_change_type(kind);
     change.set_node_id(id);
@@ -342,5 +350,6 @@ pub fn decode_member_change(entry: &Entry) -> Result<Option<MemberChange>, Unsup
     if change.changes.is_empty() {
         return Ok(None);
     }
+
     decode_exact(&change.context).map(Some).ok_or_else(unknown)
 }

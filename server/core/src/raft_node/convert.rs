@@ -95,12 +95,14 @@ pub(super) fn conf_change_v2(data: &[u8]) -> Result<eraftpb::ConfChangeV2, Strin
             ));
         }
     });
+
     for s in &c.changes {
         let mut single = eraftpb::ConfChangeSingle::default();
         single.set_change_type(change_type(s.change_type)?);
         single.set_node_id(s.node_id);
         change.mut_changes().push(single);
     }
+
     Ok(change)
 }
 
@@ -115,6 +117,7 @@ pub(super) fn encode(state: &eraftpb::ConfState) -> Bytes {
     ] {
         ids.sort_unstable();
     }
+
     state.encode_to_vec().into()
 }
 
@@ -198,6 +201,7 @@ pub(super) fn message(mut m: eraftpb::Message) -> kvorumpb::RaftMessage {
         data: e.data,
     });
     let entries = entries.collect();
+
     let snapshot = m.has_snapshot().then(|| {
         let mut metadata = m.take_snapshot().take_metadata();
         kvorumpb::SnapshotMetadata {
@@ -206,6 +210,7 @@ pub(super) fn message(mut m: eraftpb::Message) -> kvorumpb::RaftMessage {
             conf_state: Some(conf_state_message(metadata.take_conf_state())),
         }
     });
+
     kvorumpb::RaftMessage {
         kind: m.msg_type as i32,
         to: m.to,
@@ -259,6 +264,7 @@ pub(super) fn raft_message(m: kvorumpb::RaftMessage) -> Result<eraftpb::Message,
         priority: m.priority,
         ..Default::default()
     };
+
     let entries: Vec<_> = m.entries.into_iter().map(received_entry).collect();
     message.set_entries(entries.into());
     if let Some(received) = m.snapshot {
@@ -269,5 +275,6 @@ pub(super) fn raft_message(m: kvorumpb::RaftMessage) -> Result<eraftpb::Message,
         metadata.set_conf_state(raft_conf_state(received.conf_state.unwrap_or_default()));
         message.set_snapshot(snapshot);
     }
+
     Ok(message)
 }

@@ -89,6 +89,7 @@ impl EvictedEntries {
             .terms
             .get(run + 1)
             .map_or(self.last, |(next, _)| next - 1);
+
         Some(LogRead {
             first,
             last,

@@ -54,6 +54,7 @@ impl MemStorage {
         } else {
             entries.retain(|e| e.index > applied);
         }
+
         if let Some(first) = entries.front()
             && first.index != previous.0 + 1
         {
@@ -68,13 +69,16 @@ impl MemStorage {
                 older.index, older.term
             ));
         }
+
         let last = entries.back().map_or(applied, |e| e.index);
         let mut hard_state = convert::raft_hard_state(start.hard_state);
+
         // The commit index is only written together with later entries, so it may be lower than the applied index.
         hard_state.commit = hard_state.commit.clamp(applied, last);
         hard_state.term = hard_state.term.max(term);
         let bytes = entries.iter().map(|e| e.data.len()).sum();
         let entries = entries.into_iter().map(convert::raft_entry).collect();
+
         Ok(Self {
             hard_state,
             flushed_snapshot: (applied, term, conf_state.clone()),
@@ -98,6 +102,7 @@ impl MemStorage {
         if index <= self.flushed_snapshot.0 {
             return;
         }
+
         (self.flushed_snapshot.0, self.flushed_snapshot.1) = (index, term);
         while let Some((at, _)) = self.conf_changes.front() {
             if *at > index {
@@ -148,11 +153,13 @@ impl MemStorage {
             .position(first.index)
             .expect("evicted entries are never overwritten");
         assert!(keep <= self.entries.len(), "the log has no gaps");
+
         while self.entries.len() > keep {
             if let Some(e) = self.entries.pop_back() {
                 self.bytes -= e.data.len();
             }
         }
+
         self.bytes += new.iter().map(|e| e.data.len()).sum::<usize>();
         self.entries.extend(new.iter().cloned());
     }
@@ -209,6 +216,7 @@ impl Storage for MemStorage {
         let Some(position) = self.position(index) else {
             return Err(StorageError::Compacted.into());
         };
+
         self.entries
             .get(position)
             .map(|e| e.term)
@@ -228,6 +236,7 @@ impl Storage for MemStorage {
         if *index < request_index || *index == 0 {
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
         }
+
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
         metadata.index = *index;

@@ -65,6 +65,7 @@ fn malformed(what: impl Into<String>) -> MessageError {
 /// Returns the type of a message, if peers may send it.
 pub(super) fn message_type(value: i32) -> Result<MessageType, MessageError> {
     use MessageType as T;
+
     let all = [
         T::MsgAppend,
         T::MsgAppendResponse,
@@ -79,6 +80,7 @@ pub(super) fn message_type(value: i32) -> Result<MessageType, MessageError> {
         T::MsgRequestPreVote,
         T::MsgRequestPreVoteResponse,
     ];
+
     let known = all.into_iter().find(|t| *t as i32 == value);
     known.ok_or_else(|| {
         malformed(format!(
@@ -100,10 +102,12 @@ pub(super) fn check(
             m.from, m.to, raft.id
         )));
     }
+
     // Only a forwarded read has no term. Raft panics when it forwards one that has.
     if (m.term == 0) != (kind == MessageType::MsgReadIndex) {
         return Err(malformed(format!("{kind:?} with the term {}", m.term)));
     }
+
     let numbers = [
         m.term,
         m.log_term,
@@ -123,6 +127,7 @@ pub(super) fn check(
     {
         return Err(MessageError::InstallingSnapshot);
     }
+
     if m.term >= raft.term
         && from_leader(kind)
         && raft.state == StateRole::Leader
@@ -133,6 +138,7 @@ pub(super) fn check(
             m.from, m.term
         )));
     }
+
     match kind {
         MessageType::MsgAppend => check_entries(m).and_then(|()| check_committed(raw, m)),
         MessageType::MsgHeartbeat => check_heartbeat(raw, m),
@@ -170,13 +176,16 @@ fn check_entries(m: &RaftMessage) -> Result<(), MessageError> {
                 entry.term
             )));
         }
+
         if entry.data.len() > ENTRY_MAX || !(0..=2).contains(&entry.kind) {
             return Err(malformed(format!(
                 "entry {expected} is too large or of no known kind"
             )));
         }
+
         term = entry.term;
     }
+
     Ok(())
 }
 
@@ -186,6 +195,7 @@ fn check_committed(raw: &RawNode<MemStorage>, m: &RaftMessage) -> Result<(), Mes
     if m.term < raw.raft.term || m.index >= log.committed {
         return Ok(());
     }
+
     let committed = m.entries.iter().take_while(|e| e.index <= log.committed);
     for entry in committed {
         if log
@@ -195,6 +205,7 @@ fn check_committed(raw: &RawNode<MemStorage>, m: &RaftMessage) -> Result<(), Mes
             return Err(MessageError::Conflict { index: entry.index });
         }
     }
+
     Ok(())
 }
 
@@ -214,6 +225,7 @@ fn check_snapshot(m: &RaftMessage) -> Result<(), MessageError> {
     let Some(metadata) = &m.snapshot else {
         return Err(malformed("a snapshot without metadata"));
     };
+
     if metadata.index == 0
         || metadata.index > NUMBER_MAX
         || metadata.term == 0
@@ -225,6 +237,7 @@ fn check_snapshot(m: &RaftMessage) -> Result<(), MessageError> {
     {
         return Err(malformed("a snapshot without index, term or valid members"));
     }
+
     Ok(())
 }
 
@@ -243,6 +256,7 @@ fn is_valid_configuration(conf: &ConfState) -> bool {
             .collect::<BTreeSet<_>>()
     });
     let [voters, outgoing, learners, learners_next] = &sets;
+
     lists
         .iter()
         .zip(&sets)
@@ -299,15 +313,18 @@ mod tests {
             if !is_valid_configuration(&conf) {
                 continue;
             }
+
             let mut state = eraftpb::ConfState::from((conf.voters, conf.learners));
             state.voters_outgoing = conf.voters_outgoing;
             state.learners_next = conf.learners_next;
             state.auto_leave = conf.auto_leave;
+
             let storage = MemStorage::new_with_conf_state(state);
             let logger = slog::Logger::root(slog::Discard, slog::o!());
             RawNode::new(&raft::Config::new(1), storage, &logger).expect("it is restored");
             valid += 1;
         }
+
         // 5 simple ones, and 15 joint ones with and without `auto_leave`.
         assert_eq!(valid, 35);
     }

@@ -143,6 +143,7 @@ impl RaftNode {
             ..Config::default()
         };
         config.validate().map_err(|e| e.to_string())?;
+
         let is_sole_voter = sole_voter(&start.conf_state) == Some(options.id);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw =
@@ -175,6 +176,7 @@ impl RaftNode {
         if self.drawn_for == Some(immediate) {
             return;
         }
+
         self.drawn_for = Some(immediate);
         let minimum = raft.election_timeout();
         let mixed = mix(self.seed ^ mix(raft.id ^ mix(raft.term << 2 | raft.state as u64)));
@@ -193,17 +195,20 @@ impl RaftNode {
     pub fn tick(&mut self, may_campaign: bool) {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader;
+
         // A sole voter becomes leader immediately, for which raft requires a durable log.
         let durable = raft.raft_log.persisted == raft.raft_log.last_index();
         if self.is_sole_voter && !leads && durable {
             // Fails only if a campaign is in progress already.
             let _campaigning = self.raw.campaign();
         }
+
         let may_campaign =
             may_campaign && !self.is_installing() && (durable || !self.is_sole_voter);
         if leads || may_campaign {
             self.raw.tick();
         }
+
         self.draw_election_timeout();
     }
 
@@ -216,9 +221,11 @@ impl RaftNode {
         if self.must_ignore(&message) {
             return Ok(());
         }
+
         self.observe_commit(&message);
         self.limit_inflight(&message);
         let message = convert::raft_message(message)?;
+
         // Raft's errors can be ignored here: they concern messages of an older term or of a removed member.
         let _ignored = self.raw.step(message);
         self.draw_election_timeout();
@@ -265,11 +272,13 @@ impl RaftNode {
                 Error::NotLeader
             });
         }
+
         while !commands.is_empty() {
             let rest = commands.split_off(first_entry_len(&commands));
             self.propose_batch(&kvorumpb::EntryBatch { commands })?;
             commands = rest;
         }
+
         Ok(())
     }
 
@@ -348,6 +357,7 @@ impl RaftNode {
         if !self.raw.has_ready() {
             return saved;
         }
+
         let mut rd = self.raw.ready();
         let number = rd.number();
         self.assert_hard_state_advances();
@@ -356,11 +366,13 @@ impl RaftNode {
             self.reported_leadership = leadership;
             out.leadership = Some(leadership);
         }
+
         if let Some(hs) = rd.hs()
             && !mutants::on(Mutant::LostHardState)
         {
             self.hard_state = Some(convert::hard_state(hs));
         }
+
         // A sole voter sends entries to learners only once they are durable: after a crash it may use the same term
         // for other entries, while the learners would keep the old ones. No commit waits for the learners.
         let is_delayed = |m: &Message| self.is_sole_voter && m.msg_type == MessageType::MsgAppend;
@@ -370,6 +382,7 @@ impl RaftNode {
         for read in rd.take_read_states() {
             out.reads.push((read.request_ctx, Index(read.index)));
         }
+
         out.committed
             .extend(rd.take_committed_entries().into_iter().map(convert::entry));
         let held = rd.take_persisted_messages();
@@ -378,9 +391,11 @@ impl RaftNode {
         queue_messages(unconditional, out);
         held.extend(delayed);
         self.take_snapshot(number, rd.snapshot(), out);
+
         let entries = rd.take_entries();
         self.raw.mut_store().append(&entries);
         let entries: Vec<Entry> = entries.into_iter().map(convert::entry).collect();
+
         // A new commit index alone is not written; the next batch contains it.
         let must_write = rd.must_sync() && out.install.is_none();
         if must_write {
@@ -393,17 +408,20 @@ impl RaftNode {
             });
             self.last_batch = number;
         }
+
         if !held.is_empty() {
             self.held_messages
                 .entry(self.last_batch)
                 .or_default()
                 .extend(held);
         }
+
         self.raw.advance_append_async(rd);
         if mutants::on(Mutant::ReplyBeforeSync) {
             self.durable_batch = self.last_batch;
             self.raft_persisted(number);
         }
+
         // No write is in progress, so everything handed out is durable.
         if self.durable_batch >= self.last_batch && self.installing.is_none() {
             self.release(self.last_batch, out);
@@ -411,6 +429,7 @@ impl RaftNode {
                 self.raft_persisted(number);
             }
         }
+
         true
     }
 
@@ -422,6 +441,7 @@ impl RaftNode {
             entry.index <= log.committed,
             "only committed entries are applied"
         );
+
         assert!(
             entry.index <= log.persisted,
             "no entry is acknowledged before it is synced"

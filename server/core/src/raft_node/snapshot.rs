@@ -62,6 +62,7 @@ impl RaftNode {
         if snapshot.get_metadata().index == 0 {
             return;
         }
+
         let metadata = convert::snapshot_metadata(snapshot);
         self.raw.mut_store().restore(snapshot);
         self.is_sole_voter =

@@ -17,6 +17,7 @@ fn node(start: RaftStart) -> RaftNode {
         heartbeat_ticks: 1,
         seed: 1,
     };
+
     let conf_state = encode_conf_state(&[ID]);
     RaftNode::new(
         options,
@@ -38,13 +39,16 @@ fn run_until_idle(node: &mut RaftNode) -> (Vec<LogBatch>, Vec<Entry>) {
         for group in &appends {
             node.on_persisted(group.number, &mut ready);
         }
+
         batches.extend(appends);
         let entries = std::mem::take(&mut ready.committed);
         if let Some(last) = entries.last() {
             node.on_applied(Index(last.index));
         }
+
         committed.extend(entries);
     }
+
     (batches, committed)
 }
 
@@ -83,10 +87,12 @@ fn nothing_is_committed_before_it_is_durable() {
     run_until_idle(&mut node);
     node.propose(vec![command(1), command(2)])
         .expect("it leads");
+
     let mut ready = Ready::default();
     while node.ready(&mut ready) {}
     assert_eq!(ready.log_batches.len(), 1);
     assert!(ready.committed.is_empty());
+
     let number = ready.log_batches[0].number;
     node.on_persisted(number, &mut ready);
     while node.ready(&mut ready) {}
@@ -100,11 +106,13 @@ fn commands_share_an_entry_up_to_its_size() {
     run_until_idle(&mut node);
     let put = |id: u64| {
         use kvorum_proto::kvorumpb::command::Op;
+
         let value = vec![0; 100 << 10].into();
         let put = kvorum_proto::etcdserverpb::PutRequest {
             value,
             ..Default::default()
         };
+
         Command {
             request_id: id,
             op: Some(Op::Put(put)),
@@ -113,6 +121,7 @@ fn commands_share_an_entry_up_to_its_size() {
         }
     };
     node.propose((1..=5).map(put).collect()).expect("it leads");
+
     let (_, committed) = run_until_idle(&mut node);
     assert_eq!(committed.len(), 3, "two of 100 KiB fit into one");
     assert_eq!(ids(&committed), [1, 2, 3, 4, 5]);
@@ -125,6 +134,7 @@ fn a_restart_goes_on_where_the_log_ends() {
     let (mut batches, _) = run_until_idle(&mut first);
     first.propose(vec![command(1)]).expect("it leads");
     batches.extend(run_until_idle(&mut first).0);
+
     let entries: Vec<Entry> = batches.iter().flat_map(|g| g.entries.clone()).collect();
     let hard_state = batches
         .iter()
@@ -137,6 +147,7 @@ fn a_restart_goes_on_where_the_log_ends() {
         ..RaftStart::default()
     });
     again.tick(true);
+
     let (_, committed) = run_until_idle(&mut again);
     assert_eq!(ids(&committed), [1]);
     assert!(again.leadership().term > first.leadership().term);
@@ -173,6 +184,7 @@ fn a_log_that_starts_after_a_gap_is_rejected() {
         kind: crate::raft_log::EntryKind::Normal,
         data: bytes::Bytes::new(),
     };
+
     let start = RaftStart {
         conf_state: encode_conf_state(&[ID]),
         hard_state: HardState {
@@ -184,6 +196,7 @@ fn a_log_that_starts_after_a_gap_is_rejected() {
         applied: Index(4),
         ..RaftStart::default()
     };
+
     let options = RaftNodeOptions {
         id: ID,
         election_ticks: 10,

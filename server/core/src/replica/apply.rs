@@ -50,14 +50,17 @@ impl Replica {
             let Some(entry) = entries.pop_front() else {
                 break;
             };
+
             self.node.assert_applicable(&entry, self.applied);
             if mutants::on(Mutant::AppliedAhead) {
                 store.with(|store| store.set_applied(Index(entry.index), Term(entry.term)));
             }
+
             match entry.kind {
                 EntryKind::Normal => self.apply_batch(store, observer, &entry, now_ms, out)?,
                 _ => self.apply_conf_change(store, &entry, out)?,
             }
+
             let index = Index(entry.index);
             let writes = self.state_machine.take_session_writes();
             store.with(|store| {
@@ -67,6 +70,7 @@ impl Replica {
             (self.applied, self.applied_term) = (index, Term(entry.term));
             self.node.on_applied(index);
         }
+
         self.committed = entries;
         Ok(())
     }
@@ -93,6 +97,7 @@ impl Replica {
         for chunk in batch.commands.chunks(COMMANDS_PER_LOCK) {
             store.with(|store| self.apply_chunk(store, observer, context, chunk, out))?;
         }
+
         Ok(())
     }
 
@@ -111,17 +116,21 @@ impl Replica {
                 let digest = store.digest();
                 self.record_digest(context.index, digest, out);
             }
+
             observer.applied(command, &applied);
             if applied.auth.tables_changed {
                 observer.auth_changed(self.state_machine.auth());
             }
+
             if let Some(event) = &applied.auth.event {
                 observer.auth_event(event);
             }
+
             self.on_lease_command(command, context.now_ms);
             if let Some(Op::FeatureLevel(_)) = &command.op {
                 self.publish_soon();
             }
+
             collect_events(&mut applied, before, context.term, out);
             out.compacted = applied.compacted.or(out.compacted);
             out.view_changed |= changes_member_view(command);
@@ -171,17 +180,20 @@ impl Replica {
                     .add_metadata_write(MetadataWrite::MetaPut(META_CONF_STATE.into(), conf_state));
             });
         }
+
         if let Some(MembershipChangeResult { change, result }) = change
             && self.pending_requests.complete_change(&change)
         {
             let id = RequestId(change.request_id);
             out.respond(id, ReplicaResponse::Applied(result));
         }
+
         out.view_changed = true;
         if !self.is_member() {
             out.removed = true;
             self.stop_leading(out);
         }
+
         Ok(())
     }
 }
@@ -209,10 +221,12 @@ fn collect_events(applied: &mut ApplyResult, before: i64, term: u64, out: &mut R
     if applied.events.is_empty() {
         return;
     }
+
     let batch = &mut out.events;
     if batch.events.is_empty() {
         batch.first = before + 1;
     }
+
     batch.last = applied.revision;
     batch.term = Term(term);
     batch.events.append(&mut applied.events);

@@ -76,6 +76,7 @@ impl ElectionTracker {
             self.received = Some(report.unwrap_or_default());
             return None;
         }
+
         let report = report.filter(|_| term > self.returned)?;
         self.returned = term;
         Some(LeaderElection {
@@ -96,6 +97,7 @@ impl ElectionTracker {
         if before.is_leader {
             (self.leader, self.heard_ms) = (own.0, now_ms);
         }
+
         if now.is_leader && !(before.is_leader && before.term == now.term) {
             let report = self.explain(own, now_ms);
             self.own = Some((report.clone(), now_ms));
@@ -106,15 +108,18 @@ impl ElectionTracker {
                 report,
             });
         }
+
         if !now.is_leader {
             self.own = None;
         }
+
         if now.leader == 0 {
             self.lost_ms.get_or_insert(now_ms);
         } else {
             self.lost_ms = None;
             self.received = None;
         }
+
         None
     }
 
@@ -137,6 +142,7 @@ impl ElectionTracker {
                 ..ElectionReport::default()
             },
         };
+
         ElectionReport {
             previous: self.leader,
             leaderless_ms: now_ms.saturating_sub(self.heard_ms),

@@ -152,6 +152,7 @@ impl PendingRequests {
             floor,
             asks: Vec::new(),
         };
+
         let mut messages = Vec::new();
         let mut message = empty();
         let mut bytes = 0;
@@ -165,6 +166,7 @@ impl PendingRequests {
             bytes += len;
             message.asks.push(request);
         }
+
         if !message.asks.is_empty() {
             messages.push(message);
         }
@@ -173,6 +175,7 @@ impl PendingRequests {
 
     fn to_forwarded(&self, sequence: u64, pending: PendingRequest) -> ForwardedRequest {
         use forwarded_request::Ask;
+
         let auth_info = match &pending {
             PendingRequest::Lease(_, request) => request.caller.to_wire(),
             PendingRequest::Command(_) | PendingRequest::Change(_) => None,
@@ -191,6 +194,7 @@ impl PendingRequests {
             },
             PendingRequest::Change(change) => Ask::Change(change.encode_to_vec().into()),
         };
+
         ForwardedRequest {
             sequence,
             ask: Some(request),

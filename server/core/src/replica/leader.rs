@@ -44,14 +44,17 @@ impl Replica {
         if !self.can_propose() {
             return;
         }
+
         let room = Vec::with_capacity(self.commands.len().min(COMMANDS_ROOM));
         let commands = std::mem::replace(&mut self.commands, room);
+
         // Commands with a proposal id are repeated with the next leader. The clients of all others get an error.
         let unstamped: Vec<RequestId> = commands
             .iter()
             .filter(|c| c.stamp.is_none() && c.request_id != 0)
             .map(|c| RequestId(c.request_id))
             .collect();
+
         match self.node.propose(commands) {
             Ok(()) => self.proposed_term = Some(self.node.leadership().term),
             Err(error) => {
@@ -73,10 +76,12 @@ impl Replica {
         out.elections
             .extend(self.elections.on_change(own, before, leadership, now_ms));
         out.leadership = Some(leadership);
+
         let changed = before.leader != leadership.leader || before.term != leadership.term;
         if before.is_leader && (!leadership.is_leader || changed) {
             self.stop_leading(out);
         }
+
         if changed {
             self.reads.restart();
             if leadership.leader != 0 {
@@ -106,12 +111,14 @@ impl Replica {
         if pause_ms <= self.options.election_timeout_ms {
             return;
         }
+
         self.pending_requests.exclude_pause(pause_ms);
         self.reads.exclude_pause(pause_ms);
         self.slow_disk.exclude_pause(pause_ms, now_ms);
         for (_, _, since_ms) in &mut self.transfers {
             *since_ms += pause_ms;
         }
+
         if self.confirmed_term.is_some() {
             self.restart_lease_timers(now_ms);
         }
@@ -124,6 +131,7 @@ impl Replica {
         if self.confirmed_term.is_some() || !is_confirmed || !self.is_member() {
             return;
         }
+
         self.confirmed_term = Some(self.leadership.term);
         self.next_digest_ms = now_ms + self.options.digest_interval_ms;
         self.restart_lease_timers(now_ms);
@@ -139,6 +147,7 @@ impl Replica {
         if !is_stalled || self.node.is_sole_voter() || !self.leadership.is_leader {
             return is_stalled && !self.node.is_sole_voter();
         }
+
         match self.slow_disk.next_action(now_ms, limit_ms) {
             Some(SlowDiskAction::TransferLeadership) => {
                 self.transfer_leadership(ElectionCause::SlowDisk);
@@ -146,6 +155,7 @@ impl Replica {
             Some(SlowDiskAction::StepDown) => self.node.step_down(),
             None => {}
         }
+
         true
     }
 

@@ -68,6 +68,7 @@ impl Replica {
         if request.kind == LeaseRequestKind::KeepAlive && self.authorize_lease(&request).is_ok() {
             self.state_machine.lessor_mut().renew(request.lease, now_ms);
         }
+
         self.reads
             .add(ReadWaiter::Lease(requester, Box::new(request)), now_ms);
     }
@@ -231,10 +232,12 @@ impl Replica {
         if self.confirmed_term.is_none() {
             return ReplicaResponse::Rejected(Error::NotLeader);
         }
+
         let allowed = |required| self.state_machine.authorize(auth_info, &[required]);
         if let Err(error) = allowed(RequiredPermission::Authenticated) {
             return ReplicaResponse::Rejected(error);
         }
+
         // Others see only leases with keys that they may read, and few keys are checked, as writes wait meanwhile.
         let is_root = allowed(RequiredPermission::RootRole).is_ok();
         let budget = Cell::new(LEASE_KEYS_CHECKED_MAX);

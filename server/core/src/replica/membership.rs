@@ -168,6 +168,7 @@ impl Replica {
         let mut matched: BTreeMap<MemberId, Index> =
             progress.iter().map(|p| (p.id, p.matched)).collect();
         matched.insert(self.id(), self.node.committed());
+
         ReconfigContext {
             strict: m.options.strict,
             learners_max: m.options.learners_max,
@@ -221,6 +222,7 @@ impl Replica {
             if now_ms.saturating_sub(next.since_ms) >= timeout_ms {
                 continue;
             }
+
             let context = self.reconfig_context(now_ms);
             let result = check(self.state_machine.members(), &next.change, &context);
             if result.is_ok() && !next.was_offered && self.offer_leadership_before(&next.change) {
@@ -230,6 +232,7 @@ impl Replica {
                 };
                 return self.membership.pending_changes.push_front(offered);
             }
+
             if let Err(error) = result.and_then(|()| self.node.propose_change(&next.change)) {
                 // `NotLeader` makes the requester send the change to the next leader.
                 self.answer(next.requester, Answer::Refused(error.code()), out);
@@ -265,6 +268,7 @@ impl Replica {
         {
             return;
         }
+
         let context = self.reconfig_context(now_ms);
         if let Some(promotion) = next_promotion(members, &context, self.node.committed()) {
             // Fails only if this member has just stopped leading.
@@ -311,6 +315,7 @@ impl Replica {
         if is_published && !needs_promotion && incarnation.is_none() {
             return;
         }
+
         let publish = internal_command(Op::Publish(PublishMember {
             member_id: id.0,
             name: o.name.clone(),
@@ -335,6 +340,7 @@ impl Replica {
                 m.build(id).map(|build| build.version.as_str())
             }
         };
+
         let all = self.node.progress();
         let others = all.iter().map(|p| version_of(p.id));
         let versions = others.chain([version_of(own)]);

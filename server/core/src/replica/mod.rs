@@ -132,6 +132,7 @@ impl Replica {
         let applied_term = start.applied_term;
         let mut node = RaftNode::new(options.node, start)?;
         node.trim(applied, options.tail_bytes);
+
         let mut reads = ReadIndexQueue::new(options.node.id, options.session);
         reads.add(ReadWaiter::Startup, 0);
         Ok(Self {
@@ -250,6 +251,7 @@ impl Replica {
         if self.confirmed_term.is_some() {
             self.tick_leader(now_ms);
         }
+
         self.tick_membership(now_ms);
     }
 
@@ -405,6 +407,7 @@ impl Replica {
         for (id, error) in self.rejected.drain(..) {
             out.respond(id, ReplicaResponse::Rejected(error));
         }
+
         self.send_requests(now_ms, out);
         self.begin_reads(now_ms);
         let has_more = self.committed.is_empty() && self.node.ready(&mut self.ready);
@@ -421,9 +424,11 @@ impl Replica {
         if let Some(leadership) = self.ready.leadership.take() {
             self.on_leadership_change(leadership, now_ms, out);
         }
+
         if let Some(metadata) = self.ready.install.take() {
             out.install = Some(metadata);
         }
+
         for batch in self.ready.log_batches.drain(..) {
             self.slow_disk.start_write(batch.number, now_ms);
             if self.node.is_installing() {
@@ -432,6 +437,7 @@ impl Replica {
                 out.log_batches.push(batch);
             }
         }
+
         let messages = std::mem::take(&mut self.ready.messages);
         let snapshots = std::mem::take(&mut self.ready.snapshots);
         self.send_raft(messages, snapshots, now_ms, out);
@@ -439,6 +445,7 @@ impl Replica {
         for (context, index) in std::mem::take(&mut self.ready.reads) {
             self.reads.confirm(&context, index);
         }
+
         self.committed.extend(self.ready.committed.drain(..));
     }
 
@@ -469,6 +476,7 @@ impl Replica {
         if is_sole_voter || mutants::on(Mutant::LocalRead) {
             readable.extend(self.reads.take_all());
         }
+
         for waiter in readable {
             match waiter {
                 ReadWaiter::Startup => self.has_caught_up = true,

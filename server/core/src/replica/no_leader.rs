@@ -17,6 +17,7 @@ impl Replica {
             self.leaderless_since_ms = None;
             return;
         }
+
         let election_timeout_ms = self.options.election_timeout_ms;
         if now_ms - *self.leaderless_since_ms.get_or_insert(now_ms) < 2 * election_timeout_ms {
             return;
@@ -28,6 +29,7 @@ impl Replica {
         let reads = self.reads.take_unconfirmed(before_ms);
         self.rejected
             .extend(reads.into_iter().map(|id| (id, Error::NoLeader)));
+
         let requests = self.pending_requests.take_repeatable(before_ms);
         // The member repeats its own commands by itself.
         self.rejected

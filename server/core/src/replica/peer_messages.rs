@@ -59,6 +59,7 @@ impl Replica {
             } else {
                 PeerChannel::Control
             };
+
             let to = MemberId(raft.to);
             out.messages.push(OutgoingMessage {
                 to,
@@ -84,6 +85,7 @@ impl Replica {
             Some(Body::Raft(mut raft)) => {
                 let kind = raft.kind;
                 let report = raft.election.take();
+
                 // A member that is asked to take over gives up its leader at once.
                 let was_leader = self.node.leadership().leader == from.0;
                 self.receive_raft(from, raft, out)?;
@@ -94,6 +96,7 @@ impl Replica {
                         .on_leader_message(from, term, kind, report, now_ms);
                     out.elections.extend(elected);
                 }
+
                 Ok(())
             }
             Some(Body::Forward(forward)) => {
@@ -142,6 +145,7 @@ impl Replica {
             let text = "a snapshot without its state";
             return Err(MessageError::Malformed(text.into()));
         }
+
         self.check_incarnation(&raft, out)?;
         // Entries are dropped while the state store is too far behind. The leader slows down by itself.
         if self.has_backpressure
@@ -150,6 +154,7 @@ impl Replica {
         {
             return Ok(());
         }
+
         self.node.step(raft)
     }
 
@@ -169,6 +174,7 @@ impl Replica {
                 "not a snapshot message of its sender".into(),
             ));
         }
+
         self.check_incarnation(&raft, out)?;
 
         // Raft ignores a snapshot below the commit index, but believes whatever index a snapshot claims.
@@ -185,11 +191,13 @@ impl Replica {
                     received.revision
                 )));
             }
+
             self.options
                 .upgrade
                 .supported
                 .check(received.feature_level)?;
         }
+
         self.node.step(raft)
     }
 
@@ -248,6 +256,7 @@ impl Replica {
             Some(Ask::TimeLeft(r)) => (r.lease, LeaseRequestKind::TimeToLive { with_keys: r.keys }),
             None => return self.answer(requester, unknown, out),
         };
+
         let request = LeaseRequest {
             lease: LeaseId(lease),
             kind,
@@ -327,6 +336,7 @@ impl Replica {
         if self.corruption_checker.own_digest(index).is_some() {
             return;
         }
+
         self.corruption_checker.record_own(index, digest);
         let report = DigestReport { index, digest };
         if self.leadership.is_leader {
@@ -347,6 +357,7 @@ impl Replica {
         {
             return;
         }
+
         let voters = self.node.voters();
         match self
             .corruption_checker

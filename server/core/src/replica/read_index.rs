@@ -85,9 +85,11 @@ impl ReadIndexQueue {
         if !self.can_begin_round() {
             return None;
         }
+
         if !(self.has_retries && mutants::on(Mutant::ReusedReadContext)) {
             self.counter += 1;
         }
+
         self.has_retries = false;
         self.rounds.push_back(ReadIndexRound {
             counter: self.counter,
@@ -115,6 +117,7 @@ impl ReadIndexQueue {
         else {
             return;
         };
+
         let reads = self
             .rounds
             .drain(..=position)
@@ -227,10 +230,12 @@ mod tests {
         reads.add(ReadWaiter::Client(RequestId(1)), 0);
         let old = reads.begin_round(0).expect("a read waits");
         reads.tick(RETRY_MS, 7000);
+
         let new = reads.begin_round(RETRY_MS).expect("it waits again");
         assert_ne!(old, new);
         reads.confirm(&old, Index(1));
         assert_eq!(readable(&mut reads, 9), []);
+
         reads.confirm(&new, Index(1));
         assert_eq!(readable(&mut reads, 9), [RequestId(1)]);
     }

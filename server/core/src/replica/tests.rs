@@ -25,6 +25,7 @@ fn three_members_elect_one_and_apply_the_same() {
             Some(ReplicaResponse::Applied(Ok(CommandResult::Put(_))))
         ));
     }
+
     cluster.run_until_idle();
     cluster.assert_equal();
 }
@@ -36,6 +37,7 @@ fn a_read_at_a_follower_sees_acknowledged_writes() {
     let follower = cluster.other_than(leader);
     let id = cluster.put(leader, "k", "v");
     assert!(cluster.answer(leader, id).is_some());
+
     let id = cluster.read(follower);
     assert!(matches!(
         cluster.answer(follower, id),
@@ -64,6 +66,7 @@ fn a_member_without_a_leader_rejects_exactly_the_requests_that_are_safe_to_repea
     let follower = cluster.other_than(leader);
     let revision = cluster.revision(leader);
     cluster.isolate(follower);
+
     let forwarded = cluster.put(follower, "forwarded", "v");
     cluster.ticks(45);
 
@@ -73,6 +76,7 @@ fn a_member_without_a_leader_rejects_exactly_the_requests_that_are_safe_to_repea
         (cluster.keep_alive(follower, LeaseId(7)), Error::NoLeader),
     ];
     cluster.ticks(4);
+
     for (id, expected) in requests {
         let answer = cluster.answer(follower, id);
         assert!(
@@ -80,6 +84,7 @@ fn a_member_without_a_leader_rejects_exactly_the_requests_that_are_safe_to_repea
             "{answer:?}"
         );
     }
+
     assert!(cluster.answer(follower, forwarded).is_none());
 
     cluster.heal();
@@ -116,6 +121,7 @@ fn an_emptied_member_forms_no_majority_with_a_stale_one() {
     let emptied = 6 - good - stale;
     cluster.isolate(stale);
     cluster.put(good, "acknowledged", "v");
+
     let revision = cluster.revision(good);
 
     cluster.heal();
@@ -143,6 +149,7 @@ fn members_that_were_emptied_together_cannot_overwrite_the_survivor() {
     for _ in 0..20 {
         cluster.put(2, "other history", "v");
     }
+
     cluster.heal();
     cluster.ticks(60);
 
@@ -159,6 +166,7 @@ fn a_write_is_not_forwarded_over_a_closed_connection() {
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     cluster.disconnect(follower);
+
     let id = cluster.put(follower, "k", "v");
     cluster.ticks(22);
     let answer = cluster.answer(follower, id);
@@ -174,12 +182,14 @@ fn a_write_at_a_follower_survives_the_end_of_its_leader() {
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     cluster.isolate(leader);
+
     let id = cluster.put(follower, "k", "v");
     cluster.ticks(40);
     assert!(matches!(
         cluster.answer(follower, id),
         Some(ReplicaResponse::Applied(Ok(_)))
     ));
+
     cluster.heal();
     cluster.ticks(10);
     cluster.assert_equal();
@@ -191,9 +201,11 @@ fn a_request_forwarded_twice_is_applied_once() {
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     cluster.repeat_forwards = true;
+
     let before = cluster.revision(leader);
     let id = cluster.put(follower, "k", "v");
     assert!(cluster.answer(follower, id).is_some());
+
     cluster.ticks(3);
     assert_eq!(cluster.revision(leader), before + 1);
     cluster.assert_equal();
@@ -225,6 +237,7 @@ fn a_commit_does_not_need_the_leaders_disk() {
     cluster.hang_disk(leader);
     let follower = cluster.other_than(leader);
     let id = cluster.put(follower, "k", "v");
+
     assert!(
         matches!(
             cluster.answer(follower, id),
@@ -243,6 +256,7 @@ fn a_leader_with_a_stalled_disk_does_not_deny_granted_leases() {
     let granted = cluster.grant(follower, 7, 60);
     let granted = cluster.answer(follower, granted);
     assert!(matches!(granted, Some(ReplicaResponse::Applied(Ok(_)))));
+
     for asked in [leader, follower] {
         let id = cluster.keep_alive(asked, LeaseId(7));
         cluster.ticks(60);
@@ -261,10 +275,12 @@ fn a_leader_with_a_stalled_disk_transfers_the_leadership() {
     cluster.hang_disk(leader);
     let _waiting = cluster.put(leader, "k", "v");
     cluster.ticks(30);
+
     let next = cluster.leader().expect("the others agree on one");
     assert_ne!(next, leader);
     let id = cluster.put(next, "k", "w");
     assert!(cluster.answer(next, id).is_some());
+
     cluster.wake_disk(leader);
     cluster.ticks(5);
     cluster.assert_equal();
@@ -280,11 +296,13 @@ fn a_lease_is_renewed_through_a_follower() {
         cluster.answer(follower, id),
         Some(ReplicaResponse::Applied(Ok(_)))
     ));
+
     let id = cluster.keep_alive(follower, LeaseId(7));
     assert!(matches!(
         cluster.answer(follower, id),
         Some(ReplicaResponse::Renewed(60))
     ));
+
     let id = cluster.keep_alive(follower, LeaseId(8));
     assert!(matches!(
         cluster.answer(follower, id),
@@ -300,11 +318,13 @@ fn a_lease_outlives_a_pause_of_all_members() {
         cluster.grant(leader, 7, 10);
         cluster.pause(60_000);
         cluster.ticks(1);
+
         let id = cluster.keep_alive(leader, LeaseId(7));
         assert!(matches!(
             cluster.answer(leader, id),
             Some(ReplicaResponse::Renewed(10))
         ));
+
         // Without a pause it ends.
         cluster.ticks(120);
         let id = cluster.keep_alive(leader, LeaseId(7));
@@ -321,6 +341,7 @@ fn a_pause_of_all_members_costs_neither_a_request_nor_the_leadership() {
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     (1..=3).for_each(|id| cluster.hang_disk(id));
+
     let write = cluster.put(follower, "k", "v");
     cluster.pause(60_000);
     cluster.ticks(1);
@@ -344,6 +365,7 @@ fn the_leadership_moves_to_the_requested_member() {
         Some(ReplicaResponse::LeaderTransferred)
     ));
     assert_eq!(cluster.leader(), Some(follower));
+
     let id = cluster.transfer(leader, MemberId(follower));
     assert!(matches!(
         cluster.answer(leader, id),
@@ -377,6 +399,7 @@ fn a_member_is_added_while_the_leadership_moves() {
         let leader = cluster.elect();
         let successor = cluster.other_than(leader);
         cluster.ticks(60);
+
         // The successor cannot vote for itself yet, so the change waits at the old leader.
         cluster.hang_disk(successor);
         cluster.transfer(leader, MemberId(successor));
@@ -384,6 +407,7 @@ fn a_member_is_added_while_the_leadership_moves() {
         cluster.wake_disk(successor);
         cluster.ticks(60);
         assert_eq!(cluster.leader(), Some(successor));
+
         let answer = cluster.answer(asked, id);
         assert!(
             matches!(answer, Some(ReplicaResponse::Applied(Ok(_)))),
@@ -398,6 +422,7 @@ fn a_member_is_replaced_in_one_change() {
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     cluster.ticks(60);
+
     let removal = MemberOp {
         op: Some(member_op::Op::Remove(follower)),
     };
@@ -407,6 +432,7 @@ fn a_member_is_replaced_in_one_change() {
         cluster.answer(leader, id),
         Some(ReplicaResponse::Applied(Ok(_)))
     ));
+
     let voters = cluster.voters(leader);
     assert_eq!(voters.len(), 2, "{voters:?}");
     assert!(!voters.contains(&MemberId(follower)));
@@ -420,16 +446,19 @@ fn a_follower_that_only_hears_of_its_removal_answers_the_request_for_it() {
     let follower = cluster.other_than(leader);
     cluster.ticks(60);
     cluster.isolate(follower);
+
     let removal = |id| MemberOp {
         op: Some(member_op::Op::Remove(id)),
     };
     let [own, other] =
         [follower, leader].map(|id| cluster.change(follower, change(vec![removal(id)])));
     cluster.tell_removal(follower, MemberId(leader));
+
     let answer = cluster.answer(follower, own);
     let Some(ReplicaResponse::Applied(Ok(CommandResult::Members(left)))) = answer else {
         panic!("{answer:?}");
     };
+
     assert!(left.len() == 2 && left.iter().all(|m| m.id != follower));
     assert!(cluster.answer(follower, other).is_none());
 }
@@ -451,6 +480,7 @@ fn a_leader_transfers_the_leadership_before_its_removal() {
             matches!(answer, Some(ReplicaResponse::Applied(Ok(_)))),
             "{answer:?}"
         );
+
         let successor = cluster.leader().expect("no election timeout is needed");
         assert_ne!(successor, leader);
         assert_eq!(cluster.voters(successor).len(), 2);
@@ -465,17 +495,20 @@ fn a_removed_leader_replicates_its_removal() {
     cluster.ticks(60);
     cluster.isolate(late);
     cluster.put(leader, "a", "1");
+
     let removal = MemberOp {
         op: Some(member_op::Op::Remove(leader)),
     };
     cluster.drop_transfers = true;
     cluster.change(leader, change(vec![removal]));
     cluster.ticks(13);
+
     // One of the two remaining members has the removal, but they are no majority without the other.
     assert!(!cluster.was_removed(leader));
     cluster.heal();
     cluster.ticks(5);
     assert!(cluster.was_removed(leader));
+
     cluster.ticks(60);
     let next = cluster.leader().expect("the two others elect one");
     assert_ne!(next, leader);
@@ -490,6 +523,7 @@ fn every_member_learns_why_the_leader_changed() {
     cluster.transfer(first, MemberId(second));
     cluster.ticks(3);
     cluster.hang_disk(second);
+
     let _waiting = cluster.put(second, "k", "v");
     cluster.ticks(30);
     let third = cluster.leader().expect("the others agree on one");
@@ -499,6 +533,7 @@ fn every_member_learns_why_the_leader_changed() {
     cluster.ticks(40);
     cluster.heal();
     cluster.ticks(5);
+
     let last = cluster.leader().expect("the two others elect one");
     let expected = [
         (first, ElectionCause::Started, 0),
@@ -506,6 +541,7 @@ fn every_member_learns_why_the_leader_changed() {
         (third, ElectionCause::SlowDisk, second),
         (last, ElectionCause::Silent, third),
     ];
+
     for member in [1, 2, 3] {
         let known = cluster.elections(member).iter();
         let known: Vec<_> = known
@@ -519,6 +555,7 @@ fn every_member_learns_why_the_leader_changed() {
             .collect();
         assert_eq!(known, expected, "known to {member}");
     }
+
     let elections = cluster.elections(first);
     assert_eq!(elections[1].report.requested_by, "ada");
     let silence = &elections[3].report;

@@ -78,6 +78,7 @@ impl Replica {
 
         let wait_ms = self.options.upgrade.wait_ms;
         let step_ms = (wait_ms / WAIT_STEPS).max(self.options.election_timeout_ms);
+
         // The start and the cancellation of a waiting period are recorded promptly.
         let waited_ms = state
             .next
@@ -87,6 +88,7 @@ impl Replica {
         if now_ms - *self.upgrade_step_since_ms.get_or_insert(now_ms) < due_ms {
             return;
         }
+
         self.upgrade_step_since_ms = Some(now_ms);
 
         let waited_ms = waited_ms.map_or(0, |ms| ms.saturating_add(step_ms));
@@ -111,6 +113,7 @@ impl Replica {
         if !is_complete || !self.is_member() {
             return out.respond(id, ReplicaResponse::Rejected(Error::Unhealthy));
         }
+
         // A leader that predates feature levels would strip the command, and all newer members would stop at it.
         if level <= self.state_machine.feature_level().level {
             return out.respond(id, ReplicaResponse::Applied(Ok(CommandResult::Done)));

@@ -65,6 +65,7 @@ impl BlockedWatchers {
                 }
             }
         }
+
         self.count -= taken.len();
         taken
     }

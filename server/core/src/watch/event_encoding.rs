@@ -59,6 +59,7 @@ impl EncodedEvents {
         if tombstone {
             self.buffer.put_slice(&EVENT_TYPE_DELETE);
         }
+
         self.buffer.put_u8(EVENT_KV);
         encode_varint(kv.len() as u64, &mut self.buffer);
         self.buffer.put_slice(kv);
@@ -67,6 +68,7 @@ impl EncodedEvents {
             encode_varint(prev.len() as u64, &mut self.buffer);
             self.buffer.put_slice(prev);
         }
+
         self.boundaries.push(EventBoundary {
             end: self.buffer.len(),
             main,
@@ -106,6 +108,7 @@ impl EncodedEvents {
                 first = None;
             }
         }
+
         fragments
     }
 }
@@ -129,6 +132,7 @@ pub(super) fn encode_events(
         };
         encoded.push(r.revision.main, r.tombstone, &r.kv, prev.as_deref());
     }
+
     Ok(encoded)
 }
 

@@ -53,6 +53,7 @@ impl WatcherGroups {
                 self.intervals.insert(selector.clone());
             }
         }
+
         watchers.insert(watcher);
     }
 
@@ -60,10 +61,12 @@ impl WatcherGroups {
         let Some(watchers) = self.watchers.get_mut(selector) else {
             return;
         };
+
         watchers.remove(&watcher);
         if !watchers.is_empty() {
             return;
         }
+
         self.watchers.remove(selector);
         self.intervals.remove(selector);
         if let Some(group) = self.exact.get_mut(&selector.key) {

@@ -25,6 +25,7 @@ impl HistoryPage {
                 complete_to: to,
             };
         }
+
         let last = records.last().map_or(to, |r| r.revision.main);
         let whole = records.partition_point(|r| r.revision.main < last);
         records.truncate(whole);
@@ -43,12 +44,14 @@ impl HistoryPage {
         if self.complete_to < begin {
             return false;
         }
+
         let mut last: Option<Revision> = None;
         for record in &self.records {
             let Revision { main, sub } = record.revision;
             if main < begin {
                 continue;
             }
+
             let follows = match last {
                 None => (main, sub) == (begin, 0),
                 Some(last) if last.main == main => last.sub.checked_add(1) == Some(sub),
@@ -57,8 +60,10 @@ impl HistoryPage {
             if !follows {
                 return true;
             }
+
             last = Some(record.revision);
         }
+
         last.is_none_or(|last| last.main < self.complete_to)
     }
 }
@@ -206,6 +211,7 @@ mod tests {
             cut.remove(left_out);
             assert!(page(&cut, 7).has_gap(5, 2), "{cut:?}");
         }
+
         assert!(page(&whole, 8).has_gap(5, 2), "the end is missing");
         assert!(page(&[], 5).has_gap(5, 2));
         assert!(!page(&[], 4).has_gap(5, 2), "nothing was asked for");

@@ -191,11 +191,13 @@ impl WatchHub {
                 self.remove(key);
             }
         }
+
         if let Some(mut canceled) = self.streams.remove(&stream) {
             while let Some(frame) = canceled.pop() {
                 self.buffer_usage.subtract(&frame);
             }
         }
+
         self.ready_streams.remove(&stream);
     }
 
@@ -279,6 +281,7 @@ impl WatchHub {
             // Without watchers no events were published, so everything in the store counts as history.
             self.revision = self.revision.max(current);
         }
+
         self.last_watcher += 1;
         let key = WatcherKey(self.last_watcher);
         if let Some(s) = self.streams.get_mut(&watcher.stream) {
@@ -294,6 +297,7 @@ impl WatchHub {
         let Some(w) = self.watchers.get_mut(&key) else {
             return;
         };
+
         w.next_revision = next;
         w.synced = next > self.revision;
         if w.synced {
@@ -307,11 +311,13 @@ impl WatchHub {
         let Some(w) = self.watchers.remove(&key) else {
             return;
         };
+
         if w.synced {
             self.groups.remove(&w.selector, key);
         } else if !self.unsynced.remove(&(w.next_revision, key)) {
             self.blocked.remove(w.stream, (w.next_revision, key));
         }
+
         if let Some(s) = self.streams.get_mut(&w.stream) {
             s.watchers.remove(&w.id);
         }
@@ -329,17 +335,20 @@ impl WatchHub {
         if batch.last <= self.revision {
             return Ok(());
         }
+
         self.header.term = batch.term;
         if batch.first > self.revision + 1 {
             self.unsync_all(self.revision + 1);
             self.revision = batch.first - 1;
         }
+
         let seen = self.revision;
         let fresh = batch
             .events
             .iter()
             .filter(|e| e.record.revision.main > seen);
         let mut matched: BTreeMap<WatchSelector, Vec<&Event>> = BTreeMap::new();
+
         for event in fresh {
             let key = key_of(&event.record.kv);
             for selector in self.groups.matching(key, event.record.tombstone) {
@@ -349,14 +358,17 @@ impl WatchHub {
                 }
             }
         }
+
         for (selector, events) in matched {
             self.publish_group(&selector, &events, history)?;
         }
+
         self.revision = batch.last;
         let waiting = self.streams.iter().filter(|(_, s)| s.progress_at.is_some());
         for stream in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.send_due_progress(stream);
         }
+
         Ok(())
     }
 
@@ -380,6 +392,7 @@ impl WatchHub {
                 self.unsync(key, next);
                 continue;
             }
+
             let fragment = w.fragment.then_some(stream.fragment_bytes);
             if w.next_revision <= first {
                 let fragments = match shared.entry(fragment) {
@@ -398,6 +411,7 @@ impl WatchHub {
                 self.send(key, &fragments, None);
             }
         }
+
         Ok(())
     }
 
@@ -406,6 +420,7 @@ impl WatchHub {
         let Some(w) = self.watchers.get_mut(&key) else {
             return;
         };
+
         w.is_idle = false;
         w.events += fragments.iter().map(|f| f.events as u64).sum::<u64>();
         let stream = w.stream;
@@ -422,6 +437,7 @@ impl WatchHub {
                 body: fragment.bytes.clone(),
                 events: fragment.events,
             };
+
             let events = BufferedEvents {
                 watcher: key,
                 first: fragment.first,
@@ -467,6 +483,7 @@ impl WatchHub {
             }
             w.is_idle = true;
         }
+
         for (stream, id) in response {
             self.push_control_response(
                 stream,

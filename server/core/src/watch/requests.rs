@@ -90,6 +90,7 @@ impl WatchHub {
         if r.start_revision < 0 {
             return self.push_control_response(stream, &response(NO_WATCHER, Some(COMPACTED)));
         }
+
         let owner = match owner {
             Ok(owner) => owner,
             Err(error) => {
@@ -97,6 +98,7 @@ impl WatchHub {
                 return self.push_control_response(stream, &response(NO_WATCHER, Some(reason)));
             }
         };
+
         let selector = watch_selector(&r);
         if selector.range_end.as_ref() > [0].as_slice() && selector.key >= selector.range_end {
             return self.push_control_response(stream, &response(NO_WATCHER, Some(EMPTY_RANGE)));
@@ -104,12 +106,14 @@ impl WatchHub {
         let Some(id) = self.choose_id(stream, r.watch_id) else {
             return self.push_control_response(stream, &response(NO_WATCHER, Some(DUPLICATE_ID)));
         };
+
         self.push_control_response(stream, &response(id, None));
         let next = if r.start_revision == 0 {
             current + 1
         } else {
             r.start_revision
         };
+
         self.add(
             Watcher {
                 stream,
@@ -178,10 +182,12 @@ impl WatchHub {
         let Some(s) = self.stream_mut(stream) else {
             return;
         };
+
         let early = mutants::on(Mutant::EventAfterProgress);
         if s.progress_at.is_none_or(|at| at > revision && !early) {
             return;
         }
+
         s.progress_at = None;
         let keys: Vec<_> = s.watchers.values().copied().collect();
         if !keys.is_empty() && (early || keys.into_iter().all(|k| self.is_caught_up(k))) {

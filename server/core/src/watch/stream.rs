@@ -149,6 +149,7 @@ impl StreamBuffer {
             });
             known.bytes += frame.len() as u64;
         }
+
         unread
     }
 

@@ -47,6 +47,7 @@ impl World {
         let mut write = self.store.begin();
         self.store.put(&mut write, key.as_bytes(), value, 0);
         self.store.commit(&write);
+
         EventBatch {
             first,
             last: self.store.current(),
@@ -135,6 +136,7 @@ fn a_client_that_does_not_read_loses_nothing() {
         let batch = w.put("a", &value);
         w.publish(&batch);
     }
+
     let mut seen = Vec::new();
     while seen.len() < 200 {
         let more = w.revisions();
@@ -142,6 +144,7 @@ fn a_client_that_does_not_read_loses_nothing() {
         seen.extend(more);
         w.catch_up();
     }
+
     assert_eq!(seen, (2..202).collect::<Vec<_>>());
 }
 
@@ -152,6 +155,7 @@ fn progress_waits_for_unpublished_revisions() {
     let batch = w.put("b", b"1");
     w.ask(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
     assert_eq!(w.told().len(), 1, "only the creation");
+
     w.publish(&batch);
     let told = w.told();
     assert_eq!(told.len(), 1);
@@ -170,9 +174,11 @@ fn a_long_revision_is_split_only_where_that_is_allowed() {
         body
     };
     assert_eq!(body().split(None).len(), 1);
+
     let pieces = body().split(Some(250));
     let flags: Vec<_> = pieces.iter().map(|p| (p.main, p.fragment)).collect();
     assert_eq!(flags, [(2, true), (2, false), (3, false)]);
+
     let joined: Vec<u8> = pieces.iter().flat_map(|p| p.bytes.to_vec()).collect();
     assert_eq!(joined, body().split(None)[0].bytes);
 }
@@ -187,6 +193,7 @@ fn the_client_that_does_not_read_stands_first_and_can_be_canceled() {
     w.hub.set_now_ms(70);
     w.watch("a", 0);
     w.stream = reader;
+
     // More than a stream buffers, so that the sleeper becomes unsynced.
     let value = vec![7; 64 << 10];
     for _ in 0..40 {
@@ -195,15 +202,18 @@ fn the_client_that_does_not_read_stands_first_and_can_be_canceled() {
         assert_eq!(w.revisions().len(), 1);
         w.catch_up();
     }
+
     w.hub.tick_lag();
     assert!(!w.hub.status(1).watchers[0].is_late, "all of it is new");
     w.hub.tick_lag();
     let status = w.hub.status(1);
     let late: Vec<_> = status.streams.iter().map(|s| (s.id, s.late)).collect();
     assert_eq!(late, [(reader, 0), (sleeper, 1)]);
+
     let [slow] = &status.watchers[..] else {
         panic!("one was asked for")
     };
+
     assert_eq!((slow.stream, slow.created_ms), (sleeper, 70));
     assert_eq!((slow.lag.revisions, slow.is_late), (40, true));
     assert!((1 << 20..2 << 20).contains(&slow.lag.bytes), "{slow:?}");
@@ -213,6 +223,7 @@ fn the_client_that_does_not_read_stands_first_and_can_be_canceled() {
     assert_eq!(last.as_ref(), Some(slow));
     assert_eq!(w.hub.cancel_watcher(slow.key, "enough", current), None);
     assert_eq!((w.hub.watchers(), w.hub.unsynced()), (1, 0));
+
     w.stream = sleeper;
     let told = w.told();
     let end = told.last().expect("a response");

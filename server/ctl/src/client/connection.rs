@@ -130,6 +130,7 @@ impl Connection {
                 .keep_alive_interval(interval.max(PING_INTERVAL_MIN))
                 .keep_alive_timeout(timeout);
         }
+
         let opened = builder.handshake(TokioIo::new(stream)).await;
         let (sender, connection) =
             opened.map_err(|e| format!("{authority}: {}", cause(&e, offered)))?;
@@ -141,6 +142,7 @@ impl Connection {
             };
             end.send_replace(Some(reason));
         });
+
         let mut connection = Self {
             authority: Authority::try_from(authority).map_err(|e| format!("{authority}: {e}"))?,
             sender,
@@ -242,12 +244,14 @@ impl Endpoint {
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
         tokio::spawn(connection);
+
         let request = Request::get(path).header("host", authority);
         let request = request.body(Empty::<Bytes>::new()).map_err(text)?;
         let response = sender.send_request(request).await.map_err(text)?;
         if !response.status().is_success() {
             return Err(format!("{authority}{path}: {}", response.status()));
         }
+
         let body = response.into_body().collect().await.map_err(text)?;
         Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
     }
@@ -305,6 +309,7 @@ impl Endpoint {
         let name = ServerName::try_from(host).map_err(text)?;
         let mut config = client_config(self).await?;
         config.alpn_protocols = vec![protocol.to_vec()];
+
         let connector = TlsConnector::from(Arc::new(config));
         let stream = connector.connect(name, stream).await;
         stream.map_err(|e| {

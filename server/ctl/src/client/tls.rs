@@ -40,6 +40,7 @@ pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, S
             );
         }
     };
+
     match (&endpoint.cert, &endpoint.key) {
         (Some(cert), Some(key)) => {
             let (chain, key) = pair_soon(cert, key).await?;
@@ -112,6 +113,7 @@ mod tests {
         let new = certified();
         std::fs::write(&cert, &old.0).expect("written");
         std::fs::write(&key, &new.1).expect("written");
+
         let mixture = pair(&cert, &key).expect("both are sound");
         assert!(!belong_together(&mixture));
 
@@ -121,6 +123,7 @@ mod tests {
             key: Some(key.clone()),
             ..Default::default()
         };
+
         let renewed = async {
             tokio::time::sleep(PAIR_PAUSE * 2).await;
             std::fs::write(&cert, &new.0).expect("written");

@@ -37,6 +37,7 @@ pub(crate) fn describe_io_error(error: &io::Error, ca: Option<&Path>, offered: O
         io::ErrorKind::ConnectionReset,
         io::ErrorKind::UnexpectedEof,
     ];
+
     match inner.and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(error) => of(error, ca),
         None => match alert(&shown) {
@@ -108,6 +109,7 @@ mod tests {
                 Some(Path::new("/x/ca.pem")),
             )
         };
+
         let alert = |alert| {
             let text = Error::AlertReceived(alert).to_string();
             describe_io_error(&io::Error::other(text), None, Offered::Certificate)

@@ -96,6 +96,7 @@ impl Load {
             (1_000_000, 500),
             (3_000_000, 1000),
         ])?;
+
         let prefix = self
             .free_prefix(session, "/etcdctl-check-datascale/")
             .await?;
@@ -104,6 +105,7 @@ impl Load {
             "Start data scale check for work load [{count} key-value pairs, 1024 bytes per key-value, {clients} \
              concurrent clients].\n"
         ))?;
+
         let begin = Instant::now();
         let started = AtomicU64::new(0);
         let writes = write(session, clients, |client, number| {
@@ -116,6 +118,7 @@ impl Load {
         if !writes.errors.is_empty() {
             return Err(too_many_errors(&writes));
         }
+
         let used = used / f64::from(1 << 20);
         print(format!(
             "PASS: Approximate system memory used : {used:.2} MB.\n"
@@ -157,6 +160,7 @@ impl Load {
             ..Default::default()
         };
         let deleted = client.wait(client.kv().delete_range(request)).await?;
+
         if self.auto_compact {
             let request = CompactionRequest {
                 revision: deleted.header.map_or(0, |header| header.revision),
@@ -164,6 +168,7 @@ impl Load {
             };
             client.wait(client.kv().compact(request)).await?;
         }
+
         if self.auto_defrag {
             defragment(session, false).await
         } else {
@@ -193,6 +198,7 @@ async fn write(
     for _ in 0..clients {
         connected.push(session.connect().await?);
     }
+
     let runs = connected
         .iter()
         .zip(0..)
@@ -202,6 +208,7 @@ async fn write(
         all.times.extend(writes.times);
         all.errors.extend(writes.errors);
     }
+
     Ok(all)
 }
 
@@ -222,6 +229,7 @@ async fn run(
             Err(failure) => writes.errors.push(failure.text),
         }
     }
+
     writes
 }
 
@@ -234,6 +242,7 @@ fn judge(writes: &Writes, took: f64, rate: f64) -> Result<(), Failure> {
     let deviation = (squares.sum::<f64>() / count).sqrt();
     let slowest = seconds.iter().copied().fold(0.0, f64::max);
     let reached = seconds.len() as f64 / took;
+
     let lines = [
         (
             reached > rate * 0.9,
@@ -248,12 +257,14 @@ fn judge(writes: &Writes, took: f64, rate: f64) -> Result<(), Failure> {
     if !writes.errors.is_empty() {
         return Err(too_many_errors(writes));
     }
+
     for (passed, line) in &lines {
         print(format!(
             "{}: {line}\n",
             if *passed { "PASS" } else { "FAIL" }
         ))?;
     }
+
     if lines.iter().all(|(passed, _)| *passed) {
         print("PASS\n")
     } else {

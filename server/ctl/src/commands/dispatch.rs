@@ -150,6 +150,7 @@ fn execute(words: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
         Err(error) => return explain(&error),
     };
     check_variables(&command, &matches)?;
+
     match ctl.verb {
         Verb::Version => return print(VERSION),
         Verb::Completion { shell } => {
@@ -159,6 +160,7 @@ fn execute(words: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
         }
         _ => {}
     }
+
     let session = Session::new(ctl.flags, find)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -224,6 +226,7 @@ fn explain(error: &clap::Error) -> Result<(), Failure> {
             ));
         }
     };
+
     // The rest of the parser's text: similar names, usage.
     let text = error.to_string();
     let rest = text.split_once('\n').map_or("", |(_, rest)| rest);

@@ -106,6 +106,7 @@ async fn ask_each<T>(
             }
         }
     }
+
     (answers, last)
 }
 
@@ -126,12 +127,14 @@ async fn health(session: &Session, endpoints: &[Endpoint]) -> Result<(), Failure
             Ok(client) => check(&client).await.err(),
             Err(failure) => Some(failure),
         };
+
         all.push(Health {
             endpoint: endpoint.address.clone(),
             took: format!("{:?}", begin.elapsed()),
             error: error.map(|failure| failure.text),
         });
     }
+
     let is_healthy = all.iter().all(|health| health.error.is_none());
     show_health(session.printer, &all)?;
     if is_healthy {
@@ -148,12 +151,14 @@ async fn check(client: &Client) -> Result<(), Failure> {
         ..Default::default()
     };
     let read = client.kv().range(request).await;
+
     // The key may not be readable, but a quorum has confirmed that.
     if let Err(status) = read
         && status.code() != Code::PermissionDenied
     {
         return Err(client.failure(&status).await);
     }
+
     let alarms = client
         .call(client.maintenance().alarm(AlarmRequest::default()))
         .await;
@@ -344,6 +349,7 @@ fn show_hashes(printer: Printer, all: &[(String, HashKvResponse)]) -> Result<(),
             hash.hash_revision.to_string(),
         ]
     };
+
     show_each(
         printer,
         all,

@@ -87,6 +87,7 @@ impl Get {
                 "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
             ));
         }
+
         let serializable = is_serializable(&self.consistency)?;
         let (key, range_end) = range(&self.args, self.prefix, self.from_key)?;
         let order = match self.order.to_uppercase().as_str() {
@@ -100,6 +101,7 @@ impl Get {
                 ));
             }
         };
+
         let target = match self.sort_by.to_uppercase().as_str() {
             "" | "KEY" => SortTarget::Key,
             "CREATE" => SortTarget::Create,
@@ -113,6 +115,7 @@ impl Get {
                 ));
             }
         };
+
         for (name, min, max) in [
             ("CreateRev", self.min_create_rev, self.max_create_rev),
             ("ModRev", self.min_mod_rev, self.max_mod_rev),
@@ -122,11 +125,13 @@ impl Get {
                 return Err(Failure::new(BAD_FEATURE, text));
             }
         }
+
         // Keys are sorted anyway.
         let order = match (order, target) {
             (SortOrder::Ascend, SortTarget::Key) => SortOrder::None,
             (order, _) => order,
         };
+
         Ok(RangeRequest {
             key,
             range_end,
@@ -157,15 +162,18 @@ impl Get {
         if !self.print_value_only {
             return show_range(printer, &answer);
         }
+
         if printer.format != Format::Simple {
             return Err(Failure::bad_args(
                 "print-value-only is only for `--write-out=simple`",
             ));
         }
+
         let mut values = Vec::new();
         for kv in &answer.kvs {
             printer.line(&kv.value, &mut values);
         }
+
         print(values)
     }
 }
@@ -192,11 +200,13 @@ fn range(args: &[OsString], prefix: bool, from_key: bool) -> Result<(Bytes, Byte
             "`--prefix` and `--from-key` cannot be set at the same time, choose one",
         ));
     }
+
     let bytes = |at: usize| {
         args.get(at)
             .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
     };
     let key = bytes(0).unwrap_or_default();
+
     match bytes(1) {
         Some(_) if prefix || from_key => Err(Failure::bad_args(
             "too many arguments, only accept one argument when `--prefix` or `--from-key` is set",
@@ -243,6 +253,7 @@ impl Put {
     /// Returns an error if options do not fit together, or there is no value.
     pub(crate) fn request(self) -> Result<PutRequest, Failure> {
         const MISSING: &str = "put command needs 1 argument and input from stdin or 2 arguments";
+
         let mut args = self.args.into_iter().map(OsString::into_vec);
         let key = args.next().ok_or_else(|| Failure::bad_args(MISSING))?;
         let value = match (args.next(), self.ignore_value) {
@@ -262,6 +273,7 @@ impl Put {
                 }
             }
         };
+
         let lease = parse_lease(&self.lease)
             .map_err(|e| Failure::bad_args(format!("bad lease ID ({e}), expecting ID in Hex")))?;
         Ok(PutRequest {
@@ -339,6 +351,7 @@ impl Del {
                 "del command needs one argument as key and an optional argument as range_end",
             ));
         }
+
         let (key, range_end) = range(&self.args, self.prefix, self.from_key)?;
         if self.args.len() == 2 && !self.range {
             eprintln!(
@@ -349,6 +362,7 @@ impl Del {
             );
             std::thread::sleep(Duration::from_secs(2));
         }
+
         Ok(DeleteRangeRequest {
             key,
             range_end,
@@ -384,6 +398,7 @@ impl Compaction {
         let [revision] = self.args.as_slice() else {
             return Err(Failure::bad_args("compaction command needs 1 argument"));
         };
+
         let parsed = revision.parse::<i64>();
         let revision =
             parsed.map_err(|e| Failure::error(go_number_error("ParseInt", revision, &e)))?;

@@ -76,6 +76,7 @@ async fn grant(session: &Session, args: &[String]) -> Result<(), Failure> {
     let [ttl] = args else {
         return Err(Failure::bad_args("lease grant command needs TTL argument"));
     };
+
     let bad = |e| {
         Failure::bad_args(format!(
             "bad TTL ({})",
@@ -88,6 +89,7 @@ async fn grant(session: &Session, args: &[String]) -> Result<(), Failure> {
     let granted = client.call(client.lease().lease_grant(request)).await;
     let granted = granted.map_err(|e| prefixed("failed to grant lease", e))?;
     let id = granted.id;
+
     let ttl = granted.ttl;
     let text = format!("lease {id:016x} granted with TTL({ttl}s)\n");
     let header = granted.header.as_ref();
@@ -150,6 +152,7 @@ fn simple_time_to_live(left: &LeaseTimeToLiveResponse, keys: bool) -> Vec<u8> {
     if left.granted_ttl == 0 && left.ttl == -1 {
         return format!("lease {:016x} already expired\n", left.id).into();
     }
+
     let mut out = format!(
         "lease {:016x} granted with TTL({}s), remaining({}s)",
         left.id, left.granted_ttl, left.ttl
@@ -160,6 +163,7 @@ fn simple_time_to_live(left: &LeaseTimeToLiveResponse, keys: bool) -> Vec<u8> {
         out.extend(left.keys.join(&b" "[..]));
         out.extend(b"])");
     }
+
     out.push(b'\n');
     out
 }
@@ -230,6 +234,7 @@ pub(crate) async fn renew(
     let (pace, requests) = tokio::sync::mpsc::channel(1);
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
     let requests = requests.map(move |()| LeaseKeepAliveRequest { id });
+
     // There is room for the first one.
     let _ = pace.try_send(());
     let mut stream = client
@@ -242,10 +247,13 @@ pub(crate) async fn renew(
         if !on_renewed(&renewed)? {
             return Ok(false);
         }
+
         let ttl_s = u64::try_from(renewed.ttl).unwrap_or_default();
         tokio::time::sleep(std::time::Duration::from_millis(ttl_s * 1000 / 3)).await;
+
         // A stream that has ended says so itself.
         let _ = pace.send(()).await;
     }
+
     Ok(true)
 }

@@ -39,6 +39,7 @@ impl Lock {
         })?;
         let client = session.connect().await?;
         let command: Vec<OsString> = args.collect();
+
         // As in etcd's client, a lifetime that makes no sense is the default one.
         let ttl = if self.ttl > 0 { self.ttl } else { ELECTION_TTL };
         with_lease(&client, ttl, async |lease| {
@@ -54,6 +55,7 @@ impl Lock {
                 show_range(session.printer, &key)?;
                 return std::future::pending().await;
             };
+
             let revision = locked.header.map_or(0, |header| header.revision);
             let ended = Command::new(program)
                 .args(args)
@@ -115,8 +117,10 @@ async fn observe(session: &Session, name: bytes::Bytes) -> Result<(), Failure> {
             };
             show_range(session.printer, &answer)?;
         }
+
         Err(Failure::error("elect: observer lost"))
     };
+
     tokio::select! {
         result = observed => result,
         result = interrupted() => result,
@@ -163,6 +167,7 @@ async fn with_lease(
             return Err(Failure::error("session expired"));
         }
     };
+
     let revoked = client
         .call(client.lease().lease_revoke(LeaseRevokeRequest { id }))
         .await;

@@ -45,6 +45,7 @@ impl Alarm {
             let text = format!("alarm {name} command accepts no arguments");
             return Err(Failure::bad_args(text));
         }
+
         let client = session.connect().await?;
         let request = |action: AlarmAction, alarm: &AlarmMember| AlarmRequest {
             action: action.into(),
@@ -56,12 +57,14 @@ impl Alarm {
         if !disarm {
             return show_alarms(session.printer, &raised);
         }
+
         let mut disarmed = AlarmResponse::default();
         for alarm in &raised.alarms {
             let request = request(AlarmAction::Deactivate, alarm);
             let done = client.call(client.maintenance().alarm(request)).await?;
             disarmed.alarms.extend(done.alarms);
         }
+
         show_alarms(session.printer, &disarmed)
     }
 }
@@ -98,6 +101,7 @@ pub(crate) async fn defragment(session: &Session, cluster: bool) -> Result<(), F
         let done = client.call(client.maintenance().defragment(request)).await;
         let took = begin.elapsed();
         let address = &endpoint.address;
+
         match done {
             Ok(_) => print(format!(
                 "Finished defragmenting etcd member[{address}]. took {took:?}\n"
@@ -109,6 +113,7 @@ pub(crate) async fn defragment(session: &Session, cluster: bool) -> Result<(), F
             }
         }
     }
+
     match failures {
         0 => Ok(()),
         _ => Err(Failure::new(ERROR, "")),
@@ -147,6 +152,7 @@ impl Downgrade {
             Some([version]) => version,
             Some(_) => return Err(Failure::bad_args("too many arguments")),
         };
+
         let request = DowngradeRequest {
             action: action.into(),
             version: version.to_owned(),
@@ -180,6 +186,7 @@ impl Snapshot {
                 "snapshot save expects one argument <filename>",
             ));
         };
+
         let given = &session.flags.endpoints;
         if given.len() > 1 {
             let text = format!(
@@ -188,6 +195,7 @@ impl Snapshot {
             );
             return Err(Failure::new(INTERRUPTED, text));
         }
+
         let client = session.connect().await?;
         let saved = snapshot::save(&client, file, has_checksum).await;
         let version = saved.map_err(|failure| failure.with_code(INTERRUPTED))?;

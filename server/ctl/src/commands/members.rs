@@ -153,6 +153,7 @@ async fn add(
             return Err(Failure::bad_args(text));
         }
     };
+
     let request = MemberAddRequest {
         peer_ur_ls: split_urls(peer_urls)?,
         is_learner: learner,
@@ -171,6 +172,7 @@ fn simple_add(added: &MemberAddResponse, name: &str, peer_urls: &str) -> String 
     } else {
         "added to"
     };
+
     let urls = added.members.iter().flat_map(|member| {
         let name = if member.id == new.id {
             name
@@ -183,6 +185,7 @@ fn simple_add(added: &MemberAddResponse, name: &str, peer_urls: &str) -> String 
             .map(move |url| format!("{name}={url}"))
     });
     let cluster = urls.collect::<Vec<_>>().join(",");
+
     let quote = |text: &str| quote(text.as_bytes());
     format!(
         "{}\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n\
@@ -202,6 +205,7 @@ async fn list(session: &Session, consistency: &str) -> Result<(), Failure> {
     let list = client.call(client.cluster().member_list(request)).await?;
     let printer = session.printer;
     let rows = || list.members.iter().map(row).collect::<Vec<_>>();
+
     match printer.format {
         Format::Table => {
             let head = [
@@ -271,6 +275,7 @@ fn hex_json(list: &MemberListResponse) -> String {
             format!("[{}]", urls.collect::<Vec<_>>().join(","))
         }
     };
+
     let members = list.members.iter().map(|member| {
         format!(
             "{{\"ID\":\"{:x}\",\"name\":{},\"peerURLs\":{},\"clientURLs\":{}}}",
@@ -301,6 +306,7 @@ impl MoveLeader {
         let [target] = self.args.as_slice() else {
             return Err(Failure::bad_args("move-leader command needs 1 argument"));
         };
+
         let target_id = parse_member(target).map_err(Failure::bad_args)?;
         let endpoints = session.endpoints()?;
         for endpoint in &endpoints {
@@ -318,6 +324,7 @@ impl MoveLeader {
                 return session.printer.show(&moved, text, |_| None);
             }
         }
+
         let given: Vec<&str> = endpoints.iter().map(|e| e.address.as_str()).collect();
         Err(Failure::bad_args(format!(
             "no leader endpoint given at [{}]",
@@ -335,6 +342,7 @@ pub(crate) async fn endpoints(session: &Session, cluster: bool) -> Result<Vec<En
     let (true, Some(first)) = (cluster, given.first()) else {
         return Ok(given);
     };
+
     // The list is for everybody: no need to ask for a password.
     let client = session.first_reachable(&given).await?;
     let request = MemberListRequest { linearizable: true };
@@ -350,6 +358,7 @@ pub(crate) async fn endpoints(session: &Session, cluster: bool) -> Result<Vec<En
         .members
         .into_iter()
         .flat_map(|member| member.client_ur_ls);
+
     let endpoint = |address| Endpoint {
         address,
         data_dir: None,

@@ -83,6 +83,7 @@ impl MakeMirror {
                 "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
             ));
         }
+
         let endpoint = Endpoint {
             address: address.clone(),
             trusted_ca: self.dest_cacert.clone(),
@@ -91,6 +92,7 @@ impl MakeMirror {
             dial_timeout: session.flags.dial_timeout,
             ..Default::default()
         };
+
         let user = self.dest_user.as_deref();
         let password = self.dest_password.as_deref();
         let user = credentials(user, password, "Destination Password: ")?;
@@ -154,10 +156,12 @@ impl Mirror {
             if revision == 0 {
                 revision = page.header.map_or(0, |header| header.revision);
             }
+
             for kvs in page.kvs.chunks(self.options.max_txn_ops.max(1)) {
                 self.write(kvs.iter().map(|kv| self.put(kv)).collect())
                     .await?;
             }
+
             match page.kvs.last() {
                 // The next possible key.
                 Some(last) if page.more => key = [&last.key[..], b"\0"].concat().into(),
@@ -178,6 +182,7 @@ impl Mirror {
         let request = WatchRequest {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
+
         // The request stream stays open as long as the watch.
         let requests =
             tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
@@ -194,6 +199,7 @@ impl Mirror {
             if answer.canceled {
                 return Err(Failure::error(answer.cancel_reason));
             }
+
             // The changes of one revision stay together, as a transaction can change a key only once.
             let same_revision = |a: &Event, b: &Event| revision(a) == revision(b);
             for events in answer.events.chunk_by(same_revision) {
@@ -203,6 +209,7 @@ impl Mirror {
                 }
             }
         }
+
         Err(Failure::error("the watch of the source has ended"))
     }
 
@@ -233,6 +240,7 @@ impl Mirror {
             self.reported = Instant::now();
             print(format!("{}\n", self.copied))?;
         }
+
         Ok(())
     }
 }

@@ -99,6 +99,7 @@ impl Range {
             [key] => (key, None),
             [] => return bad("a key is missing"),
         };
+
         let is_open = self.prefix || self.from_key;
         let end = match end {
             _ if self.prefix && self.from_key => {
@@ -115,6 +116,7 @@ impl Range {
             None if self.from_key => OPEN_END.into(),
             None => Bytes::new(),
         };
+
         let key = if key.is_empty() {
             OPEN_END.into()
         } else {
@@ -154,6 +156,7 @@ impl Role {
                     .call(client.auth().role_list(AuthRoleListRequest {}))
                     .await?;
                 let lines = || list.roles.iter().map(|role| format!("{role}\n"));
+
                 session.printer.show(
                     &list,
                     || lines().collect::<String>(),
@@ -177,6 +180,7 @@ async fn grant(session: &Session, args: &[String], range: &Range) -> Result<(), 
     if keys.is_empty() {
         return Err(missing_for_grant());
     }
+
     let kind = Type::from_str_name(&permission.to_uppercase());
     let invalid = || Failure::bad_args(format!("invalid permission type: {permission}"));
     let kind = kind.ok_or_else(invalid)?;
@@ -189,6 +193,7 @@ async fn grant(session: &Session, args: &[String], range: &Range) -> Result<(), 
             range_end,
         }),
     };
+
     change!(
         session,
         role_grant_permission,
@@ -204,17 +209,20 @@ async fn revoke(session: &Session, args: &[String], range: &Range) -> Result<(),
     let [shown, ..] = keys else {
         return Err(missing_for_revoke());
     };
+
     let (key, range_end) = range.of(keys)?;
     let what = match &*range_end {
         b"" => format!("key {shown}"),
         OPEN_END => format!("range [{shown}, <open ended>"),
         end => format!("range [{shown}, {})", String::from_utf8_lossy(end)),
     };
+
     let request = AuthRoleRevokePermissionRequest {
         role: role.clone(),
         key,
         range_end,
     };
+
     change!(
         session,
         role_revoke_permission,
@@ -258,6 +266,7 @@ fn simple_role(name: &str, role: &AuthRoleGetResponse) -> Vec<u8> {
         if name == ROOT && role.perm.is_empty() {
             out.extend(b"\t[, <open ended>\n");
         }
+
         let permissions = role.perm.iter();
         for permission in permissions.filter(|p| [kind, Type::Readwrite].contains(&p.perm_type())) {
             out.push(b'\t');
@@ -265,6 +274,7 @@ fn simple_role(name: &str, role: &AuthRoleGetResponse) -> Vec<u8> {
             out.push(b'\n');
         }
     }
+
     out
 }
 
@@ -279,6 +289,7 @@ fn interval(permission: &Permission) -> Vec<u8> {
     if !key.is_empty() && prefix_end(key) == *end {
         text.extend([b" (prefix ", &key[..], b")"].concat());
     }
+
     text
 }
 

@@ -54,6 +54,7 @@ pub(crate) async fn save(
         // Remove the incomplete file, which may not exist.
         let _ = fs::remove_file(&part);
     }
+
     saved
 }
 
@@ -70,6 +71,7 @@ async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
         .mode(0o600)
         .open(part)
         .map_err(|e| failed("create", part, &e))?;
+
     let request = SnapshotRequest {};
     let mut pieces = client.wait(client.maintenance().snapshot(request)).await?;
     let mut version = String::new();
@@ -80,6 +82,7 @@ async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
         remaining = Some(piece.remaining_bytes);
         version = piece.version;
     }
+
     if remaining != Some(0) {
         return Err(Failure::error("the snapshot ended early"));
     }

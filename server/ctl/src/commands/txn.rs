@@ -37,6 +37,7 @@ impl Txn {
         if !self.args.is_empty() {
             return Err(Failure::bad_args("txn command does not accept argument"));
         }
+
         let request = TxnRequest {
             compare: self.read("compares:", parse_comparison)?,
             success: self.read("success requests (get, put, del):", parse_request)?,
@@ -44,6 +45,7 @@ impl Txn {
         };
         let client = session.connect().await?;
         client.check_size(&request)?;
+
         let answer = client.call(client.kv().txn(request)).await?;
         let printer = session.printer;
         printer.show(
@@ -62,6 +64,7 @@ impl Txn {
         if self.interactive {
             print(format!("{title}\n"))?;
         }
+
         let mut all = Vec::new();
         loop {
             let mut line = String::new();
@@ -70,6 +73,7 @@ impl Txn {
             if !line.ends_with('\n') {
                 return Err(Failure::new(INVALID_INPUT, "EOF"));
             }
+
             match line.trim() {
                 "" => return Ok(all),
                 line => all.push(parse(line)?),
@@ -92,6 +96,7 @@ fn parse_comparison(line: &str) -> Result<Compare, Failure> {
         "<" => CompareResult::Less,
         _ => return Err(malformed()),
     };
+
     let number = |radix| {
         let number = std::str::from_utf8(&value).ok();
         let number = number.and_then(|number| i64::from_str_radix(number, radix).ok());
@@ -115,6 +120,7 @@ fn parse_comparison(line: &str) -> Result<Compare, Failure> {
             return Err(Failure::new(INVALID_INPUT, text));
         }
     };
+
     Ok(Compare {
         result: result.into(),
         target: target.into(),
@@ -140,6 +146,7 @@ fn parse_request(line: &str) -> Result<RequestOp, Failure> {
         let text = format!("invalid txn compare request: {line}");
         return Err(Failure::new(INVALID_INPUT, text));
     }
+
     let words = words.into_iter().map(OsString::from_vec);
     let parsed: Line = crate::flags::parse(words).map_err(|e| invalid(e.to_string()))?;
     let request = match parsed {
@@ -168,6 +175,7 @@ fn simple(printer: Printer, answer: &TxnResponse) -> Vec<u8> {
             Some(Response::ResponseTxn(_)) | None => Vec::new(),
         });
     }
+
     out
 }
 
@@ -197,6 +205,7 @@ mod tests {
             compare.target_union,
             Some(TargetUnion::Value("\x01".into()))
         );
+
         let lease = parse_comparison(r#"lease("a") = "1f""#).expect("well formed");
         assert_eq!(lease.target_union, Some(TargetUnion::Lease(31)));
         for line in [
@@ -209,6 +218,7 @@ mod tests {
             let error = parse_comparison(line).expect_err(line);
             assert_eq!(error.code, INVALID_INPUT, "{line}");
         }
+
         let put = parse_request(r#"put a "x y" --prev-kv"#).expect("well formed");
         assert!(
             matches!(put.request, Some(Request::RequestPut(put)) if put.prev_kv && put.value == "x y")

@@ -126,6 +126,7 @@ impl User {
                     user: user.clone(),
                     role: role.clone(),
                 };
+
                 change!(
                     session,
                     user_grant_role,
@@ -140,6 +141,7 @@ impl User {
                     name: name.clone(),
                     role: role.clone(),
                 };
+
                 change!(
                     session,
                     user_revoke_role,
@@ -167,6 +169,7 @@ impl Add {
                 (name, password)
             }
         };
+
         let request = AuthUserAddRequest {
             name: name.clone(),
             password,
@@ -190,10 +193,12 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
             .unwrap_or_default()
             .to_owned());
     }
+
     let password = ask_password(&format!("Password of {name}: "))?;
     if password.is_empty() {
         return Err(Failure::bad_args("empty password"));
     }
+
     if ask_password(&format!("Type password of {name} again for confirmation: "))? == password {
         Ok(password)
     } else {
@@ -210,6 +215,7 @@ async fn get(session: &Session, name: String, detail: bool) -> Result<(), Failur
         let text = || format!("User: {name}\nRoles:{}\n", roles().collect::<String>());
         return session.printer.show(&user, text, |_| None);
     }
+
     print(format!("User: {name}\n"))?;
     for name in user.roles {
         print("\n")?;
@@ -217,6 +223,7 @@ async fn get(session: &Session, name: String, detail: bool) -> Result<(), Failur
         let role = client.call(client.auth().role_get(request)).await?;
         show_role(session.printer, &name, &role)?;
     }
+
     Ok(())
 }
 
@@ -287,6 +294,7 @@ async fn enable(client: &Client) -> Result<(), Failure> {
     if refused.code() != Code::FailedPrecondition || !lacks_role {
         return Err(client.failure(&refused).await);
     }
+
     client
         .call(client.auth().role_add(AuthRoleAddRequest { name: root() }))
         .await?;

@@ -86,6 +86,7 @@ impl Watch {
             (Some(key), end) => [key].into_iter().chain(end).collect(),
             (None, None) => self.args,
         };
+
         let mut args = args.into_iter().map(|arg| Bytes::from(arg.into_vec()));
         let (key, end) = match (args.next(), args.next(), args.next()) {
             (Some(_), Some(_), None) if self.prefix => {
@@ -102,6 +103,7 @@ impl Watch {
             (Some(key), end, None) => (key, end.unwrap_or_default()),
             _ => return Err(Failure::bad_args("bad number of arguments")),
         };
+
         Ok(Watcher {
             request: WatchCreateRequest {
                 key,
@@ -136,6 +138,7 @@ async fn interactive(
             }
         }
     });
+
     let mut watchers = JoinSet::new();
     loop {
         let line = tokio::select! {
@@ -185,11 +188,13 @@ impl Watcher {
             let Err(status) = self.stream(session, &client, &mut progress).await? else {
                 return Ok(());
             };
+
             let broken = std::error::Error::source(&status).is_some();
             if !broken && status.code() != Code::Unavailable {
                 eprintln!("watch was canceled ({})", describe_status(&status));
                 return Ok(());
             }
+
             let reason = client.failure(&status).await.text;
             eprintln!("Warning: {reason}; the watch continues as soon as a member answers");
             client = loop {
@@ -215,6 +220,7 @@ impl Watcher {
             let _ = requests.send(WatchRequest { request_union });
         };
         send(RequestUnion::CreateRequest(self.request.clone()));
+
         let mut request = Request::new(UnboundedReceiverStream::new(stream));
         let leader = tonic::metadata::MetadataValue::from_static("true");
         request.metadata_mut().insert("hasleader", leader);
@@ -222,6 +228,7 @@ impl Watcher {
             Ok(responses) => responses.into_inner(),
             Err(status) => return Ok(Err(status)),
         };
+
         loop {
             let response = tokio::select! {
                 response = responses.message() => response,
@@ -266,6 +273,7 @@ impl Watcher {
         } else if response.events.is_empty() {
             print(format!("progress notify: {revision}\n"))?;
         }
+
         let printer = session.printer;
         let simple = || {
             let mut out = Vec::new();
@@ -283,6 +291,7 @@ impl Watcher {
         for event in &response.events {
             self.execute(event, revision).await?;
         }
+
         Ok(())
     }
 
@@ -291,6 +300,7 @@ impl Watcher {
         let [program, args @ ..] = self.exec.as_slice() else {
             return Ok(());
         };
+
         let kv = event.kv.clone().unwrap_or_default();
         let ended = Command::new(program)
             .args(args)
@@ -308,6 +318,7 @@ impl Watcher {
             Ok(status) => status.to_string(),
             Err(error) => error.to_string(),
         };
+
         let words = self.exec.iter().map(|word| quote(word.as_bytes()));
         let words = words.collect::<Vec<_>>().join(" ");
         Err(Failure::error(format!(

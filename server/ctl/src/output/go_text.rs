@@ -27,6 +27,7 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
             quoted.push_str(&format!("\\x{byte:02x}"));
         }
     }
+
     quoted.push('"');
     quoted
 }
@@ -107,6 +108,7 @@ pub(crate) fn split_words(line: &str) -> Result<Vec<Vec<u8>>, String> {
         };
         rest = after.trim_start();
     }
+
     Ok(words)
 }
 
@@ -132,11 +134,13 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
             "h" => 3600.0,
             _ => return Err(invalid()),
         };
+
         let number: f64 = number.parse().map_err(|_| invalid())?;
         let part = Duration::try_from_secs_f64(number * unit_s).map_err(|_| invalid())?;
         total = total.checked_add(part).ok_or_else(invalid)?;
         rest = tail;
     }
+
     if text.is_empty() {
         Err(invalid())
     } else {
@@ -156,6 +160,7 @@ pub(crate) fn format_bytes(bytes: i64) -> String {
         value /= 1000.0;
         unit = next;
     }
+
     let value = (value * 10.0 + 0.5).floor() / 10.0;
     if value < 10.0 && unit != "B" {
         format!("{value:.1} {unit}")

@@ -70,6 +70,7 @@ pub(crate) fn format_string(text: &str) -> String {
     ] {
         quoted = quoted.replace(character, escaped);
     }
+
     quoted
 }
 
@@ -94,6 +95,7 @@ fn object(message: &DynamicMessage) -> String {
     } else {
         fields = set_fields(message);
     }
+
     format!("{{{}}}", fields.join(","))
 }
 
@@ -159,6 +161,7 @@ mod tests {
             value: "<1>".into(),
             ..Default::default()
         };
+
         let put = pb::PutResponse {
             header,
             prev_kv: Some(kv),
@@ -174,6 +177,7 @@ mod tests {
             format_message(&txn),
             r#"{"succeeded":true,"responses":[{"Response":{"response_put":{"header":{"revision":7},"prev_kv":{"key":"YQ==","value":"PDE+"}}}}]}"#
         );
+
         let left = pb::LeaseTimeToLiveResponse {
             header,
             id: 5,

@@ -13,6 +13,7 @@ pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
             cells.max().unwrap_or(0).max(width(&head[column]))
         })
         .collect();
+
     let line = |cells: Vec<String>, separator: &str| {
         format!("{separator}{}{separator}\n", cells.join(separator))
     };
@@ -22,6 +23,7 @@ pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
         .zip(&widths)
         .map(|(cell, w)| format!(" {cell:^w$} "));
     let mut table = border.clone() + &line(centered.collect(), "|") + &border;
+
     for row in rows {
         let cells = row
             .iter()
@@ -29,5 +31,6 @@ pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
             .map(|(cell, w)| format!(" {cell:>w$} "));
         table += &line(cells.collect(), "|");
     }
+
     table + &border
 }

@@ -39,6 +39,7 @@ impl Changes {
         let request = WatchRequest {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
+
         // The request stream stays open as long as the watch.
         let requests =
             tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
@@ -58,6 +59,7 @@ impl Changes {
                 "the source has ended the watch".to_owned(),
             ));
         };
+
         for response in responses {
             self.add(response.map_err(|status| Interruption::of(&status))?)?;
         }
@@ -77,10 +79,12 @@ impl Changes {
                 Failure::error(response.cancel_reason).into()
             });
         }
+
         self.events.extend(response.events);
         if !response.fragment {
             self.complete = self.events.len();
         }
+
         Ok(())
     }
 }

@@ -53,6 +53,7 @@ impl OtherCluster {
                 "give the other cluster: --from URL to get its changes, or --to URL to send ours",
             ));
         }
+
         let endpoint = |address: &String| Endpoint {
             address: address.clone(),
             trusted_ca: self.other_cacert.clone(),
@@ -65,6 +66,7 @@ impl OtherCluster {
             )),
             ..Endpoint::default()
         };
+
         let user = self.other_user.as_deref();
         let password = self.other_password.as_deref();
         Ok(Clusters {
@@ -127,6 +129,7 @@ impl Clusters<'_> {
             data_dir: None,
             ..options.clone()
         });
+
         // What members advertise may be another machine here. A given address is right: the last one counts.
         let endpoints: Vec<_> = listed.chain(given).collect();
         let mut members = BTreeMap::new();
@@ -137,6 +140,7 @@ impl Clusters<'_> {
                 Err(failure) => failures.push(failure.text),
             }
         }
+
         let connected = voters.iter().map(|member| {
             let name = format!("{:x} ({})", member.id, member.client_ur_ls.join(", "));
             match members.remove(&member.id) {

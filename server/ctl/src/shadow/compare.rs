@@ -39,8 +39,10 @@ pub(super) async fn contents(
             Err(status) if status.code() == Code::OutOfRange => {}
             done => drop(done.map_err(|status| Interruption::of(&status))?),
         }
+
         ours = hash(target, revision).await?;
     }
+
     let hashes = theirs.zip(ours);
     // Hashes depend on the compactions before, and there is none of the compact revision itself.
     let hashes = hashes.filter(|(theirs, ours)| theirs.compact_revision == ours.compact_revision);
@@ -50,6 +52,7 @@ pub(super) async fn contents(
     {
         return Ok(());
     }
+
     match first_difference(source, target, revision).await? {
         None if hashes.is_none() => Ok(()),
         difference => {
@@ -103,6 +106,7 @@ async fn first_difference(
         if let Some((theirs, ours)) = pairs.find(|(theirs, ours)| theirs != ours) {
             return Ok(Some(describe(theirs, ours)));
         }
+
         match theirs.kvs.last() {
             Some(last) if theirs.more => key = [&last.key[..], b"\0"].concat().into(),
             _ => return Ok(None),

@@ -45,6 +45,7 @@ impl Copy {
             ))
             .into());
         }
+
         compare::contents(&source, &target, revision).await?;
         Ok(Self {
             leases: Leases::of(&target).await?,
@@ -61,6 +62,7 @@ impl Copy {
         self.leases
             .ensure(leases.collect(), &self.source, &self.target)
             .await?;
+
         let revisions = events.chunk_by(|a, b| mod_revision(a) == mod_revision(b));
         let revisions: Vec<_> = revisions.collect();
         let mut left = revisions.as_slice();
@@ -83,6 +85,7 @@ impl Copy {
             };
             left = left.get(applied..).unwrap_or_default();
         }
+
         Ok(())
     }
 
@@ -99,6 +102,7 @@ impl Copy {
         };
         let mut answers: FuturesOrdered<_> = revisions.iter().map(send).collect();
         let mut applied = 0;
+
         for events in revisions {
             match answers.next().await.transpose()? {
                 Some(Ok(response)) => {
@@ -112,6 +116,7 @@ impl Copy {
                 None => break,
             }
         }
+
         Ok(applied)
     }
 
@@ -128,6 +133,7 @@ impl Copy {
             ))
             .into());
         }
+
         self.revision = revision;
         Ok(())
     }

@@ -48,10 +48,12 @@ pub(super) async fn move_clients(
              `user list` and `role list`"
         );
     }
+
     let was_blocked = !alarm(&copy.source, AlarmAction::Get).await?.is_empty();
     eprintln!(
         "The source refuses writes from now on. Should this program be killed, run `alarm disarm` there."
     );
+
     let begin = Instant::now();
     // Before the first write is refused: from then on, no signal may end this program.
     let mut stop = StopSignals::catch()?;
@@ -76,6 +78,7 @@ pub(super) async fn move_clients(
             begin.elapsed().as_secs_f64()
         ))?);
     };
+
     // The terminal may be gone. Writes must go on all the same.
     let _written = writeln!(io::stderr(), "{}", Failure::from(interruption).text);
     let now = resume_writes(clusters, was_blocked).await;
@@ -104,6 +107,7 @@ async fn copy_last_changes(
     };
     let copied = timeout(LAST_CHANGES, copying).await;
     copied.map_err(|_| Failure::error("the last changes could not be copied in time"))??;
+
     let comparisons = members.iter().map(async |(name, member)| {
         let compared = compare_member(copy, member).await.map_err(Failure::from);
         compared.map_err(|e| Failure::error(format!("member {name} of the target: {}", e.text)))
@@ -138,6 +142,7 @@ async fn run(command: &mut Command, stop: &mut StopSignals) -> io::Result<ExitSt
         ended = child.wait() => return ended,
         signal = stop.next() => signal,
     };
+
     // A terminal sends the other signals to both.
     if (signal == SignalKind::terminate() || !io::stdin().is_terminal())
         && let Some(id) = child.id().and_then(|id| Pid::from_raw(id.cast_signed()))
@@ -145,6 +150,7 @@ async fn run(command: &mut Command, stop: &mut StopSignals) -> io::Result<ExitSt
         // It may have ended by now.
         let _sent = kill_process(id, ToSend::TERM);
     }
+
     if let Ok(ended) = timeout(UNDO_TIME, child.wait()).await {
         return ended;
     }
@@ -179,6 +185,7 @@ async fn resume_writes(clusters: &Clusters<'_>, was_blocked: bool) -> &'static s
     if was_blocked {
         return "the source refuses writes as before, by its alarm CORRUPT";
     }
+
     let disarming = async {
         let mut is_answer_lost = false;
         loop {
@@ -194,6 +201,7 @@ async fn resume_writes(clusters: &Clusters<'_>, was_blocked: bool) -> &'static s
             sleep(RETRY_PAUSE).await;
         }
     };
+
     match timeout(RESUME_TIME, disarming).await {
         Ok(true) => "the source takes writes again",
         _ => {

@@ -34,6 +34,7 @@ async fn ended_lease(events: &[Event], target: &Client) -> Result<Option<i64>, I
     let Some(first) = events.first().filter(|_| events.iter().all(is_deletion)) else {
         return Ok(None);
     };
+
     let request = RangeRequest {
         key: key(first),
         ..Default::default()
@@ -42,6 +43,7 @@ async fn ended_lease(events: &[Event], target: &Client) -> Result<Option<i64>, I
     let Some(lease) = before.first().map(|kv| kv.lease).filter(|id| *id != 0) else {
         return Ok(None);
     };
+
     let mut keys = time_to_live(target, lease, true).await?.keys;
     keys.sort_unstable();
     Ok(events.iter().map(key).eq(keys).then_some(lease))
@@ -52,6 +54,7 @@ async fn operations(events: &[Event], target: &Client) -> Result<Vec<Request>, I
     if events.len() <= OPS_MAX {
         return Ok(events.iter().map(change).collect());
     }
+
     // Only ranges can delete so many keys in one transaction.
     let mut operations = Vec::new();
     let mut left = events;
@@ -68,6 +71,7 @@ async fn operations(events: &[Event], target: &Client) -> Result<Vec<Request>, I
         });
         left = rest;
     }
+
     Ok(operations)
 }
 
@@ -97,6 +101,7 @@ async fn range_length(deletions: &[Event], target: &Client) -> Result<usize, Int
             limit = length - 1
         }
     }
+
     Ok(known)
 }
 

@@ -80,6 +80,7 @@ impl Leases {
         for id in each(&ended, revoke).await?.into_iter().flatten() {
             self.0.remove(&id);
         }
+
         Ok(())
     }
 
@@ -144,6 +145,7 @@ pub(super) async fn renew(target: &Client) -> Result<(), Interruption> {
                 due.insert(lease.id, now + third);
             }
         }
+
         sleep(RENEWAL_INTERVAL).await;
     }
 }

@@ -28,6 +28,7 @@ impl Progress {
         let before = std::mem::replace(self, now);
         let seconds = (self.begin - before.begin).as_secs_f64();
         let per_second = |revisions: i64| (revisions as f64 / seconds).round();
+
         Ok(format!(
             "revision {}, {} behind, {} copied/s, {} written/s",
             self.copied,

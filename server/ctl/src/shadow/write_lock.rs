@@ -31,6 +31,7 @@ impl WriteLock {
             if grant(target).await? {
                 return Ok(Self(now + TTL));
             }
+
             let begin = *begin.get_or_insert_with(|| {
                 eprintln!(
                     "Another `kvorum shadow` writes to the target, or one did a moment ago: waiting for its end"
@@ -43,6 +44,7 @@ impl WriteLock {
                 )
                 .into());
             }
+
             sleep(RETRY_PAUSE).await;
         }
     }

@@ -60,16 +60,19 @@ pub(super) fn checked_len(
             ChecksumPolicy::Optional | ChecksumPolicy::Ignored => Ok(bytes),
         };
     }
+
     let content = bytes - DIGEST_BYTES as u64;
     if trailer == ChecksumPolicy::Ignored {
         return Ok(content);
     }
+
     let mut stored = [0; DIGEST_BYTES];
     read_at(source, name, content, &mut stored)?;
     let found = digest_of(source, name, content)?;
     if stored == found {
         return Ok(content);
     }
+
     Err(corrupt(
         name,
         format!(
@@ -92,6 +95,7 @@ fn digest_of(source: &impl ReadAt, name: &str, bytes: u64) -> Result<[u8; 32], S
         digest.feed(part);
         offset += length as u64;
     }
+
     Ok(digest.finish())
 }
 

@@ -103,6 +103,7 @@ impl EtcdSnapshotWriter {
             (alarm.encode_to_vec(), Vec::new())
         });
         self.table(ALARM, alarms.collect())?;
+
         let mut auth = vec![(
             AUTH_REVISION.to_vec(),
             tables.auth_revision.to_be_bytes().to_vec(),
@@ -110,21 +111,25 @@ impl EtcdSnapshotWriter {
         if tables.auth_enabled {
             auth.push((AUTH_ENABLED.to_vec(), vec![1]));
         }
+
         self.table(AUTH, auth)?;
         let roles = tables.roles.iter();
         let roles = roles.map(|role| (role.name.to_vec(), role.encode_to_vec()));
         self.table(AUTH_ROLES, roles.collect())?;
+
         let users = tables.users.iter();
         let users = users.map(|user| (user.name.to_vec(), user.encode_to_vec()));
         self.table(AUTH_USERS, users.collect())?;
         let cluster_version = tables.cluster_version.iter();
         let cluster = cluster_version.map(|v| (CLUSTER_VERSION.to_vec(), v.clone().into_bytes()));
         self.table(CLUSTER, cluster.collect())?;
+
         let members = tables.members.iter().map(|m| Ok((hex_id(m.id), json(m)?)));
         self.table(MEMBERS, members.collect::<Result<_, StorageError>>()?)?;
         let removed = tables.members_removed.iter();
         let removed = removed.map(|id| (hex_id(*id), b"removed".to_vec()));
         self.table(MEMBERS_REMOVED, removed.collect())?;
+
         let mut meta = vec![
             (
                 CONSISTENT_INDEX.to_vec(),
@@ -135,9 +140,11 @@ impl EtcdSnapshotWriter {
         if let Some(conf_state) = &tables.conf_state {
             meta.push((CONF_STATE.to_vec(), json(conf_state)?));
         }
+
         if tables.storage_version.is_some() {
             meta.push((STORAGE_VERSION.to_vec(), version(&tables.storage_version)));
         }
+
         for (name, revision) in [
             (SCHEDULED_COMPACT, tables.scheduled_compact),
             (FINISHED_COMPACT, tables.finished_compact),
@@ -145,12 +152,14 @@ impl EtcdSnapshotWriter {
             let at = revision.map(|main| revision_key(Revision::first_of(main), false));
             meta.extend(at.map(|at| (name.to_vec(), at)));
         }
+
         self.table(META, meta)?;
         if !tables.ca_rows.is_empty() {
             let rows = tables.ca_rows.iter();
             let rows = rows.map(|(name, row)| (name.clone().into_bytes(), row.to_vec()));
             self.table(CA, rows.collect())?;
         }
+
         self.file.finish()
     }
 

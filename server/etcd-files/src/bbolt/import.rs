@@ -82,6 +82,7 @@ pub fn read_snapshot<S: ReadAt>(
             return Err(corrupt(name, what));
         }
     }
+
     let mut summary = SnapshotSummary {
         bytes: file.bytes(),
         revision: 1,
@@ -104,6 +105,7 @@ pub fn read_snapshot<S: ReadAt>(
             }
         })?;
     }
+
     let compacted = summary
         .tables
         .scheduled_compact
@@ -131,6 +133,7 @@ pub fn read_members(source: impl ReadAt, name: &str) -> Result<SnapshotTables, S
             })?;
         }
     }
+
     Ok(summary.tables)
 }
 
@@ -197,6 +200,7 @@ impl BucketEntry<'_> {
         if !tombstone && kv.mod_revision != revision.main {
             return Err(self.invalid("is a change of another revision"));
         }
+
         if !tombstone && (kv.version < 1 || !(1..=revision.main).contains(&kv.create_revision)) {
             return Err(self.invalid("is a change that no history of a key has"));
         }
@@ -241,6 +245,7 @@ impl SnapshotSummary {
                 {
                     self.revision = self.revision.max(main);
                 }
+
                 self.records += 1;
                 item
             }
@@ -261,6 +266,7 @@ impl SnapshotSummary {
         if held > SMALL_TABLE_MAX {
             return Err(entry.invalid("is one too many of its kind"));
         }
+
         match (entry.bucket, entry.key) {
             (META, CONSISTENT_INDEX) => tables.consistent_index = entry.number()?,
             (META, TERM) => tables.term = entry.number()?,
@@ -292,6 +298,7 @@ impl SnapshotSummary {
             // Ignore entries of later etcd versions.
             _ => {}
         }
+
         Ok(())
     }
 }

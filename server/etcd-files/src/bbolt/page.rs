@@ -91,6 +91,7 @@ impl Meta {
         for number in [self.root, 0, NO_FREELIST, self.pages, self.txid] {
             out.extend_from_slice(&number.to_le_bytes());
         }
+
         let sum = fnv1a(out.get(HEADER_BYTES..).unwrap_or_default());
         out.extend_from_slice(&sum.to_le_bytes());
         out

@@ -151,6 +151,7 @@ impl<S: ReadAt> BoltFile<S> {
                 let what = format!("the entry of bucket {shown:?} is too short");
                 return Err(corrupt(&file.name, what));
             };
+
             let location = match root {
                 0 => BucketLocation::Inline(
                     element
@@ -198,6 +199,7 @@ impl<S: ReadAt> BoltFile<S> {
                     self.leaf(&page, order, show)?;
                 }
             }
+
             let Some((branch, index)) = above.last_mut() else {
                 return Ok(());
             };
@@ -205,6 +207,7 @@ impl<S: ReadAt> BoltFile<S> {
                 above.pop();
                 continue;
             }
+
             let (key, child) = self.child(branch, *index)?;
             order
                 .branch(key, *index == 0)
@@ -240,11 +243,13 @@ impl<S: ReadAt> BoltFile<S> {
         if id < 2 || id >= self.meta.pages {
             return Err(self.corrupt_page(id, "is named, but does not exist"));
         }
+
         let page_bytes = self.meta.page_bytes;
         // Cannot overflow, because `meta.pages * page_bytes` is at most the file length.
         let offset = id * page_bytes;
         let mut head = [0; HEADER_BYTES];
         read_at(&self.source, &self.name, offset, &mut head)?;
+
         let header = Header::read(&head).ok_or_else(|| self.corrupt_page(id, "has no header"))?;
         if header.id != id {
             let what = format!("calls itself page {}", header.id);
@@ -254,10 +259,12 @@ impl<S: ReadAt> BoltFile<S> {
             let what = format!("is neither branch nor leaf (flags {:#x})", header.flags);
             return Err(self.corrupt_page(id, what));
         }
+
         let span = u64::from(header.overflow) + 1;
         if span > self.meta.pages - id {
             return Err(self.corrupt_page(id, "reaches beyond the end of the file"));
         }
+
         let most = if header.flags == BRANCH {
             BRANCH_BYTES_MAX
         } else {
@@ -266,6 +273,7 @@ impl<S: ReadAt> BoltFile<S> {
         if span * page_bytes > most {
             return Err(self.corrupt_page(id, "is larger than any request of etcd"));
         }
+
         self.mark_read(id, span)?;
         let mut bytes = vec![0; usize::try_from(span * page_bytes).unwrap_or(0)];
         read_at(&self.source, &self.name, offset, &mut bytes)?;
@@ -293,6 +301,7 @@ impl<S: ReadAt> BoltFile<S> {
             let what = format!("bucket {bucket:?} lies in its parent, but not as a leaf");
             return Err(corrupt(&self.name, what));
         };
+
         Ok(Page {
             id: self.meta.root,
             header,
@@ -356,10 +365,12 @@ impl KeyOrderCheck {
         if !is_first && last.is_some_and(|last| key <= last) {
             return Err("has children that are out of order");
         }
+
         if key > self.floor.as_slice() {
             self.floor.clear();
             self.floor.extend_from_slice(key);
         }
+
         Ok(())
     }
 
@@ -373,6 +384,7 @@ impl KeyOrderCheck {
         if key < self.floor.as_slice() {
             return Err("has a key below the one that its branch names");
         }
+
         let last = self.last.get_or_insert_default();
         last.clear();
         last.extend_from_slice(key);
@@ -418,6 +430,7 @@ fn read_meta(source: &impl ReadAt, name: &str, bytes: u64, at: u64) -> Result<Me
     {
         return Err("the file is too short for it");
     }
+
     read_at(source, name, at, &mut page).map_err(|_| "it cannot be read")?;
     let meta = Meta::read(&page)?;
     if !meta.page_bytes.is_power_of_two()
@@ -425,9 +438,11 @@ fn read_meta(source: &impl ReadAt, name: &str, bytes: u64, at: u64) -> Result<Me
     {
         return Err("its page size is none");
     }
+
     let end = meta.pages.checked_mul(meta.page_bytes);
     if meta.pages < 3 || end.is_none_or(|end| end > bytes) {
         return Err("the file is shorter than it says");
     }
+
     Ok(meta)
 }

@@ -131,11 +131,13 @@ pub(super) fn read_revision(key: &[u8]) -> Option<(Revision, bool)> {
         [TOMBSTONE] => true,
         _ => return None,
     };
+
     let (main, rest) = fixed.split_at_checked(8)?;
     let (separator, sub) = rest.split_first()?;
     if *separator != SEPARATOR {
         return None;
     }
+
     let main = i64::from_be_bytes(main.try_into().ok()?);
     let sub = u32::try_from(u64::from_be_bytes(sub.try_into().ok()?)).ok()?;
     (main >= 0).then_some((Revision { main, sub }, tombstone))

@@ -44,6 +44,7 @@ fn written(buckets: &[(&str, Vec<Pair>)]) -> Vec<u8> {
         }
         bucket.finish().expect("written");
     }
+
     let length = writer.finish().expect("written");
     let bytes = content(&*file);
     assert_eq!(bytes.len() as u64, length);
@@ -63,6 +64,7 @@ fn read(bytes: &[u8]) -> Result<Vec<(String, Vec<Pair>)>, StorageError> {
         })?;
         all.push((String::from_utf8_lossy(&bucket.name).into_owned(), pairs));
     }
+
     Ok(all)
 }
 
@@ -138,6 +140,7 @@ fn snapshot() -> Vec<u8> {
         out.record(Revision { main: 4, sub: 1 }, true, &gone.encode_to_vec())
     });
     written.expect("written");
+
     let lease = Lease {
         id: 77,
         ttl: 100,
@@ -169,6 +172,7 @@ fn users_and_roles_come_back_as_they_were() {
         roles: vec!["r".into()],
         options: Some(UserAddOptions::default()),
     };
+
     let role = Role {
         name: Bytes::from_static(b"r"),
         key_permission: vec![Permission {
@@ -177,6 +181,7 @@ fn users_and_roles_come_back_as_they_were() {
             range_end: Bytes::from_static(b"b"),
         }],
     };
+
     let with_users = SnapshotTables {
         auth_revision: 9,
         auth_enabled: true,
@@ -184,15 +189,18 @@ fn users_and_roles_come_back_as_they_were() {
         roles: vec![role.clone()],
         ..tables()
     };
+
     let file = file();
     let mut writer = EtcdSnapshotWriter::new(file.clone(), PathBuf::from("f"));
     writer.records(|_| Ok(())).expect("written");
     writer.leases(&[]).expect("written");
     writer.finish(&with_users).expect("written");
+
     let bytes = with_digest(content(&*file));
     let (summary, mut items) = walk(&bytes, ChecksumPolicy::Required).expect("readable");
     assert_eq!(summary.tables.auth_revision, 9);
     assert!(summary.tables.auth_enabled);
+
     items.sort_by_key(|item| matches!(item, SnapshotItem::User(_)));
     assert_eq!(items, [SnapshotItem::Role(role), SnapshotItem::User(user)]);
 }
@@ -207,11 +215,13 @@ fn the_cluster_ca_is_an_eleventh_bucket() {
         finished_compact: Some(0),
         ..tables()
     };
+
     let file = file();
     let mut writer = EtcdSnapshotWriter::new(file.clone(), PathBuf::from("f"));
     writer.records(|_| Ok(())).expect("written");
     writer.leases(&[]).expect("written");
     writer.finish(&with_authority).expect("written");
+
     let bytes = with_digest(content(&*file));
     assert_eq!(read(&bytes).expect("sound").len(), 11);
     let (summary, _) = walk(&bytes, ChecksumPolicy::Required).expect("readable");

@@ -82,6 +82,7 @@ impl BoltWriter {
             value.extend_from_slice(&0u64.to_le_bytes());
             tree.put(&mut self.out, name, &value, IS_BUCKET)?;
         }
+
         let root = tree.finish(&mut self.out)?;
         self.out.flush()?;
         let pages = self.out.next;
@@ -96,6 +97,7 @@ impl BoltWriter {
             page.resize(PAGE_BYTES, 0);
             self.out.write_at(id * PAGE_BYTES as u64, &page)?;
         }
+
         Ok(self.out.bytes())
     }
 }
@@ -151,6 +153,7 @@ impl PageWriter {
                 "a page of a snapshot is too large".into(),
             ));
         };
+
         let id = self.next;
         let header = Header {
             id,
@@ -162,12 +165,14 @@ impl PageWriter {
         parts
             .iter()
             .for_each(|part| self.buffer.extend_from_slice(part));
+
         let filled = self.buffer.len() + pages * PAGE_BYTES - length;
         self.buffer.resize(filled, 0);
         self.next += pages as u64;
         if self.buffer.len() >= BUFFER_BYTES {
             self.flush()?;
         }
+
         Ok(id)
     }
 
@@ -212,10 +217,12 @@ impl BucketTree {
             );
             return Err(StorageError::OutOfOrder(what));
         }
+
         if !self.leaf.has_space(key, value) {
             let child = self.leaf.write(out)?;
             self.add_child(out, 0, child)?;
         }
+
         self.leaf.add(key, value, flags)?;
         self.last.clear();
         self.last.extend_from_slice(key);
@@ -232,6 +239,7 @@ impl BucketTree {
         if self.levels.len() == level {
             self.levels.push(Branch::default());
         }
+
         let full = match self.levels.get_mut(level) {
             Some(branch) => branch.add(out, child)?,
             None => None,
@@ -248,6 +256,7 @@ impl BucketTree {
         if self.levels.is_empty() {
             return Ok(id);
         }
+
         self.add_child(out, 0, (key, id))?;
         let mut level = 0;
         loop {
@@ -258,6 +267,7 @@ impl BucketTree {
                 [(_, root)] if is_top => return Ok(*root),
                 _ => {}
             }
+
             for page in pages {
                 self.add_child(out, level + 1, page)?;
             }
@@ -292,6 +302,7 @@ impl Leaf {
                 "a value is too large for a snapshot".into(),
             ));
         };
+
         if self.elements.is_empty() {
             self.first = key.to_vec();
         }
@@ -311,6 +322,7 @@ impl Leaf {
             }
             offset = offset.wrapping_add(key_bytes + value_bytes) - ELEMENT_BYTES as u32;
         }
+
         let id = out.page(LEAF, self.elements.len(), &[&table, &self.content])?;
         self.elements.clear();
         self.content.clear();
@@ -371,6 +383,7 @@ impl Branch {
             table.extend_from_slice(&id.to_le_bytes());
             content.extend_from_slice(key);
         }
+
         let id = out.page(BRANCH, count, &[&table, &content])?;
         let first = children.into_iter().next().unwrap_or_default();
         Ok((first.0, id))

@@ -62,8 +62,10 @@ impl WalReader {
                 Err(_) if is_last && is_torn(frame, offset + 8) => break,
                 Err(what) => return Err(corrupt(what)),
             }
+
             offset += 8 + frame.len();
         }
+
         Ok(())
     }
 
@@ -123,6 +125,7 @@ impl WalReader {
                 data: entry.data,
             });
         }
+
         Ok(())
     }
 

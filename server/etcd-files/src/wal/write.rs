@@ -107,6 +107,7 @@ fn v2_store(tables: &SnapshotTables) -> Value {
         ];
         v2_directory(path, children)
     });
+
     let removed = tables.members_removed.iter();
     let removed = removed.map(|id| v2_key(format!("/0/removed_members/{id:x}"), ""));
 

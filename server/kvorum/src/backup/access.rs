@@ -50,6 +50,7 @@ impl BackupTask {
         if newest.is_some_and(|newest| newest.index > status.applied) {
             return;
         }
+
         let file = Access {
             index: status.applied,
             revision: status.revision,

@@ -56,6 +56,7 @@ impl Archive {
         for mark in &mut self.marks {
             mark.unix_ms = mark.unix_ms.min(now_ms);
         }
+
         let is_new = self.marks.last().is_none_or(|it| it.revision < revision);
         if is_new {
             // Only the precision of a restore to a time suffers.
@@ -67,6 +68,7 @@ impl Archive {
                 unix_ms: now_ms,
             });
         }
+
         is_new
     }
 
@@ -112,9 +114,11 @@ impl Archive {
             log.records.extend(page.records);
             tokio::task::yield_now().await;
         }
+
         let (Some(first), Some(last)) = (log.records.first(), log.records.last()) else {
             return Ok(None);
         };
+
         let first = first.revision.main;
         let last = last.revision.main;
         log.leases = leases(handle, &log).await?;
@@ -122,6 +126,7 @@ impl Archive {
         log.marks = marks
             .filter(|mark| (first..=last).contains(&mark.revision))
             .collect();
+
         let reached = self.marks.iter().find(|mark| mark.revision >= last);
         let file = Changes {
             first,
@@ -165,5 +170,6 @@ async fn leases(handle: &MemberHandle, log: &ChangeLog) -> Result<Vec<Lease>, Er
             });
         }
     }
+
     Ok(leases)
 }

@@ -61,6 +61,7 @@ pub(crate) fn prepare(settings: &Config) -> Result<(), ProcessExit> {
     let (Some(backup), Ok(source)) = (backup, source) else {
         return Ok(());
     };
+
     // If the member list itself is corrupt, the existence of the source file tells that there is one member.
     let identity = kvorum_member::planned_identity(data_dir, &[], "");
     if identity.as_ref().map_or_else(
@@ -74,6 +75,7 @@ pub(crate) fn prepare(settings: &Config) -> Result<(), ProcessExit> {
         process::enable_restore();
         return Ok(());
     };
+
     let _progress = systemd::extend_start();
     restore(settings, &backup.place, &source, &reason).map_err(|error| failed(&error))?;
     swap_in(data_dir).map_err(|error| failed(&error))
@@ -103,6 +105,7 @@ pub(super) fn set_source(data_dir: &Path, folder: Option<&str>) -> io::Result<()
         }
         None => fs::remove_file(&path)?,
     }
+
     sync(&dir)
 }
 
@@ -134,8 +137,10 @@ fn restore(
                 folder.put(BackupFile::Changes(file), content).await?;
             }
         }
+
         folder.list().await.map(verified)
     })?;
+
     let point = match catalog.plan(RestorePoint::Latest) {
         Err(PlanError::Gap { first, .. }) => RestorePoint::Revision(first - 1),
         _ => RestorePoint::Latest,
@@ -155,6 +160,7 @@ fn restore(
         pki_dir: pki.join(secret_files::DOMAIN).exists().then_some(pki),
         ..first_member(settings)
     };
+
     let keys = DecryptionKeys::Private(Vec::new());
     let restored = restore_from(&runtime, (&catalog, folder), point, &keys, options)?.member;
 
@@ -201,6 +207,7 @@ fn swap_in(data_dir: &Path) -> io::Result<()> {
     if !restored.exists() {
         return Ok(());
     }
+
     let _lock = lock(data_dir)?;
 
     for name in REPLACED
@@ -213,6 +220,7 @@ fn swap_in(data_dir: &Path) -> io::Result<()> {
         }
         fs::rename(restored.join(name), data_dir.join(name))?;
     }
+
     // The member has a new id, and a certificate for it.
     if restored.join(PKI).exists() {
         for entry in fs::read_dir(restored.join(PKI))? {
@@ -221,6 +229,7 @@ fn swap_in(data_dir: &Path) -> io::Result<()> {
         }
         sync(&data_dir.join(PKI))?;
     }
+
     sync(data_dir)?;
 
     remove(&restored)?;
@@ -269,6 +278,7 @@ mod tests {
                 fs::write(dir.join(name), "corrupt").expect("writes");
                 fs::write(restored.join(name), "restored").expect("writes");
             }
+
             let steps = REPLACED.map(|name| {
                 [
                     (dir.join(name), damaged.join(name)),
@@ -285,6 +295,7 @@ mod tests {
                 assert_eq!(fs::read(dir.join(name)).expect("exists"), b"restored");
                 assert_eq!(fs::read(damaged.join(name)).expect("exists"), b"corrupt");
             }
+
             assert!(!restored.exists());
             fs::remove_dir_all(&dir).expect("removes");
         }

@@ -24,6 +24,7 @@ impl BackupTask {
             .members()
             .into_iter()
             .find(|member| member.name == *name)?;
+
         let is_down = self
             .handle
             .peers()

@@ -82,6 +82,7 @@ pub(super) fn restore_from(
     {
         return Err(format!("{folder}: {}", EncryptionError::NoKey));
     }
+
     let access = runtime.block_on(read_access(&folder, catalog, point, keys))?;
     let has_access_files = access.is_some();
     let member = restore_files(runtime, &folder, keys, (&plan, point), access, options)?;
@@ -98,6 +99,7 @@ async fn choose(place: &str) -> Result<(Catalog, BackupTarget), String> {
     let target = BackupTarget::open(place).map_err(|error| error.to_string())?;
     let clusters = target.clusters().await.map_err(|error| error.to_string())?;
     let folders = clusters.iter().map(|name| target.cluster(name));
+
     // It may also be the folder of a cluster.
     let folders: Vec<_> = [target.clone()].into_iter().chain(folders).collect();
     let mut found = Vec::new();
@@ -107,18 +109,21 @@ async fn choose(place: &str) -> Result<(Catalog, BackupTarget), String> {
             found.push((catalog, folder));
         }
     }
+
     if found.len() > 1 {
         found.sort_by_key(|(catalog, _)| std::cmp::Reverse(catalog.newest_unix_ms()));
         let lines = found.iter().map(|(catalog, folder)| {
             let newest = format_time(catalog.newest_unix_ms());
             format!("\n  --from {folder}   last saved {newest}")
         });
+
         return Err(format!(
             "{place} has the backups of {} clusters: choose one of them{}",
             found.len(),
             lines.collect::<String>()
         ));
     }
+
     found
         .pop()
         .ok_or_else(|| format!("{place}: there are no backups of kvorum"))
@@ -166,6 +171,7 @@ fn restore_files(
     let copy = folder.local_copy(file, place.path.clone(), keys);
     let copy = runtime.block_on(copy).map_err(|error| error.to_string())?;
     options.file = copy.path().to_owned();
+
     let mut files = plan.changes.iter();
     let mut done = plan.snapshot.revision;
     let mut next = || {
@@ -176,6 +182,7 @@ fn restore_files(
                 ..LaterChanges::default()
             }));
         };
+
         let log = runtime.block_on(folder.changes(*file, keys));
         let log = log.map_err(|error| {
             let before = file.first - 1;
@@ -188,12 +195,14 @@ fn restore_files(
         let mut records = log.records;
         records.retain(|it| it.revision.main > done && it.revision.main <= end);
         done = done.max(end);
+
         Ok(Some(LaterChanges {
             records,
             leases: log.leases,
             access: None,
         }))
     };
+
     restore_with(&options, &mut next).map_err(|error| match error {
         OfflineError::Storage(_) => format!(
             "{error}\nNothing was restored. If this snapshot is damaged, move it away: then the one before it is used."

@@ -44,6 +44,7 @@ pub(super) async fn save(
     let mut stream = stream.map_err(|error| error.to_string())?;
     let first = stream.next().await.map_err(|error| error.to_string())?;
     let first = first.ok_or("the member ended the snapshot")?;
+
     // At once, before a compaction makes it impossible.
     let store = handle.store_hash(first.revision).await;
     let store = store.map_err(|error| format!("the store cannot be hashed: {error}"))?;
@@ -58,12 +59,14 @@ pub(super) async fn save(
         let checked = spool::check_room(&scratch, bytes);
         checked.map_err(|error| format!("a snapshot cannot be read back: {error}"))?;
     }
+
     let key = upload(&folder, file, public_keys, first, &mut stream).await?;
     if let Err(error) = prove(&folder, file, &key, scratch, store).await {
         // It must not be taken for a good one. If this fails, it still has no proof.
         let _ = folder.delete(&[file]).await;
         return Err(error);
     }
+
     let proof = encrypt_for(public_keys, format!("{:08x}\n", store.hash).into());
     let proof = proof.map_err(|error| error.to_string())?;
     let proven = folder.put(BackupFile::Proof(snapshot), proof).await;
@@ -73,17 +76,20 @@ pub(super) async fn save(
         revision = snapshot.revision,
         "a snapshot is saved, and proven to be restorable"
     );
+
     let saved = SavedSnapshot {
         snapshot,
         deleted: Vec::new(),
     };
     saved.apply(&mut catalog);
+
     let time = handle.time();
     let mut deleted = catalog.expired(time.settled_ms - retention_ms, time.now_ms);
     if let Err(error) = folder.delete(&deleted).await {
         warn!(%error, "old backups cannot be deleted; this is tried again after the next snapshot");
         deleted.clear();
     }
+
     Ok(SavedSnapshot { snapshot, deleted })
 }
 
@@ -102,6 +108,7 @@ async fn upload(
         key = DecryptionKeys::File(new.file_key());
         encryptor = Some(new);
     }
+
     let upload = folder.upload(file, encryptor).await;
     let mut upload = upload.map_err(|e| e.to_string())?;
     let mut next = Some(first);
@@ -119,6 +126,7 @@ async fn upload(
             }
         };
     }
+
     let finished = upload.finish().await;
     finished.map(|()| key).map_err(|error| error.to_string())
 }

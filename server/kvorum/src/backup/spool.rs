@@ -25,10 +25,12 @@ pub(super) fn check_room(dir: &Path, bytes: u64) -> io::Result<()> {
     let disk = rustix::fs::statvfs(dir)?;
     let free = disk.f_bavail * disk.f_frsize;
     let reserved = FREE_BYTES.min(disk.f_blocks * disk.f_frsize / FREE_PART);
+
     // Some file systems report no size.
     if disk.f_blocks == 0 || free >= reserved + bytes {
         return Ok(());
     }
+
     let [free, reserved, needed] = [free, reserved, bytes].map(|it| it >> 20);
     let error = format!(
         "the disk of the data directory has {free} MiB free: {needed} MiB are needed, and {reserved} MiB are reserved for \
@@ -139,6 +141,7 @@ impl Spool {
         let part = path.with_extension("part");
         let mut options = File::options();
         options.write(true).create(true).truncate(true).mode(0o600);
+
         let mut out = options.open(&part)?;
         out.write_all(content)?;
         out.sync_all()?;

@@ -60,6 +60,7 @@ impl BackupStatus {
             "kvorum_backup_last_proven_timestamp_seconds",
             "Time of the last snapshot that was proven to be restorable, 0 on members that save no backups.",
         );
+
         let archived = gauge(
             registry,
             "kvorum_backup_archived_revision",
@@ -70,6 +71,7 @@ impl BackupStatus {
             "kvorum_backup_waiting_files",
             "Files with changes that wait on this member until the backups can be written.",
         );
+
         Self {
             report: watch::channel(None).0,
             proven,
@@ -143,6 +145,7 @@ impl BackupStatus {
         let since_ms = *self.since_ms.get_or_insert(now_ms);
         let mut report = self.fill(&mut self.report.borrow().clone()).clone();
         report.waiting_files = waiting as u64;
+
         let proven_ms = report.proven_unix_ms.and_then(|it| i64::try_from(it).ok());
         let age_ms = now_ms - proven_ms.unwrap_or(since_ms);
         report.is_old = age_ms > millis(interval * 2 + GRACE);
@@ -150,6 +153,7 @@ impl BackupStatus {
         self.archived.set(report.archived_revision);
         self.waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
         self.alarm(&report, proven_ms);
+
         self.report.send_if_modified(|old| {
             let is_new = old.as_ref() != Some(&report);
             *old = Some(report);

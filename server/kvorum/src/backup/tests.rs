@@ -154,6 +154,7 @@ fn change(place: &str, random: &mut impl FnMut(u64) -> u64) -> RequestOp {
         (1, Some(Request::RequestPut(put))) => put.lease = LEASE,
         _ => {}
     }
+
     change
 }
 
@@ -199,6 +200,7 @@ impl Rig {
             self.handle.time().now_ms,
             Vec::new(),
         );
+
         let files = self.folder.list().await.expect("exists");
         if let Some(lost) = self.archive.resume(&files, self.handle.removed_to()) {
             self.lost.push(lost);
@@ -246,6 +248,7 @@ async fn write_and_save(
     };
     let granted = handle.lease_grant(&AuthInfo::internal(), lease).await;
     granted.expect("is new");
+
     let mut rig = Rig {
         archive: Archive::new(handle.status().revision, handle.time().now_ms, Vec::new()),
         handle: handle.clone(),
@@ -257,6 +260,7 @@ async fn write_and_save(
         lost: Vec::new(),
     };
     rig.save_snapshot().await;
+
     let mut moments = Vec::new();
     for _ in 0..600 {
         match random(100) {
@@ -292,8 +296,10 @@ async fn write_and_save(
             }
         }
     }
+
     rig.public_keys = vec![rig.key.public_key()];
     rig.save_snapshot().await;
+
     // The last changes are in a file, not in a snapshot.
     rig.archive_changes().await;
     commit(&handle, vec![put("last", 1)]).await;
@@ -308,6 +314,7 @@ fn every_archived_moment_comes_back_with_all_it_held() {
     let seed =
         u64::try_from(kvorum_member::WallClock::default().time().now_ms).expect("after 1970");
     eprintln!("seed {seed}");
+
     let mut random = random(seed);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -319,6 +326,7 @@ fn every_archived_moment_comes_back_with_all_it_held() {
         let plan = files.plan(RestorePoint::Revision(revision));
         assert_eq!(plan.is_err(), rig.is_lost(revision), "{revision}: {plan:?}");
     }
+
     for _ in 0..10 {
         let at = usize::try_from(random(moments.len() as u64)).expect("fits");
         let (revision, expected) = &moments[at];
@@ -329,6 +337,7 @@ fn every_archived_moment_comes_back_with_all_it_held() {
             assert!(error.contains("are missing"), "{error}");
             continue;
         }
+
         let data_dir = restored.unwrap_or_else(|error| panic!("revision {revision}: {error}"));
         let found = runtime.block_on(async {
             let (member, handle) = start(&data_dir).await;
@@ -341,6 +350,7 @@ fn every_archived_moment_comes_back_with_all_it_held() {
         assert_eq!(found, (*revision, expected.clone()));
         fs::remove_dir_all(data_dir).expect("exists");
     }
+
     refuses_without_the_key(&scratch);
     refuses_damage(&scratch, &rig.key);
 }
@@ -371,6 +381,7 @@ fn refuses_damage(scratch: &Scratch, key: &PrivateKey) {
             assert!(error.contains(name.expect("a name")), "{error}");
             assert!(!scratch.0.join("restored").exists());
         }
+
         fs::write(&file, content).expect("writes");
     }
 }

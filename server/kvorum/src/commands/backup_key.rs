@@ -48,6 +48,7 @@ fn create(path: &Path) -> Result<String, String> {
         ),
         _ => format!("{}: {error}", path.display()),
     })?;
+
     Ok(format!(
         "The private key is in {}. Store it apart from the members and the backups: without it, nobody can read them.\n\
          Give every member the public key:\n  backup-public-keys = \"{public}\"\n",

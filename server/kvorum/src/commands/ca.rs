@@ -47,6 +47,7 @@ pub(super) fn command() -> Command {
             "End the grace period of a rotation in step 4; clients that still use a certificate of the old root are \
              refused",
         ));
+
     let revocation_list = Command::new("crl")
         .about("Print the list of revoked certificates (X.509 CRL), as PEM, for verifiers outside of the cluster")
         .after_help(
@@ -55,6 +56,7 @@ pub(super) fn command() -> Command {
         )
         .arg(path("out", "FILE", "File for the list, instead of standard output; replaced atomically"))
         .arg(lifetime("ttl", "When the next list is due").default_value("7d"));
+
     let create = Command::new("create")
         .about("Create a certificate authority for a cluster that runs without certificates, on one of its stopped \
                 members")
@@ -63,6 +65,7 @@ pub(super) fn command() -> Command {
              the settings that the member will run with: https:// beside http:// in --listen-peer-urls while the \
              other members use http://. The manual's page on security has all the steps.",
         );
+
     Command::new("ca")
         .about("Show, export and rotate the cluster's own certificate authority")
         .subcommand_required(true)
@@ -154,6 +157,7 @@ async fn rotate(matches: &ArgMatches) -> Result<String, String> {
     if end_grace {
         rotation_status::may_end_grace(status(matches).await?.stage())?;
     }
+
     let action = if without_members || end_grace {
         RotateAction::Force
     } else {
@@ -181,6 +185,7 @@ fn status_lines(told: &CaStatusResponse) -> String {
         );
         lines.push_str(&format!("root, {until}\n"));
     }
+
     lines.push_str(&format!(
         "issuing authority, {}\n",
         time::format_expiry(told.issuer_not_after_unix_s)
@@ -202,5 +207,6 @@ fn status_lines(told: &CaStatusResponse) -> String {
             }
         ));
     }
+
     lines
 }

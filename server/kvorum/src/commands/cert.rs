@@ -50,6 +50,7 @@ pub(super) fn command() -> Command {
             .required(true)
             .help("User of the certificate")
     };
+
     let client = Command::new("client")
         .about("Create a certificate for a client, and print the flags of etcdctl and kube-apiserver for it")
         .after_help("The private key is created here and never leaves this machine.")
@@ -66,6 +67,7 @@ pub(super) fn command() -> Command {
         .arg(switch(MANAGED, "Let the member on this host renew the certificate in --out-dir, permanently").conflicts_with(NO_RENEWAL))
         .arg(switch(NO_RENEWAL, "Do not let its holder renew the certificate: access ends when it expires"))
         .arg(text(OWNER, "USER[:GROUP]", "Owner of the files, by name or number [default: the current user]"));
+
     let renew = Command::new("renew")
         .about("Renew a client certificate, or all in --out-dir that are due")
         .after_help(
@@ -77,6 +79,7 @@ pub(super) fn command() -> Command {
             "new-key",
             "Replace the private key, too; for a moment the two files do not match",
         ));
+
     let serial = Arg::new("serial")
         .value_name("SERIAL")
         .help("Serial number of a certificate, as shown by `kvorum cert list`");
@@ -85,6 +88,7 @@ pub(super) fn command() -> Command {
         let command = Command::new(name).about(about);
         with_endpoint_flags(command.arg(serial.clone()).arg(user.clone()))
     };
+
     Command::new("cert")
         .about("Certificates for clients and members")
         .subcommand_required(true)
@@ -159,6 +163,7 @@ async fn create(matches: &ArgMatches) -> Result<String, String> {
         no_renewal: matches.get_flag(NO_RENEWAL),
         ..CertificateIssueRequest::default()
     };
+
     if is_managed {
         ownership::share_with_member(&output.dir, &endpoint::data_dir(matches))?;
         let dir = output
@@ -264,6 +269,7 @@ async fn list(matches: &ArgMatches) -> Result<String, String> {
     let states = CertificateStatuses::of(&told, status.stage(), time::now());
     let all = told.certificates.iter();
     let mut lines: String = all.map(|c| line(c, states.shown(c))).collect();
+
     for denial in &told.denied {
         if let Some(revocation::Subject::User(user)) = &denial.subject {
             lines.push_str(&format!(
@@ -274,6 +280,7 @@ async fn list(matches: &ArgMatches) -> Result<String, String> {
             ));
         }
     }
+
     Ok(lines)
 }
 
@@ -295,6 +302,7 @@ fn line(certificate: &CertificateEntry, state: &str) -> String {
 
 async fn revoke(matches: &ArgMatches, call_path: &str) -> Result<String, String> {
     use revoke_certificate_request::Subject;
+
     let user = text_of(matches, "user");
     let text = text_of(matches, "serial");
     let (subject, what) = match (user.is_empty(), text.is_empty()) {
@@ -310,6 +318,7 @@ async fn revoke(matches: &ArgMatches, call_path: &str) -> Result<String, String>
         let told: CertificateListResponse = call(matches, LIST, &CertificateListRequest {}).await?;
         revoke_check::check(&subject, &told.certificates)?;
     }
+
     let request = RevokeCertificateRequest {
         subject: Some(subject),
     };

@@ -35,6 +35,7 @@ fn ctl_words(mut words: Vec<OsString>) -> Option<Vec<OsString>> {
         words[0] = ETCDCTL.into();
         return Some(words);
     }
+
     let command = words.get(1)?.to_str()?;
     if command == "ctl" {
         words.splice(..2, ["kvorum ctl".into()]);
@@ -43,6 +44,7 @@ fn ctl_words(mut words: Vec<OsString>) -> Option<Vec<OsString>> {
     } else {
         return None;
     }
+
     Some(words)
 }
 

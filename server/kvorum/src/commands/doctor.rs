@@ -66,6 +66,7 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
     if !has_config && service::is_ours() && service::is_meant(&flags) {
         flags.push((CONFIG.name, service::CONFIG_FILE.to_owned()));
     }
+
     let named = flags.iter().find(|(name, _)| *name == CONFIG.name);
     let named = named.map(|(_, path)| PathBuf::from(path));
     let settings = match config::read(flags, std::env::vars_os()) {
@@ -77,12 +78,14 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
             return ProcessExit::InvalidConfig;
         }
     };
+
     let config = named.or_else(|| std::env::var_os(CONFIG.variable()).map(PathBuf::from));
     let subject = CheckInput {
         settings: &settings,
         config: config.filter(|path| !path.as_os_str().is_empty()),
         kubernetes_ca: path_of(matches, "kubernetes-ca"),
     };
+
     let cis = matches.get_flag(CIS);
     let certificates = matches.get_flag(CERTIFICATES);
     let all = !cis && !certificates;
@@ -91,15 +94,18 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
     if all {
         findings.extend(machine::check(&settings));
     }
+
     if all && has_member || certificates {
         findings.extend(expiry::check(&settings, time::now()));
     }
+
     let shown = |line: &Finding| (line.to_string(), line.verdict.is_err());
     let mut lines: Vec<_> = findings.iter().map(shown).collect();
     if all && has_member || cis {
         let checked = cis::check(&subject);
         lines.extend(checked.iter().map(|l| (l.to_string(), l.verdict.is_err())));
     }
+
     let failed = lines.iter().filter(|(_, fails)| *fails).count();
     print(&report(&lines));
     match failed {

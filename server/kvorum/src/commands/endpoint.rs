@@ -67,9 +67,11 @@ pub(super) async fn call<A: Message + Default + 'static>(
             Err(CallError::Failed(e)) => return Err(e),
         }
     }
+
     if unreachable.is_empty() {
         return Err("--endpoints: give the URL of a running member".into());
     }
+
     let unreachable = unreachable.join("; ");
     if text_of(matches, "endpoints").is_empty() {
         Err(format!("{unreachable}{}", nobody_here(&data_dir(matches))))
@@ -126,6 +128,7 @@ pub(super) fn find_endpoints(given: &GivenAccess) -> Result<Vec<Endpoint>, Strin
     let has_files = [&given.trusted_ca, &given.cert, &given.key]
         .into_iter()
         .any(Option::is_some);
+
     // As before TLS was the default, an address alone means plaintext, unless certificate files are given.
     let is_plain = !given.endpoints.is_empty()
         && !given
@@ -133,6 +136,7 @@ pub(super) fn find_endpoints(given: &GivenAccess) -> Result<Vec<Endpoint>, Strin
             .iter()
             .any(|url| url.starts_with("https://"))
         && given.data_dir.is_none();
+
     let data_dir = data_dir_or_default(given.data_dir.as_ref());
     let local = if has_files || is_plain {
         None
@@ -145,6 +149,7 @@ pub(super) fn find_endpoints(given: &GivenAccess) -> Result<Vec<Endpoint>, Strin
         Some(local) => local.addresses.clone(),
         None => vec![LOCAL.to_owned()],
     };
+
     let [trusted_ca, cert, key] = match local {
         Some(local) => [local.trusted_ca, local.cert, local.key].map(Some),
         None => [&given.trusted_ca, &given.cert, &given.key].map(Clone::clone),
@@ -166,6 +171,7 @@ pub(super) fn find_endpoints(given: &GivenAccess) -> Result<Vec<Endpoint>, Strin
     {
         own.data_dir = Some(data_dir);
     }
+
     Ok(endpoints)
 }
 
@@ -214,12 +220,14 @@ impl LocalMemberFiles {
                 ));
             }
         }
+
         // Before its first start has completed, the member has the default addresses.
         let told = fs::read_to_string(dir.join(ENDPOINTS)).unwrap_or_default();
         let mut addresses = listed(&told, '\n');
         if addresses.is_empty() {
             addresses.push(format!("https://{LOCAL}"));
         }
+
         Ok(Some(Self {
             addresses,
             trusted_ca: dir.join(CA_PEM),
@@ -252,21 +260,25 @@ mod tests {
             all.iter().map(shown).collect::<Vec<_>>()
         };
         assert_eq!(shown(&["--data-dir", &data]), ["127.0.0.1:2379 false"]);
+
         fs::write(pki.join(ADMIN_KEY), "").expect("writes");
         assert_eq!(
             shown(&["--data-dir", &data]),
             ["https://127.0.0.1:2379 true"]
         );
+
         fs::write(pki.join(ENDPOINTS), "https://a:1\nhttps://b:1\n").expect("writes");
         assert_eq!(
             shown(&["--data-dir", &data]),
             ["https://a:1 true", "https://b:1 true"]
         );
+
         let named = ["--data-dir", &data, "--endpoints", "c:1, d:1"];
         assert_eq!(shown(&named), ["c:1 true", "d:1 true"]);
         let files = ["--data-dir", &data, "--endpoints", "c:1", "--cacert", "x"];
         assert_eq!(shown(&files), ["c:1 false"]);
         assert_eq!(shown(&["--endpoints", "c:1"]), ["c:1 false"]);
+
         let _ = fs::remove_dir_all(&dir);
         let error = endpoints(&matches(&["--data-dir", &data])).expect_err("is gone");
         assert!(

@@ -52,6 +52,7 @@ fn help() -> String {
             meaning(flag)
         );
     }
+
     text
 }
 

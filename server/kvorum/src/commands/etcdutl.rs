@@ -24,6 +24,7 @@ pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Option<ProcessExit> 
     if program != Some(OsStr::new(NAME)) {
         return None;
     }
+
     let matches = command().get_matches_from(words);
     let exit = match matches.subcommand() {
         Some(("snapshot", matches)) => match matches.subcommand() {
@@ -58,6 +59,7 @@ fn command() -> Command {
             text("rev", "N", "Revision to hash [default: the newest]")
                 .value_parser(value_parser!(i64).range(1..)),
         );
+
     let defrag = Command::new("defrag")
         .about("Does nothing, as kvorum needs no defragmentation")
         .arg(path("data-dir", "DIR", "Data directory"));
@@ -77,6 +79,7 @@ fn command() -> Command {
             ))
             .arg(text("initial-memory-map-size", "BYTES", "Has no effect"))
     };
+
     let completion = Command::new("completion")
         .about("Print a completion script")
         .arg(
@@ -109,6 +112,7 @@ fn restore_member(matches: &ArgMatches) -> Result<String, String> {
     for note in &restored.notes {
         eprintln!("note: {note}");
     }
+
     eprintln!(
         "restored snapshot into {}: revision {}, added member {:x} to cluster {:x}",
         root.display(),

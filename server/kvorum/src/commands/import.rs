@@ -80,6 +80,7 @@ fn import(matches: &ArgMatches, settings: &Config) -> Result<String, String> {
     };
     drop(progress);
     member_pki::save_address(settings);
+
     let mut text = describe(&restored, settings, begin);
     if members > 1 {
         text.push_str(&format!(
@@ -87,6 +88,7 @@ fn import(matches: &ArgMatches, settings: &Config) -> Result<String, String> {
              cluster if you can\n"
         ));
     }
+
     Ok(text)
 }
 
@@ -101,6 +103,7 @@ fn restore_directory(dir: &EtcdDir, settings: &Config) -> Result<(RestoredMember
             wal_dir.display()
         ));
     }
+
     let missing = etcd
         .unapplied_changes()
         .map_err(|error| error.to_string())?;
@@ -142,6 +145,7 @@ fn receive(matches: &ArgMatches, url: &str, data_dir: &Path) -> Result<SnapshotC
         keep_alive: Some((PING_INTERVAL, PING_INTERVAL)),
         ..Endpoint::default()
     };
+
     let user = matches.get_one::<String>(USER);
     let snapshot = SnapshotCopy::new(data_dir)?;
     let check = |part: &Path| check_snapshot(part).map_err(|error| error.to_string());

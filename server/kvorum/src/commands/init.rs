@@ -46,6 +46,7 @@ fn init(flags: Flags) -> Result<String, String> {
                 .to_owned(),
         );
     }
+
     let settings = settings(flags)?;
     let data_dir = &settings.data_dir;
     if data_dir.join(MEMBER).exists() {
@@ -54,6 +55,7 @@ fn init(flags: Flags) -> Result<String, String> {
             data_dir.display()
         ));
     }
+
     service::prepare(&settings)?;
     owner::as_owner(data_dir, || {
         // The service starts where this directory exists.
@@ -61,6 +63,7 @@ fn init(flags: Flags) -> Result<String, String> {
         member_pki::save_address(&settings);
         Ok(())
     })?;
+
     let started = service::start(&settings, |_| true)?;
     let link = admin_socket::login_link(data_dir, None).ok();
     let urls = AdvertisedUrls::unbound(&settings);
@@ -94,9 +97,11 @@ pub(super) fn settings(mut flags: Flags) -> Result<Config, String> {
             ),
         };
     }
+
     if settings.advertise.is_some() || !settings.listen.peers.is_empty() {
         return Ok(settings);
     }
+
     match HostNetwork::read().first_address() {
         Some(address) => {
             flags.push((config::ADVERTISE, SingleAddress::auto(address).to_string()));

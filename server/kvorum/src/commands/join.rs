@@ -145,6 +145,7 @@ fn restart_without_token(token: &str) -> String {
         Ok(command.args(words).stdin(Stdio::from(reader)).exec())
     };
     let error = again().unwrap_or_else(|error| error);
+
     format!(
         "this command cannot be restarted without the token in its arguments ({error}): give - and the token on \
          standard input"
@@ -172,6 +173,7 @@ fn join(matches: &ArgMatches, settings: &Config, token: &JoinToken) -> Result<St
         &format!("join{} TOKEN", words_of(&flags)),
     )?;
     member_pki::check_new(&settings.data_dir)?;
+
     let joined = use_token(token, settings)?.identity;
     Ok(format!(
         "this machine is member {:x} of cluster {:x}, with the name {}; it becomes a voter once it has caught up\n\n\
@@ -189,6 +191,7 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String, String> {
     let settings = &with_address(&mut flags, settings, token, service::settings)?;
     member_pki::check_new(&settings.data_dir)?;
     service::prepare(settings)?;
+
     let JoinedMember {
         identity: joined,
         stays_learner,
@@ -204,6 +207,7 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String, String> {
             joined.member_id.0
         )
     })?;
+
     let role = if stays_learner {
         "copies all data and does not vote, as its token was for a learner"
     } else {
@@ -321,6 +325,7 @@ mod tests {
         let matches = command().try_get_matches_from(words).expect("well formed");
         let line = |is_address_saved| start_command(cli_flags::flags(&matches), is_address_saved);
         assert_eq!(line(true), "kvorum --data-dir '/var/lib/my kvorum'");
+
         assert_eq!(
             line(false),
             "kvorum --data-dir '/var/lib/my kvorum' --advertise 10.0.0.1"

@@ -120,6 +120,7 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
     let Some((name, matches)) = matches.subcommand() else {
         return failed(&"use list, add, replace, remove, promote, update or relocate");
     };
+
     let done = match name {
         "relocate" => relocate(matches),
         _ => wait_for(carry_out(name, matches)),
@@ -219,6 +220,7 @@ async fn replace(matches: &ArgMatches, old: u64) -> Result<String, String> {
         "run `kvorum member remove {old:x}`, then `kvorum token create`, which prints the line to run on the new machine"
     );
     check_certificates(matches, &instead).await?;
+
     let request = ReplaceMemberRequest {
         old_member: old,
         peer_urls: urls(matches),
@@ -226,6 +228,7 @@ async fn replace(matches: &ArgMatches, old: u64) -> Result<String, String> {
     let told: ReplaceMemberResponse = call(matches, REPLACE, &request).await?;
     let id = told.member.map(|m| m.id).unwrap_or_default();
     let how_to = how_to_start(&text_of(matches, "name"), id, &told.members);
+
     Ok(format!(
         "member {id:x} replaces {old:x}; it becomes a voter automatically once it has caught up\n\
          {how_to}"
@@ -277,6 +280,7 @@ fn how_to_start(name: &str, id: u64, members: &[Member]) -> String {
         m.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
     });
     let cluster = word(&entries.collect::<Vec<_>>().join(","));
+
     let name = word(name);
     let own_urls = word(&own_urls);
     format!(
@@ -303,6 +307,7 @@ mod tests {
             member(12, "", "https://c:2380"),
         ];
         let told = how_to_start("b", 11, &members);
+
         let expected = "--initial-cluster a=https://a:2380,b=https://b:2380,c=https://c:2380\n";
         assert!(told.contains(expected), "{told}");
         assert!(told.contains("--initial-advertise-peer-urls https://b:2380\n"));

@@ -88,6 +88,7 @@ fn force(matches: &ArgMatches) -> Result<String, String> {
     let known = known?;
     let data_dir = path_of(matches, "data-dir");
     check_survivors(&known, &data_dir)?;
+
     let options = ForceNewClusterOptions {
         data_dir,
         known_last: known.iter().map(|log| log.last).collect(),
@@ -121,6 +122,7 @@ fn survivor(text: &str) -> Result<SurvivorLog, String> {
             )),
         });
     }
+
     let field = |name| {
         text.split_whitespace()
             .find_map(|word| word.strip_prefix(name))
@@ -141,6 +143,7 @@ fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<(), String>
     if others.peek().is_none() {
         return Ok(());
     }
+
     let own = inspect(data_dir).map_err(|e| e.to_string())?;
     let own_cluster = format!("{:x}", own.cluster_id.0);
     let own_member = format!("{:x}", own.member_id.0);
@@ -158,6 +161,7 @@ fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<(), String>
             ));
         }
     }
+
     Ok(())
 }
 
@@ -171,6 +175,7 @@ fn told(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> St
         .iter()
         .filter_map(|log| log.ids.as_ref().map(|(_, member)| member))
         .collect();
+
     let unknown: Vec<&str> = removed
         .iter()
         .filter(|id| !compared.contains(id))
@@ -184,12 +189,14 @@ fn told(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> St
             unknown.join(", ")
         )
     };
+
     let dir = data_dir.display();
     let start = if data_dir == Path::new(DATA_DIR_DEFAULT) && service::is_installed() {
         "sudo systemctl start kvorum".to_owned()
     } else {
         format!("kvorum --data-dir {dir}")
     };
+
     format!(
         "member {:x} is the only one of the new cluster {:x} now (before: {:x})\n\
          kept: everything up to revision {}, {} entries of it not known to be committed before\n\
@@ -223,10 +230,12 @@ mod tests {
         };
         let bare = survivor("1042.7").expect("a position");
         assert_eq!((bare.last, bare.ids), (expected, None));
+
         let line = "member=8e9e05c52164694d cluster=1 last=1042.7 commit=1040 applied=3 revision=9 voters=1,2 name=\"a\"";
         let printed = survivor(line).expect("a line of inspect");
         let ids = ("1".to_owned(), "8e9e05c52164694d".to_owned());
         assert_eq!((printed.last, printed.ids), (expected, Some(ids)));
+
         for bad in ["", "7", "7.", "a.b", "1.2.3", "last=x"] {
             assert!(survivor(bad).is_err(), "{bad:?}");
         }

@@ -99,6 +99,7 @@ pub(super) fn first_start(
         });
         return report(started);
     }
+
     match read_settings(matches) {
         Ok(settings) => report(make(matches, &settings).map(|made| {
             format!("{made}Start this member with the same settings, then add the others:\n{JOIN}")
@@ -116,11 +117,13 @@ fn restore(matches: &ArgMatches, settings: &Config) -> Result<String, String> {
         (None, Some(revision)) => RestorePoint::Revision(*revision),
         (None, None) => RestorePoint::Latest,
     };
+
     let keys = DecryptionKeys::Private(match matches.get_one::<PathBuf>(PRIVATE_KEY) {
         Some(file) => private_keys(file).map_err(|error| format!("{}: {error}", file.display()))?,
         None => Vec::new(),
     });
     owner::check(&settings.data_dir, "restore ...")?;
+
     // At once, and not after a large snapshot has arrived.
     check_empty(&settings.data_dir).map_err(|error| error.to_string())?;
     let options = RestoreOptions {
@@ -164,6 +167,7 @@ fn describe(restored: &RestoredCluster, point: RestorePoint, data_dir: &Path) ->
             revived.join("\n  ")
         ),
     };
+
     let notes = member.notes.iter().map(|note| format!("note: {note}\n"));
     format!(
         "Restored {moment} from {folder} into {}: {} changes, {} leases\n\

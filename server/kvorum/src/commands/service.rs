@@ -72,10 +72,12 @@ pub(super) fn settings(flags: &Flags) -> Result<Config, String> {
             "--{name}: the service starts without flags: set {name} in {CONFIG_FILE}, and repeat this without --{name}"
         ));
     }
+
     let mut flags = flags.clone();
     if !flags.iter().any(|(name, _)| *name == CONFIG.name) {
         flags.push((CONFIG.name, CONFIG_FILE.to_owned()));
     }
+
     let none = std::iter::empty::<(OsString, OsString)>();
     config::read(flags, none).map_err(|problems| config::describe(&problems))
 }
@@ -130,6 +132,7 @@ fn create_data_dir(dir: &Path) -> Result<(), String> {
         }
         Err(error) => return Err(failed(error)),
     }
+
     chown(dir, Some(uid), Some(gid)).map_err(failed)
 }
 
@@ -155,10 +158,12 @@ pub(super) fn start_with(
             shell_quote(&names.find(free).unwrap_or_default())
         ));
     }
+
     prepare(settings)?;
     let owner = ids(USER).ok_or("there is no user kvorum: install the package again")?;
     let failed = |error| format!("{}: {error}", dir.display());
     hand_over(dir, (0, 0)).map_err(failed)?;
+
     let made = make(settings);
     hand_over(dir, owner).map_err(failed)?;
     let made = made?;
@@ -203,6 +208,7 @@ pub(super) fn start(
         {
             return Ok(report);
         }
+
         progress.show(&unit.status);
         std::thread::sleep(LOOK);
     }
@@ -246,6 +252,7 @@ fn show() -> Result<UnitState, String> {
             _ => value.clone_into(&mut state.status),
         }
     }
+
     Ok(state)
 }
 

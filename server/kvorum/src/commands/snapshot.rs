@@ -154,6 +154,7 @@ fn save(matches: &ArgMatches) -> Result<String, String> {
     if given.contains(',') {
         return Err("--endpoints: a snapshot is taken from one member: give one URL".into());
     }
+
     let mut all = endpoints(matches)?.into_iter();
     let endpoint = all
         .next()
@@ -166,11 +167,13 @@ fn save(matches: &ArgMatches) -> Result<String, String> {
     let begin = Instant::now();
     let check = |part: &Path| check_snapshot(part).map_err(|e| e.to_string());
     let version = wait_for(save_snapshot(&endpoint, None, None, &file, check))?;
+
     let took = begin.elapsed().as_secs_f64();
     let mut text = format!("Snapshot saved at {} ({took:.1} s)\n", file.display());
     if !version.is_empty() {
         text.push_str(&format!("Server version {version}\n"));
     }
+
     Ok(text)
 }
 
@@ -194,6 +197,7 @@ pub(super) fn restore_options(
         Some(text) => parse_initial_cluster(text).map_err(|e| e.to_string())?,
         None => [(name.clone(), peer_urls.clone())].into(),
     };
+
     if let Some(dir) = matches
         .get_one::<PathBuf>("pki-dir")
         .filter(|dir| !dir.is_dir())
@@ -204,6 +208,7 @@ pub(super) fn restore_options(
             dir.display()
         ));
     }
+
     Ok(RestoreOptions {
         file: path_of(matches, "file"),
         data_dir,
@@ -250,6 +255,7 @@ fn peer_flags(peer_urls: &[String]) -> String {
     if peer_urls == [PEER_URL] {
         return String::new();
     }
+
     let bound = |url: &String| match url.rsplit_once(':') {
         Some((scheme_and_host, port)) if !is_address(scheme_and_host) => {
             let (scheme, host) = scheme_and_host.split_once("://").unwrap_or_default();
@@ -271,6 +277,7 @@ fn peer_flags(peer_urls: &[String]) -> String {
             word(&peer_urls.join(","))
         )
     };
+
     let plain = if peer_urls.iter().any(|url| url.starts_with("http://")) {
         " --peer-allow-plain"
     } else {

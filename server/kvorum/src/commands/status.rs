@@ -69,6 +69,7 @@ fn describe(report: &StatusReport) -> String {
             escape_for_terminal(&finding.reason)
         )
     });
+
     format!(
         "{}\n{}\n{}\n{}",
         findings.collect::<String>(),
@@ -170,6 +171,7 @@ fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
         None if member.is_self => "running, this member".to_owned(),
         None => "running".to_owned(),
     };
+
     let behind = member
         .behind
         .filter(|_| member.silent_since_unix_ms.is_none());

@@ -42,6 +42,7 @@ pub(super) fn command() -> Command {
              existing member; client: certificate for the user --name; admin: the same, with administration of the \
              certificate authority",
         );
+
     let create = Command::new("create")
         .about("Create a token, and print the command that uses it; it works once")
         .arg(role)
@@ -62,6 +63,7 @@ pub(super) fn command() -> Command {
             "ttl",
             "Time until it expires, up to 24h [default: 30m, and 10m for an administrator]",
         ));
+
     let revoke = Command::new("revoke").about("Revoke an unused token").arg(
         Arg::new("id").value_name("ID").required(true).help(
             "Token id, as shown by `kvorum token list`; the first part of a token after kv1.",
@@ -98,6 +100,7 @@ async fn create(matches: &ArgMatches) -> Result<String, String> {
     if begin == CLIENT {
         names_files(&name)?;
     }
+
     let request = TokenCreateRequest {
         role: role.into(),
         name,
@@ -122,6 +125,7 @@ fn line(token: &JoinToken, now: i64) -> String {
         (_, true) => "expired".to_owned(),
         _ => "open".to_owned(),
     };
+
     let came_of_it = match token.member_id {
         0 => String::new(),
         id => format!(", member {id:x}"),
@@ -164,6 +168,7 @@ mod tests {
             format!("{id}, member, b, open, {until}, root\n")
         );
         assert!(line(&token, 100).contains(", expired, "));
+
         let used = JoinToken {
             used_unix_s: 50,
             member_id: 255,

@@ -55,19 +55,23 @@ pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
     } else {
         ""
     };
+
     for shown in 0..count {
         if shown > 0 {
             std::thread::sleep(INTERVAL);
         }
+
         let table = match table(&data_dir) {
             Ok(table) => format!("{clear}{table}"),
             Err(error) => return failed(&error),
         };
+
         // Nobody reads it any more.
         if io::stdout().write_all(table.as_bytes()).is_err() {
             break;
         }
     }
+
     ProcessExit::Stopped
 }
 
@@ -91,6 +95,7 @@ fn row(member: &MemberStatus, figures: Option<&HistoryPoint>) -> [String; 9] {
         let commit = figures.and_then(|figures| figures.commit.as_ref());
         commit.map_or_else(|| "-".to_owned(), |commit| format::millis(part(commit)))
     };
+
     [
         escape_for_terminal(&member_label(member)),
         role(member).to_owned(),

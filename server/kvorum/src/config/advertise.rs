@@ -102,6 +102,7 @@ fn parse_host(text: &str) -> Result<(String, Option<IpAddr>), String> {
     if text.contains("://") || text.contains('/') {
         return Err("must be an address or name, as in 10.0.0.1 or node1.example".into());
     }
+
     let ip: Option<IpAddr> = text.trim_matches(['[', ']']).parse().ok();
     let host = match ip {
         Some(IpAddr::V6(ip)) => format!("[{ip}]"),
@@ -136,9 +137,11 @@ mod tests {
                 read.peer_urls().join(" "),
             )
         };
+
         let own = "https://10.0.0.1:2379 https://127.0.0.1:2379".to_owned();
         let peer = "https://10.0.0.1:2380".to_owned();
         assert_eq!(shown("10.0.0.1"), (own, peer.clone(), peer));
+
         let everywhere = |port| format!("https://[::]:{port}");
         let named = "https://n1.example:2380".to_owned();
         assert_eq!(
@@ -153,10 +156,12 @@ mod tests {
                 "https://10.0.0.1:2380".into()
             )
         );
+
         let both = "https://10.0.0.1:2380 https://[fd00::1]:2380";
         assert_eq!(shown("10.0.0.1, fd00::1").1, both);
         assert_eq!(shown("10.0.0.1, fd00::1").2, both);
         assert_eq!(shown("fd00::1").2, "https://[fd00::1]:2380");
+
         for (bad, part) in [
             ("https://a", "address or name"),
             ("a,auto", "either auto"),

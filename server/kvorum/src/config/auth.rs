@@ -23,6 +23,7 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<AuthOptions> {
     let token_ttl_s = reader.count(options::AUTH_TOKEN_TTL, 1, TTL_MAX_S);
     let bcrypt_cost = reader.count(options::BCRYPT_COST, COSTS.0, COSTS.1);
     let wrong = reader.count(options::WRONG_PASSWORDS_PER_MINUTE, WRONG.0, WRONG.1);
+
     Some(AuthOptions {
         token: token?,
         token_ttl: Duration::from_secs(token_ttl_s?),

@@ -44,6 +44,7 @@ pub(super) fn read(
     };
     let interval = life(options::BACKUP_INTERVAL);
     let retention = life(options::BACKUP_RETENTION);
+
     let member = if reader.is_set(options::BACKUP_MEMBER) {
         Some(reader.name(options::BACKUP_MEMBER)?)
     } else {
@@ -54,6 +55,7 @@ pub(super) fn read(
     } else {
         Some(Vec::new())
     };
+
     let auto_restore = reader.flag(options::AUTO_RESTORE)?;
     if auto_restore && !reader.is_set(options::BACKUP_TO) {
         reader.add_error(options::AUTO_RESTORE, "needs backups: set backup-to");
@@ -61,9 +63,11 @@ pub(super) fn read(
         let error = "cannot decrypt backups, as the member has no private key: remove this setting or backup-public-keys";
         reader.add_error(options::AUTO_RESTORE, error);
     }
+
     if !reader.is_set(options::BACKUP_TO) {
         return Some(None);
     }
+
     let place = reader.read(options::BACKUP_TO, |text| {
         match text.strip_prefix("s3://") {
             Some(bucket) if bucket.starts_with('/') || bucket.is_empty() => {
@@ -83,6 +87,7 @@ pub(super) fn read(
             "is in the data directory, and would be lost with it: use another disk or machine";
         reader.add_error(options::BACKUP_TO, error);
     }
+
     Some(Some(BackupConfig {
         place: place?,
         interval: interval?,

@@ -43,6 +43,7 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<ClusterSettings> {
     } else {
         Some(Vec::new())
     };
+
     let state = reader.read(options::INITIAL_CLUSTER_STATE, |text| match text {
         "new" => Ok(ClusterState::New),
         "existing" => Ok(ClusterState::Existing),
@@ -60,12 +61,14 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<ClusterSettings> {
              one",
         );
     }
+
     if state == ClusterState::New && initial.iter().any(|m| m.name.is_empty()) {
         reader.add_error(
             options::INITIAL_CLUSTER,
             "a member without a name: write NAME=https://HOST:2380",
         );
     }
+
     Some(ClusterSettings {
         token: token?,
         initial,
@@ -97,6 +100,7 @@ fn initial_cluster(
             }),
         }
     }
+
     if members.is_empty() {
         Err("must not be empty: leave it out for a cluster of one".to_owned())
     } else {
@@ -126,9 +130,11 @@ mod tests {
                 ("b", "http://y:1".to_owned())
             ]
         );
+
         let unnamed = initial_cluster("a=http://x:1,=http://y:1", crate::config::url::advertise)
             .expect("as etcdctl prints it");
         assert_eq!(unnamed[1].name, "");
+
         for (bad, part) in [
             ("", "leave it out"),
             ("http://x:1", "is no member"),

@@ -67,6 +67,7 @@ mod tests {
         assert_eq!(period("0h60m0s"), hours(1));
         assert_eq!(period("5m"), Ok(Some(Retention::Period(300_000))));
         assert_eq!(period("1m30s"), Ok(Some(Retention::Period(90_000))));
+
         for bad in [
             "",
             "-1",

@@ -48,11 +48,13 @@ impl Config {
             Some(given) => Some(comparable(option, &given.value)),
             None => self.derived(option.name).or_else(|| default.clone()),
         };
+
         let source = match given {
             Some(given) => given.source.to_string(),
             None if value == default => ConfigSource::Default.to_string(),
             None => "derived".to_owned(),
         };
+
         SettingReport {
             name: option.name.to_owned(),
             help: option.help.to_owned(),
@@ -99,6 +101,7 @@ fn comparable(option: &ConfigOption, value: &str) -> String {
     {
         return units::show_bytes(bytes);
     }
+
     let hidden = value.split_once("://").and_then(|(scheme, rest)| {
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let (_, host) = authority.rsplit_once('@')?;

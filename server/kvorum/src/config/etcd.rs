@@ -51,6 +51,7 @@ pub(crate) fn read(
             translation.add_variables(&environment);
         }
     }
+
     translation.add_traces();
     translation
         .collected
@@ -71,12 +72,14 @@ pub(crate) fn read(
     if !bootstrap_errors.is_empty() && !dir.has_member() {
         return Err(bootstrap_errors);
     }
+
     if let (Some(urls), Some(given)) = (
         own.get("listen-client-http-urls"),
         merged.get_mut(options::LISTEN_CLIENT_URLS),
     ) {
         given.value = format!("{},{urls}", given.value);
     }
+
     convert_retention(&mut merged)?;
 
     let rules = EtcdRules {
@@ -84,12 +87,14 @@ pub(crate) fn read(
         peer_client_cert_auth: is_on("peer-client-cert-auth"),
     };
     warnings.extend(plain_urls(&merged));
+
     // An etcd starts with such keys.
     warnings.extend(
         key_file_mode::find_problems(&merged)
             .iter()
             .map(ToString::to_string),
     );
+
     // Without this flag, etcd asks clients for certificates if it has a file of trusted CAs, but their names are no users.
     let certificate_users = merged
         .get(options::CLIENT_CERT_AUTH)
@@ -158,6 +163,7 @@ fn convert_retention(merged: &mut MergedConfig) -> Result<(), Vec<ConfigError>> 
         given.value = converted
             .map_err(|reason| [ConfigError::of(key, &given.source, &given.value, &reason)])?;
     }
+
     Ok(())
 }
 
@@ -203,6 +209,7 @@ fn choose_certificates(
             .entry(options::CLIENT_CERT_AUTH)
             .or_insert(RawValue { value, source });
     }
+
     Ok(peer_auto_tls)
 }
 
@@ -256,6 +263,7 @@ impl Translation {
             let Some(flag) = name.strip_prefix(VARIABLE_PREFIX) else {
                 continue;
             };
+
             match flags::find(&flag.to_lowercase().replace('_', "-")) {
                 Some(flag) => self.add(flag, value, ConfigSource::Variable(name.to_owned())),
                 None => self
@@ -292,6 +300,7 @@ impl Translation {
         if value.is_empty() {
             return;
         }
+
         let value = match values::convert(flag, value, &source) {
             Ok(Some(value)) => value,
             Ok(None) => return,
@@ -309,6 +318,7 @@ impl Translation {
             ) => self.with_localhost(flag, value, &source),
             _ => value,
         };
+
         match flag.effect {
             // A switch and an address are one setting here.
             Effect::Is(options::TRACES_TO) if flag.format == ValueFormat::Bool => {
@@ -345,6 +355,7 @@ impl Translation {
                 quote_value(&value)
             ));
         }
+
         replaced
     }
 }
@@ -361,6 +372,7 @@ fn add_defaults(collected: &mut Collected) {
         (options::WELCOME, "false".to_owned()),
         (options::AUTO_COMPACTION_RETENTION, "0".to_owned()),
     ];
+
     let name = collected.get(options::NAME).unwrap_or("default");
     defaults.push((options::DATA_DIR, format!("{name}.etcd")));
     if !is_set(collected, options::ADVERTISE) {
@@ -369,6 +381,7 @@ fn add_defaults(collected: &mut Collected) {
             options::INITIAL_ADVERTISE_PEER_URLS,
         ];
         defaults.extend(peers.map(|name| (name, "http://localhost:2380".to_owned())));
+
         if !is_set(collected, options::LISTEN_CLIENT_URLS) {
             let clients = [options::LISTEN_CLIENT_URLS, options::ADVERTISE_CLIENT_URLS];
             defaults.extend(clients.map(|name| (name, "http://localhost:2379".to_owned())));
@@ -382,6 +395,7 @@ fn add_defaults(collected: &mut Collected) {
             ));
         }
     }
+
     for (name, value) in defaults {
         if !is_set(collected, name) {
             let source = ConfigSource::EtcdDefault;

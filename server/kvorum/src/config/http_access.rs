@@ -15,10 +15,12 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<Access> {
     let hosts = reader.read(options::HOST_WHITELIST, |text| {
         Ok(split(text).map(str::to_owned).collect::<Vec<_>>())
     });
+
     // An invalid name matches no request.
     if let Some(reason) = hosts.iter().flatten().find_map(|name| host(name).err()) {
         reader.tolerate(options::HOST_WHITELIST, &reason);
     }
+
     Some(Access {
         gateway: gateway?,
         origins: origins?,
@@ -31,6 +33,7 @@ fn origin(text: &str) -> Result<String, String> {
     if text == ANY {
         return Ok(ANY.to_owned());
     }
+
     let host = text
         .strip_prefix("http://")
         .or_else(|| text.strip_prefix("https://"))
@@ -42,6 +45,7 @@ fn origin(text: &str) -> Result<String, String> {
             "{text:?} is no origin: use only a scheme, a host and a port"
         ));
     }
+
     Ok(text.to_owned())
 }
 
@@ -57,6 +61,7 @@ fn host(text: &str) -> Result<String, String> {
     {
         return Err(format!("{text:?} has a port: write the name alone"));
     }
+
     Ok(text.to_owned())
 }
 

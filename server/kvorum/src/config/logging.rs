@@ -35,6 +35,7 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<LogConfig> {
     } else {
         !is_chosen && std::io::stderr().is_terminal()
     };
+
     let level = reader.read(options::LOG_LEVEL, |text| match text {
         "debug" => Ok(Level::DEBUG),
         "info" => Ok(Level::INFO),
@@ -42,6 +43,7 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<LogConfig> {
         "error" => Ok(Level::ERROR),
         _ => Err("use debug, info, warn or error".to_owned()),
     });
+
     let format = reader.read(options::LOG_FORMAT, |text| match text {
         "json" => Ok(LogFormat::Json),
         "text" => Ok(LogFormat::Text),

@@ -240,6 +240,7 @@ impl ConfigParser {
         if !self.is_set(key) {
             return Some(Vec::new());
         }
+
         let parse = self.advertised_url();
         self.read(key, |text| match text {
             "" => {

@@ -39,6 +39,7 @@ pub(super) fn read(
         None => reader.advertise_urls(options::INITIAL_ADVERTISE_PEER_URLS),
     };
     let allow_plain = reader.flag(options::PEER_ALLOW_PLAIN)?;
+
     if reader.flag(options::PEER_CLIENT_CERT_AUTH)? {
         // No other value is supported.
     } else {
@@ -47,6 +48,7 @@ pub(super) fn read(
             "members always verify each other's certificates: leave it out, or use true",
         );
     }
+
     let (tls, tls_files) = tls::read_peers(reader, policy).unzip();
     let advertise = advertise?;
     let others = cluster.map_or(0, |cluster| cluster.initial.len()) > 1;
@@ -56,10 +58,12 @@ pub(super) fn read(
             "initial-cluster names other members, which must reach this one: give the address to listen on",
         );
     }
+
     check_plain(reader, listen, &advertise, allow_plain);
     if advertised.is_none() {
         check_advertised(reader, listen);
     }
+
     Some(PeerSettings {
         advertise,
         is_announced: announced.is_some(),
@@ -80,6 +84,7 @@ fn check_plain(
     if allowed {
         return;
     }
+
     let reason = "every client that reaches a plain peer address can read and change everything: use https:// with \
                   --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-allow-plain=true on a \
                   network that nobody else can reach";

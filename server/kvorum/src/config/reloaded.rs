@@ -64,6 +64,7 @@ mod tests {
         let mut running = read(&[("max-txn-ops", "5")]);
         let new = read(&[("log-level", "debug"), ("max-txn-ops", "6")]);
         assert_eq!(running.needs_restart(&new), ["max-txn-ops"]);
+
         running.take_reloaded(&new);
         let reports = running.in_force();
         let value = |name| {

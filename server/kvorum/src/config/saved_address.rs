@@ -128,6 +128,7 @@ pub(super) fn add(merged: &mut MergedConfig) {
     let data_dir = merged.get(options::DATA_DIR);
     let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
     let pki = Path::new(data_dir).join(PKI);
+
     // An unreadable file is reported when the keys of the member are opened.
     let saved = read(&pki.join(SAVED_ADDRESS_FILE));
     let previous = saved.as_deref().and_then(SingleAddress::parse);
@@ -167,6 +168,7 @@ fn read(path: &Path) -> Option<String> {
     if !file.metadata().ok()?.is_file() {
         return None;
     }
+
     let mut text = String::new();
     file.take(BYTES_MAX).read_to_string(&mut text).ok()?;
     Some(text.trim().to_owned())
@@ -187,6 +189,7 @@ mod tests {
         secret_files::create_dir(&pki).expect("writes");
         secret_files::write_secret(&pki, SAVED_ADDRESS_FILE, b"10.9.0.3").expect("writes");
         secret_files::write_secret(&pki, SAVED_INTERFACE_FILE, b"absent0").expect("writes");
+
         let read = |more: &[(&'static str, &str)]| {
             let data_dir = (options::DATA_DIR, dir.display().to_string());
             let more = more.iter().map(|(key, value)| (*key, (*value).to_owned()));
@@ -194,24 +197,29 @@ mod tests {
             let settings = config::read(flags, std::iter::empty()).expect("is good");
             let peers = settings.listen.peers.first().map(ToString::to_string);
             let advertise = settings.advertise;
+
             (
                 peers,
                 advertise.map(|advertise| (advertise.value, advertise.is_remembered)),
             )
         };
+
         let at = |host: &str, is_remembered| {
             let peers = format!("https://{host}:2380");
             (Some(peers), Some((host.to_owned(), is_remembered)))
         };
         assert_eq!(read(&[]), at("10.9.0.3", true));
+
         // Only root may change the owner, and can still read the file.
         if std::os::unix::fs::chown(pki.join(SAVED_ADDRESS_FILE), Some(65_534), None).is_ok() {
             assert_eq!(read(&[]), at("10.9.0.3", true));
         }
+
         assert_eq!(
             read(&[(options::ADVERTISE, "10.9.0.4")]),
             at("10.9.0.4", false)
         );
+
         let clients = (options::LISTEN_CLIENT_URLS, "https://127.0.0.1:2379");
         assert_eq!(read(&[clients]), (None, None));
         secret_files::remove(&pki, SAVED_ADDRESS_FILE).expect("is ours");

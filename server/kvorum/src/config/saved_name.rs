@@ -16,6 +16,7 @@ pub(super) fn add(merged: &mut MergedConfig) {
     if merged.contains_key(options::NAME) {
         return;
     }
+
     let data_dir = merged.get(options::DATA_DIR);
     let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
     let file = Path::new(data_dir).join(MEMBER);
@@ -72,9 +73,11 @@ mod tests {
             Some(read(&[])),
             machine().or_else(|| Some(ETCD_DEFAULT.into()))
         );
+
         let first = (options::INITIAL_CLUSTER, "default=https://127.0.0.1:2380");
         let listen = (options::LISTEN_PEER_URLS, "https://127.0.0.1:2380");
         assert_eq!(read(&[first, listen]), ETCD_DEFAULT);
+
         fs::write(dir.join(MEMBER), r#"{"name":"edge-7"}"#).expect("writes");
         assert_eq!(read(&[]), "edge-7");
         assert_eq!(read(&[(options::NAME, "b")]), "b");

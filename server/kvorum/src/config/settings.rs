@@ -203,6 +203,7 @@ fn settings(reader: &mut ConfigParser) -> Option<Config> {
     let advertise_client_urls = advertise_client_urls(reader, advertised.as_ref());
     let tls_policy = tls_policy::read(reader).unwrap_or_default();
     let (tls, tls_files) = tls::read_clients(reader, &tls_policy).unzip();
+
     let peers = match &listen {
         Some(listen) => peers::read(
             reader,
@@ -214,6 +215,7 @@ fn settings(reader: &mut ConfigParser) -> Option<Config> {
         None => None,
     };
     let peer_files = peers.as_ref().and_then(|peers| peers.tls_files.as_ref());
+
     let trust = ca::read(
         reader,
         listen.as_ref(),
@@ -224,6 +226,7 @@ fn settings(reader: &mut ConfigParser) -> Option<Config> {
     if trust.as_ref().is_some_and(|trust| trust.peers) {
         tls_policy::check_for_cluster_ca(reader, &tls_policy);
     }
+
     let limits = limits(reader);
     let auto_compaction = compaction::read(reader);
     let backup = backup::read(reader, data_dir.as_deref());
@@ -236,10 +239,12 @@ fn settings(reader: &mut ConfigParser) -> Option<Config> {
     let console_acme = acme::read(reader, data_dir.as_deref(), console);
     let logging = logging::read(reader);
     let traces = traces::read(reader);
+
     let listen = listen?;
     if advertised.is_none() {
         check_advertised(reader, &listen);
     }
+
     Some(Config {
         given: reader.merged().clone(),
         data_dir: data_dir?,
@@ -349,6 +354,7 @@ fn listen(
         }
         _ => reader.listen_urls(options::LISTEN_CLIENT_URLS),
     };
+
     let metrics = reader.listen_urls_or_none(options::LISTEN_METRICS_URLS);
     let console = reader.listen_urls_or_none(options::LISTEN_CONSOLE_URL);
     let peers = match advertised {
@@ -359,11 +365,13 @@ fn listen(
         let count = console.as_deref().map_or(0, <[_]>::len);
         check_console(reader, url, count, login);
     }
+
     let clients = clients?;
     let metrics = metrics?;
     let console = console?;
     let peers = peers?;
     plaintext::check(reader, &clients, &metrics, &console);
+
     let unix_clients = reader.unix_urls(options::LISTEN_CLIENT_URLS);
     if clients.is_empty() && unix_clients.is_empty() {
         reader.add_error(
@@ -371,6 +379,7 @@ fn listen(
             "no URL: a member without clients is of no use",
         );
     }
+
     let all = [
         (options::LISTEN_CLIENT_URLS, clients.as_slice()),
         (options::LISTEN_METRICS_URLS, metrics.as_slice()),
@@ -378,6 +387,7 @@ fn listen(
         (options::LISTEN_PEER_URLS, peers.as_slice()),
     ];
     check_collisions(reader, &all);
+
     Some(ListenUrls {
         clients: by_address(&clients),
         metrics,
@@ -463,6 +473,7 @@ fn by_address(urls: &[ListenUrl]) -> Vec<ClientAddress> {
             }),
         }
     }
+
     grouped
 }
 
@@ -493,6 +504,7 @@ fn limits(reader: &mut ConfigParser) -> Option<ServerLimits> {
     } else {
         None
     };
+
     Some(ServerLimits {
         quota_backend_bytes: quota?,
         max_txn_ops: usize::try_from(ops?).ok()?,
@@ -512,6 +524,7 @@ fn timing(reader: &mut ConfigParser) -> Option<TimingConfig> {
         SECOND / 10,
         24 * 3600 * SECOND,
     );
+
     let ping =
         |reader: &mut ConfigParser, key| reader.duration(key, SECOND / 1000, 24 * 3600 * SECOND);
     let min_time = ping(reader, options::GRPC_KEEPALIVE_MIN_TIME);
@@ -530,6 +543,7 @@ fn timing(reader: &mut ConfigParser) -> Option<TimingConfig> {
             ),
         );
     }
+
     Some(TimingConfig {
         heartbeat_interval: heartbeat,
         election_timeout: election,

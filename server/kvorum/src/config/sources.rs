@@ -67,6 +67,7 @@ pub(crate) fn merge(
             },
         );
     }
+
     merged.add_environment(environment);
     merged.finish()
 }
@@ -137,6 +138,7 @@ impl Collected {
             )));
             return;
         };
+
         let known = KEYS
             .iter()
             .chain([&CONFIG])
@@ -187,6 +189,7 @@ impl Collected {
                 return;
             }
         };
+
         for (name, value) in table {
             let source = ConfigSource::File(path.to_owned(), line_of(&text, name.span().start));
             self.add_file_key(name.get_ref(), value.get_ref(), source);

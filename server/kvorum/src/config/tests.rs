@@ -53,6 +53,7 @@ fn with(
         .iter()
         .map(|(name, value)| (*name, (*value).to_owned()))
         .collect();
+
     // Most of these tests do not concern TLS.
     for (name, value) in [
         ("data-dir", "here"),
@@ -63,6 +64,7 @@ fn with(
             flags.push((name, value.to_owned()));
         }
     }
+
     let environment = environment
         .iter()
         .map(|(name, value)| (OsString::from(name), OsString::from(value)));
@@ -122,6 +124,7 @@ fn defaults_are_what_the_help_says() {
         settings.timing.watch_progress_notify_interval,
         Duration::from_secs(600)
     );
+
     let timing = settings.timing;
     assert_eq!(timing.grpc_keepalive_min_time, Duration::from_secs(5));
     assert_eq!(timing.grpc_keepalive_interval, Duration::from_secs(7200));
@@ -328,6 +331,7 @@ fn listeners_that_need_the_same_port_are_refused_by_name() {
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert!(lines[0].contains("need the same port"), "{lines:?}");
         assert!(lines[0].contains("listen-client-urls"), "{lines:?}");
+
         assert!(
             !lines[0].contains("listen-client-urls and listen-client-urls"),
             "{lines:?}"
@@ -359,6 +363,7 @@ fn sources_that_disagree_are_named_both() {
             .name,
         "a"
     );
+
     assert_eq!(
         with(&[("name", "a")], &[("KVORUM_NAME", "")])
             .expect("empty is unset")
@@ -380,6 +385,7 @@ fn an_unknown_variable_is_refused_but_not_what_kubernetes_adds() {
         lines,
         ["unknown variable KVORUM_DATADIR; did you mean KVORUM_DATA_DIR?"]
     );
+
     let kubernetes = [
         ("KVORUM_SERVICE_HOST", "10.0.0.1"),
         ("KVORUM_PORT", "tcp://10.0.0.1:2379"),
@@ -431,6 +437,7 @@ fn a_file_gives_any_key_and_its_mistakes_are_shown_by_line() {
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert!(lines[0].contains(part), "{part:?} is not in {lines:?}");
     }
+
     let lines = problems(with(&[("config", "no/such/file")], &[]));
     assert!(
         lines[0].contains("\"no/such/file\" (flag --config): No such file"),
@@ -510,6 +517,7 @@ fn certificate_files_are_checked_at_the_start() {
     let nameless = Pair::of(&scratch, "nameless", |params| {
         params.subject_alt_names.clear()
     });
+
     let client = Pair::of(&scratch, "client", |params| {
         params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
     });
@@ -529,18 +537,21 @@ fn certificate_files_are_checked_at_the_start() {
     tls_refused(&nameless.cert, &nameless.key, "no subject alternative name");
     tls_refused(&client.cert, &client.key, "lacks serverAuth");
     tls_refused(&good.cert, &encrypted, "is encrypted");
+
     // As in etcd, a certificate outside of its validity period does not prevent the start.
     for pair in [&expired, &early] {
         let https = ("listen-client-urls", "https://127.0.0.1:0");
         let files = [https, ("cert-file", &pair.cert), ("key-file", &pair.key)];
         assert!(with(&files, &[]).is_ok(), "{}", pair.cert);
     }
+
     // Others can read or change the file; a group may read it.
     for mode in [0o644, 0o604, 0o660, 0o602] {
         scratch.set("good.key", mode);
         let told = format!("(mode {mode:04o}), and could impersonate this member: chmod 600 ");
         tls_refused(&good.cert, &good.key, &told);
     }
+
     scratch.set("good.key", 0o640);
     tls_refused(
         &nameless.cert,

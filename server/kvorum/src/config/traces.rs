@@ -19,6 +19,7 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<Option<TraceConfig>> {
     if !reader.is_set(options::TRACES_TO) {
         return Some(None);
     }
+
     let url = reader.read(options::TRACES_TO, |text| if text.starts_with("https://") {
 Err("must be an http:// URL: run a collector on this machine, which can forward the traces".to_owned())
 } else {

@@ -47,6 +47,7 @@ pub(crate) fn duration_sum(text: &str) -> Result<Duration, String> {
         if later.is_empty() {
             return Ok(sum);
         }
+
         rest = later;
     }
 }
@@ -101,6 +102,7 @@ fn split(text: &str) -> Result<(u64, &str), String> {
     if number.is_empty() || unit.starts_with('.') {
         return Err("not a whole number".to_owned());
     }
+
     let number = number
         .parse()
         .map_err(|_| "larger than can be counted".to_owned())?;

@@ -98,6 +98,7 @@ pub(crate) fn listen(text: &str) -> Result<ListenUrl, String> {
             )
         })?,
     };
+
     Ok(ListenUrl {
         scheme: parts.scheme,
         address: SocketAddr::new(ip, parts.port),
@@ -117,12 +118,14 @@ pub(crate) fn advertise_any_port(text: &str) -> Result<String, String> {
     if unix(text).is_some() {
         return Ok(text.to_owned());
     }
+
     let parts = parts(text)?;
     if address(parts.host).is_some_and(|ip| ip.is_unspecified()) {
         return Err(
             "\"all addresses\" cannot be advertised: write an address of this machine".to_owned(),
         );
     }
+
     Ok(text.to_owned())
 }
 
@@ -132,6 +135,7 @@ fn parts(text: &str) -> Result<Parts<'_>, String> {
             "the scheme is missing: write http://{text} or https://{text}"
         ));
     };
+
     let scheme = match scheme {
         "http" => Scheme::Http,
         "https" => Scheme::Https,
@@ -145,6 +149,7 @@ fn parts(text: &str) -> Result<Parts<'_>, String> {
     if rest.contains('@') {
         return Err("a user or password has no place here".to_owned());
     }
+
     let (host, port) = match rest.rsplit_once(':') {
         // An IPv6 address ends with a bracket; the text after its last colon is no port.
         Some((host, port)) if !port.ends_with(']') => (host, port),
@@ -158,12 +163,14 @@ fn parts(text: &str) -> Result<Parts<'_>, String> {
             "an IPv6 address stands in brackets: [{host}]:{port}"
         ));
     }
+
     if !host
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte))
     {
         return Err("the host has a character that no host name has".to_owned());
     }
+
     let port = port
         .parse()
         .map_err(|_| format!("port {port:?} is not a number from 0 to 65535"))?;

@@ -38,6 +38,7 @@ impl ConsoleCertificate {
         if !super::uses_tls(settings) {
             return Ok(None);
         }
+
         if let (Some(config), Some(files)) = (&settings.tls, &settings.tls_files) {
             let config = Self::config(settings, config);
             let config = config.map_err(|error| system_error("the console's TLS", &error))?;
@@ -47,6 +48,7 @@ impl ConsoleCertificate {
                 trust: None,
             }));
         }
+
         match certificates {
             Some(certificates) => Ok(Some(Self {
                 live: certificates.listeners.console.clone(),
@@ -77,6 +79,7 @@ impl ConsoleCertificate {
         let Some(resolver) = public.map(|public| Arc::clone(&public.resolver)) else {
             return own;
         };
+
         let with_public = move |own: &ServerConfig| {
             let mut config = own.clone();
             config.cert_resolver = resolver.clone();

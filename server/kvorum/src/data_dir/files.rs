@@ -27,6 +27,7 @@ impl SnapshotCopy {
     pub(crate) fn new(data_dir: &Path) -> Result<Self, String> {
         let is_new_dir = !data_dir.exists();
         let was_marked = data_dir.join(RESTORING).exists();
+
         // The restore locks the directory again, once the snapshot is there.
         begin_restore(data_dir).map_err(|error| error.to_string())?;
         Ok(Self {

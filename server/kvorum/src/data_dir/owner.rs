@@ -65,6 +65,7 @@ pub(crate) fn check(data_dir: &Path, words: &str) -> Result<(), String> {
     let Some((owner, _)) = other_owner(data_dir) else {
         return Ok(());
     };
+
     let shown = if data_dir.exists() {
         data_dir.display().to_string()
     } else {
@@ -96,6 +97,7 @@ pub(crate) fn advice(data_dir: &Path) -> Option<String> {
             for_sudo(owner)
         ));
     }
+
     // Root can read all files, so one command per file is enough.
     let foreign = own != 0 && (owner != own || is_mixed(data_dir, own));
     foreign.then(|| {
@@ -128,6 +130,7 @@ mod tests {
         std::fs::create_dir_all(&dir).expect("writes");
         let inner = dir.join("a/b");
         assert_eq!(check(&inner, "join"), Ok(()));
+
         // The user "nobody" has a name on every system, and the other id has none.
         let nobody = 65_534;
         let unknown = 54_321;
@@ -140,9 +143,11 @@ mod tests {
                     "{refused}"
                 );
             }
+
             chown(&dir, Some(unknown), None).expect("is root");
             assert_eq!(check(&inner, "join"), Ok(()));
         }
+
         let _ = std::fs::remove_dir_all(&dir);
     }
 }

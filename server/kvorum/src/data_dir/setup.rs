@@ -25,6 +25,7 @@ pub(crate) fn prepare(settings: &Config) -> Result<(), String> {
             tracing::warn!(dir = %dir.display(), "private keys were accessible to other users; restricted them");
         }
     }
+
     check_restored(&settings.data_dir)
 }
 
@@ -46,5 +47,6 @@ fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<(), String>
             "forced a cluster of this member alone; remove force-new-cluster before adding members"
         );
     }
+
     Ok(())
 }

@@ -30,6 +30,7 @@ impl MemoryLimits {
             usize::try_from(share).unwrap_or(usize::MAX)
         };
         let large = large_request_bytes.and_then(|bytes| usize::try_from(bytes).ok());
+
         Self {
             value_cache_bytes: eighth(8 * MIB, 128 * MIB),
             unflushed_bytes_max: eighth(16 * MIB, 128 * MIB),
@@ -76,6 +77,7 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
         Some((controllers, path.trim_start_matches('/')))
     });
     let mut limit = None;
+
     for (controllers, path) in lines {
         let (root, files): (PathBuf, &[&str]) = match controllers {
             "" => (root.to_path_buf(), &["memory.max", "memory.high"]),
@@ -96,6 +98,7 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
             }
         }
     }
+
     limit
 }
 

@@ -23,12 +23,14 @@ pub(crate) fn report(settings: &Config, failed: &BindError) -> ProcessExit {
     {
         return exit;
     }
+
     if kind == io::ErrorKind::AddrNotAvailable {
         report_foreign(settings, failed);
     } else {
         let problem = describe(failed, &format!("name another with --{key}"));
         error!(key, %address, "{problem}");
     }
+
     ProcessExit::BindFailed
 }
 
@@ -56,6 +58,7 @@ fn report_foreign(settings: &Config, failed: &BindError) {
         || "`ip address` lists those that it has".to_owned(),
         |own| format!("it has {own}"),
     );
+
     match &settings.advertise {
         // No setting names the address.
         Some(advertise) if advertise.is_remembered => {
@@ -84,6 +87,7 @@ pub(crate) fn check_advertised_name(settings: &Config) {
     let Some(hosts) = settings.advertise.as_ref().map(|saved| saved.hosts.clone()) else {
         return;
     };
+
     let check = move || {
         for problem in hosts.iter().filter_map(|host| check_name(host).err()) {
             warn!("{problem}: other members and clients may not reach this one");
@@ -127,6 +131,7 @@ fn check_name(host: &str) -> Result<(), String> {
     if found.iter().any(|address| UdpSocket::bind(address).is_ok()) {
         return Ok(());
     }
+
     let leads_to: Vec<String> = found.iter().map(|a| a.ip().to_string()).collect();
     Err(format!(
         "--advertise: {host} leads to {}, which is not this machine",

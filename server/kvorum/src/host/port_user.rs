@@ -14,6 +14,7 @@ pub(crate) fn find(address: SocketAddr) -> Option<String> {
         .filter(|socket| socket.local_address.port() == address.port())
         .map(|socket| socket.inode)
         .collect();
+
     let has_socket = |process: &Process| {
         let mut files = process.fd().into_iter().flatten().flatten();
         files.any(|file| matches!(file.target, FDTarget::Socket(inode) if inodes.contains(&inode)))

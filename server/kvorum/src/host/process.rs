@@ -77,6 +77,7 @@ pub(crate) fn abort_on_panic() {
             logging::flush();
             std::process::exit(code);
         }
+
         error!(place, thread, "panic, this is a bug: {message}");
         logging::flush();
         std::process::abort();
@@ -109,6 +110,7 @@ pub(crate) fn disable_core_dumps() {
     if let Err(error) = setrlimit(Resource::Core, none) {
         warn!(%error, "core dumps stay as they are");
     }
+
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
         warn!(%error, "other processes of this user may read the memory of this one");
     }
@@ -153,6 +155,7 @@ pub(crate) fn restart_for_rebuild(reason: &str) -> ProcessExit {
         reason,
         "the state of this member is unreliable: rebuilding it from its peers"
     );
+
     let data_dir = DATA_DIR
         .get()
         .map(PathBuf::as_path)
@@ -161,6 +164,7 @@ pub(crate) fn restart_for_rebuild(reason: &str) -> ProcessExit {
         error!(%error, "the data directory cannot be marked as damaged, this member stops");
         return ProcessExit::DiskFailed;
     }
+
     restart()
 }
 
@@ -191,6 +195,7 @@ fn own_command() -> Command {
         // Called as etcd, the program takes etcd's flags.
         command.arg0(name);
     }
+
     command.args(words);
     command
 }

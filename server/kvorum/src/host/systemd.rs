@@ -36,6 +36,7 @@ pub(crate) fn extend_start() -> Sender<()> {
     if !is_listening() {
         return running;
     }
+
     notify(&[NotifyState::Status("recovering the data")]);
     let check = move || {
         let mut used = processor_time();
@@ -54,6 +55,7 @@ pub(crate) fn extend_start() -> Sender<()> {
     if let Err(error) = thread::Builder::new().name("start".into()).spawn(check) {
         warn!(%error, "systemd may end a long start");
     }
+
     running
 }
 
@@ -67,6 +69,7 @@ pub(crate) async fn report(handle: MemberHandle) {
     if !is_listening() {
         return;
     }
+
     let mut watchdog = Watchdog::new(sd_notify::watchdog_enabled(), Instant::now());
     let mut shown = String::new();
     let mut ticks = tokio::time::interval(STATUS_CHECK);
@@ -77,6 +80,7 @@ pub(crate) async fn report(handle: MemberHandle) {
             notify(&[NotifyState::Status(&status)]);
             shown = status;
         }
+
         if watchdog.is_due(handle.liveness(), Instant::now()) {
             notify(&[NotifyState::Watchdog]);
             // Without a majority a start takes as long as the others do.
@@ -128,6 +132,7 @@ fn describe(handle: &MemberHandle) -> String {
     if members.is_empty() {
         return "copying the data of the cluster".to_owned();
     }
+
     let is_learner = members.iter().any(|m| m.id == own && m.is_learner);
     let name = members.iter().find(|m| m.id == leader).map(|m| &*m.name);
     let role = match (leader, is_learner) {

@@ -52,6 +52,7 @@ impl RecentLines {
                 .truncate(line.text.floor_char_boundary(TEXT_BYTES_MAX));
             line.text.push('…');
         }
+
         let mut ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         ring.last = match ring.last {
             0 => first_number(),
@@ -59,6 +60,7 @@ impl RecentLines {
         };
         ring.bytes += line.text.len();
         ring.lines.push_back(Arc::new(line));
+
         while ring.lines.len() > LINES_MAX || ring.bytes > BYTES_MAX {
             let Some(oldest) = ring.lines.pop_front() else {
                 return;
@@ -70,6 +72,7 @@ impl RecentLines {
     fn read(&self, request: &LogRequest) -> LogPage {
         let ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let last = ring.last;
+
         // A greater number is that of an earlier process, before the clock was set back.
         let new = last.checked_sub(request.after).unwrap_or(last);
         let new = usize::try_from(new).unwrap_or(usize::MAX);
@@ -77,6 +80,7 @@ impl RecentLines {
         let first = ring.lines.len().saturating_sub(new);
         let lines: Vec<Arc<LogLine>> = ring.lines.range(first..).cloned().collect();
         drop(ring);
+
         let text = request.text.to_lowercase();
         let is_wanted = |line: &&Arc<LogLine>| {
             line.level >= request.level
@@ -87,6 +91,7 @@ impl RecentLines {
         let newest = wanted.by_ref().take(PAGE_LINES_MAX);
         let mut lines: Vec<LogLine> = newest.map(|line| LogLine::clone(line)).collect();
         lines.reverse();
+
         LogPage {
             lines,
             last,
@@ -127,18 +132,22 @@ mod tests {
         let recent = RecentLines::new();
         let read = |request: &LogRequest| recent.read(request);
         assert_eq!(read(&LogRequest::default()), LogPage::default());
+
         recent.record(line("Disk is slow", LogLevel::Warn));
         recent.record(line("ready", LogLevel::Info));
         let first = read(&LogRequest::default());
         assert_eq!(texts(&first), ["Disk is slow", "ready"]);
+
         let next = |after| LogRequest {
             after,
             ..LogRequest::default()
         };
         assert_eq!(texts(&read(&next(first.last))), [""; 0]);
+
         recent.record(line("more", LogLevel::Info));
         let second = read(&next(first.last));
         assert_eq!((texts(&second), second.is_cut), (vec!["more"], false));
+
         for (request, expected) in [
             (("disk", "", LogLevel::Debug), &["Disk is slow"][..]),
             (("", "member", LogLevel::Warn), &["Disk is slow"]),
@@ -153,6 +162,7 @@ mod tests {
             };
             assert_eq!(texts(&read(&request)), expected, "{request:?}");
         }
+
         // Numbers of another process, before and after this one.
         for after in [1, u64::MAX] {
             let all = read(&next(after));

@@ -74,6 +74,7 @@ impl LogQueue {
             state.bytes += line.len();
             state.lines.push_back(line.to_vec());
         }
+
         drop(state);
         self.said.notify_one();
     }
@@ -102,6 +103,7 @@ impl LogQueue {
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+
         state.busy = true;
         state.bytes = 0;
         (
@@ -181,15 +183,18 @@ mod tests {
     fn a_reader_that_stands_still_holds_nobody_up() {
         let sink = leaked(1 << 20);
         let mut reader = writer(sink);
+
         // More than a pipe and the queue can hold.
         let line = [b'x'; 1 << 12];
         for _ in 0..2000 {
             sink.say(&line);
         }
+
         sink.flush(Duration::from_millis(1));
         // After the reader resumes, it receives the queued lines and the number of dropped ones.
         let mut text = String::new();
         let mut piece = [0; 1 << 16];
+
         // The number may be logged in several parts, as the writer runs concurrently.
         let accounted = |text: &str| {
             let kept = text.bytes().filter(|byte| *byte == b'x').count() / line.len();
@@ -202,6 +207,7 @@ mod tests {
             let count = reader.read(&mut piece).expect("readable");
             text.push_str(&String::from_utf8_lossy(&piece[..count]));
         }
+
         assert_eq!(accounted(&text), 2000);
         assert!(text.contains("lost "), "it is told");
         sink.flush(PATIENCE * 60);
@@ -214,6 +220,7 @@ mod tests {
         use crate::config::{LogConfig, LogFormat};
         const CHILD: &str = "KVORUM_TEST_ABORT";
         const NAME: &str = "logging::writer::tests::the_last_words_before_an_abort_are_written";
+
         if std::env::var_os(CHILD).is_some() {
             crate::logging::start(LogConfig {
                 level: tracing::Level::INFO,
@@ -224,18 +231,22 @@ mod tests {
             for number in 0..1000 {
                 tracing::info!(number, "spoken");
             }
+
             panic!("the last words");
         }
+
         let program = std::env::current_exe().expect("is known");
         let mut command = std::process::Command::new(program);
         command
             .args(["--exact", NAME, "--nocapture"])
             .env(CHILD, "1");
+
         let ended = command.output().expect("starts");
         assert!(!ended.status.success());
         let log = String::from_utf8_lossy(&ended.stderr).into_owned();
         let lines: Vec<&str> = log.lines().filter(|line| line.starts_with('{')).collect();
         assert_eq!(lines.len(), 1001, "{log}");
+
         for (number, line) in lines[..1000].iter().enumerate() {
             assert!(line.ends_with(&format!("\"number\":{number}}}")), "{line}");
         }

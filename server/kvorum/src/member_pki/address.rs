@@ -21,6 +21,7 @@ pub(crate) fn save_address(settings: &Config) {
     let advertise = settings.advertise.as_ref();
     let single = advertise.and_then(|advertise| SingleAddress::parse(&advertise.value));
     let current = || Some(HostNetwork::read().interface_of(single?.ip)?.to_owned());
+
     // Only an explicit address changes the home interface.
     let home = advertise.and_then(|advertise| advertise.followed());
     let home = home.and_then(|_| saved_interface(dir)).or_else(current);
@@ -87,6 +88,7 @@ impl AddressMonitor {
             warn!(%error, new = %next.ip, "failed to save the new address of this host; retrying");
             return false;
         }
+
         info!(old = %self.address.ip, new = %next.ip, "the address of this host has changed; restarting");
         true
     }

@@ -54,11 +54,13 @@ impl EndpointsFile {
         if self.written.as_ref() == Some(&all) {
             return;
         }
+
         let lines: String = all.iter().map(|url| format!("{url}\n")).collect();
         if let Err(error) = secret_files::write_secret(&self.dir, ENDPOINTS, lines.as_bytes()) {
             // Commands on this machine then need --endpoints.
             warn!(%error, "the file with the members' client URLs cannot be written");
         }
+
         self.written = Some(all);
     }
 
@@ -88,17 +90,20 @@ fn with_others(own: &[String], others: impl Iterator<Item = String>) -> Vec<Stri
 pub(crate) fn own_endpoints(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
     let any_tls = urls.clients.iter().any(|url| has_tls(url));
     let mut all = Vec::new();
+
     // The administrator certificate next to this file can be used with TLS only.
     for url in urls.clients.iter().filter(|url| !any_tls || has_tls(url)) {
         let Some((scheme, port)) = bound_everywhere(url) else {
             all.push(url.clone());
             continue;
         };
+
         // Certificates do not cover "all addresses". Those of the cluster CA include loopback, those of the operator may
         // not.
         if settings.tls_files.is_none() {
             all.push(format!("{scheme}://127.0.0.1:{port}"));
         }
+
         let advertised = settings.advertise_client_urls.iter();
         all.extend(
             advertised
@@ -106,6 +111,7 @@ pub(crate) fn own_endpoints(settings: &Config, urls: &AdvertisedUrls) -> Vec<Str
                 .cloned(),
         );
     }
+
     let mut known = BTreeSet::new();
     all.retain(|url| known.insert(url.clone()));
     all

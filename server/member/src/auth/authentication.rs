@@ -112,6 +112,7 @@ impl MemberHandle {
         {
             attempt.fail(self.shared.clock.now_ms());
         }
+
         checked
     }
 
@@ -151,6 +152,7 @@ impl MemberHandle {
             if let Err(refused @ Error::NoPasswordUser) = auth.password_hash(user) {
                 return Err(refused.into());
             }
+
             self.compare(&auth, user, password.clone()).await?;
             match self.issue(&auth, user).await {
                 Err(AuthenticateError::Refused(Error::AuthOldRevision)) => {
@@ -161,6 +163,7 @@ impl MemberHandle {
                 done => return done,
             }
         }
+
         Err(last.into())
     }
 
@@ -191,6 +194,7 @@ impl MemberHandle {
                     "the user does not exist or has no password"
                 )
             }
+
             Err(Error::AuthFailed.into())
         }
     }
@@ -208,6 +212,7 @@ impl MemberHandle {
                     JwtSignError::Key => AuthenticateError::Key,
                 });
         }
+
         let letters = SimpleToken::random().map_err(|_| PasswordError::System)?;
         let issued = self.issue_token(user, letters.digest(), auth.revision());
         let reply = issued.await?;
@@ -242,6 +247,7 @@ impl MemberHandle {
         let Some((digest, index)) = tokens::parse(token) else {
             return Ok(None);
         };
+
         let find = || {
             let now_ms = self.shared.clock.now_ms();
             self.authentication().tokens.user(&digest, now_ms)
@@ -253,6 +259,7 @@ impl MemberHandle {
             self.read_barrier().await?;
             user = find();
         }
+
         Ok(user.map(|user| AuthInfo::user(user, self.auth().revision())))
     }
 }

@@ -64,6 +64,7 @@ impl<K: Clone + Eq + Hash> LeakyBuckets<K> {
                 self.empty_ms.remove(&first);
             }
         }
+
         let step_ms = self.step_ms();
         let empty_ms = self.empty_ms.entry(key).or_default();
         *empty_ms = (*empty_ms).max(now_ms) + step_ms;
@@ -162,6 +163,7 @@ impl LoginRateLimiter {
                     .networks
                     .has_room(&keys.network, of_network + 1, now_ms)
         };
+
         let pending = |key| state.pending.get(&key).copied().unwrap_or(0);
         if !fits(0, 0) {
             return LoginAdmission::Rejected;
@@ -173,11 +175,13 @@ impl LoginRateLimiter {
         for key in [keys.client, keys.network] {
             *state.pending.entry(key).or_default() += 1;
         }
+
         let delay = if state.users.has_room(&keys.user, 1, now_ms) {
             Duration::ZERO
         } else {
             SLOWED_BY
         };
+
         LoginAdmission::Allowed(LoginAttempt {
             limiter: self,
             keys,
@@ -257,6 +261,7 @@ mod tests {
                 Some(Duration::ZERO)
             );
         }
+
         assert!(compared <= 11 * LIMIT, "{compared}");
     }
 
@@ -288,6 +293,7 @@ mod tests {
             );
             assert!(matches!(attempt(LIMIT), LoginAdmission::Wait));
         }
+
         assert!(limiter.state().pending.is_empty());
     }
 

@@ -75,11 +75,13 @@ impl PasswordHasher {
             if matches!(compared, Ok(true)) {
                 return true;
             }
+
             // An invalid hash matches nothing, and takes no time.
             let cost = compared.ok().and_then(|_| cost_of(hash.as_bytes()));
             for cost in padding(cost, slowest) {
                 let _ = std::hint::black_box(bcrypt::hash_with_salt([], cost, [0; 16]));
             }
+
             false
         })
         .await
@@ -94,6 +96,7 @@ impl PasswordHasher {
             .await
             .map_err(|_| PasswordError::Busy)?
             .map_err(|_| PasswordError::System)?;
+
         // The permit belongs to the computation, which continues if the client disconnects.
         let working = tokio::task::spawn_blocking(move || {
             let _place = place;
@@ -140,6 +143,7 @@ mod tests {
         let hash = passwords.hash(secret("right")).await.expect("short");
         assert!(hash.starts_with("$2a$04$"));
         assert_ne!(passwords.hash(secret("right")).await.expect("short"), hash);
+
         let hash = hash.into_bytes();
         for (password, hash, matches) in [
             ("right", Some(hash.clone()), true),

@@ -55,6 +55,7 @@ impl MemberHandle {
         if !self.is_checked(caller) {
             return Ok(());
         }
+
         let keyless = |need: &RequiredPermission<'_>| {
             matches!(
                 need,
@@ -66,6 +67,7 @@ impl MemberHandle {
         if needs.iter().any(keyless) {
             self.check_auth_revision(caller)?;
         }
+
         self.auth().authorize(caller, needs)
     }
 
@@ -89,6 +91,7 @@ impl MemberHandle {
         if !caller.is_anonymous() || !self.is_auth_enabled() {
             return Ok(());
         }
+
         // Authentication may have been disabled through another member.
         self.read_barrier().await?;
         if self.is_auth_enabled() {

@@ -96,6 +96,7 @@ impl SimpleToken {
             });
             letters.extend(drawn.take(LETTERS - letters.len()));
         }
+
         Ok(Self(letters))
     }
 
@@ -240,10 +241,12 @@ mod tests {
         for (token, user) in [("a", "alice"), ("b", "alice"), ("c", "carol")] {
             tokens.issued(digest(token), user.into(), 0);
         }
+
         tokens.revoke_user("alice");
         assert_eq!(tokens.user(&digest("a"), 1), None);
         assert_eq!(tokens.user(&digest("b"), 1), None);
         assert_eq!(tokens.user(&digest("c"), 1).as_deref(), Some("carol"));
+
         tokens.all_dropped();
         assert_eq!(tokens.user(&digest("c"), 1), None);
     }

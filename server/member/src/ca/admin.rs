@@ -192,6 +192,7 @@ impl MemberHandle {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -210,6 +211,7 @@ impl MemberHandle {
         if request.member_id != 0 && !self.members().iter().any(|m| m.id == request.member_id) {
             return Err(Error::MemberNotFound.into());
         }
+
         let root = trust
             .issuer()
             .and_then(|issuer| trust.roots.get(&issuer.root));
@@ -223,6 +225,7 @@ impl MemberHandle {
                     .into(),
             ));
         }
+
         let token = JoinToken::generate(RootPin::from_certificate(&der(&root.der))?, &addresses)?;
         let now_s = self.time().now_s();
         let expires_unix_s = now_s + life_s;
@@ -238,6 +241,7 @@ impl MemberHandle {
         };
         self.propose_ca_op(rotation::at(now_s, Op::TokenCreate(stored)))
             .await?;
+
         Ok(TokenCreateResponse {
             header: None,
             token: token.to_text().to_string(),
@@ -252,6 +256,7 @@ impl MemberHandle {
         let mut members = self.members();
         members.retain(|m| m.id == own || !m.is_learner);
         members.sort_by_key(|m| m.id != own);
+
         let first_of = |m: &pb::Member| {
             let urls = match on_client_port {
                 // A member publishes its client URLs a moment after it has started.
@@ -329,6 +334,7 @@ impl MemberHandle {
             }
             kind = old.kind();
         }
+
         let life_s = match request.ttl_s {
             ..=0 => replaced.map_or_else(
                 || seconds(keys.lives.client),
@@ -357,6 +363,7 @@ impl MemberHandle {
             "" => self.issue_to_client(&keys, &trust, order).await?,
             dir => self.issue_managed(&keys, &trust, order, dir).await?,
         };
+
         Ok(CertificateIssueResponse {
             header: None,
             chain_der: to_bytes(&chain.certificates),
@@ -377,6 +384,7 @@ impl MemberHandle {
         if !dir.starts_with('/') || order.entry.subject.contains('/') {
             return Err(CaError::Malformed.into());
         }
+
         order.entry.issued_by = MANAGED_ISSUER.to_owned();
         let mut managed = Managed(ManagedCertificate {
             dir: dir.to_owned(),
@@ -421,8 +429,10 @@ impl MemberHandle {
         if !(1..=CRL_LIFE_MAX_S).contains(&life_s) {
             return Err(CaError::Malformed.into());
         }
+
         let (issuer, _) = keys.issuer(&trust)?;
         let now = self.time().now_s();
+
         // Increases from list to list without a stored counter.
         let number = self.time().settled_ms.unsigned_abs() * 1000;
         Ok(issuer.crl_pem(&revoked(&trust), number, now, now + life_s)?)
@@ -443,5 +453,6 @@ fn revoked(trust: &CaState) -> Vec<(Serial, i64)> {
             None => {}
         }
     }
+
     all.into_iter().collect()
 }

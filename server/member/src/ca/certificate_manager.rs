@@ -90,6 +90,7 @@ impl CertificateManager {
         let (asks, asked) = mpsc::channel(JOINS_MAX);
         handle.shared.peers.serve_joins(asks);
         self.publish_validity(&handle);
+
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -105,6 +106,7 @@ impl CertificateManager {
             "When the certificates of this member end, seconds since 1970.",
             &["certificate"],
         );
+
         let client_expiry = gauges(
             handle.registry(),
             "kvorum_client_certificate_expiry_seconds",
@@ -116,6 +118,7 @@ impl CertificateManager {
             self.files.clone(),
             self.keys.clone(),
         ));
+
         let mut carried = tokio::spawn(handle.run());
         let mut changes = handle.shared.trust.subscribe();
         loop {
@@ -124,6 +127,7 @@ impl CertificateManager {
             if let Ok(result) = timeout(LOOK_MAX, self.reconcile(&handle)).await {
                 self.log_error(result.err());
             }
+
             self.own.report_expiry(&expiry, &self.options);
             let seen = &self.listeners.authenticator.seen;
             let expiring =
@@ -156,6 +160,7 @@ impl CertificateManager {
         if text.is_some() && text != self.told {
             tracing::error!(error = text, "the certificates could not be updated");
         }
+
         self.told = text;
     }
 
@@ -166,6 +171,7 @@ impl CertificateManager {
             let current = timeout(CATCH_UP, handle.read_barrier()).await;
             self.is_current = matches!(current, Ok(Ok(())));
         }
+
         let state = handle.ca_state();
         let trust = &*state;
         if !trust.is_initialized() {
@@ -184,6 +190,7 @@ impl CertificateManager {
             members: &members,
             is_current: self.is_current,
         };
+
         // If renewal fails, as on a full disk, reports and rotation must still go on.
         let renewed = self.renew(&view);
         self.publish_validity(handle);
@@ -194,6 +201,7 @@ impl CertificateManager {
         } else {
             self.leads = None
         }
+
         reported?;
         Ok(renewed?)
     }
@@ -235,6 +243,7 @@ impl CertificateManager {
             handle.propose_ca_op(change).await?;
             tracing::info!(step, "changed the certificate authority");
         }
+
         Ok(())
     }
 
@@ -252,6 +261,7 @@ impl CertificateManager {
             )
             .into());
         };
+
         let init = CaInit::decode(&founding[..]);
         let init =
             init.map_err(|_| MemberCertError::damaged_state("pki/founding cannot be read"))?;
@@ -267,12 +277,14 @@ impl CertificateManager {
             self.listeners.replace(&self.own, &accepted)?;
             self.own.is_renewed = false;
         }
+
         let statuses = trust.member_statuses.values();
         let newest = statuses.map(|status| (MemberId(status.member_id), status.serial.to_vec()));
         self.listeners.peer.note_newest(newest.collect());
         if self.files.roots().ok().as_ref() != Some(&accepted.roots) {
             self.files.write_roots(&accepted.roots)?;
         }
+
         Ok(())
     }
 

@@ -52,6 +52,7 @@ impl VerifiedClient {
         if replicated.is_serial_revoked(serial.as_bytes()) {
             return Some(CertificateError::Revoked(serial.clone()));
         }
+
         let user = self
             .user()
             .filter(|user| replicated.is_user_revoked(user))?;
@@ -96,6 +97,7 @@ impl ClientCertAuthenticator {
                 identity.describe()
             ));
         }
+
         Ok(VerifiedClient {
             identity,
             chain: chain.to_vec(),

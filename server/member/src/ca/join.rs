@@ -125,6 +125,7 @@ pub fn join(token: &JoinToken, options: &JoinOptions) -> Result<JoinedMember, Jo
             known.member_id.0
         )));
     }
+
     let (files, granted) = get_certificate(token, options, None)?;
     let identity = StoredIdentity {
         cluster_id: ClusterId(granted.cluster_id),
@@ -133,6 +134,7 @@ pub fn join(token: &JoinToken, options: &JoinOptions) -> Result<JoinedMember, Jo
         origin: MemberOrigin::Joined,
         members: granted.members.iter().map(known_member).collect(),
     };
+
     // After all other files, as it makes this the directory of a member.
     data_dir.set_identity(identity.clone())?;
     files.remove(JOINING_KEY)?;
@@ -152,6 +154,7 @@ pub fn rejoin(token: &JoinToken, options: &JoinOptions) -> Result<MemberId, Join
             options.data_dir.display()
         )));
     };
+
     let (files, _) = get_certificate(token, options, Some(own))?;
     files.remove(JOINING_KEY)?;
     Ok(own.member_id)
@@ -185,6 +188,7 @@ fn get_certificate(
             )));
         }
     }
+
     let seal_key = <[u8; 32]>::try_from(&granted.seal_key[..])
         .map_err(|_| JoinError::InvalidResponse("its seal key is invalid".to_owned()))?;
     let bundle = received(key, &granted.chain_der).map_err(unusable)?;
@@ -241,6 +245,7 @@ fn ask(
         server_version: env!("CARGO_PKG_VERSION").into(),
         renewal: Renewal::None.into(),
     };
+
     let runtime = runtime()?;
     let begin = Instant::now();
     let mut is_told = false;
@@ -255,12 +260,14 @@ fn ask(
                 answered => return answered,
             }
         }
+
         if begin.elapsed() + PAUSE >= options.patience {
             return Err(failure);
         }
         if !std::mem::replace(&mut is_told, true) {
             (options.on_retry)(&failure);
         }
+
         std::thread::sleep(PAUSE);
     }
 }
@@ -278,6 +285,7 @@ async fn ask_at(
     let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let domain = token.pin.verify(shown);
     let domain = domain.map_err(|refused| other(refused.to_string()))?;
+
     // The server belongs to the pinned cluster, so it may have the secret.
     match exchange(address, stream, request).await? {
         granted if granted.domain[..] == domain.0 => Ok((domain, granted)),
@@ -304,6 +312,7 @@ pub fn renew(
         .into(),
         ..JoinRequest::default()
     };
+
     let config = renewal_client_config(own, roots).map_err(|error| error.to_string())?;
     let runtime = runtime().map_err(|error| error.to_string())?;
 
@@ -318,6 +327,7 @@ pub fn renew(
             Err(error) => return Err(error.to_string()),
         });
     }
+
     Err(failures.join("; "))
 }
 
@@ -360,6 +370,7 @@ async fn dial(address: &str, config: ClientConfig) -> Result<TlsStream<TcpStream
         Ok(Err(error)) => error,
         Err(_) => return Err(JoinError::Unreachable(format!("{address}: no answer"))),
     };
+
     let address = address.to_owned();
     let reason = describe_io_error(&error);
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());

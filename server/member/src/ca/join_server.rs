@@ -59,6 +59,7 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
     let joined = join(&handle, &ask.request, ask.from.is_client_port).await;
     let trust = handle.ca_state();
     let token = trust.tokens.get(&ask.request.token_id);
+
     // Unknown ids may be anything.
     let id = token.map_or("none", |token| &token.id);
     let event = |what: &str, result: &str, detail| AuditEvent {
@@ -88,6 +89,7 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
         Err(error) => {
             let reason = reason(&error);
             let text = error.to_string();
+
             // Anybody can send requests without a valid token, as many as they like.
             let has_secret =
                 token.is_some_and(|token| check_secret(token, &ask.request.secret).is_ok());
@@ -95,6 +97,7 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
             if has_secret || handle.shared.peers.should_log(complaint) {
                 tracing::warn!(%remote, token = id, reason = text, "rejected a join request");
             }
+
             // Two machines know the secret, so the token may have been stolen.
             let event = (reason == JoinErrorCode::TokenUsed).then(|| {
                 let detail = describe_second_use(token.map_or(0, |token| token.member_id));
@@ -130,6 +133,7 @@ async fn answer_renewal(handle: &MemberHandle, ask: JoinAsk) {
             {
                 tracing::warn!(%remote, reason = text, "rejected a certificate renewal");
             }
+
             ask.answer(Joined::Refused(JoinFailure { reason, text }));
         }
     }
@@ -194,20 +198,24 @@ async fn join(
     if request.name.len() > NAME_BYTES_MAX || request.peer_urls.len() > URLS_MAX {
         return Err(CaError::Malformed.into());
     }
+
     if !request.name.is_empty() {
         kvorum_pki::check_subject_name(&request.name)?;
     }
+
     let (_, trust) = handle.ca().await?;
     let token = trust.tokens.get(&request.token_id);
     let token = token.ok_or(CaError::TokenUnknown)?;
     check_secret(token, &request.secret)?;
     check_role(&trust, token, request)?;
+
     if is_client_port && !matches!(token.role(), TokenRole::Client | TokenRole::Admin) {
         return Err(rejected(
             JoinErrorCode::TokenRole,
             "members join on the peer port".into(),
         ));
     }
+
     // A clock that was ahead has dated it.
     if token.created_unix_s > handle.time().now_s() + TOKEN_LIFETIME_MAX_S {
         return Err(CaError::TokenExpired.into());
@@ -220,6 +228,7 @@ async fn join(
     if matches!(token.role(), TokenRole::Voter | TokenRole::Learner) {
         check_name(&handle.members(), token, &request.name, id)?;
     }
+
     let redeem = Op::TokenRedeem(TokenRedeem {
         id: request.token_id.clone(),
         key_sha256: key_sha256.to_vec().into(),
@@ -228,6 +237,7 @@ async fn join(
     let CommandResult::TokenRedeemed(token) = handle.trust_change(redeem).await? else {
         return Err(Error::Stopped.into());
     };
+
     check_not_revoked(&handle.ca_state(), &token)?;
     match token.role() {
         role @ (TokenRole::Voter | TokenRole::Learner) => {
@@ -407,6 +417,7 @@ fn describe_conflict(
         }
         _ => None,
     };
+
     let error = CaRequestError::Refused(error);
     match text {
         Some(text) => rejected(reason(&error), text),
@@ -444,6 +455,7 @@ async fn sign(
         name: token.name.clone(),
         ..JoinAccepted::default()
     };
+
     let kind = match token.role() {
         TokenRole::Client => Some(CertificateKind::Client),
         TokenRole::Admin => Some(CertificateKind::Admin),
@@ -456,6 +468,7 @@ async fn sign(
             issued_by: issuer_name(token),
             ..CertificateEntry::default()
         };
+
         let order = ClientCertificateOrder {
             csr_der: csr_der.clone(),
             lifetime_s: seconds(keys.lives.client),
@@ -468,13 +481,16 @@ async fn sign(
             ..accepted
         });
     }
+
     let own = members.iter().find(|m| m.id == id.0);
     let own = own.ok_or(Error::MemberNotFound)?;
+
     // Names come from the token and the member list, never from the signing request.
     let names = [&token.name, &own.name, &request.name];
     let name = names.into_iter().find(|name| !name.is_empty());
     let name = name.cloned().unwrap_or_default();
     let chain_der = handle.sign_member(csr_der, own, &name).await?;
+
     if token.role() == TokenRole::Rejoin {
         // Peers reject a member for as long as its last reported certificate is revoked.
         let chain = CertificateChain::new(chain_der.iter().map(der).collect())?;
@@ -493,6 +509,7 @@ async fn sign(
         member_id: id.0,
     };
     handle.trust_change(Op::TokenIssued(issued)).await?;
+
     Ok(JoinAccepted {
         chain_der,
         seal_key: keys.seal_key.as_bytes().to_vec().into(),
@@ -519,6 +536,7 @@ mod tests {
         let asked =
             |url: &str| describe_owner(&members, &["https://c:1".to_owned(), url.to_owned()]);
         let text = asked("https://b:2380").expect("is taken");
+
         for part in [
             "https://b:2380",
             "`kvorum member remove ff`",
@@ -527,6 +545,7 @@ mod tests {
         ] {
             assert!(text.contains(part), "{text}");
         }
+
         assert_eq!(asked("https://d:2380"), None);
     }
 }

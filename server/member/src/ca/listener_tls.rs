@@ -85,6 +85,7 @@ fn configs(
         options.client_cert_auth,
         tls::CLIENT_PROTOCOLS,
     )?;
+
     // A member that has just joined has no console certificate until it has received the CA's keys; its own has the same
     // names.
     let console = tls::static_resolver(certs.get(CertUse::Console).unwrap_or(node))?;

@@ -94,6 +94,7 @@ impl Managed {
         if is_revoked || key.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
             return Ok(None);
         }
+
         self.install_roots(trust)?;
 
         // Others may be able to write to the directory, so the file decides only whether a renewal is due.

@@ -35,12 +35,14 @@ pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, 
     let root = RootCa::generate(&keys.domain, Validity::UNLIMITED)?;
     let issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
     let (root_der, sealed_root_key) = keys.sealed_root(&root)?;
+
     let init = CaInit {
         domain: keys.domain.0.to_vec().into(),
         root_der,
         sealed_root_key,
         issuer: Some(keys.to_record(&issuer, 0)?),
     };
+
     // First: while this file exists, an interrupted start may overwrite all others.
     files.write(PENDING_CA, &init.encode_to_vec())?;
     let mut bundles = Vec::new();
@@ -52,6 +54,7 @@ pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, 
             ));
         }
     }
+
     files.write_member(&keys.domain, &keys.seal_key, &[root.certificate], &bundles)?;
     Ok(keys.domain)
 }
@@ -71,6 +74,7 @@ pub(crate) fn migrate_ca(
             "the snapshot contains no certificate authority: leave this out, and the new cluster creates one".into(),
         ));
     }
+
     let keys = saved_keys(from)?;
     if trust.trust_domain()[..] != keys.domain.0 {
         return Err(MemberCertError(format!(
@@ -79,9 +83,11 @@ pub(crate) fn migrate_ca(
             keys.domain
         )));
     }
+
     let node = member_subject(member, &member.name, &LOOPBACK);
     let validity =
         Validity::from_now(WallClock::default().time().now_s(), MEMBER_CERT_LIFETIME_S).backdated();
+
     // The issuing CA of an earlier version may have expired since, so its root renews it for this member alone. The
     // leader of the new cluster renews it for all.
     let (issuer, root) = keys.issuer(trust)?;

@@ -119,6 +119,7 @@ impl PkiDir {
         let Some(credentials) = std::env::var_os(CREDENTIALS) else {
             return file();
         };
+
         let path = Path::new(&credentials).join(on_disk::SEAL_KEY);
         let unusable =
             |error: &dyn std::fmt::Display| MemberCertError(format!("{}: {error}", path.display()));
@@ -160,6 +161,7 @@ impl PkiDir {
         if name != on_disk::ADMIN_PEM {
             return self.write(name, both.as_bytes());
         }
+
         let chain = bundle.chain.to_pem();
         let key = bundle.key.to_pem();
         let files = [

@@ -61,6 +61,7 @@ impl RenewalContext<'_> {
             .trust
             .issuer()
             .map_or(0, |issuer| issuer.not_after_unix_s);
+
         let new = kind.validity(lives, time);
 
         // The issuing CA of an earlier version limits server certificates until the leader has renewed it.
@@ -99,10 +100,12 @@ impl RenewalContext<'_> {
                 above.eq(chain.certificates.iter().skip(1).cloned())
             }
         };
+
         // A copy may have been stolen, or it belongs to the member that this one has replaced.
         let is_revoked =
             || kind == CertUse::Admin && self.view.trust.is_serial_revoked(chain.serial.as_bytes());
         let subject = kind.subject(self.options, self.view.member_name);
+
         !self.is_outdated(kind, chain.validity)
             && !is_revoked()
             && is_of_issuer()
@@ -117,12 +120,14 @@ impl MemberCerts {
             let read = kind.file().map(|file| files.bundle(file)).transpose()?;
             all.extend(read.flatten().map(|bundle| (kind, bundle)));
         }
+
         if let Some(admin) = all.get(&CertUse::Admin)
             // The member may have stopped before all files for etcdctl were written.
             && let Err(error) = files.write_bundle(ADMIN_PEM, admin)
         {
             tracing::warn!(%error, "the administrator's files for etcdctl could not be updated");
         }
+
         Ok(Self {
             all,
             is_renewed: false,
@@ -143,6 +148,7 @@ impl MemberCerts {
     pub(super) fn report_expiry(&mut self, expiry: &prometheus::GaugeVec, options: &CaOptions) {
         let now_s = options.clock.time().now_s();
         let mut late = None;
+
         // No one checks the dates of the join certificate.
         for (kind, bundle) in self.all.iter().filter(|(kind, _)| **kind != CertUse::Join) {
             let validity = bundle.chain.validity.last(kind.lifetime_s(options.lives));
@@ -160,6 +166,7 @@ impl MemberCerts {
                 "a certificate of this member expires soon, and it could not be renewed"
             );
         }
+
         self.late = late;
     }
 
@@ -173,6 +180,7 @@ impl MemberCerts {
             let known = self.get(kind);
             known.is_some_and(|known| context.accepts(kind, &known.chain))
         };
+
         // A stale member list may still have a member that was removed. Its peers reject its other certificates by the
         // member id, but this one would give it access.
         let may_wait = |kind| kind == CertUse::Admin && !context.view.is_current;
@@ -192,11 +200,13 @@ impl MemberCerts {
             let written = kind
                 .file()
                 .map_or(Ok(()), |file| files.write_bundle(file, &renewed));
+
             // A full disk must not lock clients out. The administrator's certificate is of use only as a file.
             if written.is_ok() || *kind != CertUse::Admin {
                 self.all.insert(*kind, renewed);
                 self.is_renewed = true;
             }
+
             result = result.and(written);
         }
 
@@ -204,6 +214,7 @@ impl MemberCerts {
             let certificates = due.iter().map(|kind| kind.label()).collect::<Vec<_>>();
             tracing::info!(?certificates, "renewed certificates of this member");
         }
+
         result
     }
 
@@ -217,6 +228,7 @@ impl MemberCerts {
             let reason = "its certificate was revoked; `kvorum rejoin TOKEN` gets another one";
             tracing::warn!(reason, "this member does not renew its certificates");
         }
+
         self.is_revoked = is_revoked;
 
         // Not in the member list yet, or no longer; a removed member says so when it stops.

@@ -175,6 +175,7 @@ impl Leader<'_> {
                     );
                     return Ok(None);
                 }
+
                 let finish = Op::RotationDrop(RotationFinish { after });
                 Ok(Some((at(settled_s, finish), "removed the old root")))
             }
@@ -207,6 +208,7 @@ impl Leader<'_> {
         let (None, Some(root)) = (trust.rotation(), trust.roots.values().next()) else {
             return Ok(None);
         };
+
         let expiry_s = Validity::from_certificate(&der(&root.der))?.not_after_unix;
         if expiry_s - ROOT_RESERVE_S > self.view.time.now_s() {
             return Ok(None);

@@ -113,6 +113,7 @@ impl SeenCertificates {
         if expiring.len() > NAMED_MAX {
             named.push(format!("{} more", expiring.len() - NAMED_MAX));
         }
+
         (!named.is_empty()).then(|| {
             let named = named.join(", ");
             format!("Client certificates in use expire soon: {named}. Run `kvorum cert renew`, and reload the clients.")
@@ -136,10 +137,12 @@ impl SeenCertificates {
             .flat_map(|next| next.replaces.iter().map(|old| (old, next.issued_unix_s)))
             .collect();
         let mut first = BTreeMap::new();
+
         for (serial, used) in seen.iter() {
             let Some(entry) = trust.certificates.get(&serial[..]) else {
                 continue;
             };
+
             // A connection from before the replacement does not show that its client fails to load the new files.
             let is_replaced = replaced_s
                 .get(&entry.serial)
@@ -152,6 +155,7 @@ impl SeenCertificates {
                 *known = std::cmp::min_by_key(*known, entry, |entry| entry.not_after_unix_s);
             }
         }
+
         first
     }
 }

@@ -60,6 +60,7 @@ impl Host {
         let (Some(own), Some(peer)) = (&self.manager, &peer.manager) else {
             return false;
         };
+
         let trusted = own.listeners.trust.borrow();
         trusted
             .verify_chain(
@@ -160,6 +161,7 @@ impl Life {
             serves_clients: true,
             clock: WallClock::default(),
         };
+
         let member = pb::Member {
             id: id.into(),
             name: format!("m{id}"),
@@ -205,6 +207,7 @@ impl Life {
             issued_by: MANAGED_ISSUER.to_owned(),
             ..CertificateEntry::default()
         };
+
         let chain = self.sign(
             ClientCertificateOrder {
                 csr_der: csr_der.clone(),
@@ -213,6 +216,7 @@ impl Life {
             },
             self.now_s,
         );
+
         let managed = ManagedCertificate {
             dir: self.dir.join(user).display().to_string(),
             user: user.to_owned(),
@@ -275,6 +279,7 @@ impl Life {
                     .collect()
             })
             .collect();
+
         let peers_of = |own: usize| {
             all.clone()
                 .filter(|peer| accepts[own][*peer] && accepts[*peer][own])
@@ -286,6 +291,7 @@ impl Life {
             .collect();
         let pick = usize::try_from(self.below(6)).expect("small");
         let leader = connected.get(pick % connected.len().max(1)).copied();
+
         let unreachable: Vec<MemberId> = all
             .clone()
             .filter(|host| !connected.contains(host))
@@ -319,6 +325,7 @@ impl Life {
                 is_current,
             };
             manager.renew(&view).expect("renews");
+
             let step = (leader == Some(index)).then(|| {
                 let level = FeatureLevel::UNATTENDED;
                 let leader = Leader {
@@ -333,6 +340,7 @@ impl Life {
                     .expect("decides")
                     .map(|(change, _)| change)
             });
+
             let reports = manager
                 .reports(&view)
                 .into_iter()
@@ -394,12 +402,14 @@ impl Life {
                 ];
                 let offset_s = offsets[usize::try_from(self.below(6)).expect("small")];
                 let reboots = self.below(2) == 0;
+
                 for host in &hosts {
                     self.hosts[*host].clock_offset_s = offset_s;
                     if reboots {
                         self.boot(*host);
                     }
                 }
+
                 let seconds = self.below(2 * DAY_S);
                 (0..2).for_each(|_| self.tick(seconds / 2));
                 format!(
@@ -426,6 +436,7 @@ impl Life {
         roots.add_parsable_certificates(certificates_from_pem(&fs::read(
             self.dir.join("app/ca.crt"),
         )?)?);
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let client =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
@@ -452,6 +463,7 @@ impl Life {
                 .chain;
             trusted.verify_client(&app.certificates, self.now_s)?;
             trusted.verify_client(&admin.certificates, self.now_s)?;
+
             // Without dates, as a member's clock may show any.
             let is_accepted = |chain: &CertificateChain| {
                 trusted
@@ -462,6 +474,7 @@ impl Life {
                 return Err(format!("host {index} accepts a revoked certificate").into());
             }
         }
+
         Ok(())
     }
 }
@@ -481,6 +494,7 @@ fn live(seed: u64) {
             life.apply(&at(life.now_s, op));
             steps.push("root rotation".to_owned());
         }
+
         steps.push(life.disturb());
         life.settle();
         if let Err(error) = life.check() {
@@ -494,6 +508,7 @@ fn live(seed: u64) {
             life.run(8 * DAY_S);
         }
     }
+
     assert!(
         !life.trust.roots.contains_key(&first_root),
         "seed {seed}: the rotation does not end"

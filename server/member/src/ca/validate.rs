@@ -17,9 +17,11 @@ pub(super) fn token(
     if speaks_for_a_user {
         user(trust, &wanted.name)?;
     }
+
     if speaks_for_a_user || !wanted.name.is_empty() {
         check_subject_name(&wanted.name)?;
     }
+
     Err(CaRequestError::Field(match wanted.member_id {
         _ if !(1..=TOKEN_LIFETIME_MAX_S).contains(&life_s) => format!(
             "ttl: a token is valid for {TOKEN_LIFETIME_MAX_S} s (24h) at most, and {life_s} s were requested: give 1s \

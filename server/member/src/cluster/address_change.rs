@@ -116,6 +116,7 @@ impl MemberHandle {
         let members = self.members();
         let mut targets = vec![(own, peers.own_urls().to_vec())];
         let mut probes = Vec::new();
+
         for (name, hosts) in moves {
             let is_named =
                 |member: &&pb::Member| member.name == *name || format!("{:x}", member.id) == *name;
@@ -123,12 +124,14 @@ impl MemberHandle {
             let member = member.ok_or_else(|| RelocateError::UnknownMember(name.clone()))?;
             let id = MemberId(member.id);
             let urls = urls_at(member, hosts)?;
+
             // This member's own settings say where it is.
             if id != own {
                 probes.push(self.probe(name, id, urls.clone()));
                 targets.push((id, urls));
             }
         }
+
         futures_util::future::try_join_all(probes).await?;
 
         peers.announce_urls();
@@ -174,6 +177,7 @@ impl MemberHandle {
             Ok(Err(error)) => error.to_string(),
             Err(_) => Error::Stopped.to_string(),
         };
+
         Err(RelocateError::Unreachable {
             name: name.to_owned(),
             reason,
@@ -229,6 +233,7 @@ fn urls_at(member: &pb::Member, hosts: &str) -> Result<Vec<String>, RelocateErro
             .ok()
             .map(|url| url.to_string())
     };
+
     let urls = hosts
         .split(',')
         .map(|host| url_at(host).ok_or_else(|| RelocateError::InvalidHost(host.to_owned())));

@@ -69,6 +69,7 @@ impl RemoteMembers for Peers {
             Ok(Err(error)) => Err(AskError::to_string(&error)),
             Err(_) => Err("the member is stopping".to_owned()),
         };
+
         asked
             .into_iter()
             .map(|asked| answer(asked.blocking_recv()))
@@ -107,6 +108,7 @@ pub(crate) fn bootstrap_new_member(
             options.name
         )));
     };
+
     let mut seen = BTreeSet::new();
     if !initial
         .iter()
@@ -118,6 +120,7 @@ pub(crate) fn bootstrap_new_member(
             "initial cluster {shown} has duplicate url"
         )));
     }
+
     match options.cluster_state {
         ClusterState::New => {
             check_advertised(own, &own_urls)?;
@@ -142,6 +145,7 @@ fn initial_members(
             peer_urls: own_urls.to_vec(),
         }]);
     }
+
     let plain = |m: &InitialMember| {
         let urls = peer_urls(&m.peer_urls);
         let peer_urls = urls.map_err(|_| {
@@ -150,6 +154,7 @@ fn initial_members(
                 m.peer_urls
             ))
         })?;
+
         Ok(InitialMember {
             name: m.name.clone(),
             peer_urls,
@@ -175,6 +180,7 @@ fn check_advertised(own: &InitialMember, advertised: &[String]) -> Result<(), Bo
             list(advertised)
         )));
     }
+
     let not_listed: Vec<_> = advertised
         .iter()
         .filter(|url| lacks(&own.peer_urls, url))
@@ -187,6 +193,7 @@ fn check_advertised(own: &InitialMember, advertised: &[String]) -> Result<(), Bo
             shown(std::slice::from_ref(own))
         )));
     }
+
     Ok(())
 }
 
@@ -210,6 +217,7 @@ fn found(
         origin: MemberOrigin::Bootstrapping,
         members,
     };
+
     let others = others(initial, own);
     if !others.is_empty() {
         for reply in elders
@@ -220,6 +228,7 @@ fn found(
             check_founding(&identity, own, &reply)?;
         }
     }
+
     Ok(identity)
 }
 
@@ -241,6 +250,7 @@ fn check_founding(
     if reply.removed.contains(&id.0) {
         return Err(removed(id));
     }
+
     match reply.members.iter().find(|m| m.id == id.0) {
         Some(known) if !is_started(known) => Ok(()),
         _ => Err(already_bootstrapped(id, own)),
@@ -267,6 +277,7 @@ fn of_other_cluster(
                  it, move its data directory aside, and start it again"
             .to_owned()
     };
+
     BootstrapError::AlreadyStarted(format!(
         "the member {:x} in initial-cluster belongs to cluster {:x}, and these settings make cluster {:x}: {way_out}",
         reply.member_id, reply.cluster_id, identity.cluster_id.0,
@@ -339,6 +350,7 @@ fn join_once(
         .into_iter()
         .flatten()
         .collect();
+
     // Use the response of the member with the most information.
     let reply = replies
         .iter()
@@ -349,6 +361,7 @@ fn join_once(
                 .into(),
         ));
     };
+
     let of_other = replies.iter().find(|r| r.cluster_id != reply.cluster_id);
     if let Some(other) = of_other {
         return Err(BootstrapError::AlreadyStarted(format!(
@@ -356,6 +369,7 @@ fn join_once(
             reply.member_id, reply.cluster_id, other.member_id, other.cluster_id
         )));
     }
+
     let validating = |text: String| {
         settings(format!(
             "error validating peerURLs {}: {text}",
@@ -365,6 +379,7 @@ fn join_once(
     if reply.members.len() != initial.len() {
         return Err(validating("member count is unequal".into()));
     }
+
     for member in &reply.members {
         let urls = peer_urls(&member.peer_ur_ls).unwrap_or_default();
         if !initial.iter().any(|m| m.peer_urls == urls) {
@@ -374,6 +389,7 @@ fn join_once(
             )));
         }
     }
+
     let is_own = |m: &&pb::Member| peer_urls(&m.peer_ur_ls).as_deref() == Ok(&own.peer_urls[..]);
     let Some(known) = reply.members.iter().find(is_own) else {
         return Err(validating("member count is unequal".into()));
@@ -381,6 +397,7 @@ fn join_once(
     if is_started(known) {
         return Err(already_bootstrapped(MemberId(known.id), own));
     }
+
     check_version(reply)?;
     Ok(StoredIdentity {
         cluster_id: ClusterId(reply.cluster_id),
@@ -402,6 +419,7 @@ fn check_version(reply: &PeerMembersResponse) -> Result<(), BootstrapError> {
     if reply.cluster_version.is_empty() || numbers(&reply.cluster_version) <= own {
         return Ok(());
     }
+
     Err(BootstrapError::AlreadyStarted(format!(
         "incompatible with current running cluster: its version is {}, this build has {}; install the newer version \
          here",
@@ -445,6 +463,7 @@ pub(crate) fn verify_existing_member(
             None => Ok(()),
         };
     };
+
     let dir = options.data_dir.display();
     Err(BootstrapError::AlreadyStarted(format!(
         "{dir} holds the files of member {:x} ({}), but this process is configured as {} at {}, which is member {:x}: \

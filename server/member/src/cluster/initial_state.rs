@@ -30,6 +30,7 @@ pub(crate) fn load_or_bootstrap(
         verify_existing_member(known, options)?;
         return Ok(known.clone());
     }
+
     let identity = bootstrap_new_member(options, elders)?;
     tracing::info!(
         member_id = format!("{:x}", identity.member_id.0),
@@ -61,6 +62,7 @@ pub(crate) fn conf_state(
             "the state store contains no voters: restore it from a backup".into(),
         ));
     }
+
     match identity.origin {
         MemberOrigin::Joined => Ok(encode_conf_state(&[])),
         MemberOrigin::Bootstrapped if identity.members.len() > 1 => Err(lost(&identity).into()),
@@ -114,6 +116,7 @@ fn write_first(
             peer_urls: Vec::new(),
         });
     }
+
     let mut ids: Vec<u64> = founders.iter().map(|m| m.id.0).collect();
     ids.sort_unstable();
     let voters = encode_conf_state(&ids);
@@ -122,6 +125,7 @@ fn write_first(
         voters.clone(),
     )];
     side.extend(ClusterMembership::initial(founders.iter().map(member_of)).to_metadata_writes());
+
     let mark = FlushMetadata {
         applied: FIRST.0,
         term: FIRST.1,
@@ -129,6 +133,7 @@ fn write_first(
     };
     state.flush_base(std::iter::empty(), &mark)?;
     (restored.applied, restored.term) = FIRST;
+
     let rows = mark.writes.into_iter().filter_map(|change| match change {
         MetadataWrite::MetaPut(key, value) => Some((key, value)),
         _ => None,

@@ -34,6 +34,7 @@ impl ReplacementHandle {
                 tokio::spawn(handle.run());
             }
         }
+
         let (port, watching) = self.0.get()?;
         Some(MemberHandle {
             shared: shared.clone(),
@@ -50,10 +51,12 @@ pub(crate) fn answer(shared: &Arc<MemberState>, replacements: &ReplacementHandle
     else {
         return ask.answer(Told::Refused("the member cannot handle the request".into()));
     };
+
     // A member may only replace itself. The requesting peer may have been removed since.
     if ask.from != Some(MemberId(request.old_member)) {
         return ask.answer(Told::Refused("a member can only replace itself".into()));
     }
+
     tokio::spawn(async move {
         let told = replace(&handle, &request, ask.certified).await;
         ask.answer(told.unwrap_or_else(Told::Refused));
@@ -67,10 +70,12 @@ async fn replace(
 ) -> Result<Told, String> {
     // Certificates are issued only to peers that are authenticated by one.
     let signs = is_certified && !request.csr_der.is_empty();
+
     // The number must be unpredictable. For replacements by an operator it is a timestamp, which others could guess.
     if signs && request.attempt <= ATTEMPT_GUESSED_MAX {
         return Err("a request for a certificate needs a random attempt number".into());
     }
+
     let old = MemberId(request.old_member);
     let name = &request.name;
     tracing::info!(
@@ -78,6 +83,7 @@ async fn replace(
         name,
         "a member requests its replacement"
     );
+
     let wish = Replacement {
         old,
         peer_urls: request.peer_urls.clone(),
@@ -91,6 +97,7 @@ async fn replace(
         }
         Err(refused) => return Err(refused.to_string()),
     };
+
     let chain_der = match signs {
         false => Vec::new(),
         // A member that has started has its certificate, so this request comes from elsewhere.
@@ -102,6 +109,7 @@ async fn replace(
             signed.await.map_err(|error| error.to_string())?
         }
     };
+
     Ok(Told::Replace(PeerReplaceResponse {
         cluster_id: handle.identity().cluster_id.0,
         member: Some(added.member),

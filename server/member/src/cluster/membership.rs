@@ -95,6 +95,7 @@ impl MemberHandle {
             promote: false,
         };
         let id = new.id;
+
         let add = if is_learner {
             Op::AddLearner(new)
         } else {
@@ -147,6 +148,7 @@ impl MemberHandle {
         if !self.members().iter().any(|m| m.id == id.0) {
             return Err(Error::MemberNotFound.into());
         }
+
         let urls = self.checked_urls(given, Some(id))?;
         let update = command::Op::MemberUpdate(MemberUpdate {
             member_id: id.0,
@@ -175,6 +177,7 @@ impl MemberHandle {
             attempt => attempt.into(),
         };
         let id = added_member_id(&urls, number);
+
         // A retry after a lost response.
         if wish.attempt != 0 {
             self.read_barrier().await?;
@@ -187,6 +190,7 @@ impl MemberHandle {
                 return added(id.0, known);
             }
         }
+
         let new = NewMember {
             id: id.0,
             peer_urls: urls,
@@ -247,9 +251,11 @@ impl MemberHandle {
                 0 => return false,
                 _ => {}
             }
+
             if begin.elapsed() >= options.request_timeout() {
                 return false;
             }
+
             // The chosen voter has one election timeout to take over; then the next one is tried.
             if offered.is_none_or(|at| at.elapsed() >= options.election_timeout) {
                 offered = Some(Instant::now());
@@ -257,6 +263,7 @@ impl MemberHandle {
                     return false;
                 }
             }
+
             tokio::time::sleep(HAND_OVER_LOOK).await;
         }
     }
@@ -305,6 +312,7 @@ impl MemberHandle {
             .filter_map(|url| PeerUrl::parse(url).ok())
             .filter(|url| !is_placeholder(url))
             .collect();
+
         for url in &urls {
             let reason = PeerUrl::parse(url)
                 .ok()
@@ -314,6 +322,7 @@ impl MemberHandle {
                 return Err(MembershipError::Url { url, reason });
             }
         }
+
         Ok(urls)
     }
 }

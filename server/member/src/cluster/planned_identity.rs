@@ -45,6 +45,7 @@ pub fn planned_identity(
             has_run: true,
         });
     }
+
     let urls = plain(peer_urls).map_err(|_| {
         BootstrapError::InvalidConfig(format!("{peer_urls:?} is no list of peer URLs"))
     })?;

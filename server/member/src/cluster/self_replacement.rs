@@ -60,6 +60,7 @@ impl RebuildMarker {
         let [attempt, cluster, member] = numbers[..] else {
             return None;
         };
+
         let old = (ClusterId(cluster), MemberId(member));
         Some(Self {
             attempt,
@@ -122,6 +123,7 @@ pub fn write_rebuild_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
     if is_marked(data_dir) {
         return Ok(());
     }
+
     let attempt = random().map_err(|e| io::Error::other(e.to_string()))?;
     let marker = RebuildMarker {
         attempt: attempt.max(1),
@@ -163,6 +165,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
     let Some(mut marker) = marker.filter(|_| peers.has_listener) else {
         return Ok(());
     };
+
     let mut data_dir = open_without_files(dir)?;
     let dir = data_dir.path().to_path_buf();
     let known = data_dir.identity().cloned();
@@ -171,6 +174,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         // Without peers the files stay, and opening them reports the damage.
         return remove_marker(&dir);
     }
+
     quarantine_files(&dir, &FILES).map_err(|e| failed(&dir, e))?;
     tracing::warn!(
         reason = marker.reason,
@@ -180,11 +184,13 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
     if is_done(&dir, peers, &marker, known.as_ref())? {
         return remove_marker(&dir);
     }
+
     let signs = peers.has_own_tls();
     if marker.old.is_none() {
         let find = || find_previous_member(options, peers, &urls);
         add_identity(&mut marker, &dir, known, signs, find)?;
     }
+
     let (cluster_id, old) = marker.old.unwrap_or_default();
     let certificate = signs.then(|| ReplacementCert::of(&dir)).transpose()?;
     let csr_der = certificate.as_ref().map(|new| new.csr_der.clone());
@@ -207,12 +213,14 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
     if let Some(certificate) = certificate {
         certificate.take(&told.chain_der)?;
     }
+
     remove_marker(&dir)?;
     tracing::info!(
         old = format!("{:x}", old.0),
         member_id = format!("{:x}", member_id.0),
         "this member was replaced under a new id, and receives its state from a peer"
     );
+
     if signs {
         Err(StartError::MemberReplaced)
     } else {
@@ -238,6 +246,7 @@ fn add_identity(
         // This is a new request.
         marker.attempt = random()?.max(1);
     }
+
     if is_lost {
         // The id may change again before the next start, which then asks for it once more.
         Ok(())
@@ -283,13 +292,16 @@ fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
         if !from.exists() || is_empty {
             continue;
         }
+
         match fs::symlink_metadata(&to) {
             Err(_) => {}
             Ok(found) if found.is_dir() => fs::remove_dir_all(&to)?,
             Ok(_) => fs::remove_file(&to)?,
         }
+
         fs::rename(&from, &to)?;
     }
+
     sync(&aside)?;
     sync(dir)
 }
@@ -306,6 +318,7 @@ fn ask<T>(
     };
     let removed = Error::MemberNotFound.to_string();
     let mut told = String::new();
+
     loop {
         let answer = match peers.ask(urls, request(), PATIENCE) {
             Ok(answer) => take(answer),
@@ -326,6 +339,7 @@ fn ask<T>(
             }
             Err(_) => {}
         }
+
         std::thread::sleep(PAUSE);
     }
 }
@@ -367,6 +381,7 @@ fn replaced(
         boot: random()?,
     };
     peers.begin(LocalMember::asking(identity));
+
     let lacks = |reply: &PeerReplaceResponse| peers.has_own_tls() && reply.chain_der.is_empty();
     ask(peers, urls, question, |told| match told {
         Told::Replace(reply) if lacks(&reply) => {
@@ -398,11 +413,13 @@ mod tests {
         let first = RebuildMarker::load(&dir).expect("reads").expect("is there");
         assert_eq!(first.reason, "state.redb: the checksum is wrong");
         assert!(first.attempt > 0 && first.old.is_none());
+
         write_rebuild_marker(&dir, "something else").expect("writes");
         assert_eq!(
             RebuildMarker::load(&dir).expect("reads"),
             Some(first.clone())
         );
+
         let known = RebuildMarker {
             old: Some((ClusterId(7), MemberId(u64::MAX))),
             ..first
@@ -412,6 +429,7 @@ mod tests {
             RebuildMarker::load(&dir).expect("reads"),
             Some(known.clone())
         );
+
         let numbers = format!("{:x} 7 {:x}", known.attempt, u64::MAX);
         let flipped = format!("{numbers}\n{}\nreason", numbers.replace(" 7 ", " 5 "));
         for damaged in [flipped.as_bytes(), &[0xff, 0, 7]] {
@@ -421,6 +439,7 @@ mod tests {
                 .expect("is a marker all the same");
             assert_eq!((damaged.attempt, damaged.old), (0, None));
         }
+
         fs::remove_dir_all(&dir).expect("removes");
     }
 
@@ -438,6 +457,7 @@ mod tests {
                 assert_eq!(kept, content);
             }
         }
+
         // An empty log must not replace the quarantined one.
         fs::create_dir(dir.join("log")).expect("makes");
         quarantine_files(&dir, &FILES).expect("moves");

@@ -34,6 +34,7 @@ impl MemberHandle {
         });
         let planned: Vec<(KeptHistory, i64)> = planned.collect();
         let revisions: Vec<i64> = planned.iter().map(|(_, at)| *at).collect();
+
         let mut preview = CompactionPreview::new(&revisions);
         while preview.page(&self.shared.store.read()) {}
         let times = self.revision_times(&revisions);
@@ -43,6 +44,7 @@ impl MemberHandle {
             if removed.count == 0 {
                 continue;
             }
+
             let mean = self.mean_bytes(&removed.revisions)?;
             plans.push(CompactionPlan {
                 kept,
@@ -52,6 +54,7 @@ impl MemberHandle {
                 bytes: removed.count * (mean + RECORD_BYTES),
             });
         }
+
         Ok(plans)
     }
 

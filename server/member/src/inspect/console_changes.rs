@@ -102,6 +102,7 @@ impl MemberHandle {
             user: user.to_owned(),
             by: by.to_owned(),
         };
+
         let expires_unix_ms = self.time().now_ms + LINK_LIFE_MS;
         self.console_change(Op::LinkCreate(create)).await?;
         Ok(SetupLink {

@@ -32,10 +32,12 @@ impl MemberHandle {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let (_, points) = self.history(now.unwrap_or_default().as_secs(), WINDOW_S);
         let db_size = bytes(status.db_size);
+
         let quota = bytes(status.quota);
         let growth = growth_per_s(&points, |point| point.db_size as f64);
         let taken = |point: &HistoryPoint| disk_size.saturating_sub(point.disk_free) as f64;
         let shrinkage = growth_per_s(&points, taken);
+
         DiskReport {
             data_dir: dir.display().to_string(),
             disk_size,
@@ -81,6 +83,7 @@ fn growth_per_s(
     if last - first < RECORDED_MIN_S {
         return None;
     }
+
     let count = points.len() as f64;
     let seconds = |point: &HistoryPoint| (point.unix_s - first) as f64;
     let mean_s = points.iter().map(seconds).sum::<f64>() / count;
@@ -92,6 +95,7 @@ fn growth_per_s(
         covariance += distance_s * (value(point) - mean);
         variance += distance_s * distance_s;
     }
+
     Some(covariance / variance)
 }
 

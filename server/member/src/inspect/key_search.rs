@@ -100,6 +100,7 @@ impl MemberHandle {
                 result.searched += 1;
                 ScanStep::NextKey
             })?;
+
             for some in candidates.chunks(PAIRS) {
                 let full = result.matches.len() >= request.limit.max(1);
                 // The first candidates are read in any case, so that every piece advances.
@@ -111,11 +112,13 @@ impl MemberHandle {
                     (result.searched, result.next) = (*searched, Some(key.clone()));
                     return Ok(result);
                 }
+
                 self.add_matches(request, &mut finder, some, &mut result)?;
                 if result.next.is_some() {
                     return Ok(result);
                 }
             }
+
             if !more {
                 return Ok(result);
             }
@@ -150,11 +153,13 @@ impl MemberHandle {
                 (result.searched, result.next) = (*searched, Some(key.clone()));
                 return Ok(());
             }
+
             let start = in_value.map_or(0, |at| excerpt_start(&pair.value, at));
             let value_bytes = pair.value.len();
             let pair = cut_pair(pair, start, request.value_bytes);
             result.matches.push(KeyMatch { pair, value_bytes });
         }
+
         Ok(())
     }
 

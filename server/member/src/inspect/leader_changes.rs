@@ -23,6 +23,7 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
         let member = view.members.iter().find(|member| member.id == id);
         (id, member.map(|m| m.name.clone()).unwrap_or_default())
     };
+
     let recorded = RecordedElection {
         term: election.term.0,
         unix_ms: u64::try_from(elected.as_millis()).unwrap_or_default(),
@@ -43,6 +44,7 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
             },
         },
     };
+
     let is_new = shared.recorder.lock().push_election(&recorded);
     if is_new {
         let change = named_now(recorded, &view.members);

@@ -44,6 +44,7 @@ impl MemberHandle {
         if ttl_ms == 0 {
             return;
         }
+
         let at_ms = self.shared.clock.now_ms();
         let renewal = Renewal {
             client: client.clone(),

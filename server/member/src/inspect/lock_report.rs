@@ -48,6 +48,7 @@ fn enqueue(queues: &mut Queues, live: LiveKey<'_>) -> bool {
     let Some(name) = lock_name(live.key, live.lease) else {
         return false;
     };
+
     let queued = QueuedKey {
         key: live.key.to_vec(),
         lease: live.lease,
@@ -88,6 +89,7 @@ impl MemberHandle {
                 ScanStep::NextKey
             })?;
         }
+
         // After the read, so that nothing written under newer permissions is checked with older ones.
         let may_read = |place: &QueuedKey| {
             let needed = RequiredPermission::read(&place.key, &[]);
@@ -95,6 +97,7 @@ impl MemberHandle {
         };
         queues.values_mut().for_each(|it| it.retain(may_read));
         queues.retain(|_, places| !places.is_empty());
+
         let queues = sort(queues);
         let is_cut = more || queues.len() > LOCKS_MAX;
         let shown = queues.into_iter().take(LOCKS_MAX);
@@ -120,12 +123,14 @@ impl MemberHandle {
         let created = self.revision_times(&created);
         let revisions: Vec<Revision> = places.iter().map(|place| place.revision).collect();
         let mut values = Vec::with_capacity(places.len());
+
         for some in revisions.chunks(PAIRS) {
             for pair in self.pairs_at(revision, some)? {
                 let pair = cut_pair(self.decode_pair(pair)?, 0, VALUE_BYTES);
                 values.push(pair.value);
             }
         }
+
         let is_election = values.iter().any(|value| !value.is_empty());
         let places = places.iter().zip(values).zip(created);
         let places = places.map(|((place, value), created)| LockPlace {
@@ -135,6 +140,7 @@ impl MemberHandle {
             lease_id: lease_id_text(place.lease),
             lease: None,
         });
+
         Ok(LockSummary {
             name: ByteString::new(name),
             is_election,
@@ -186,9 +192,11 @@ mod tests {
             };
             enqueue(&mut queues, live);
         }
+
         let sorted = sort(queues);
         let names: Vec<_> = sorted.iter().map(|(name, _)| &name[..]).collect();
         assert_eq!(names, [&b"wanted"[..], b"idle"]);
+
         let leases: Vec<_> = sorted[0].1.iter().map(|place| place.lease).collect();
         assert_eq!(leases, [2, 1]);
     }

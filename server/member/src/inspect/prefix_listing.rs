@@ -77,12 +77,14 @@ impl MemberHandle {
         while children.page(&self.shared.store.read())? {
             tokio::task::yield_now().await;
         }
+
         let page = children.finish();
         let mut lines = Vec::with_capacity(page.entries.len());
         for some in page.entries.chunks(PAIRS) {
             self.add_lines(&page, some, value_bytes, &mut lines)?;
             tokio::task::yield_now().await;
         }
+
         self.finish_read(caller, pass, needs)?;
         Ok(KeyListing {
             revision: page.revision,
@@ -120,6 +122,7 @@ impl MemberHandle {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -153,6 +156,7 @@ impl MemberHandle {
             .zip(&found)
             .filter_map(|(revision, kv)| kv.is_none().then_some(*revision))
             .collect();
+
         let records: std::sync::Arc<dyn kvorum_core::backend::RecordReader> =
             self.shared.state.clone();
         let stored = match missing.as_slice() {
@@ -160,6 +164,7 @@ impl MemberHandle {
             some => records.get_many(some).map_err(|e| self.storage_failed(e))?,
         };
         let mut stored = stored.into_iter();
+
         found
             .into_iter()
             .map(|kv| match kv {

@@ -32,6 +32,7 @@ impl MemberHandle {
                 _ => return self.estimate(&parent, folders),
             }
         }
+
         let folders = self.count_folders(&parent, delimiter);
         self.estimate(&parent, folders)
     }
@@ -59,6 +60,7 @@ impl MemberHandle {
                 bytes: versions * (mean + RECORD_BYTES),
             });
         }
+
         usage.sort_by_key(|folder| std::cmp::Reverse(folder.bytes));
         usage.truncate(FOLDERS_MAX);
         Ok(usage)
@@ -83,6 +85,7 @@ impl MemberHandle {
                 found += 1;
             }
         }
+
         Ok(bytes / found.max(1))
     }
 }

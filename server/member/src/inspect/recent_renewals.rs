@@ -37,11 +37,13 @@ impl RecentRenewals {
             self.purge_ms = now_ms + PURGE_INTERVAL_MS;
             self.leases.retain(|_, it| it.ends_ms > now_ms);
         }
+
         if self.leases.len() >= LEASES_MAX && !self.leases.contains_key(&lease) {
             let mut times: Vec<u64> = self.leases.values().map(|it| it.at_ms).collect();
             let (_, middle, _) = times.select_nth_unstable(LEASES_MAX / 2);
             self.leases.retain(|_, it| it.at_ms > *middle);
         }
+
         self.leases.insert(lease, renewal);
     }
 
@@ -67,11 +69,13 @@ mod tests {
         recent.record(2, renewal(10, 5000));
         recent.record(1, renewal(20, 500_000));
         assert_eq!(recent.get(1).map(|it| it.at_ms), Some(20));
+
         recent.record(3, renewal(100_000, 5000));
         assert!(recent.get(2).is_none() && recent.get(1).is_some());
         for lease in 0..=LEASES_MAX as u64 {
             recent.record(lease as i64, renewal(100_001 + lease / 1000, 5000));
         }
+
         assert!((1..=LEASES_MAX).contains(&recent.leases.len()));
         assert!(recent.get(0).is_none() && recent.get(LEASES_MAX as i64).is_some());
     }

@@ -50,6 +50,7 @@ impl RecentWatches {
                 return;
             }
         }
+
         let slots = self.clients.entry(Arc::clone(client)).or_default();
         slots.advance(now_ms);
         if let Some(newest) = slots.counts.first_mut() {
@@ -100,6 +101,7 @@ mod tests {
         for now_ms in (5_000..65_000).step_by(1_000) {
             recent.record(&loops, now_ms);
         }
+
         assert_eq!(
             total(&mut recent, &loops, 65_000),
             55,

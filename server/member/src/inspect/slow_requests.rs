@@ -43,10 +43,12 @@ impl MemberHandle {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let (key, range_end) = &request.range;
         let commits = self.shared.recent_commits.lock();
+
         // A failed write may be in any batch, or in none.
         let stages = (request.is_write && request.error.is_none())
             .then(|| commits.stages(request.arrived, answered));
         drop(commits);
+
         let slow = SlowRequest {
             unix_ms: u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or_default(),
             method: request.method.to_owned(),
@@ -61,10 +63,12 @@ impl MemberHandle {
             stages: stages.flatten(),
             error: request.error,
         };
+
         let mut kept = self.shared.slow_requests.lock();
         if kept.len() == KEPT {
             kept.pop_front();
         }
+
         kept.push_back(slow);
     }
 

@@ -43,6 +43,7 @@ impl FromStr for WatchRef {
         let [boot, hub, key] = parts[..] else {
             return Err(WatchRefError);
         };
+
         let number = |digits: &str| u64::from_str_radix(digits, 16).map_err(|_| WatchRefError);
         Ok(Self {
             boot: number(boot)?,
@@ -118,6 +119,7 @@ impl MemberHandle {
                 list.total += stream.watchers;
                 list.late += stream.late;
             }
+
             list.watches
                 .extend(status.watchers.into_iter().map(|status| ClientWatch {
                     id: self.watch_ref(hub, status.key),
@@ -129,6 +131,7 @@ impl MemberHandle {
                 clients.entry(origin.clone()).or_default().opened += opened;
             }
         }
+
         list.watches.sort_by_key(|watch| Reverse(watch.status.lag));
         list.watches.truncate(limit);
         let clients = clients.into_iter();
@@ -138,6 +141,7 @@ impl MemberHandle {
                 ..totals
             })
             .collect();
+
         let rank = |it: &WatchClient| (it.late > 0, it.lag, it.opened, it.watches);
         list.clients.sort_by_key(|it| Reverse(rank(it)));
         list.clients.truncate(CLIENTS_MAX);
@@ -151,12 +155,14 @@ impl MemberHandle {
         if id.boot != self.shared.boot {
             return None;
         }
+
         let service = self.shared.hubs.read().get(id.hub)?.clone();
         let current = self.shared.store.read().current();
         let mut streams = service.streams.lock();
         let status = streams.hub.cancel_watcher(id.key, CANCEL_REASON, current)?;
         service.count_watchers(&streams);
         streams.wake();
+
         Some(ClientWatch {
             id,
             client: streams.client(status.stream),
@@ -187,6 +193,7 @@ mod tests {
         };
         assert_eq!(id.to_string(), "fedc-2-12c");
         assert_eq!(id.to_string().parse(), Ok(id));
+
         for wrong in ["", "1-2", "1-2-3-4", "1-2-x", "1--3"] {
             assert_eq!(wrong.parse::<WatchRef>(), Err(WatchRefError), "{wrong}");
         }

@@ -91,6 +91,7 @@ impl MemberHandle {
             }
             sleep(SPACE_POLL_INTERVAL).await;
         }
+
         Ok(fits())
     }
 

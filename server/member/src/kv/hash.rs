@@ -56,6 +56,7 @@ impl MemberHandle {
                     0 => store.current(),
                     given => given,
                 };
+
                 (
                     store.current(),
                     store.compacted(),
@@ -66,11 +67,14 @@ impl MemberHandle {
             if revision > 0 && at > current {
                 return Err(Error::FutureRevision);
             }
+
             if revision > 0 && at < compact {
                 return Err(Error::Compacted);
             }
+
             let mut hasher = KvHasher::new(compact, at);
             self.hash_records(&mut hasher, at, any_key).await?;
+
             // A compaction has removed records before they were read: start again with the new compact revision.
             if self.shared.store.read().compacted() == compact {
                 return Ok(HashKvResult {
@@ -95,6 +99,7 @@ impl MemberHandle {
             if self.shared.is_stopping() {
                 return Err(Error::Stopped);
             }
+
             let hashed = self.hash_page(hasher, from, at, any_key, limit);
             let (next, bytes) = hashed.map_err(|e| self.storage_failed(e))?;
             from = next;
@@ -105,6 +110,7 @@ impl MemberHandle {
             };
             tokio::task::yield_now().await;
         }
+
         Ok(())
     }
 

@@ -46,6 +46,7 @@ impl StoreHistory<'_> {
                 complete_to: from - 1,
             });
         }
+
         Err(missing_history(from, page.complete_to))
     }
 
@@ -68,6 +69,7 @@ impl StoreHistory<'_> {
                 kv,
             });
         }
+
         Ok(versions)
     }
 }
@@ -105,10 +107,12 @@ impl HistoryReader for StoreHistory<'_> {
         let Some(revision) = revision else {
             return Ok(None);
         };
+
         let pair = self.load(revision)?;
         if pair.is_none() && self.compacted() <= at && !self.0.was_replaced_lately() {
             return Err(missing_history(revision.main, at));
         }
+
         Ok(pair)
     }
 

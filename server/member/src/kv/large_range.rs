@@ -78,6 +78,7 @@ impl MemberHandle {
         if !request.serializable {
             self.read_barrier().await?;
         }
+
         let pass = self.begin_read(caller, || required_permissions::range(&request))?;
         let begin = Instant::now();
         let mut answer = self.range_once(&request, client).await;
@@ -87,6 +88,7 @@ impl MemberHandle {
             }
             answer = self.range_once(&request, client).await;
         }
+
         let took = begin.elapsed();
         self.shared.meters.ranged(took, answer.is_ok());
         self.shared.meters.apply.look_at(took);
@@ -109,6 +111,7 @@ impl MemberHandle {
             let records: Arc<dyn RecordReader> = self.shared.state.clone();
             return Ok(RangeOutput::Small(self.finish(reading, &records)?));
         }
+
         // Boxed to keep the futures of small reads small, as those return above.
         Box::pin(self.range_large(request, reading, more, client)).await
     }
@@ -160,18 +163,21 @@ impl MemberHandle {
                 drop(store);
                 kvs = self.fetch_now(rest.get(..end).unwrap_or_default(), at)?;
             }
+
             let bytes: usize = kvs.iter().map(Bytes::len).sum();
             taker.take(kvs);
             done += end;
             for _ in 0..bytes / PIECE_BYTES {
                 consume_budget().await;
             }
+
             batch = match bytes {
                 more if more > BATCH_BYTES => (batch / 2).max(1),
                 less if less < BATCH_BYTES / 2 => batch * 2,
                 _ => batch,
             };
         }
+
         Ok(())
     }
 
@@ -212,6 +218,7 @@ impl MemberHandle {
                 other => other,
             })?;
         }
+
         let pass = self.begin_read(caller, || required_permissions::txn(request))?;
         let begin = Instant::now();
         let mut restarts = 0;
@@ -238,6 +245,7 @@ impl MemberHandle {
         if let Some(client) = client {
             hold = hold.within(client);
         }
+
         let mut responses = Vec::new();
         for (range, mut reading) in steps.range_scans() {
             let mut sink = TxnRangeDecoder {
@@ -245,6 +253,7 @@ impl MemberHandle {
                 rows: Vec::new(),
                 hold,
             };
+
             loop {
                 let more = reading.page(&self.shared.store.read())?;
                 let rows = reading.take_rows();
@@ -254,11 +263,13 @@ impl MemberHandle {
                 }
                 tokio::task::yield_now().await;
             }
+
             let response;
             (response, hold) = sink.finish(&reading);
             let response = Some(Response::ResponseRange(response));
             responses.push(pb::ResponseOp { response });
         }
+
         let response = pb::TxnResponse {
             header: Some(self.header(steps.revision)),
             succeeded: steps.succeeded,
@@ -327,15 +338,18 @@ impl<'r> RangeEncoder<'r> {
             self.more = !self.request.count_only;
             return;
         }
+
         self.left -= 1;
         if self.request.keys_only {
             strip_value(&mut kv);
         }
+
         let field = field_bytes(&kv);
         if self.open.capacity() - self.open.len() < field {
             self.close_piece();
             self.open = BytesMut::with_capacity(ahead_bytes.clamp(field, PIECE_BYTES.max(field)));
         }
+
         encode_key(KVS, WireType::LengthDelimited, &mut self.open);
         encode_varint(kv.len() as u64, &mut self.open);
         self.open.put_slice(&kv);
@@ -362,6 +376,7 @@ impl<'r> RangeEncoder<'r> {
         self.close_piece();
         let encoded = self.pieces.iter().map(Bytes::len).sum();
         self.hold.shrink(self.hold.bytes().saturating_sub(encoded));
+
         EncodedRange {
             revision: reading.header_revision(),
             more: self.more,
@@ -413,6 +428,7 @@ impl TxnRangeDecoder<'_> {
         if self.request.keys_only {
             rows.iter_mut().for_each(strip_value);
         }
+
         let header = pb::ResponseHeader {
             revision: reading.header_revision(),
             ..Default::default()

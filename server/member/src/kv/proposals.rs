@@ -141,6 +141,7 @@ impl MemberHandle {
         self.check_auth_revision(caller)?;
         let op = Op::Compaction(request);
         let response = expect_reply!(self, self.propose(caller, op).await?, Compaction)?;
+
         if physical {
             let mut done = self.shared.compacted.subscribe();
             // The sender lives as long as `shared`, so an error means that the member is stopping.
@@ -148,6 +149,7 @@ impl MemberHandle {
                 .await
                 .map_err(|_| Error::Stopped)?;
         }
+
         Ok(response)
     }
 
@@ -231,6 +233,7 @@ impl MemberHandle {
             ReplicaResponse::Rejected(refused) => return Err(refused),
             _ => return Err(Error::Stopped),
         };
+
         let mut response = pb::LeaseTimeToLiveResponse {
             header: Some(self.header(0)),
             id: request.id,
@@ -242,6 +245,7 @@ impl MemberHandle {
             response.granted_ttl = left.granted_s;
             response.keys = left.keys.into_iter().map(|k| Vec::from(k).into()).collect();
         }
+
         Ok(response)
     }
 
@@ -262,6 +266,7 @@ impl MemberHandle {
             .into_iter()
             .map(|id| pb::LeaseStatus { id: id.0 })
             .collect();
+
         Ok(pb::LeaseLeasesResponse {
             header: Some(self.header(0)),
             leases,
@@ -294,10 +299,12 @@ impl MemberHandle {
         if let Ok(bytes @ 1..) = usize::try_from(cost) {
             free_space::admit(&self.shared, bytes).await?;
         }
+
         let size = self.shared.store.read().size().total();
         if cost == 0 || size.saturating_add(cost) < self.shared.options.quota_bytes() {
             return Ok(());
         }
+
         self.reject_anonymous(caller).await?;
         // Check permissions first, so that clients without them cannot trigger the quota alarm. Leases are checked
         // when the command is applied.
@@ -310,6 +317,7 @@ impl MemberHandle {
         if size_max > 0 && Box::pin(self.shrink_below(size_max)).await? {
             return Ok(());
         }
+
         Box::pin(self.raise_nospace()).await?;
         Err(Error::NoSpace)
     }
@@ -326,10 +334,12 @@ impl MemberHandle {
         if self.has_raised_nospace() {
             return Ok(());
         }
+
         tracing::warn!(
             quota_bytes = self.shared.options.quota_bytes(),
             "database quota exceeded; writes are rejected until keys are deleted or the history is compacted"
         );
+
         let raise = pb::AlarmRequest {
             action: AlarmAction::Activate as i32,
             member_id: self.shared.identity.member_id.0,
@@ -351,6 +361,7 @@ impl MemberHandle {
         if command.encoded_len() > self.shared.options.max_request_bytes {
             return Err(Error::RequestTooLarge);
         }
+
         let is_write = matches!(
             command.op,
             Some(Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_))
@@ -366,6 +377,7 @@ impl MemberHandle {
             })
             .await;
         drop(pending);
+
         match answer.inspect_err(|_| self.shared.meters.proposals_failed.inc())? {
             ReplicaResponse::Applied(result) => {
                 if is_write {

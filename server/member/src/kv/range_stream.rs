@@ -76,6 +76,7 @@ impl MemberHandle {
         if !request.serializable {
             self.read_barrier().await?;
         }
+
         let pass = self.begin_read(caller, || required_permissions::range(&request))?;
         let current = self.shared.store.read().current();
         let pinned = if request.revision <= 0 {
@@ -83,6 +84,7 @@ impl MemberHandle {
         } else {
             request.revision
         };
+
         let unlimited = request.limit <= 0;
         Ok(RangeStream {
             handle: self.clone(),
@@ -123,6 +125,7 @@ impl RangeStream {
             let count = self.count().await?;
             return Ok(self.end(Vec::new(), false, count));
         }
+
         let mut kvs = Vec::new();
         let mut bytes = 0;
         for reads in 1_u32.. {
@@ -136,6 +139,7 @@ impl RangeStream {
             if let Some(pair) = reply.kvs.last() {
                 self.rest.key = self.key_after(pair)?;
             }
+
             kvs.extend(reply.kvs);
             if !reply.more || self.left == 0 {
                 let beyond = if reply.more { self.count().await? } else { 0 };
@@ -144,10 +148,12 @@ impl RangeStream {
             if first || bytes >= self.piece_bytes {
                 break;
             }
+
             if reads % READS_PER_TURN == 0 {
                 tokio::task::yield_now().await;
             }
         }
+
         Ok(RangeChunk { kvs, last: None })
     }
 
@@ -186,6 +192,7 @@ impl RangeStream {
         if !counted {
             reading = reading.without_count();
         }
+
         while reading.page(&shared.store.read())? {
             tokio::task::yield_now().await;
         }

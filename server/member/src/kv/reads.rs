@@ -27,12 +27,14 @@ impl MemberHandle {
         if self.shared.published.reads_freely.load(Ordering::SeqCst) && !self.shared.is_stopping() {
             return Ok(());
         }
+
         let meters = &self.shared.meters;
         let begin = Instant::now();
         let answer = self.ask(ReplicaRequest::ReadIndex).await;
         if begin.elapsed() > SLOW_READ_INDEX {
             meters.slow_read_indexes.inc();
         }
+
         let result = match answer {
             Ok(ReplicaResponse::ReadReady) => Ok(()),
             Ok(ReplicaResponse::Rejected(e)) | Err(e) => Err(e),
@@ -55,6 +57,7 @@ impl MemberHandle {
         if !request.serializable {
             self.read_barrier().await?;
         }
+
         let pass = self.begin_read(caller, || required_permissions::range(&request))?;
         let begin = Instant::now();
         let result = self.read_range(&request).await;
@@ -79,6 +82,7 @@ impl MemberHandle {
         while reading.page(&self.shared.store.read())? {
             tokio::task::yield_now().await;
         }
+
         self.finish(reading, &records)
     }
 

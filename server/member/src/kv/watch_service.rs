@@ -59,12 +59,14 @@ impl HubWithStreams {
         let Some(stream) = self.open.get_mut(&id) else {
             return;
         };
+
         let user = auth_info.user_name();
         if user.is_some_and(|user| stream.client.user != user) {
             let client = ClientOrigin::clone(&stream.client).with_user(auth_info);
             stream.counted_as = Arc::new(client.without_port());
             stream.client = Arc::new(client);
         }
+
         self.recent.record(&stream.counted_as, now_ms);
     }
 
@@ -158,6 +160,7 @@ impl WatchService {
         if self.auth_number.load(Ordering::Relaxed) == number {
             return None;
         }
+
         // Only the transfer task of this thread calls this.
         self.auth_number.store(number, Ordering::Relaxed);
         let current = store.read().current();

@@ -49,6 +49,7 @@ impl WatchStream {
     fn take(&mut self, caller: Result<&AuthInfo, Error>, request: pb::WatchRequest) {
         let watching = &self.handle.watching;
         let mut streams = watching.streams.lock();
+
         // The replica thread sends events only to threads with watchers. The watcher is counted before the revision is
         // read, so that no event is lost in between.
         self.handle.port.watchers.fetch_add(1, Ordering::SeqCst);
@@ -60,9 +61,11 @@ impl WatchStream {
             )
         };
         streams.hub.set_term(Term(term));
+
         let now_ms = self.handle.shared.clock.now_ms();
         streams.hub.set_now_ms(now_ms);
         let watchers_before = streams.hub.created_watchers();
+
         // Read after the revision, so that no watcher receives events written under newer permissions.
         let auth = self.handle.shared.auth.tables();
         match caller {
@@ -80,6 +83,7 @@ impl WatchStream {
                     .handle_unauthenticated(refused, self.id, request, current);
             }
         }
+
         watching.count_watchers(&streams);
         streams.wake();
         if streams.hub.has_unsynced() {
@@ -109,10 +113,12 @@ impl WatchStream {
         if let Some(frame) = &frame {
             self.handle.shared.meters.events.inc_by(frame.events as u64);
         }
+
         if streams.hub.has_unsynced() {
             // Wakes the task for watchers that wait for space.
             self.handle.port.carrier.notify_one();
         }
+
         frame
     }
 }

@@ -112,6 +112,7 @@ impl ApplyMetrics {
         let (Some(series), Some(name)) = (self.series.get(place), NAMES.get(place)) else {
             return;
         };
+
         let [failed, succeeded] = series;
         let cell = if ok { succeeded } else { failed };
         let histogram = cell.get_or_init(|| {

@@ -168,6 +168,7 @@ impl MetricsCollector {
             &["server_id"],
         );
         server_id.with_label_values(&[&id]).set(1.0);
+
         let features = gauges(
             r,
             "etcd_server_feature_enabled",
@@ -178,6 +179,7 @@ impl MetricsCollector {
             let value = f64::from(u8::from(*on));
             features.with_label_values(&[*name, *stage]).set(value);
         }
+
         let looked_up = LOOKED_UP
             .iter()
             .map(|(name, help, look)| (gauge(r, name, help), *look));
@@ -208,12 +210,14 @@ impl MetricsCollector {
         for (gauge, look) in &self.looked_up {
             gauge.set(look(figures));
         }
+
         self.cluster_version.reset();
         if let Some(version) = &figures.status.cluster_version {
             // Major and minor version only.
             let line = version.rsplit_once('.').map_or(version.as_str(), |v| v.0);
             self.cluster_version.with_label_values(&[line]).set(1.0);
         }
+
         self.alarms.reset();
         for alarm in &figures.status.alarms {
             let member = format!("{:x}", alarm.member_id);
@@ -222,6 +226,7 @@ impl MetricsCollector {
                 .with_label_values(&[member.as_str(), kind])
                 .set(1.0);
         }
+
         self.known_peers.reset();
         let local = format!("{:x}", figures.member_id.0);
         for member in &figures.members {

@@ -62,11 +62,13 @@ impl RecentCommits {
         // It is in the first batch that left after its arrival.
         let place = self.0.partition_point(|batch| batch.handed < arrived);
         let batch = self.0.get(place)?;
+
         // Without an older batch, its own may have been dropped.
         let is_complete = place > 0 || self.0.len() < RECENT;
         if !is_complete || batch.applied > answered {
             return None;
         }
+
         let waiting = batch.handed.checked_duration_since(arrived)?;
         let milliseconds = |duration: Duration| duration.as_secs_f64() * 1000.0;
         Some(CommitStages {
@@ -158,11 +160,13 @@ impl CommitTimeline {
                 replication: committed.saturating_duration_since(synced),
                 apply: ended.saturating_duration_since(committed.max(synced)),
             };
+
             let stages = &metrics.stages;
             if let Some(requested) = batch.requested {
                 let waited = batch.handed.saturating_duration_since(requested);
                 stages.waiting.record(waited);
             }
+
             stages.log_sync.record(done.log_sync);
             stages.replication.record(done.replication);
             stages.apply.record(done.apply);
@@ -192,9 +196,11 @@ mod tests {
                 body: Some(Body::Forward(requests)),
             }
         };
+
         let mut timeline = CommitTimeline::default();
         timeline.received(&forward(Ask::KeepAlive(1)));
         assert_eq!(timeline.first_request, None);
+
         timeline.received(&forward(Ask::Propose(bytes::Bytes::new())));
         assert!(timeline.first_request.is_some());
     }

@@ -208,6 +208,7 @@ impl OpMetrics {
         for (counter, count) in counters.into_iter().filter(|(_, count)| *count > 0) {
             counter.inc_by(count);
         }
+
         if ops.put_bytes > 0 {
             let bytes = i64::try_from(ops.put_bytes).unwrap_or(i64::MAX);
             self.put_bytes.add(bytes);
@@ -369,6 +370,7 @@ fn idle_families(r: &Registry) {
     ] {
         let _zero = counter(r, name, help);
     }
+
     for (name, help) in [
         (
             "etcd_server_snapshot_apply_in_progress_total",
@@ -381,6 +383,7 @@ fn idle_families(r: &Registry) {
     ] {
         let _zero = gauge(r, name, help);
     }
+
     for (name, help, first, count) in [
         (
             "etcd_debugging_disk_backend_commit_rebalance_duration_seconds",

@@ -109,6 +109,7 @@ mod tests {
         for us in 1..=1000 {
             meter.record(Duration::from_micros(us));
         }
+
         let mut counts = LatencyCounts::default();
         counts.add(&meter.take());
         counts.add(&meter.take());
@@ -116,6 +117,7 @@ mod tests {
         assert!((0.5..0.5 * 1.13).contains(&latency.p50_ms), "{latency:?}");
         assert!((0.99..0.99 * 1.13).contains(&latency.p99_ms), "{latency:?}");
         assert_eq!(meter.take().quantiles(), None);
+
         let doublings = counts.by_doubling();
         assert_eq!(doublings.iter().sum::<u32>(), 1000);
         assert!(doublings[0].abs_diff(64) <= 8, "{doublings:?}");

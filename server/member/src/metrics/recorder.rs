@@ -92,6 +92,7 @@ impl Recorder {
                         "the recorded figures of the console were unreadable: they begin anew"
                     );
                 }
+
                 if opened.damaged > 0 {
                     tracing::warn!(
                         file = FILE,
@@ -99,6 +100,7 @@ impl Recorder {
                         "some recorded figures of the console were damaged and are left out"
                     );
                 }
+
                 (opened.slots, Some(opened.file))
             }
             Err(error) => {
@@ -106,6 +108,7 @@ impl Recorder {
                 (vec![[0; SLOT_DATA_BYTES]; SLOTS], None)
             }
         };
+
         let mut recorder = Self {
             slots,
             unwritten: BTreeSet::new(),
@@ -163,10 +166,12 @@ impl Recorder {
             let Some(open) = self.open.get_mut(number) else {
                 continue;
             };
+
             open.add(second, elapsed_s);
             if before / step_s == unix_s / step_s {
                 continue;
             }
+
             let end = unix_s / step_s * step_s;
             let point = std::mem::take(open).finish(end, gauges);
             match finer {
@@ -174,6 +179,7 @@ impl Recorder {
                 Some(finer) if self.is_recorded(tier, end) => self.merge_finer(finer, tier, end),
                 _ => self.record(tier.slot(end), &point),
             }
+
             if tier.step_s == 1 {
                 self.latest = point;
             }
@@ -219,6 +225,7 @@ impl Recorder {
         let step_s = count * u64::from(tier.step_s);
         let mut points = self.points(tier, end_unix_s.saturating_sub(span_s)..=end_unix_s);
         points.sort_by_key(|point| point.unix_s);
+
         // Aligned to the clock, so that the points of all members fit together.
         let merged = points
             .chunk_by(|a, b| a.unix_s.div_ceil(step_s) == b.unix_s.div_ceil(step_s))
@@ -271,6 +278,7 @@ impl Recorder {
                 _ => series.push((number, vec![*slot])),
             }
         }
+
         series
     }
 

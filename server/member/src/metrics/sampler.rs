@@ -26,9 +26,11 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
     let mut gets = 0;
     let mut led_by = 0;
     let mut led_since = Instant::now();
+
     while !shared.is_stopping() {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default();
+
         // Ends early when the member stops.
         std::thread::park_timeout(Duration::from_secs(now.as_secs() + 1).saturating_sub(now));
         let end = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -36,11 +38,13 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
         if end == now.as_secs() {
             continue;
         }
+
         let meters = &shared.meters;
         let before = (written, puts, gets);
         written = written_bytes();
         puts = meters.writes.load(Ordering::Relaxed);
         gets = meters.reads.load(Ordering::Relaxed);
+
         let commits = &meters.commits;
         let second = SecondTotals {
             written_bytes: written.saturating_sub(before.0),
@@ -55,15 +59,18 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
             },
             sync: meters.sync.take(),
         };
+
         let leader = shared.published.leader.load(Ordering::Relaxed);
         if leader != led_by {
             (led_by, led_since) = (leader, Instant::now());
         }
+
         let mut gauges = gauges(shared, leader);
         // Behind a new leader the member may still be catching up, and its revisions would get wrong times.
         if leader == 0 || !gauges.is_leader && led_since.elapsed() < CATCH_UP {
             gauges.revision = 0;
         }
+
         shared.recorder.lock().push(end, &second, &gauges);
     }
 }
@@ -75,10 +82,12 @@ fn gauges(shared: &MemberState, leader: u64) -> Gauges {
         .map(|port| port.watchers.load(Ordering::Relaxed))
         .sum();
     drop(ports);
+
     let store = shared.store.read();
     let revision = store.current();
     let size = *store.size();
     drop(store);
+
     Gauges {
         is_leader: leader == shared.identity.member_id.0,
         watchers: u32::try_from(watchers).unwrap_or(u32::MAX),
@@ -119,11 +128,13 @@ impl FileWriter {
         } else {
             BUSY_INTERVAL
         };
+
         let mut recorder = shared.recorder.lock();
         let is_due = shared.is_stopping() || recorder.has_new_election();
         if !is_due && self.written.elapsed() < interval {
             return;
         }
+
         let series = recorder.take_unwritten();
         drop(recorder);
         (self.written, self.puts) = (Instant::now(), puts);
@@ -135,6 +146,7 @@ impl FileWriter {
         {
             tracing::warn!(%error, "the figures of the console cannot be written to their file");
         }
+
         self.has_failed = result.is_err();
     }
 }

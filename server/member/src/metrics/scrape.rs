@@ -23,6 +23,7 @@ impl MemberHandle {
         for watching in self.shared.hubs.read().iter() {
             watching.look(|hub| hubs.add(hub));
         }
+
         let status = self.status();
         let figures = MetricsSnapshot {
             member_id: self.shared.identity.member_id,
@@ -36,6 +37,7 @@ impl MemberHandle {
             open_reads: self.shared.state.open_reads(),
             hubs,
         };
+
         // Serializes scrapes, so that they do not see partly updated gauges.
         let gauges = self.shared.gauges.lock();
         gauges.refresh(&figures);

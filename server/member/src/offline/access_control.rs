@@ -51,6 +51,7 @@ impl LaterAccess {
         if newest_ca.is_initialized() {
             *ca = newest_ca;
         }
+
         if newest_auth.revision() >= auth.revision() {
             removed_later(auth, &newest_auth)
         } else {
@@ -83,11 +84,13 @@ fn removed_later(restored: &AuthStore, newest: &AuthStore) -> Vec<String> {
             found.push(format!("user {name:?}, who was deleted later"));
             continue;
         };
+
         if later.password != user.password {
             found.push(format!(
                 "the password of user {name:?}, which was changed later"
             ));
         }
+
         for role in user.roles.iter().filter(|role| !later.roles.contains(role)) {
             found.push(format!(
                 "role {role:?} of user {name:?}, which was revoked later"
@@ -101,6 +104,7 @@ fn removed_later(restored: &AuthStore, newest: &AuthStore) -> Vec<String> {
             found.push(format!("role {name:?}, which was deleted later"));
             continue;
         };
+
         for permission in role
             .key_permission
             .iter()
@@ -112,6 +116,7 @@ fn removed_later(restored: &AuthStore, newest: &AuthStore) -> Vec<String> {
             ));
         }
     }
+
     found
 }
 

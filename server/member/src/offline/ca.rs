@@ -25,6 +25,7 @@ pub fn has_cluster_ca(data_dir: &Path) -> Result<bool, OfflineError> {
     for (key, row) in &files.restored.meta {
         trust.restore(key, row);
     }
+
     Ok(trust.is_initialized() || files.entries.iter().any(brings_one))
 }
 

@@ -32,11 +32,13 @@ pub fn parse_initial_cluster(text: &str) -> Result<InitialCluster, OfflineError>
                 "--initial-cluster: {url} is given twice: each member has its own"
             )));
         }
+
         cluster
             .entry(name.to_owned())
             .or_default()
             .push(url.to_owned());
     }
+
     if cluster.is_empty() {
         return Err(refused("--initial-cluster contains no member"));
     }
@@ -69,6 +71,7 @@ impl InitialMembers {
             })
             .collect();
         list.sort_by_key(|member| member.id);
+
         let ids: Vec<MemberId> = list.iter().map(|member| MemberId(member.id)).collect();
         Self {
             cluster_id: cluster_id(&ids),
@@ -93,6 +96,7 @@ impl InitialMembers {
                 names.join(", ")
             ))
         })?;
+
         let mut peer_urls = peer_urls.to_vec();
         peer_urls.sort();
         if member.peer_ur_ls != peer_urls {
@@ -102,6 +106,7 @@ impl InitialMembers {
                 peer_urls.join(",")
             )));
         }
+
         Ok(member)
     }
 }

@@ -114,6 +114,7 @@ impl OfflineMember {
                 data_dir.display()
             )));
         }
+
         let dir = DataDir::open(data_dir)?;
         let identity = dir.identity().cloned();
         let identity = identity.ok_or_else(|| refused("the data directory has no identity"))?;
@@ -126,6 +127,7 @@ impl OfflineMember {
             base: base.map(|(index, term)| (index.0, term.0)),
         };
         let (_log, recovered) = RaftLog::open(dir.log_disk(), log_options)?;
+
         let applied = restored.applied.0;
         let mut entries = recovered.entries;
         entries.retain(|entry| entry.index > applied);
@@ -135,6 +137,7 @@ impl OfflineMember {
                 first.index
             )));
         }
+
         let stored = restored.meta.iter().find(|(key, _)| key == META_CONF_STATE);
         let (_, stored) = stored.ok_or(OfflineError::NeverStarted)?;
         let conf_state = decode_conf_state(stored).map_err(refused)?;
@@ -172,10 +175,12 @@ pub fn inspect(data_dir: &Path) -> Result<MemberFilesSummary, OfflineError> {
     let files = OfflineMember::open(data_dir)?;
     let compact = restored_compact_revision(&files.restored).unwrap_or(0);
     let mut revision = compact.max(1);
+
     // Reads everything, so that damage is found before this member is used for recovery.
     files
         .state
         .scan_all(|at, _, _| revision = revision.max(at.main))?;
+
     Ok(MemberFilesSummary {
         data_dir: data_dir.to_path_buf(),
         member_id: files.identity.member_id,

@@ -75,6 +75,7 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
 pub fn remove_other_members(data_dir: &Path) -> Result<Option<ForcedCluster>, OfflineError> {
     let files = OfflineMember::open(data_dir)?;
     let is_alone = files.voters == [files.identity.member_id] && files.learners.is_empty();
+
     // The change that added a second voter may be in the log only.
     if is_alone
         && files
@@ -107,6 +108,7 @@ fn make_sole_member(
     for entry in &files.entries {
         replay.apply(entry)?;
     }
+
     let revision = replay.store.current();
     let next_revision = revision
         .checked_add(bump_revision)
@@ -127,6 +129,7 @@ fn make_sole_member(
         let (index, term) = replay.store.applied();
         replay.store.set_applied(index, term);
     }
+
     let (records, mut metadata) = replay.take_unflushed();
     metadata
         .writes
@@ -158,6 +161,7 @@ fn check(options: &ForceNewClusterOptions, files: &OfflineMember) -> Result<(), 
             "this member is the only voter of its cluster: there is nothing to recover, start it",
         ));
     }
+
     if options.known_last.is_empty() && !options.sole_survivor {
         return Err(refused(format!(
             "this cluster has {} voters. Run `kvorum recover inspect --data-dir …` on every other one whose disk is \
@@ -168,6 +172,7 @@ fn check(options: &ForceNewClusterOptions, files: &OfflineMember) -> Result<(), 
     if options.bump_revision < 0 {
         return Err(refused("--bump-revision: must not be negative"));
     }
+
     Ok(())
 }
 
@@ -196,6 +201,7 @@ fn sole_member(
         is_learner: false,
         ..known.unwrap_or_default()
     };
+
     let members = machine.members().to_metadata_writes().into_iter();
     let members = members.filter_map(|row| match row {
         MetadataWrite::MetaPut(key, _) => Some(key),

@@ -93,6 +93,7 @@ impl Replay {
             after = last.revision;
             records.extend(page);
         }
+
         (records, plan.metadata)
     }
 }

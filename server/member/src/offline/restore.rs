@@ -135,11 +135,13 @@ pub fn restore_with(
     if restored.is_err() {
         clear(dir);
     }
+
     remove(&dir.join(RESTORING));
     if restored.is_err() && !existed {
         // Remaining files have been reported.
         let _ = fs::remove_dir(dir);
     }
+
     restored
 }
 
@@ -159,11 +161,13 @@ pub fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
             dir.display()
         ))
     })?;
+
     // The other one may have ended since the directory was looked at.
     if dir.join(IDENTITY).exists() {
         remove(&dir.join(RESTORING));
         return check_empty(dir).map(|_| running);
     }
+
     clear(dir);
     // An interrupted restore without this mark could not be told from a damaged member.
     let synced = File::open(dir).and_then(|dir| dir.sync_all());
@@ -193,6 +197,7 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
     if dir.join(RESTORING).exists() && !dir.join(IDENTITY).exists() {
         return Ok(true);
     }
+
     for entry in entries {
         let entry = entry.map_err(|e| refused(format!("list {}: {e}", dir.display())))?;
         if !is_kept(&entry.file_name()) {
@@ -203,6 +208,7 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
             )));
         }
     }
+
     Ok(true)
 }
 
@@ -288,6 +294,7 @@ impl RestoreJob {
             access = changes.access.take().or(access);
             restoring.take_later(changes, &mut summary)?;
         }
+
         let mut notes = notes(&summary);
         let SnapshotTables {
             auth_enabled,
@@ -295,6 +302,7 @@ impl RestoreJob {
             ..
         } = summary.tables;
         restoring.auth.import_state(auth_enabled, auth_revision);
+
         let revision = restoring.end_history(&summary, options.bump_revision)?;
         let salt = format!("/{:08x}/{}", summary.hash, summary.revision);
         let members = InitialMembers::new(&options.initial_cluster, &options.token, &salt);
@@ -303,6 +311,7 @@ impl RestoreJob {
         let mut first = initial_metadata(&members.list, &[]);
         let mut trust = authority(&summary);
         let revived_access = access.map(|access| access.apply(&mut restoring.auth, &mut trust));
+
         match &options.pki_dir {
             Some(pki_dir) => {
                 migrate_ca(pki_dir, &options.data_dir.join(PKI), &trust, own)
@@ -312,11 +321,13 @@ impl RestoreJob {
             None if trust.is_initialized() => notes.push(AUTHORITY_LEFT.to_owned()),
             None => {}
         }
+
         restoring.finish(FlushMetadata {
             applied: FIRST_INDEX,
             term: FIRST_TERM,
             writes: first,
         })?;
+
         let restored = RestoredMember {
             cluster_id: members.cluster_id,
             member_id,
@@ -382,6 +393,7 @@ impl RestoreJob {
                     summary.revision
                 )));
             }
+
             let lease = decode_meta(&record.kv).map_or(0, |meta| meta.lease);
             if lease != 0 && !self.leases.contains(&lease) {
                 // It ended before its TTL could be archived, so its keys would soon have been deleted.
@@ -391,10 +403,12 @@ impl RestoreJob {
                     remaining_ttl: 0,
                 });
             }
+
             summary.revision = main;
             summary.records += 1;
             self.push(record)?;
         }
+
         summary.leases = self.leases.len() as u64;
         Ok(())
     }
@@ -414,12 +428,14 @@ impl RestoreJob {
         if revision.main > self.newest_record + 1 {
             self.gap_to = revision.main - 1;
         }
+
         self.newest_record = revision.main;
         self.batch_bytes += record.kv.len();
         self.batch.push(record);
         if self.batch_bytes < BATCH_BYTES {
             return Ok(());
         }
+
         self.flush(&FlushMetadata::default())
     }
 
@@ -441,6 +457,7 @@ impl RestoreJob {
             // No record has the newest revision, so only the compact revision can preserve it.
             compact = Some(self.bare_revision);
         }
+
         // Missing changes cannot be watched, so the history begins after them.
         compact = compact.max(Some(self.gap_to).filter(|gap_to| *gap_to > 1));
         let mut revision = summary.revision;
@@ -452,6 +469,7 @@ impl RestoreJob {
                 .ok_or_else(|| refused("--bump-revision: too large for this snapshot"))?;
             compact = Some(revision);
         }
+
         for (name, at) in [
             (META_SCHEDULED_COMPACT, compact),
             (META_FINISHED_COMPACT, finished_compact),
@@ -459,6 +477,7 @@ impl RestoreJob {
             let mark = at.map(|at| MetadataWrite::MetaPut(name.into(), encode_meta_i64(at)));
             self.side.extend(mark);
         }
+
         Ok(revision)
     }
 

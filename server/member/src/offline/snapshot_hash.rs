@@ -88,6 +88,7 @@ pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, Offlin
         }
         Ok(())
     })?;
+
     let tables = &summary.tables;
     let compacted = tables.scheduled_compact.max(tables.finished_compact);
     let mut store = StoreHash {
@@ -104,6 +105,7 @@ pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, Offlin
             summary.revision
         )));
     }
+
     store.hash = hash_records(path, &store, ChecksumPolicy::Optional)?;
     Ok(store)
 }
@@ -124,6 +126,7 @@ fn hash_records(
 ) -> Result<u32, OfflineError> {
     let compact = store.compact_revision;
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
+
     // Up to the compact revision, the hash includes only the last changes of the keys that exist at the end.
     let mut included: HashMap<u64, Revision> = HashMap::new();
     let end = if store.has_keys {
@@ -139,6 +142,7 @@ fn hash_records(
             included.remove(&key);
         }
     })?;
+
     let mut hash = KvHasher::new(compact, store.revision);
     let mut arena = BytesMut::new();
     for_each_record(path, ChecksumPolicy::Ignored, |revision, tombstone, kv| {

@@ -50,6 +50,7 @@ pub(super) fn open(path: &Path) -> Result<File, OfflineError> {
             PLACEHOLDER.trim_end()
         )));
     }
+
     Ok(file)
 }
 
@@ -91,6 +92,7 @@ pub(crate) fn read_status(
             }
             SnapshotItem::Lease(_) | SnapshotItem::User(_) | SnapshotItem::Role(_) => return Ok(()),
         };
+
         if let Some(known) = &mut keys {
             if exists {
                 known.insert(hasher.hash_one(key))
@@ -101,8 +103,10 @@ pub(crate) fn read_status(
                 keys = None;
             }
         }
+
         Ok(())
     };
+
     let summary = read_snapshot(source, name, checksum, count)?;
     Ok(SnapshotStatus {
         hash: summary.hash,

@@ -67,6 +67,7 @@ pub(crate) async fn call_peer<Q, R, F: Future<Output = Result<Response<R>, Statu
             Err(_) => failure = Status::unavailable(format!("{url}: no answer in time")),
         }
     }
+
     Err(failure)
 }
 
@@ -92,11 +93,13 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
         let text = format!("{url}: {other:x} answers where {to:x} was expected");
         return Err(Status::unavailable(text));
     }
+
     let (client, connection) = start_http(io).await?;
     let hello = MetadataValue::from_bytes(&state.hello(to).encode_to_vec());
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
     metadata.insert_bin("kvorum-handshake-bin", hello);
+
     let response = make(client, request).await?;
     Ok(Call {
         response: response.into_inner(),
@@ -152,10 +155,12 @@ async fn connect(
         let text = "plain HTTP to peers is not allowed: use https:// peer URLs, or set peer-allow-plain on every member";
         return Err(text.into());
     }
+
     let socket = dial(state, url).await?;
     if !url.is_https {
         return Ok((Box::new(socket), None));
     }
+
     let (stream, certificate) = state.tls.connect(url.server_name(), socket).await?;
     // With TLS 1.3, only the first bytes tell whether the other side accepts this member's certificate.
     let mut stream = BufReader::with_capacity(1, stream);
@@ -175,8 +180,10 @@ async fn dial(state: &TransportState, url: &PeerUrl) -> Result<TcpStream, String
     let mut connector = HttpConnector::new();
     connector.enforce_http(false);
     connector.set_nodelay(true);
+
     // Shared by the addresses of the host, so that one that does not respond leaves time for the next.
     connector.set_connect_timeout(Some(state.handshake_limit()));
+
     // Lets the kernel notice a peer that acknowledges nothing.
     connector.set_tcp_user_timeout(Some(state.silence_limit()));
     let uri = Uri::try_from(url.to_string()).map_err(|error| error.to_string())?;
@@ -205,6 +212,7 @@ pub(crate) async fn start_http(io: BoxedPeerIo) -> Result<(PeerClient, DropGuard
     let started = settings.handshake(TokioIo::new(io)).await;
     let (mut requests, http) = started.map_err(|error| Status::from_error(error.into()))?;
     tasks.execute(async move { drop(http.await) });
+
     let client = tower::service_fn(move |request| {
         let response = requests.send_request(request);
         async move {
@@ -213,6 +221,7 @@ pub(crate) async fn start_http(io: BoxedPeerIo) -> Result<(PeerClient, DropGuard
             Ok(response.map(|body| Body::new(body.map_frame(without_details))))
         }
     });
+
     let origin = Uri::from_static("http://member");
     let client = PeerTransportClient::with_origin(BoxService::new(client), origin);
     Ok((client.max_decoding_message_size(MESSAGE_BYTES_MAX), guard))

@@ -60,6 +60,7 @@ pub(crate) fn check(
     if hello.cluster_id == 0 && is_request {
         return Ok(None);
     }
+
     let local = local.ok_or(Reason::Starting)?;
     let from = MemberId(hello.from);
     if hello.from == 0 || (hello.to == 0 && !is_request) {
@@ -164,6 +165,7 @@ mod tests {
     #[test]
     fn each_wrong_handshake_has_its_reason() {
         type Change = fn(&mut HandshakeRequest);
+
         let cases: [(Change, Reason); 10] = [
             (|h| h.cluster_id = 8, Reason::WrongCluster),
             (|h| h.cluster_id = 0, Reason::WrongCluster),
@@ -189,10 +191,12 @@ mod tests {
         assert_eq!(checked(CallKind::Request, outsider), Ok(None));
         let removed = checked(CallKind::Request, |h| h.from = 9);
         assert_eq!(removed, Ok(Some(MemberId(9))));
+
         let mut hello = hello();
         let none = BTreeSet::new();
         let starting = check(&hello, CallKind::Request, None, &none);
         assert_eq!(starting, Err(Reason::Starting));
+
         outsider(&mut hello);
         assert_eq!(check(&hello, CallKind::Request, None, &none), Ok(None));
     }

@@ -99,12 +99,14 @@ impl InboundConnections {
         for (_, other) in strangers.clone() {
             *counts.entry(other.source).or_default() += 1;
         }
+
         if counts.values().sum::<usize>() >= PENDING_MAX
             && let Some((index, _)) =
                 strangers.min_by_key(|(_, other)| Reverse(counts.get(&other.source)))
         {
             self.open.remove(index).task.abort();
         }
+
         self.opened += 1;
         self.open.push(InboundConnection {
             number: self.opened,
@@ -126,6 +128,7 @@ impl InboundConnections {
             _ if others.count() >= CALLS_MAX => return Err(Reason::Busy),
             _ => {}
         }
+
         let own = self.open.iter_mut().find(|other| other.number == number);
         own.ok_or(Reason::Busy)?.call = Some(call);
         Ok(())
@@ -231,6 +234,7 @@ impl PeerService {
         });
         let (accepted, call) = oneshot::channel();
         *self.accepted.lock() = Some(accepted);
+
         let certificate = self.certificate().cloned();
         let joins = self.joins();
         let server = PeerTransportServer::new(self);
@@ -245,6 +249,7 @@ impl PeerService {
                 .max_decoding_message_size(bytes_max)
                 .oneshot(request)
         });
+
         let http = http2::Builder::new(TokioExecutor::new())
             .max_concurrent_streams(1)
             .initial_stream_window_size(WINDOW_BYTES)
@@ -257,6 +262,7 @@ impl PeerService {
             Ok(call) = call => call,
             () = tokio::time::sleep_until(deadline) => return Err(late()),
         };
+
         // The connection ends with its call.
         http.as_mut().graceful_shutdown();
         let reason = tokio::select! {
@@ -264,6 +270,7 @@ impl PeerService {
             reason = wait_silence(&state, from, kind, &received) => Some(reason),
             reason = wait_revoked(certificate.as_ref()) => Some(reason),
         };
+
         let peer = format!("{:x}", from.0);
         tracing::debug!(peer, ?kind, reason, "a connection from a peer has ended");
         Ok(())
@@ -343,12 +350,14 @@ impl PeerService {
             if kind != CallKind::Request && self.state.is_duplicate(&hello) {
                 return Err(Reason::Duplicate);
             }
+
             self.accept((from.unwrap_or_default(), kind))?;
             Ok(from)
         });
         if checked.is_ok() && matches!(kind, CallKind::Control | CallKind::Append) {
             self.state.learn(&hello);
         }
+
         checked.map_err(|reason| {
             let text = handshake::describe(reason, &hello, identity);
             let from = format!("{:x}", hello.from);
@@ -366,6 +375,7 @@ impl PeerService {
                     _ => tracing::warn!(from, urls, ?reason, "refused a peer, and told it: {text}"),
                 }
             }
+
             let mut status = Status::permission_denied(text);
             let reason = MetadataValue::from(reason as i32);
             status.metadata_mut().insert("kvorum-rejection", reason);
@@ -430,6 +440,7 @@ async fn next_pong(
                     let error = describe(&status);
                     tracing::warn!(peer, error, "a peer's connection is unreadable");
                 }
+
                 return Some(Err(status));
             }
         };
@@ -458,6 +469,7 @@ async fn wait_silence(
         total.inc_by(bytes);
         silent_ticks = if bytes == 0 { silent_ticks + 1 } else { 0 };
     }
+
     format!("nothing came for {} ms", limit.as_millis())
 }
 
@@ -561,9 +573,11 @@ mod tests {
         ] {
             registry.call(from, kind).expect("accepted");
         }
+
         assert_eq!(registry.closed().await, [0; 0]);
         registry.call(1, CallKind::Append).expect("accepted");
         assert_eq!(registry.closed().await, [0]);
+
         registry.inbound.close_removed(&[MemberId(1)].into());
         assert_eq!(registry.closed().await, [0, 1, 3]);
     }
@@ -574,6 +588,7 @@ mod tests {
         for _ in 0..CALLS_MAX {
             registry.call(1, CallKind::Request).expect("accepted");
         }
+
         assert_eq!(registry.call(1, CallKind::Request), Err(Reason::Busy));
         registry.call(1, CallKind::Append).expect("accepted");
         registry.call(2, CallKind::Request).expect("accepted");

@@ -47,6 +47,7 @@ impl PeerMetrics {
         let round_trip = "etcd_network_peer_round_trip_time_seconds";
         let seconds = ExponentialBuckets(0.0001, 16).bounds();
         let pinged = "How long a ping took to a peer and back.";
+
         Self {
             active: gauges(registry, "etcd_network_active_peers", connected, &pair),
             disconnected: counted("disconnected_peers_total", "Lost peers.", &pair),
@@ -68,6 +69,7 @@ impl SnapshotMetrics {
         let inflight = name("inflights_total");
         let seconds = name("total_duration_seconds");
         let bounds = ExponentialBuckets(0.1, 10).bounds();
+
         Self {
             success: counted("success", "Snapshots that arrived."),
             failures: counted("failures", "Snapshots that did not arrive."),

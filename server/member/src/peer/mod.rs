@@ -170,6 +170,7 @@ impl Peers {
             let socket = crate::net::stream_socket::Acceptor::new(listener.socket)?;
             tokio::spawn(inbound::accept(state.clone(), socket, listener.tls));
         }
+
         Ok(Self {
             state,
             has_listener,
@@ -304,6 +305,7 @@ impl Peers {
             }
             is_kept
         });
+
         for member in members {
             let id = MemberId(member.id);
             if let Some(known) = peers.get(&id) {
@@ -314,6 +316,7 @@ impl Peers {
                 peers.insert(id, state.connect(id, &member.peer_ur_ls, false));
             }
         }
+
         drop(peers);
         state.inbound.lock().close_removed(removed);
     }
@@ -387,12 +390,14 @@ impl Drop for Peers {
             peer.control.set_input(None);
             peer.append.set_input(None);
         }
+
         let begin = Instant::now();
         while Arc::strong_count(&self.state.streams) > 1
             && begin.elapsed() < self.state.drain_limit()
         {
             std::thread::sleep(Duration::from_millis(1));
         }
+
         peers.values().for_each(|peer| self.state.disconnect(peer));
     }
 }

@@ -45,6 +45,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
     let mut pause = PAUSE;
     let mut logged = String::new();
     let mut messages = queue.stream();
+
     loop {
         let begin = Instant::now();
         let make = |mut client: PeerClient, messages| async move {
@@ -53,6 +54,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
                 PeerChannel::Append => client.append(messages).await,
             }
         };
+
         let (input, stream) = messages;
         let (failure, reason) = match call_peer(&state, &peer, move || stream.clone(), make).await {
             Ok(call) => match send(&state, &peer, channel, call, input).await {
@@ -65,6 +67,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             },
             Err(status) => (describe(&status), rejection(&status)),
         };
+
         let id = peer.id;
         let is_control = channel == PeerChannel::Control;
         let peer_id = format!("{:x}", id.0);
@@ -80,6 +83,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
                 state.set_connected(&peer, false);
                 state.notify(PeerEvent::Disconnected(id));
             }
+
             state.notify(PeerEvent::Unreachable(id));
             logged.clear();
         } else if reason == HandshakeRejection::Removed {
@@ -99,9 +103,11 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             );
             logged = failure;
         }
+
         if begin.elapsed() > pause_max * 2 {
             pause = PAUSE;
         }
+
         // A peer that connects can be reached.
         let _ = timeout(jittered(pause), peer.retry.notified()).await;
         pause = (pause * 2).min(pause_max.max(PAUSE));
@@ -125,10 +131,12 @@ async fn send(
     let round_trip = &state.metrics.round_trip;
     let round_trip = round_trip.with_label_values(&label(peer.id));
     let mut ticks = ping_ticks(state.silence_limit());
+
     // Ticks rather than time: a process that was stopped has not listened, and must not take that for silence.
     let mut silent_ticks = 0;
     let mut input = Some(input);
     let mut next = None;
+
     // Time of the ping without an echo, and the index that was committed then.
     let mut ping: Option<(Instant, u64)> = None;
     while silent_ticks <= PINGS {
@@ -170,6 +178,7 @@ async fn send(
             }
         }
     }
+
     Err(format!(
         "nothing came for {} ms",
         state.silence_limit().as_millis()

@@ -92,6 +92,7 @@ pub(crate) async fn answer(
     let Some(local) = state.local() else {
         return told(Told::Starting(true));
     };
+
     let (answer, answered) = oneshot::channel();
     (local.asks)(PeerAsk {
         from,
@@ -99,6 +100,7 @@ pub(crate) async fn answer(
         request,
         answer,
     });
+
     match timeout(ANSWER, answered).await {
         Ok(Ok(response)) => response,
         Ok(Err(_)) => told(Told::Refused("the member does not answer that".into())),
@@ -120,6 +122,7 @@ pub(crate) async fn answer_join(
         from,
         answer,
     };
+
     // Waits for its turn: the connections of joining machines are limited.
     let answered = async {
         joins.send(ask).await.ok()?;
@@ -170,10 +173,12 @@ pub(crate) async fn ask(
                 Err(error) => format!("{url}: {error}"),
             });
         }
+
         if Instant::now() + PAUSE >= deadline {
             let none = || "there is no address to ask at".to_owned();
             return Err(AskError::Unreachable(failure.unwrap_or_else(none)));
         }
+
         sleep(jittered(PAUSE)).await;
     }
 }

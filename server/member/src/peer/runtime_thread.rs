@@ -30,12 +30,14 @@ impl RuntimeThread {
             .build()?;
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
+
         let run = move || {
             // Also ends if the sender is dropped.
             let _ = runtime.block_on(stopped);
             runtime.shutdown_timeout(STOP);
         };
         let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
+
         Ok(Self {
             handle,
             stop: Some(stop),

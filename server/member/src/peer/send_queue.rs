@@ -62,6 +62,7 @@ impl SendQueue {
         if is_queued {
             self.is_dropping.store(false, Ordering::Relaxed);
         }
+
         is_queued
     }
 
@@ -133,11 +134,13 @@ mod tests {
         let queue = queue(1000);
         assert!(!queue.push(message(1, 0)) && queue.is_first_loss());
         assert!(!queue.push(message(2, 0)) && !queue.is_first_loss());
+
         let (input, mut messages) = queue.stream();
         queue.set_input(Some(input));
         assert!(queue.push(message(3, 0)));
         assert_eq!(take(&mut messages), [3]);
         assert!(queue.push(message(4, 0)) && queue.bytes() > 0);
+
         drop(messages);
         assert_eq!(queue.bytes(), 0, "lost with the connection");
         assert!(!queue.push(message(5, 0)) && queue.is_first_loss());
@@ -162,6 +165,7 @@ mod tests {
         let (next_input, mut next) = queue.stream();
         queue.set_input(Some(input));
         assert!(queue.push(message(1, 0)));
+
         queue.set_input(Some(next_input));
         assert!(queue.push(message(2, 0)));
         assert_eq!(take(&mut old), [1]);

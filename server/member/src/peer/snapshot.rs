@@ -109,15 +109,18 @@ pub(crate) async fn send(
         chunks: Arc::new(Mutex::new(chunks)),
         acknowledged: 0,
     };
+
     let mut last_progress = Instant::now();
     let result = loop {
         let Some(peer) = state.peers.read().get(&to).cloned() else {
             break Err("the peer is no longer a member".into());
         };
+
         let before = sender.acknowledged;
         let Err(status) = sender.send(&peer).await else {
             break Ok(());
         };
+
         if sender.acknowledged > before {
             last_progress = Instant::now();
         }
@@ -125,9 +128,11 @@ pub(crate) async fn send(
         if is_late || status.code() == Code::FailedPrecondition {
             break Err(describe(&status));
         }
+
         sleep(jittered(PAUSE)).await;
     };
     timer.is_complete = result.is_ok();
+
     let ok = result.is_ok();
     let peer = format!("{:x}", to.0);
     tracing::info!(peer, ?result, "the transfer of a snapshot has ended");
@@ -145,10 +150,12 @@ impl SnapshotSender {
         };
         let make = |mut client: PeerClient, parts| async move { client.snapshot(parts).await };
         let mut call = call_peer(&self.state, peer, stream, make).await?;
+
         let mut part = SnapshotPart {
             transfer: self.transfer,
             ..SnapshotPart::default()
         };
+
         // Without a connection, there is no response either.
         let _ = parts.send(part.clone());
         let mut is_first = true;
@@ -164,10 +171,12 @@ impl SnapshotSender {
             if progress.is_complete {
                 return Ok(());
             }
+
             self.acknowledged = progress.next_chunk;
             if is_first {
                 part.number = progress.next_chunk;
             }
+
             while part.raft.is_none() && part.number < self.acknowledged + WINDOW {
                 yield_to_raft_messages(peer).await;
                 part.chunk = self.chunk(part.number, is_first).await?;
@@ -238,6 +247,7 @@ fn handle(
     if part.chunk.is_none() && part.raft.is_none() {
         accept(state, &mut slot, id)?;
     }
+
     let incoming = slot.take_if(|incoming| incoming.id == id);
     let mut incoming = incoming.ok_or_else(|| Status::aborted("another snapshot took over"))?;
     let is_due = part.number == incoming.sink.due();
@@ -245,28 +255,34 @@ fn handle(
         state.notify(PeerEvent::SnapshotAborted { from });
         Status::failed_precondition(reason)
     };
+
     if let Some(raft) = part.raft.filter(|_| is_due) {
         // The slot is free meanwhile.
         drop(slot);
         let staged = incoming.sink.finish().map_err(failed)?;
         incoming.timer.is_complete = true;
+
         let raft = Box::new(raft);
         state.notify(PeerEvent::SnapshotArrived { from, raft, staged });
         let next_chunk = part.number;
         let is_complete = true;
+
         return Ok(SnapshotProgress {
             next_chunk,
             is_complete,
         });
     }
+
     // An earlier connection may have brought the chunk already.
     if let Some(chunk) = part.chunk.filter(|_| is_due) {
         incoming.sink.take(&chunk).map_err(failed)?;
     }
+
     incoming.last_progress = Instant::now();
     let next_chunk = incoming.sink.due();
     let is_complete = false;
     *slot = Some(incoming);
+
     Ok(SnapshotProgress {
         next_chunk,
         is_complete,
@@ -287,6 +303,7 @@ fn accept(
         // The previous one is discarded before its successor needs the space.
         _ => *slot = None,
     }
+
     let local = state.local();
     let local = local.ok_or_else(|| Status::unavailable("the peer is still starting"))?;
     let sink = (local.staging)().map_err(Status::failed_precondition)?;
@@ -310,12 +327,14 @@ async fn discard_stale(state: Arc<TransportState>, id: (MemberId, u64)) {
         let Some(slot) = state.receiving.try_lock() else {
             continue;
         };
+
         match &*slot {
             Some(incoming) if incoming.id != id => return,
             Some(incoming) if incoming.last_progress.elapsed() < limit => {}
             Some(_) => {
                 drop(slot);
                 let transport = state.clone();
+
                 // Deletes a file, under the lock, as the next snapshot may have one of the same name.
                 drop(spawn_blocking(move || {
                     let mut slot = transport.receiving.lock();

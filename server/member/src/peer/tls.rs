@@ -186,6 +186,7 @@ pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> St
     let Some(presented) = presented else {
         return pending().await;
     };
+
     let mut changes = presented.changes.clone();
     loop {
         let config = changes.borrow_and_update().clone();
@@ -225,6 +226,7 @@ impl PeerTlsConfig {
         };
         let identity = trust.verify_chain(chain, CertificatePurpose::Peer);
         let identity = identity.map_err(|error| error.to_string())?;
+
         match identity.kind {
             IdentityKind::Member(id) => Ok(Some(MemberId(id))),
             _ => Err("its certificate is not a member's".into()),
@@ -275,6 +277,7 @@ pub(super) fn describe_dial_error(error: &std::io::Error) -> String {
         }
         _ => return describe_io_error(error),
     };
+
     format!(
         "{reason} run `kvorum token create --role rejoin --member ID` on another member, and `kvorum rejoin TOKEN` here; \
          where the certificates are your own, look at them"

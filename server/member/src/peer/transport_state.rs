@@ -232,6 +232,7 @@ impl TransportState {
         if let Some(known) = peers.get(&id) {
             return known.retry.notify_waiters();
         }
+
         let learned = peers.values().filter(|peer| peer.is_learned).count();
         // It may have been removed since its handshake.
         if learned < LEARNED_MAX && !self.removed.read().contains(&id) {
@@ -318,6 +319,7 @@ impl TransportState {
             let running = peer.removed.clone().run_until_cancelled_owned(running);
             self.runtime.spawn(running);
         }
+
         peer
     }
 
@@ -334,6 +336,7 @@ impl TransportState {
             self.options.clock.set_peer(peer.id, None);
             peer.boot.store(0, Ordering::SeqCst);
         }
+
         let mut status = peer.status.lock();
         if status.is_connected != is_connected {
             (status.is_connected, status.since) = (is_connected, Instant::now());
@@ -358,6 +361,7 @@ impl TransportState {
             }
             logged.clear();
         }
+
         since.get_or_insert_with(Instant::now);
         let is_new = logged.insert(complaint);
         if logged.len() == COMPLAINTS_MAX {
@@ -365,6 +369,7 @@ impl TransportState {
                 "many connections to the peer port were rejected: for up to a minute, no more are logged"
             );
         }
+
         is_new
     }
 }

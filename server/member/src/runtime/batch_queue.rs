@@ -52,10 +52,12 @@ impl<T> BatchQueue<T> {
         if !into.is_empty() || timeout.is_zero() {
             return;
         }
+
         self.asleep.store(true, Ordering::SeqCst);
         if self.queue.lock().is_empty() {
             std::thread::park_timeout(timeout);
         }
+
         self.asleep.store(false, Ordering::SeqCst);
         std::mem::swap(&mut *self.queue.lock(), into);
     }

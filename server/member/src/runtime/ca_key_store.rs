@@ -181,6 +181,7 @@ impl CaKeyStore {
             self.domain,
             trust.roots.values().map(|r| der(&r.der)).collect(),
         );
+
         for subject in revoked.filter_map(|revocation| revocation.subject.as_ref()) {
             match subject {
                 Subject::Serial(serial) => {
@@ -193,6 +194,7 @@ impl CaKeyStore {
                 Subject::User(user) => drop(store.revoked_users.insert(user.clone())),
             }
         }
+
         let statuses = trust.member_statuses.values();
         let revoked = statuses.filter(|status| trust.is_serial_revoked(&status.serial));
         store.revoked_members = revoked.map(|status| status.member_id).collect();

@@ -27,6 +27,7 @@ impl LogRelease {
         let absent_bytes = state_bytes.max(ABSENT_BYTES_MIN).min(connected_bytes);
         let segments =
             |bytes| usize::try_from(bytes / shared.options.log_segment_bytes).unwrap_or(usize::MAX);
+
         Self {
             flushed,
             needed: *shared.log_retention.lock(),

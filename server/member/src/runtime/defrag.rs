@@ -86,6 +86,7 @@ impl DefragScheduler {
                 self.false_gain_bytes = stored_bytes(shared).saturating_sub(expected);
                 let meters = &shared.meters.disk;
                 meters.defrag.observe(took.as_secs_f64());
+
                 tracing::info!(
                     before_bytes = before,
                     after_bytes = after,
@@ -99,6 +100,7 @@ impl DefragScheduler {
                 self.give_up();
             }
         }
+
         Ok(())
     }
 
@@ -106,6 +108,7 @@ impl DefragScheduler {
         if Instant::now() < self.look_at {
             return;
         }
+
         self.look_at = Instant::now() + LOOK_INTERVAL;
         let (in_use, needed) = needed_bytes(shared);
         let file = stored_bytes(shared);
@@ -124,6 +127,7 @@ impl DefragScheduler {
         if !fits || gain < self.false_gain_bytes + worth {
             return;
         }
+
         match Defragmenter::new(shared.state.clone()) {
             Ok(copy) => {
                 tracing::info!(

@@ -58,6 +58,7 @@ impl DiskSpace {
         let free = DataDir::free_bytes(path).unwrap_or(u64::MAX);
         let reusable = reusable_bytes(shared);
         let store = shared.store.read();
+
         Self {
             free,
             reusable,
@@ -148,11 +149,13 @@ pub(crate) async fn admit(shared: &MemberState, bytes: usize) -> Result<(), Erro
         if admitted < published.put_bytes_max.load(Ordering::Relaxed) {
             return Ok(());
         }
+
         let until = *deadline.get_or_insert(Instant::now() + shared.options.request_timeout());
         // Boxed, as few calls wait, and all would have room for it.
         let measured = Box::pin(timeout_at(until, published.disk_measured.notified()));
         measured.await.map_err(|_| Error::Timeout)?;
     }
+
     Err(Error::NoSpace)
 }
 
@@ -187,6 +190,7 @@ impl QuotaWarning {
                  compacted; delete keys, compact, or raise --quota-backend-bytes"
             );
         }
+
         shared.meters.room.soft.set(i64::from(self.told));
     }
 }
@@ -229,6 +233,7 @@ pub(crate) fn tell_disk_full(shared: &MemberState, full: bool) {
     if shared.published.disk_full.swap(full, Ordering::SeqCst) == full {
         return;
     }
+
     shared.meters.room.full.set(i64::from(full));
     if full {
         tracing::error!(
@@ -256,14 +261,18 @@ mod tests {
             reserve: 64 * MIB,
         };
         assert!(disk.for_puts() > 0 && !disk.fits_file(64 * MIB));
+
         disk.free = 202 * MIB;
         assert!(disk.for_puts() == 0 && disk.fits_flush());
+
         // The flush alone does not bring puts back, as they would be rejected again soon.
         (disk.free, disk.flush) = (197 * MIB, FLUSH_BYTES);
         assert!(disk.for_puts() > 0 && !disk.fits_puts_again());
+
         // All keys are deleted at once.
         (disk.flush, disk.tombstones) = (FLUSH_BYTES + disk.tombstones, 0);
         assert!(disk.fits_flush());
+
         // A compaction makes the state file no smaller, and other files cannot use its space.
         (disk.free, disk.flush, disk.reusable) = (60 * MIB, FLUSH_BYTES, 500 * MIB);
         assert!(disk.fits_puts_again() && !disk.fits_file(16 * MIB));

@@ -42,6 +42,7 @@ pub(crate) fn write_inline(shared: &MemberState, group: &LogBatch) -> Result<boo
     let Some(mut writer) = shared.log_writer.try_lock() else {
         return Ok(false);
     };
+
     match append(shared, &mut writer, std::slice::from_ref(group)) {
         // Nothing was written. The log thread waits for space, as this thread must not block.
         Err(e) if e.is_out_of_space() => Ok(false),
@@ -74,6 +75,7 @@ fn turn(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Storag
         shared.log_writer.lock().check_idle()?;
         return Ok(false);
     }
+
     let mut groups = Vec::new();
     for input in inputs.drain(..) {
         match input {
@@ -96,6 +98,7 @@ fn turn(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Storag
             }
         }
     }
+
     write_all(shared, &mut groups)?;
     Ok(false)
 }

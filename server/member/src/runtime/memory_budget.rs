@@ -242,6 +242,7 @@ impl MemoryReservation {
         if self.try_grow(bytes) {
             return Ok(());
         }
+
         if self.beyond.is_some() {
             // Whoever may exceed the shared budget must not wait for another request of its client: that may wait for the
             // same permission.
@@ -251,10 +252,12 @@ impl MemoryReservation {
             self.bytes += bytes;
             return Ok(());
         }
+
         // Boxed, as few calls wait, and all would have room for it.
         if let Some(client) = &mut self.of_client {
             Box::pin(client.grow(bytes)).await?;
         }
+
         let grown = if self.try_grow_shared(bytes) {
             Ok(())
         } else {
@@ -265,6 +268,7 @@ impl MemoryReservation {
         {
             client.shrink(bytes);
         }
+
         grown
     }
 
@@ -276,6 +280,7 @@ impl MemoryReservation {
         let begun = Instant::now();
         let deadline = begun + budget.patience.saturating_sub(self.waited);
         let may_take = !self.exceeds_share();
+
         let room = async {
             tokio::select! {
                 biased;
@@ -294,6 +299,7 @@ impl MemoryReservation {
             Ok(place) => self.beyond = place,
             Err(_) => return Err(waiter.refuse()),
         }
+
         self.bytes += bytes;
         Ok(())
     }
@@ -303,11 +309,13 @@ impl MemoryReservation {
         if let Some(client) = &mut self.of_client {
             client.shrink(bytes);
         }
+
         self.bytes = self.bytes.saturating_sub(bytes);
         let needed = self.budget.units(self.bytes);
         if needed > self.units {
             return;
         }
+
         self.beyond = None;
         self.budget.room.add_permits(self.units - needed);
         self.units = needed;
@@ -354,9 +362,11 @@ mod tests {
         first.grow(10 * MIB).await.expect("alone");
         let mut second = budget.reserve();
         second.grow(MIB).await.expect("the budget itself is free");
+
         let mut third = budget.reserve();
         assert_eq!(third.grow(MIB).await, Err(Error::MemoryLimit));
         assert_eq!(budget.usage().refused, 1);
+
         first.shrink(9 * MIB + MIB / 2);
         drop(second);
         third.grow(MIB).await.expect("room again");
@@ -369,12 +379,14 @@ mod tests {
         let [mut held, mut beyond, mut waits] =
             [(); 3].map(|()| budget.reserve().within(&clients[0]));
         assert!(held.try_grow(3 * MIB) && !beyond.try_grow(MIB));
+
         beyond
             .grow(MIB / 2)
             .await
             .expect("one may exceed its share");
         assert_eq!(waits.grow(MIB).await, Err(Error::MemoryLimit));
         assert!(budget.reserve().within(&clients[1]).try_grow(MIB));
+
         drop((held, beyond));
         assert!(waits.try_grow(3 * MIB));
         waits.shrink(3 * MIB);
@@ -397,6 +409,7 @@ mod tests {
                 }
             });
         }
+
         while let Some(ended) = tasks.join_next().await {
             ended.expect("no panic");
         }

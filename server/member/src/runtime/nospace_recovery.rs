@@ -56,6 +56,7 @@ impl MemberHandle {
                 .iter()
                 .any(|peer| peer.id.0 == id && peer.is_connected)
         };
+
         let view = self.shared.view.read().clone();
 
         let alarms = view

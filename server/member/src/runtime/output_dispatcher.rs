@@ -73,6 +73,7 @@ impl ApplyObserver for ApplyMetricsObserver {
         let meters = &self.shared.meters;
         meters.apply.record(op, applied.result.is_ok(), took);
         meters.ops.add(&applied.ops);
+
         let leases = &meters.leases;
         match (op, &applied.result) {
             (Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_), Ok(_)) => self.writes += 1,
@@ -120,6 +121,7 @@ impl OutputDispatcher {
                 answers.push((id, answer));
             }
         }
+
         for (port, answers) in ports.iter().zip(&mut self.answers) {
             port.deliver(answers, batch.as_ref());
             answers.shrink_to(ROOM);
@@ -138,6 +140,7 @@ impl OutputDispatcher {
             feature_level: machine.feature_level(),
             console: machine.console().clone(),
         };
+
         let nospace = machine
             .alarms()
             .is_raised(kvorum_proto::etcdserverpb::AlarmType::Nospace);
@@ -145,6 +148,7 @@ impl OutputDispatcher {
             .published
             .nospace
             .store(nospace, Ordering::SeqCst);
+
         let own = self.shared.identity.member_id;
         let is_learner = machine.members().get(own).is_some_and(|m| m.is_learner);
         self.shared
@@ -152,6 +156,7 @@ impl OutputDispatcher {
             .is_learner
             .store(is_learner, Ordering::SeqCst);
         *self.shared.view.write() = Arc::new(view);
+
         let trust = machine.ca();
         self.shared.trust.send_if_modified(|told| {
             let is_news = !Arc::ptr_eq(told, trust);

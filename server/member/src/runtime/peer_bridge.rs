@@ -32,6 +32,7 @@ pub(crate) fn begin(shared: &Arc<MemberState>, known: &[StoredMember]) {
         member_id: shared.identity.member_id,
         boot: shared.boot,
     };
+
     // The transport is part of the state it reports to: weak references avoid a cycle.
     let weak = || Arc::downgrade(shared);
     let events = weak();
@@ -121,6 +122,7 @@ fn answer(shared: &Arc<MemberState>, replacements: &ReplacementHandle, mut ask: 
     {
         return console_queries::receive(shared, request, ask);
     }
+
     // A removed member may only learn that it was removed.
     let is_gone = |id| shared.view.read().removed.contains(&id);
     let told = match &ask.request.ask {

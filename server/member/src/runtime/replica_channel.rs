@@ -120,12 +120,14 @@ impl ReplicaChannel {
         self.waiters
             .lock()
             .insert(id, ResponseWaiter { answer, since });
+
         let mut outgoing = self.outgoing.lock();
         outgoing.push(ask(id));
         if outgoing.len() == 1 {
             drop(outgoing);
             self.carrier.notify_one();
         }
+
         receiver
     }
 
@@ -145,6 +147,7 @@ impl ReplicaChannel {
         if answers.is_empty() && batch.is_none() {
             return;
         }
+
         let mut incoming = self.incoming.lock();
         incoming.answers.append(answers);
         if let Some(batch) = batch {
@@ -155,6 +158,7 @@ impl ReplicaChannel {
             incoming.events += batch.events.len();
             incoming.batches.push(batch.clone());
         }
+
         drop(incoming);
         self.carrier.notify_one();
     }
@@ -171,6 +175,7 @@ impl ReplicaChannel {
                 }
             }
         }
+
         incoming.batches
     }
 

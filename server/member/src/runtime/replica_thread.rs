@@ -59,6 +59,7 @@ impl ReplicaThread {
             view_changed: true,
             ..ReplicaOutput::default()
         };
+
         Self {
             driver,
             counter: ApplyMetricsObserver::new(shared.clone()),
@@ -87,9 +88,11 @@ impl ReplicaThread {
                 self.replica.tick(self.shared.clock.now_ms());
                 *self.shared.log_retention.lock() = self.replica.log_retention();
             }
+
             for input in inputs.drain(..) {
                 self.take(input);
             }
+
             if let Err(error) = self.process().await {
                 match error {
                     ApplyError::Backend(error) => self.shared.fail(error),
@@ -100,6 +103,7 @@ impl ReplicaThread {
                 }
                 break;
             }
+
             let pause = next_tick.saturating_duration_since(Instant::now());
             let pause = if self.replica.has_backpressure() {
                 pause.min(Duration::from_millis(5))
@@ -110,10 +114,12 @@ impl ReplicaThread {
                 // The connections of this thread take turns with the replica.
                 tokio::task::yield_now().await;
             }
+
             let receiving = received.recv_many(&mut inputs, usize::MAX);
             // If nothing comes, it is time for the next tick.
             let _late = tokio::time::timeout(pause, receiving).await;
         }
+
         self.shared.log.push(LogInput::Stop);
         self.shared.close_ports();
     }
@@ -180,11 +186,13 @@ impl ReplicaThread {
         self.replica.set_backpressure(holding);
         let shared = self.shared.clone();
         let store = SharedStore(&shared.store);
+
         loop {
             shared
                 .published
                 .replica_passes
                 .fetch_add(1, Ordering::Relaxed);
+
             let begin = Instant::now();
             let now_ms = shared.clock.now_ms();
             let before = self.replica.applied();
@@ -195,6 +203,7 @@ impl ReplicaThread {
             if applied != before {
                 self.counter.finish_pass();
             }
+
             self.timeline.advance(
                 (begin, Instant::now()),
                 (self.replica.node().committed().0, applied.0),
@@ -205,11 +214,13 @@ impl ReplicaThread {
             if !more {
                 break;
             }
+
             if begin.elapsed() > TURN {
                 // With much to apply, what this pass has to send must not wait for the last one.
                 tokio::task::yield_now().await;
             }
         }
+
         if !self.replica.has_backpressure() {
             self.timeline.forget_requests();
         }
@@ -223,45 +234,56 @@ impl ReplicaThread {
         {
             self.shared.store_thread.push(StoreInput::Install(staged));
         }
+
         self.write_log()?;
         for send in self.out.messages.drain(..) {
             self.shared.peers.send(send.to, send.channel, send.message);
         }
+
         if let Some(read) = self.out.log_read.take() {
             self.shared.store_thread.push(StoreInput::ReadLog(read));
         }
+
         for wanted in self.out.snapshots.drain(..) {
             // Before the next flush releases the entries that follow the snapshot.
             *self.shared.log_retention.lock() = self.replica.log_retention();
             let wanted = StoreInput::SendSnapshot(Box::new(wanted));
             self.shared.store_thread.push(wanted);
         }
+
         let applied = self.replica.applied().0;
         let p = &self.shared.published;
+
         // Stored in this order and read in reverse, so that the applied index never exceeds the committed one.
         p.committed
             .store(self.replica.node().committed().0, Ordering::SeqCst);
         p.applied.store(applied, Ordering::SeqCst);
+
         // The store thread flushes whole entries, starting with one that contains this compaction.
         if let Some(at) = self.out.compacted.take() {
             p.compaction.store(at, Ordering::SeqCst);
         }
+
         if let Some(leadership) = self.out.leadership.take() {
             self.tell_leader(leadership);
         }
+
         for election in self.out.elections.drain(..) {
             leader_changes::record(&self.shared, election);
         }
+
         if std::mem::take(&mut self.out.view_changed) {
             self.driver.publish_view(self.replica.state_machine());
             peer_bridge::set_members(&self.shared);
         }
+
         self.driver.deliver(&mut self.out);
         self.check_membership();
         if !self.flush_called && self.shared.store.read().bytes_since_flush() > FLUSH_BYTES {
             self.flush_called = true;
             self.shared.store_thread.push(StoreInput::Wake);
         }
+
         Ok(())
     }
 
@@ -297,6 +319,7 @@ impl ReplicaThread {
             tracing::debug!("this member was removed from the cluster");
             self.removed_at = Some(Instant::now());
         }
+
         // Peers must learn that the removal is committed before this member stops.
         if let Some(at) = self.removed_at {
             let patience = self.shared.options.election_timeout;
@@ -305,6 +328,7 @@ impl ReplicaThread {
                 self.shared.end(ExitReason::Removed);
             }
         }
+
         match self.out.divergence.take() {
             Some(Divergence::MinorityDiffers { index }) => {
                 self.shared.end(ExitReason::RebuildRequired(format!(
@@ -326,11 +350,13 @@ impl ReplicaThread {
             // Unreachable: `peer_bridge` creates all of them.
             return;
         };
+
         raft.snapshot = staged
             .head()
             .and_then(crate::runtime::snapshot_install::snapshot_metadata);
         let snapshot = (raft, staged.summary());
         let store = SharedStore(&self.shared.store);
+
         match self
             .replica
             .on_snapshot_received(from, snapshot, &store, &mut self.out)
@@ -349,6 +375,7 @@ impl ReplicaThread {
             .log
             .push(LogInput::Reset(index, term, hard_state));
         self.replica.on_installed(machine, index, &mut self.out);
+
         // Changes that the watchers have not received are read from history.
         let revision = self.shared.store.read().current();
         self.out.events.first = revision + 1;
@@ -368,6 +395,7 @@ impl ReplicaThread {
         for group in &groups {
             self.timeline.handed(group, is_leader);
         }
+
         if let [group] = groups.as_slice()
             && self.replica.node().is_sole_voter()
             && !self.has_peers()
@@ -378,10 +406,12 @@ impl ReplicaThread {
             self.replica.on_persisted(group.number);
             return Ok(());
         }
+
         for group in groups.drain(..) {
             self.in_flight = group.number;
             self.shared.log.push(LogInput::Append(group));
         }
+
         Ok(())
     }
 
@@ -410,10 +440,12 @@ impl ReplicaThread {
             .store(machine.lessor().len() as u64, Ordering::Relaxed);
         p.pending
             .store(replica.pending_count() as u64, Ordering::Relaxed);
+
         let waiting_ms = replica.sync_pending_ms(self.shared.clock.now_ms());
         p.disk_waiting_ms.store(waiting_ms, Ordering::Relaxed);
         let free = replica.is_ready_leader() && replica.node().is_sole_voter();
         p.reads_freely.store(free, Ordering::SeqCst);
+
         let is_ready = replica.has_caught_up() && machine.cluster_version().is_some();
         self.shared
             .ready

@@ -43,12 +43,14 @@ impl ScrubScheduler {
         if self.interval.is_zero() || self.since.elapsed() < wait {
             return Ok(());
         }
+
         self.since = Instant::now();
         let Some(round) = &mut self.round else {
             let log = RealDisk::new(shared.options.data_dir.join("log"));
             self.round = Some(Scrubber::new(shared.state.clone(), Arc::new(log)));
             return Ok(());
         };
+
         match round.step(STEP_BYTES) {
             ScrubStep::More => return Ok(()),
             ScrubStep::Done(totals) => tracing::info!(
@@ -62,6 +64,7 @@ impl ScrubScheduler {
                 tracing::warn!(%error, "the stored data could not be checked completely");
             }
         }
+
         self.round = None;
         Ok(())
     }

@@ -22,8 +22,10 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
         let now_ms = shared.clock.now_ms().max(1);
         p.installed_ms.store(now_ms, Ordering::SeqCst);
     };
+
     // Before the installation, as reads use the new file from here on, and again once the store in memory follows.
     note_now();
+
     // The backups must not mix the changes of both states.
     p.removed_to.store(i64::MAX, Ordering::SeqCst);
     let restored = shared.state.install(staged)?;
@@ -32,6 +34,7 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
     let interrupted = store_recovery::interrupted_compaction(&restored).unwrap_or(0);
     note_now();
     p.compaction.store(interrupted, Ordering::SeqCst);
+
     let revision = store.current();
     let compacted = store.compacted();
     {
@@ -40,6 +43,7 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
         shared.auth.publish(machine.auth().clone());
     }
     p.removed_to.store(compacted, Ordering::SeqCst);
+
     // Token events in the skipped entries are lost.
     let forgotten = AuthEvent::AllTokensRevoked;
     shared
@@ -52,6 +56,7 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
         revision,
         "installed a snapshot from a peer"
     );
+
     let installed = ReplicaInput::Installed(Box::new(machine), restored.applied);
     shared.tell_replica(installed);
     Ok(restored.applied)

@@ -28,6 +28,7 @@ pub(crate) fn store(
     if let Some(at) = broken {
         return Err(state.corrupt_record(at, "is not a key-value pair"));
     }
+
     let recent_bytes = options.value_cache_bytes / 4 * 3;
     let compact = restored_compact_revision(restored);
     let applied = (restored.applied, restored.term);

@@ -76,6 +76,7 @@ impl StoreThread {
         shared
             .state
             .set_full_disk_wait(free_space::full_disk_wait(&shared));
+
         // Puts may arrive before the first turn.
         free_space::tell_space(&shared, &DiskSpace::of(&shared));
         Self {
@@ -115,6 +116,7 @@ impl StoreThread {
             if flush {
                 flushed = Instant::now();
             }
+
             match self.turn(flush) {
                 Ok(()) => {}
                 Err(error) if error.is_out_of_space() && self.shared.is_stopping() => {
@@ -122,15 +124,18 @@ impl StoreThread {
                 }
                 Err(error) => return self.shared.fail(error),
             }
+
             self.history.turn(&self.shared);
             clock.turn(&self.shared);
             if checked.elapsed() >= QUOTA_INTERVAL {
                 checked = Instant::now();
                 self.soft_limit.look(&self.shared);
             }
+
             if stopping {
                 return;
             }
+
             let pause = if self.compacting.is_some() {
                 COMPACT_PAUSE
             } else {
@@ -167,6 +172,7 @@ impl StoreThread {
                 }
             }
         }
+
         Ok(wake)
     }
 
@@ -176,6 +182,7 @@ impl StoreThread {
         if known.members == members {
             return Ok(());
         }
+
         let own = members.iter().find(|m| m.id == known.member_id);
         let name = own.map_or(known.name.clone(), |m| m.name.clone());
         let told = dir.set_identity(StoredIdentity {
@@ -199,6 +206,7 @@ impl StoreThread {
             published.is_compacting.store(true, Ordering::SeqCst);
             self.unflushed_compaction = Some(decided);
         }
+
         let is_due = flush || self.unflushed_compaction.is_some() || space.needs_flush();
         if is_due && self.flush()? {
             self.decided = self.unflushed_compaction.take().or(self.decided);
@@ -209,9 +217,11 @@ impl StoreThread {
                 "a compaction waits for disk space"
             );
         }
+
         if self.recycle(&space)? {
             space = self.check_space();
         }
+
         self.refuses_puts = if self.refuses_puts {
             !space.fits_puts_again()
         } else {
@@ -219,11 +229,13 @@ impl StoreThread {
         };
         free_space::tell_disk_full(&self.shared, self.refuses_puts || self.log_full);
         self.scrubbing.turn(&self.shared)?;
+
         // Removals need disk space.
         if self.full {
             self.shrinking.cancel();
             return Ok(());
         }
+
         self.compact()?;
         let is_compacting =
             self.compacting.is_some() || self.decided.or(self.unflushed_compaction).is_some();
@@ -234,6 +246,7 @@ impl StoreThread {
         if self.compacting.is_none() && !self.shared.is_stopping() {
             self.shrinking.turn(&self.shared)?;
         }
+
         Ok(())
     }
 
@@ -243,11 +256,13 @@ impl StoreThread {
         let needs_next = crate::runtime::log_thread::needs_next(&self.shared);
         let may_grow = space.fits_file(self.shared.options.log_segment_bytes);
         self.log_full = false;
+
         // Released segments can wait until the log needs a next one, except on a nearly full disk: it rejects puts, so
         // that this may never happen.
         if may_grow && !needs_next {
             return Ok(false);
         }
+
         match self.recycler.run(may_grow) {
             Err(e) if e.is_out_of_space() => {
                 self.log_full = needs_next;
@@ -271,6 +286,7 @@ impl StoreThread {
             );
             self.release_log(&space);
         }
+
         self.full = full;
         space
     }
@@ -284,6 +300,7 @@ impl StoreThread {
         let Some(plan) = self.shared.store.write().begin_flush(self.flushed) else {
             return Ok(true);
         };
+
         let begin = Instant::now();
         let pages = RecordPages {
             shared: &self.shared,
@@ -323,9 +340,11 @@ impl StoreThread {
                 self.compacting = Some((CompactionCursor::new(at), Instant::now()));
             }
         }
+
         let Some((cursor, _)) = self.compacting.as_mut() else {
             return Ok(());
         };
+
         let meter = &self.shared.meters.compaction;
         let mut removed = Vec::new();
         let begin = Instant::now();
@@ -335,10 +354,12 @@ impl StoreThread {
             .write()
             .compact_slice(cursor, COMPACT_KEYS, &mut removed);
         meter.index_pause.observe(milliseconds(begin));
+
         let begin = Instant::now();
         let freed = self.remove(&removed)?;
         meter.db_pause.observe(milliseconds(begin));
         meter.keys.inc_by(freed.len() as u64);
+
         let mut store = self.shared.store.write();
         store.record_removed_bytes(freed.into_iter());
         if !more && let Some((done, begun)) = self.compacting.take() {
@@ -349,6 +370,7 @@ impl StoreThread {
             self.shared.compacted.send_replace(done.at);
             tracing::info!(compact_revision = done.at, "finished scheduled compaction");
         }
+
         Ok(())
     }
 

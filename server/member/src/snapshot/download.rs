@@ -121,10 +121,12 @@ impl MemberHandle {
         if shared.is_stopping() {
             return Err(Error::Stopped.into());
         }
+
         let permit = shared.snapshots.clone().try_acquire_owned();
         let permit = permit.map_err(|_| SnapshotError::TooMany)?;
         check_space(&shared.options.data_dir, estimate(&shared))?;
         flushed(&shared).await?;
+
         let (sender, chunks) = mpsc::channel(WAITING_MAX);
         let work = move || run(shared, &sender, permit);
         let spawned = std::thread::Builder::new()
@@ -143,6 +145,7 @@ async fn flushed(shared: &MemberState) -> Result<(), SnapshotError> {
     shared
         .store_thread
         .push(crate::runtime::state::StoreInput::Wake);
+
     match tokio::time::timeout(shared.options.request_timeout(), waited).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(_)) => Err(Error::Stopped.into()),
@@ -165,6 +168,7 @@ pub(crate) fn check_space(dir: &Path, needed: u64) -> Result<(), SnapshotError> 
     if free >= needed.saturating_add(RESERVE_BYTES) {
         return Ok(());
     }
+
     Err(SnapshotError::DiskFull {
         dir: dir.display().to_string(),
         needed_mib: needed.div_ceil(1 << 20),
@@ -180,6 +184,7 @@ fn run(shared: Arc<MemberState>, sender: &Sender, permit: OwnedSemaphorePermit) 
     let begin = Instant::now();
     let made = write_temp_file(&shared, sender);
     let seconds = shared.meters.disk.snapshot.clone();
+
     // The rest needs no state of the member, however long the client takes.
     drop(shared);
     let sent = made.and_then(|spooled| match spooled {
@@ -198,6 +203,7 @@ fn run(shared: Arc<MemberState>, sender: &Sender, permit: OwnedSemaphorePermit) 
             let _gone = sender.blocking_send(Err(error));
         }
     }
+
     drop(permit);
 }
 
@@ -230,6 +236,7 @@ fn write_temp_file(
     if let Some(end) = ended {
         return end;
     }
+
     let newest = records?;
     let restored = view.tables()?;
     writer.leases(&restored.leases)?;
@@ -241,6 +248,7 @@ fn write_temp_file(
         storage_version = STORAGE_VERSION,
         "sending database snapshot to client"
     );
+
     Ok(Some(Spooled {
         file,
         bytes,
@@ -259,6 +267,7 @@ fn write_records(
 ) -> Result<i64, StorageError> {
     let mut count = 0u64;
     let mut look_at = LOOK_BYTES;
+
     // An empty store is at revision 1.
     let mut newest = 1;
     writer.records(|out| {
@@ -271,12 +280,14 @@ fn write_records(
                     *ended = Some(Err(Error::Stopped.into()));
                 }
             }
+
             if out.bytes() >= look_at {
                 look_at = out.bytes() + LOOK_BYTES;
                 if let Err(full) = check_space(&shared.options.data_dir, 0) {
                     *ended = Some(Err(full));
                 }
             }
+
             if ended.is_some() {
                 return Err(StorageError::OutOfOrder("canceled a snapshot".into()));
             }
@@ -326,6 +337,7 @@ fn conf_state(restored: &kvorum_core::backend::RecoveredState) -> Result<ConfSta
     let Some((_, stored)) = stored else {
         return Ok(ConfState::default());
     };
+
     let state = decode_conf_state(stored).map_err(SnapshotError::Storage)?;
     Ok(ConfState {
         voters: state.voters,
@@ -364,6 +376,7 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
         })?;
         digest.feed(&blob);
         sent += blob.len() as u64;
+
         let chunk = SnapshotChunk {
             remaining_bytes: bytes - sent,
             blob: blob.into(),
@@ -373,6 +386,7 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
             return Ok(None);
         }
     }
+
     let digest: [u8; DIGEST_BYTES] = digest.finish();
     let last = SnapshotChunk {
         remaining_bytes: 0,

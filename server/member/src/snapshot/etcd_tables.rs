@@ -12,6 +12,7 @@ pub(crate) fn etcd_tables(machine: &StateMachine) -> SnapshotTables {
         name: m.name.clone(),
         client_urls: m.client_ur_ls.clone(),
     });
+
     let alarms = machine.alarms().list(0);
 
     SnapshotTables {

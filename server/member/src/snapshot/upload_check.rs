@@ -60,10 +60,12 @@ impl MemberHandle {
         if self.shared.is_stopping() {
             return Err(SnapshotError::from(Error::Stopped).into());
         }
+
         let permit = self.shared.snapshot_uploads.clone().try_acquire_owned();
         let permit = permit.map_err(|_| SnapshotError::TooMany)?;
         let data_dir = self.shared.options.data_dir.clone();
         check_space(&data_dir, LOOK_BYTES)?;
+
         let (file, _) = temp_file::create_unlinked(&RealDisk::new(&data_dir))?;
         Ok(SnapshotUpload {
             disk_free: DataDir::free_bytes(&data_dir).unwrap_or(u64::MAX),
@@ -86,10 +88,12 @@ impl SnapshotUpload {
         if let Some(reason) = find_upload_obstacle(bytes, self.disk_free) {
             return Err(SnapshotUploadError::TooLarge(reason));
         }
+
         if bytes >= self.look_at {
             check_space(&self.data_dir, LOOK_BYTES)?;
             self.look_at = bytes + LOOK_BYTES;
         }
+
         let written = self.file.write_at(self.bytes, part);
         written.map_err(|e| {
             SnapshotError::Storage(format!("the file cannot be stored for its check: {e}"))

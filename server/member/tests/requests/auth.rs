@@ -37,6 +37,7 @@ impl Running {
         ] {
             running.change(op).await;
         }
+
         let own = AuthInfo::internal();
         let lease = pb::LeaseGrantRequest { id: 7, ttl: 100 };
         let granted = running.handle.lease_grant(&own, lease).await;
@@ -45,6 +46,7 @@ impl Running {
             let put = running.handle.put(&own, put(key, lease)).await;
             put.expect("nobody is asked yet");
         }
+
         running.change(Op::Enable(kvorumpb::AuthEnable {})).await;
         running
     }
@@ -128,6 +130,7 @@ async fn as_root(handle: &MemberHandle, caller: &AuthInfo) -> Vec<(&'static str,
         revision: 1,
         physical: false,
     };
+
     let raise = pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Deactivate as i32,
         ..Default::default()
@@ -137,10 +140,12 @@ async fn as_root(handle: &MemberHandle, caller: &AuthInfo) -> Vec<(&'static str,
         peer_urls: urls.to_vec(),
         attempt: 0,
     };
+
     let snapshot = match handle.snapshot(caller).await {
         Err(SnapshotError::Refused(refused)) => Some(refused),
         _ => None,
     };
+
     vec![
         ("compact", handle.compact(caller, compact).await.err()),
         ("alarm", handle.alarm(caller, raise).await.err()),
@@ -188,12 +193,14 @@ async fn what_concerns_the_cluster_is_refused_to_all_but_root() {
             assert_eq!(refused, Some(wanted), "{call} by {caller:?}");
         }
     }
+
     let own_rights = [
         Error::UserEmpty,
         Error::PermissionDenied,
         Error::UserNotFound,
         Error::AuthOldRevision,
     ];
+
     for (call, refused) in as_root(handle, &running.caller("root")).await {
         let unknown = ["user_get", "role_get"].contains(&call);
         let right = refused.filter(|e| own_rights.contains(e));
@@ -211,6 +218,7 @@ async fn keys_are_read_and_written_by_those_who_may() {
         let read = |key, end| range(key, end, serializable);
         assert_eq!(handle.range(&user, read("r/a", "")).await.err(), None);
         assert_eq!(handle.range(&user, read("r/", "r0")).await.err(), None);
+
         for (key, end) in [("w/a", ""), ("r/", "\0"), ("secret", ""), ("a", "z")] {
             assert_eq!(handle.range(&user, read(key, end)).await.err(), denied);
             let answer = handle
@@ -221,11 +229,13 @@ async fn keys_are_read_and_written_by_those_who_may() {
             assert_eq!(pieces.err(), denied);
         }
     }
+
     assert_eq!(handle.txn(&user, reading("r/a")).await.err(), None);
     assert_eq!(handle.txn(&user, reading("w/a")).await.err(), denied);
     assert_eq!(handle.put(&user, put("w/b", 0)).await.err(), None);
     assert_eq!(handle.put(&user, put("r/a", 0)).await.err(), denied);
     assert_eq!(handle.put(&user, put("w/b", 7)).await.err(), denied);
+
     let children = |prefix: &str| PrefixListingRequest {
         prefix: prefix.into(),
         limit: 10,
@@ -233,15 +243,18 @@ async fn keys_are_read_and_written_by_those_who_may() {
     };
     let listed = handle.list_prefix(&user, children("r/"), 10).await;
     assert_eq!(listed.err(), None);
+
     let listed = handle.list_prefix(&user, children(""), 10).await;
     assert_eq!(listed.err(), denied);
     assert_eq!(handle.key_history(&user, b"r/a").err(), None);
     assert_eq!(handle.key_history(&user, b"secret").err(), denied);
+
     let nobody = AuthInfo::anonymous();
     let empty = Some(Error::UserEmpty);
     let all = range("\0", "\0", true);
     assert_eq!(handle.range(&nobody, all).await.err(), empty);
     assert_eq!(handle.put(&nobody, put("w/b", 0)).await.err(), empty);
+
     let nothing = pb::TxnRequest::default();
     assert_eq!(handle.txn(&nobody, nothing).await.err(), empty);
 }
@@ -269,6 +282,7 @@ async fn leases_and_lists_are_for_those_who_are_somebody() {
     assert_eq!(handle.lease_revoke(&user, revoke).await.err(), denied);
     assert_eq!(handle.member_list(&user, true).await.err(), None);
     assert!(handle.client_status(&user).is_ok());
+
     let look = pb::AlarmRequest::default();
     assert_eq!(handle.alarm(&user, look).await.err(), None);
     assert_eq!(handle.lease_grant(&nobody, grant).await.err(), empty);
@@ -291,11 +305,13 @@ async fn users_see_themselves() {
     let user = running.caller("u");
     let got = handle.user_get(&user, "u").await.expect("oneself");
     assert_eq!(got.roles, ["r"]);
+
     let got = handle.role_get(&user, "r").await.expect("an own role");
     assert_eq!(got.perm.len(), 2);
     let root = running.caller("root");
     let users = handle.user_list(&root).await.expect("by root").users;
     assert_eq!(users, ["root", "u"]);
+
     let status = handle.auth_status().await.expect("by anyone");
     assert!(status.enabled && status.auth_revision == handle.auth().revision());
 }
@@ -350,6 +366,7 @@ async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
         assert_eq!((refused.watch_id, refused.cancel_reason), (-1, reason));
         assert!(refused.created && refused.canceled);
     }
+
     stream.request_refused(Error::InvalidAuthToken, create("r/a", ""));
     let refused = next(&mut stream).await;
     assert!(
@@ -357,8 +374,10 @@ async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
             .cancel_reason
             .ends_with("etcdserver: invalid auth token")
     );
+
     stream.request(&user, create("r/", "r0"));
     assert!(!next(&mut stream).await.canceled);
+
     // Unrelated changes do not cancel the watcher.
     running.change(add("v")).await;
     let own = AuthInfo::internal();
@@ -367,12 +386,14 @@ async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
         .await
         .expect("by the member");
     assert_eq!(next(&mut stream).await.events.len(), 1);
+
     // Events written after the permission was revoked are not delivered.
     running.change(revoke("r/", "r0")).await;
     handle
         .put(&own, put("r/c", 0))
         .await
         .expect("by the member");
+
     let ended = next(&mut stream).await;
     assert!(ended.canceled && ended.events.is_empty(), "{ended:?}");
     assert!(
@@ -390,6 +411,7 @@ async fn a_watch_of_nobody_ends_when_authentication_is_switched_on() {
     let mut stream = running.handle.watch(ClientOrigin::default(), usize::MAX);
     stream.request(&AuthInfo::anonymous(), create("a", "z"));
     assert!(!next(&mut stream).await.canceled);
+
     running.change(Op::Enable(kvorumpb::AuthEnable {})).await;
     let ended = next(&mut stream).await;
     assert!(ended.canceled, "{ended:?}");
@@ -425,11 +447,13 @@ async fn tokens_are_announced_in_order_and_without_themselves() {
     handle.on_auth_event(Box::new(move |event| {
         listener.lock().expect("nobody panics").push(event.clone());
     }));
+
     let now = handle.auth().revision();
     let issued = handle.issue_token("u", [3; 32], now).await;
     let index = issued.expect("it is a user").index;
     let old = handle.issue_token("u", [3; 32], now - 1).await;
     assert_eq!(old.err(), Some(Error::AuthOldRevision));
+
     running.change(Op::UserDelete("u".into())).await;
     running.change(Op::Disable(kvorumpb::AuthDisable {})).await;
     let wanted = [
@@ -451,9 +475,11 @@ async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
     let own = AuthInfo::internal();
     let lease = pb::LeaseGrantRequest { id: 0x1a, ttl: 100 };
     assert_eq!(handle.lease_grant(&own, lease).await.err(), None);
+
     for (key, lease) in [("r/lock/7", 7), ("secret/lock/1a", 0x1a)] {
         assert_eq!(handle.put(&own, put(key, lease)).await.err(), None);
     }
+
     let client = Arc::new(ClientOrigin {
         user_agent: "test".into(),
         ..ClientOrigin::default()
@@ -461,6 +487,7 @@ async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
     let keep = pb::LeaseKeepAliveRequest { id: 7 };
     let renewed = handle.lease_keep_alive(&own, &client, keep).await;
     assert_eq!(renewed.map(|it| it.ttl), Ok(100));
+
     let renewals = handle.lease_renewals(&[0x1a, 7]);
     let agents: Vec<_> = renewals
         .iter()
@@ -475,16 +502,19 @@ async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
         let report = handle.lease_report(&caller, None).await.expect("it leads");
         assert_eq!((report.total, report.keys), (2, 3));
         assert_eq!(report.leases.len(), leases, "{report:?}");
+
         let hidden = handle.lease_report(&caller, Some(vec![0x1a])).await;
         assert_eq!(hidden.map(|it| it.leases.len()), Ok(leases - 1));
         let report = handle.lock_report(&caller).expect("it reads");
         let names = report.locks.iter().map(|it| it.name.text.as_deref());
         let names: Vec<_> = names.flatten().collect();
         assert_eq!(names, locks);
+
         let place = &report.locks[0].places[0];
         assert_eq!(place.key.text.as_deref(), Some("r/lock/7"));
         assert_eq!(place.lease_id, "0000000000000007");
     }
+
     let nobody = AuthInfo::anonymous();
     let empty = Some(Error::UserEmpty);
     assert_eq!(handle.lease_report(&nobody, None).await.err(), empty);

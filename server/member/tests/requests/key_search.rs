@@ -33,13 +33,16 @@ async fn search(running: &Running, mut request: KeySearchRequest) -> (Vec<Vec<u8
         let piece = running.handle.search_keys(&AuthInfo::internal(), &request);
         let piece = piece.expect("the revision is readable");
         assert!(piece.matches.len() <= request.limit);
+
         keys.extend(piece.matches.iter().map(|it| it.pair.key.to_vec()));
         searched += piece.searched;
         let Some(next) = piece.next else {
             return (keys, searched);
         };
+
         assert!(next > request.from, "a piece advances");
         (request.from, request.revision) = (next, piece.revision);
+
         // Later pieces see the state of the first one.
         let late = format!("app/late{searched:05}/NEEDLE").into_bytes();
         running.put(vec![(late, b"needle".to_vec())]).await;
@@ -57,6 +60,7 @@ async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
         "nädle".as_bytes(),
         b"",
     ];
+
     let mut pairs = Vec::new();
     for number in 0..1800_usize {
         let word = |at: usize| words[number / at % words.len()];
@@ -64,9 +68,11 @@ async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
         let key = [prefix.as_bytes(), number.to_string().as_bytes(), word(1)].concat();
         pairs.push((key, [b"value ", word(5), &vec![b'.'; number % 50]].concat()));
     }
+
     for some in pairs.chunks(100) {
         running.put(some.to_vec()).await;
     }
+
     pairs.sort();
     pairs.retain(|(key, _)| key.starts_with(b"app/"));
     for in_values in [false, true] {
@@ -81,6 +87,7 @@ async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
             .filter(matches)
             .map(|(key, _)| key.clone())
             .collect();
+
         let request = KeySearchRequest {
             text: b"nEEdle".to_vec(),
             in_values,
@@ -89,6 +96,7 @@ async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
             value_bytes: 100,
             ..KeySearchRequest::default()
         };
+
         // Keys that were written during the first round are no part of the second.
         let request = KeySearchRequest {
             revision: 19,
@@ -107,6 +115,7 @@ async fn a_match_in_a_long_value_is_shown_with_what_surrounds_it() {
     running
         .put(vec![(b"k".to_vec(), value.clone().into_bytes())])
         .await;
+
     let request = KeySearchRequest {
         text: b"needle".to_vec(),
         in_values: true,

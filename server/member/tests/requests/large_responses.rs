@@ -17,6 +17,7 @@ async fn an_applied_write_without_memory_for_its_response_times_out() {
     let client = MemoryBudget::new(1024, 0, Duration::ZERO);
     let mut unread = client.reserve();
     unread.grow(1 << 20).await.expect("one may go beyond");
+
     let get = pb::RangeRequest {
         key: "k".into(),
         ..Default::default()

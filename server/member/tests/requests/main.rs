@@ -35,6 +35,7 @@ impl Running {
         let member = Member::start(options, peers).expect("a member starts");
         let handle = member.spawn_handle().expect("a port");
         member.ready().await;
+
         Self {
             member: Some(member),
             handle,

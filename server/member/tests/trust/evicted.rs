@@ -40,6 +40,7 @@ fn speaks(
         serves_clients: false,
         clock: kvorum_member::WallClock::default(),
     });
+
     let keeper = keeper.expect("the files are in order");
     let peers = Peers::start(PeerOptions {
         tls: Some(keeper.listeners.peer),
@@ -47,12 +48,14 @@ fn speaks(
         ..PeerOptions::default()
     });
     let peers = peers.expect("the transport starts");
+
     let identity = PeerIdentity {
         cluster_id: handle.identity().cluster_id,
         member_id: as_member,
         boot: 77,
     };
     let (tell, told) = channel();
+
     // Fails once the test has dropped the receiver.
     let events = Arc::new(move |event| drop(tell.send(event)));
     peers.begin(LocalMember {
@@ -101,21 +104,25 @@ async fn evict(hosts: &mut [TestMachine; 3]) -> MemberHandle {
         its_admin(&handle.ca_state()).is_some()
     })
     .await;
+
     let serial = its_admin(&handle.ca_state()).expect("listed");
     hosts[2].stop().await;
     let remove = async || handle.member_remove(&AuthInfo::internal(), gone).await;
     let removed = eventually("two are enough", remove).await;
     assert_eq!(removed.len(), 2);
+
     for host in &hosts[..2] {
         until("its administrator is refused", || {
             host.handle().ca_state().is_serial_revoked(&serial)
         })
         .await;
     }
+
     until("it is written down when", || {
         handle.ca_state().next_unrecorded_revocation().is_none()
     })
     .await;
+
     let denied = handle.ca_state();
     let denied: Vec<_> = denied.revoked_serials().collect();
     assert_eq!(denied.len(), 1);
@@ -134,6 +141,7 @@ async fn takes_nobodys_place(peers: &Peers, host: &TestMachine, gone: MemberId) 
     let now = now.expect("after 1970").as_secs();
     let key = kvorum_pki::KeyPair::generate().expect("a key");
     let csr_der: bytes::Bytes = kvorum_pki::csr::create(&key).expect("a request").into();
+
     for second in now - 30..=now {
         for (port, attempt) in [("45", format!("67{second}")), ("4567", second.to_string())] {
             let ask = Ask::Replace(PeerReplaceRequest {
@@ -147,6 +155,7 @@ async fn takes_nobodys_place(peers: &Peers, host: &TestMachine, gone: MemberId) 
             assert!(matches!(told, Err(AskError::Refused(_))), "{told:?}");
         }
     }
+
     let removed = handle
         .member_remove(&AuthInfo::internal(), MemberId(victim.id))
         .await;
@@ -161,6 +170,7 @@ async fn who_was_removed_hears_so_and_can_do_nothing_else() {
     let handle = evict(&mut hosts).await;
     let (peers, told) = speaks(&hosts[2], gone, &handle);
     peers.set_members(&handle.members(), &BTreeSet::new());
+
     let mut by = BTreeSet::new();
     until("both tell it", || {
         for event in told.try_iter() {
@@ -174,6 +184,7 @@ async fn who_was_removed_hears_so_and_can_do_nothing_else() {
     })
     .await;
     assert!(peers.statuses().iter().all(|peer| !peer.is_connected));
+
     let refused = |answer: Result<Told, AskError>| match answer {
         Err(AskError::Refused(why)) => why,
         Ok(_) => panic!("answered"),
@@ -192,6 +203,7 @@ async fn who_was_removed_hears_so_and_can_do_nothing_else() {
         let told = refused(asks(&peers, &hosts[0], ask).await);
         assert!(told.contains(why), "{told}");
     }
+
     takes_nobodys_place(&peers, &hosts[0], gone).await;
     drop(peers);
 
@@ -199,6 +211,7 @@ async fn who_was_removed_hears_so_and_can_do_nothing_else() {
     let (peers, _told) = speaks(&hosts[2], other, &handle);
     let asked = asks_for(Duration::from_secs(5), &peers, &hosts[0], members()).await;
     assert!(matches!(asked, Err(AskError::Unreachable(_))), "{asked:?}");
+
     drop(peers);
     let rejoin = CaChange::CreateToken(TokenCreateRequest {
         role: TokenRole::Rejoin.into(),
@@ -221,19 +234,23 @@ async fn a_member_whose_own_administrator_was_revoked_makes_another_by_itself() 
         Some(bundle.chain.serial.clone())
     };
     until("it has one", || serial().is_some()).await;
+
     let first = serial().expect("it is there");
     let serial_bytes = first.as_bytes().to_vec().into();
     let denial = CaChange::Revoke(Subject::Serial(serial_bytes));
     let denied = host.handle().change_ca("test", denial).await;
     denied.expect("denied");
     until("there is another", || serial() != Some(first.clone())).await;
+
     let trust = host.handle().ca_state();
     assert!(trust.is_serial_revoked(first.as_bytes()));
     let second: Serial = serial().expect("it is there");
+
     // Simulates a crash between the writes of the files for etcdctl.
     let mut host = host;
     let cert = host.pki_dir().join(secret_files::ADMIN_CRT);
     let key = host.pki_dir().join(secret_files::ADMIN_KEY);
+
     // The last of the three files to be written.
     let bundle = kvorum_pki::KeyPairChain::from_pem(
         &secret_files::read_secret(&host.pki_dir(), secret_files::ADMIN_PEM)
@@ -252,6 +269,7 @@ async fn a_member_whose_own_administrator_was_revoked_makes_another_by_itself() 
     host.start().await;
     assert_eq!(std::fs::read(&key).expect("a file"), whole);
     assert!(cert.exists());
+
     let serves = host.handle().clone();
     until("it is back", || serves.ca_state().is_initialized()).await;
     assert!(

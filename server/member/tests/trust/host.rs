@@ -101,6 +101,7 @@ fn free_port() -> u16 {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 22_000;
     static COUNTER: AtomicU32 = AtomicU32::new(0);
+
     // Each process starts at another port.
     let begin = std::process::id().wrapping_mul(7_919);
     for _ in 0..COUNT {
@@ -110,6 +111,7 @@ fn free_port() -> u16 {
             return port;
         }
     }
+
     panic!("no port from {FIRST} on is free")
 }
 
@@ -148,16 +150,19 @@ impl TestMachine {
         let mut id = Sha1::new();
         id.update(host.url());
         id.update("kvorum-cluster");
+
         let first = <[u8; 8]>::try_from(&id.finalize()[..8]).expect("8 bytes");
         host.member_id = MemberId(u64::from_be_bytes(first));
         std::fs::create_dir(host.data_dir()).expect("a directory");
         create_ca(&host.ca_options(), name).expect("a CA");
         host.start().await;
+
         let handle = host.handle().clone();
         until("the authority begins", || {
             handle.ca_state().is_initialized()
         })
         .await;
+
         let id = host.member_id;
         until("it shows its own certificate", || {
             handle.ca_state().member_statuses.contains_key(&id)
@@ -202,6 +207,7 @@ impl TestMachine {
             election_timeout: Duration::from_millis(600),
             ..PeerOptions::default()
         });
+
         let options = MemberOptions {
             data_dir: self.data_dir(),
             name: self.name.clone(),
@@ -211,6 +217,7 @@ impl TestMachine {
             heartbeat_interval: Duration::from_millis(60),
             ..MemberOptions::default()
         };
+
         let peers = peers.expect("the transport starts");
         let member = Member::start(options, peers).expect("the member starts");
         keeper
@@ -297,6 +304,7 @@ pub(crate) async fn three(node_life: Duration) -> [TestMachine; 3] {
         host.join(&token).await.expect("it joins");
         host.start().await;
         hosts.push(host);
+
         let handle = hosts[0].handle().clone();
         let count = hosts.len();
         until("it is promoted", || {
@@ -304,11 +312,13 @@ pub(crate) async fn three(node_life: Duration) -> [TestMachine; 3] {
             members.len() == count && members.iter().all(|m| !m.is_learner && !m.name.is_empty())
         })
         .await;
+
         until("all show their own certificates", || {
             handle.ca_state().member_statuses.len() == count
         })
         .await;
     }
+
     let Ok(three) = <[TestMachine; 3]>::try_from(hosts) else {
         unreachable!("there are three")
     };

@@ -30,6 +30,7 @@ async fn a_machine_joins_with_one_token_and_votes() {
     let mut joiner = TestMachine::new("b", LIFE);
     let joined = joiner.join(&token).await.expect("it joins");
     assert_eq!(joined.members.len(), 2);
+
     let left: Vec<_> = std::fs::read_dir(joiner.pki_dir())
         .expect("a directory")
         .map(|entry| {
@@ -42,6 +43,7 @@ async fn a_machine_joins_with_one_token_and_votes() {
         .filter(|name| name.starts_with("joining"))
         .collect();
     assert!(left.is_empty(), "{left:?}");
+
     joiner.start().await;
     let handle = joiner.handle().clone();
     until("it is promoted by itself", || {
@@ -49,6 +51,7 @@ async fn a_machine_joins_with_one_token_and_votes() {
     })
     .await;
     joiner.put("after").await.expect("served by the new member");
+
     // It has received the seal key and can sign.
     until("it knows the authority", || {
         handle.ca_state().is_initialized()
@@ -74,11 +77,13 @@ async fn every_wrong_token_is_refused_in_words_of_its_own() {
     let revoke = CaChange::RevokeToken(revoked.id.clone());
     let revoke = founder.handle().change_ca("test", revoke).await;
     revoke.expect("revoked");
+
     let error = joining("b").join(&revoked).await.expect_err("revoked");
     assert!(
         matches!(error, JoinError::Refused(JoinErrorCode::TokenUnknown, _)),
         "{error:?}"
     );
+
     told(error);
 
     let client = founder.token(TokenRole::Client, 0).await;
@@ -87,6 +92,7 @@ async fn every_wrong_token_is_refused_in_words_of_its_own() {
         matches!(error, JoinError::Refused(JoinErrorCode::TokenRole, _)),
         "{error:?}"
     );
+
     told(error);
 
     // Addresses of this cluster with the pin of another.
@@ -98,6 +104,7 @@ async fn every_wrong_token_is_refused_in_words_of_its_own() {
         .await
         .expect_err("another cluster");
     assert!(matches!(error, JoinError::OtherCluster { .. }), "{error:?}");
+
     told(error);
 
     joining("b").join(&good).await.expect("the first one");
@@ -106,6 +113,7 @@ async fn every_wrong_token_is_refused_in_words_of_its_own() {
         matches!(error, JoinError::Refused(JoinErrorCode::TokenUsed, _)),
         "{error:?}"
     );
+
     told(error);
 
     // A token that expires at once would be rejected.
@@ -114,6 +122,7 @@ async fn every_wrong_token_is_refused_in_words_of_its_own() {
     let id = short.id.clone();
     let expires = trust.tokens.get(&id).expect("kept").expires_unix_s;
     until("its time is up", || crate::host::now() >= expires).await;
+
     let error = joining("c").join(&short).await.expect_err("late");
     assert!(
         matches!(error, JoinError::Refused(JoinErrorCode::TokenExpired, _)),
@@ -137,6 +146,7 @@ async fn joins_and_second_uses_of_a_token_are_written_down_once() {
         .join(&token)
         .await
         .expect("it joins");
+
     for _ in 0..3 {
         let error = TestMachine::new("c", LIFE).join(&token).await;
         let error = error.expect_err("the second one");
@@ -145,6 +155,7 @@ async fn joins_and_second_uses_of_a_token_are_written_down_once() {
             "{error:?}"
         );
     }
+
     let used = "join token used a second time";
     until("it is written down", || !told(&founder, used).is_empty()).await;
     let who = format!("token {}", token.id);
@@ -152,14 +163,17 @@ async fn joins_and_second_uses_of_a_token_are_written_down_once() {
     let [joined] = &joined[..] else {
         panic!("{joined:?}");
     };
+
     assert_eq!((&*joined.who, &*joined.result), (&*who, "ok"));
     assert_eq!(joined.from, "127.0.0.1");
     let id = format!("{:x}", first.member_id.0);
     assert!(joined.detail.contains(&id), "{joined:?}");
+
     let stolen = told(&founder, used);
     let [stolen] = &stolen[..] else {
         panic!("{stolen:?}");
     };
+
     assert_eq!((&*stolen.who, &*stolen.result), (&*who, "refused"));
     assert!(stolen.detail.contains(&id), "{stolen:?}");
     let text = format!(
@@ -222,6 +236,7 @@ async fn a_wrong_secret_is_refused_and_uses_nothing_up() {
     let good = request(&token, &fresh_csr(), "https://127.0.0.1:9".into());
     let mut changed = token.secret.to_vec();
     changed[0] ^= 1;
+
     for secret in [Vec::new(), token.secret[..15].to_vec(), changed] {
         let guess = JoinRequest {
             secret: secret.into(),
@@ -233,6 +248,7 @@ async fn a_wrong_secret_is_refused_and_uses_nothing_up() {
             JoinErrorCode::Secret
         );
     }
+
     let untouched = founder.handle().ca_state();
     let kept = untouched.tokens.get(&token.id).expect("kept");
     assert!(kept.key_sha256.is_empty(), "the token is as good as before");
@@ -245,6 +261,7 @@ async fn an_answer_that_was_lost_comes_again_for_the_same_request() {
     let csr_der = fresh_csr();
     let mut ids = BTreeSet::new();
     let mut certificates = BTreeSet::new();
+
     for _ in 0..3 {
         let stream = knock(&token, founder.port).await;
         let url = "https://127.0.0.1:9".into();
@@ -256,9 +273,11 @@ async fn an_answer_that_was_lost_comes_again_for_the_same_request() {
             Answer::Refused(refused) => panic!("{}", refused.text),
         }
     }
+
     assert_eq!(ids.len(), 1, "one member");
     assert_eq!(certificates.len(), 3);
     assert_eq!(founder.handle().members().len(), 2);
+
     let stream = knock(&token, founder.port).await;
     let other = request(&token, &fresh_csr(), "https://127.0.0.1:8".into());
     assert_eq!(
@@ -280,6 +299,7 @@ async fn a_used_token_does_not_undo_a_revocation() {
     let Answer::Granted(granted) = exchange(knock(&token, founder.port).await, &asked).await else {
         panic!("the token is new");
     };
+
     let serial = Serial::from_certificate(&granted.chain_der[0][..].into());
     let serial = Subject::Serial(serial.expect("a certificate").as_bytes().to_vec().into());
     let revoked = founder.handle().change_ca("test", CaChange::Revoke(serial));
@@ -325,17 +345,20 @@ async fn one_token_on_two_members_at_once_lets_one_in() {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
+
         let (a, b) = tokio::join!(play(&one, &hosts[0], 7), play(&other, &hosts[1], 8));
         let granted = [&a, &b]
             .into_iter()
             .filter(|a| matches!(a, Answer::Granted(_)));
         assert_eq!(granted.count(), 1, "round {round}: {a:?} {b:?}");
+
         let lost = if matches!(a, Answer::Granted(_)) {
             b
         } else {
             a
         };
         assert_eq!(reason(lost), JoinErrorCode::TokenUsed);
+
         // Another member may have accepted it and applies the addition first.
         let handle = hosts[0].handle();
         let mut learner = None;
@@ -344,6 +367,7 @@ async fn one_token_on_two_members_at_once_lets_one_in() {
             learner.is_some()
         })
         .await;
+
         let id = learner.expect("it was added").id;
         let nobody = kvorum_member::AuthInfo::anonymous();
         let removed = hosts[0]
@@ -366,8 +390,10 @@ async fn what_is_no_request_is_hung_up_on() {
         let mut stream = knock(&token, founder.port).await;
         stream.write_all(&bytes).await.expect("written");
         let mut rest = Vec::new();
+
         // The connection may end with or without a TLS close.
         let _ = stream.read_to_end(&mut rest).await;
+
         // Frames of HTTP/2 have their length in 3 bytes, then the kind. Kinds 0 and 1 would be a response.
         let mut frames = &rest[..];
         while let [a, b, c, kind, ..] = frames {
@@ -375,6 +401,7 @@ async fn what_is_no_request_is_hung_up_on() {
             frames = &frames[9 + u32::from_be_bytes([0, *a, *b, *c]) as usize..];
         }
     }
+
     // The retry succeeds.
     TestMachine::new("b", LIFE)
         .join(&token)

@@ -31,17 +31,21 @@ async fn members_renew_while_they_serve_and_no_request_fails() {
                 .expect("no request fails");
             puts += 1;
         }
+
         for ack in hosts[0].handle().ca_state().member_statuses.values() {
             let serials = seen.entry(ack.member_id).or_default();
             serials.insert(ack.serial.to_vec());
         }
+
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     let counts: Vec<usize> = seen.values().map(BTreeSet::len).collect();
     println!(
         "{puts} puts in {:?}, certificates: {counts:?}",
         begin.elapsed()
     );
+
     // The presented certificate is on disk, and is used after a restart.
     let mut hosts = hosts;
     hosts[1].restart().await;
@@ -63,6 +67,7 @@ async fn a_revoked_member_is_cut_off_at_once_and_can_come_back_by_a_token() {
         handle.ca_state().member_statuses.contains_key(&id)
     })
     .await;
+
     let serial = handle
         .ca_state()
         .member_statuses
@@ -70,6 +75,7 @@ async fn a_revoked_member_is_cut_off_at_once_and_can_come_back_by_a_token() {
         .expect("told")
         .serial
         .clone();
+
     let begin = Instant::now();
     let denied = CaChange::Revoke(Subject::Serial(serial));
     let denied = handle.change_ca("test", denied).await;
@@ -114,6 +120,7 @@ async fn a_member_whose_certificate_expired_while_it_was_off_comes_back_by_itsel
     let handle = hosts[0].handle().clone();
     let id = hosts[2].member_id;
     hosts[2].stop().await;
+
     let ends = handle
         .ca_state()
         .member_statuses
@@ -123,6 +130,7 @@ async fn a_member_whose_certificate_expired_while_it_was_off_comes_back_by_itsel
     until("its certificate is over", || crate::host::now() > ends + 1).await;
     hosts[2].start().await;
     until("it is back", || !handle.unreachable_members().contains(&id)).await;
+
     let handle = hosts[2].handle().clone();
     until("it follows again", || handle.leader() != 0).await;
     hosts[2].put("back").await.expect("served");

@@ -24,6 +24,7 @@ async fn saved(host: &TestMachine, dir: &Path) -> PathBuf {
     while let Some(chunk) = stream.next().await.expect("a snapshot") {
         bytes.extend_from_slice(&chunk.blob);
     }
+
     let file = dir.join("saved.db");
     std::fs::write(&file, bytes).expect("written");
     file
@@ -76,6 +77,7 @@ async fn three_restored_members_go_on_with_the_authority_of_before() {
         let done = restored(host, &file, &members, Some(founder.pki_dir()));
         host.member_id = done.expect("restored").member_id;
     }
+
     let domain = founder.handle().ca_state().trust_domain().clone();
     let roots: Vec<_> = founder
         .handle()
@@ -85,22 +87,26 @@ async fn three_restored_members_go_on_with_the_authority_of_before() {
         .cloned()
         .collect();
     founder.stop().await;
+
     // No member can reach a quorum before it has verified the others' certificates.
     for host in &mut hosts {
         host.start().await;
     }
+
     for host in &hosts {
         let handle = host.handle().clone();
         until("all are known again", || {
             handle.ca_state().member_statuses.len() == 3
         })
         .await;
+
         let trust = handle.ca_state();
         assert_eq!(trust.trust_domain(), &domain);
         assert_eq!(trust.roots.values().cloned().collect::<Vec<_>>(), roots);
         assert_eq!(trust.revoked_users.len(), 1);
         assert_eq!(trust.tokens.len(), 0);
     }
+
     hosts[2].put("after").await.expect("served");
     // The CA signs for new members.
     let token = hosts[0].token(TokenRole::Learner, 0).await;
@@ -120,11 +126,13 @@ async fn a_member_signs_for_the_id_that_it_has_now() {
     let done = restored(&host, &file, &members, Some(founder.pki_dir()));
     host.member_id = done.expect("restored").member_id;
     assert_ne!(host.member_id, founder.member_id);
+
     // Simulates files that were copied by hand.
     let node = "node.pem";
     std::fs::copy(founder.pki_dir().join(node), host.pki_dir().join(node)).expect("copied");
     founder.stop().await;
     host.start().await;
+
     let of = |host: &TestMachine| {
         let pem = std::fs::read(host.pki_dir().join(node)).expect("a file");
         let bundle = KeyPairChain::from_pem(&pem).expect("a pair");
@@ -151,6 +159,7 @@ async fn the_files_of_another_cluster_restore_nothing() {
     let text = refused.expect_err("another cluster's");
     assert!(text.contains("the snapshot to another one"), "{text}");
     assert!(!host.data_dir().exists(), "nothing is left");
+
     let refused = restored(&host, &file, &members, Some(scratch.0.join("nowhere")));
     refused.expect_err("there is no such directory");
 

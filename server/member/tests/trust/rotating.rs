@@ -48,6 +48,7 @@ async fn led_by(host: &TestMachine) -> u64 {
 async fn a_rotation_ends_whoever_is_restarted_at_whatever_stage() {
     let mut hosts = three(LIFE).await;
     let mut newest = 1;
+
     // Restarts the leader and a follower at each stage.
     let stages = [
         RotationStage::DistributeRoot,
@@ -66,6 +67,7 @@ async fn a_rotation_ends_whoever_is_restarted_at_whatever_stage() {
         let begun = hosts[other].handle().change_ca("test", ROTATE).await;
         begun.expect("begun");
         newest += 1;
+
         let handle = hosts[other].handle().clone();
         until("the stage comes", || {
             let progress = handle.ca_rotation_progress();
@@ -77,9 +79,11 @@ async fn a_rotation_ends_whoever_is_restarted_at_whatever_stage() {
             let handle = host.handle().clone();
             until("it serves", || handle.leader() != 0).await;
         }
+
         is_over(&hosts, newest).await;
         hosts[at].put(&format!("{number}")).await.expect("served");
     }
+
     // A new token pins the new root and is accepted.
     let token = hosts[0].token(TokenRole::Learner, 0).await;
     TestMachine::new("d", LIFE)
@@ -105,6 +109,7 @@ async fn the_old_root_stays_while_a_member_is_away_unless_forced() {
         RotationStage::DistributeRoot
     );
     assert_eq!(roots(&hosts[0]), [1, 2]);
+
     let without = CaChange::ForceRotation {
         without_members: true,
         end_grace: false,

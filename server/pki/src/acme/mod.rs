@@ -90,6 +90,7 @@ impl AcmeManager {
         let options = options.normalized();
         let store = AcmeStore::new(&options);
         let (next_unix, failures) = store.read_next_order().unwrap_or_default();
+
         // The clock may have been wrong when the file was written.
         status.next_attempt_unix_s = next_unix.min(now_unix().saturating_add(RETRY_DELAY_MAX_S));
         status.failures = failures;
@@ -104,6 +105,7 @@ impl AcmeManager {
             let set_error = |status: &mut PublicCertificateStatus| status.last_error = Some(error);
             manager.status.send_modify(set_error);
         }
+
         manager
     }
 
@@ -167,6 +169,7 @@ impl AcmeManager {
         let delay_s = retry_delay_s(self.options.retry_delay_s, failures);
         let next_unix = now_unix().saturating_add(delay_s);
         self.status.send_modify(|status| status.ordering = true);
+
         let result = self.order(next_unix, failures.saturating_add(1)).await;
         match &result {
             Ok(()) => tracing::info!("the console has a new public certificate"),
@@ -176,6 +179,7 @@ impl AcmeManager {
                 "the console could not renew its public certificate, and keeps the old one"
             ),
         }
+
         self.status.send_modify(|status| {
             status.ordering = false;
             status.next_attempt_unix_s = status.next_attempt_unix_s.max(next_unix);
@@ -194,11 +198,13 @@ impl AcmeManager {
                 "nothing is ordered, because the time of the next order cannot be stored: {error}"
             )
         })?;
+
         let ordered = order::order(&self.options, &self.store, &self.resolver);
         match tokio::time::timeout(ORDER_MAX, ordered).await {
             Ok(ordered) => ordered?,
             Err(_) => return Err("the CA did not finish within ten minutes".to_owned()),
         }
+
         self.load_certificate()?;
         // Otherwise a wrong clock would order one certificate after the other.
         if self.status.borrow().next_attempt_unix_s <= now_unix() {
@@ -216,6 +222,7 @@ impl AcmeManager {
         let Some(key_pair_chain) = self.store.read_certificate()? else {
             return Ok(());
         };
+
         let installed = self
             .resolver
             .install(&self.options.names, &key_pair_chain)

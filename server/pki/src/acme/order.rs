@@ -22,6 +22,7 @@ pub(super) async fn order(
 ) -> Result<(), String> {
     let client_config = client_config(options.directory_ca_pem.as_deref())?;
     let url = &options.directory_url;
+
     // The errors of an order do not tell a CA that refuses from one that cannot be reached.
     let reached = Directory::discover(&client_config, url).await;
     reached.map_err(|error| {
@@ -30,6 +31,7 @@ pub(super) async fn order(
              console-acme-ca-file if the CA is your own ({error})"
         )
     })?;
+
     // Used for one order only. It would begin the next one after seconds.
     let mut state = AcmeConfig::new_with_client_config(&options.names, client_config)
         .directory(url)
@@ -37,12 +39,14 @@ pub(super) async fn order(
         .cache(store.clone())
         .state();
     resolver.set_challenges(state.resolver());
+
     while let Some(event) = state.next().await {
         let event = event.map_err(|error| describe(&error, store))?;
         if matches!(event, EventOk::CertCacheStore) {
             break;
         }
     }
+
     Ok(())
 }
 
@@ -54,6 +58,7 @@ fn client_config(ca_pem: Option<&[u8]>) -> Result<Arc<ClientConfig>, String> {
     };
     let mut store = RootCertStore::empty();
     store.add_parsable_certificates(roots);
+
     if store.is_empty() {
         return Err(
             "there are no root certificates to verify the CA's address with: apt-get install \
@@ -61,6 +66,7 @@ fn client_config(ca_pem: Option<&[u8]>) -> Result<Arc<ClientConfig>, String> {
                 .to_owned(),
         );
     }
+
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;

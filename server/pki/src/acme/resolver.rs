@@ -62,6 +62,7 @@ impl ResolvesServerCert for AcmeResolver {
             let challenges = self.challenges.borrow().clone();
             return challenges?.resolve(hello);
         }
+
         let name = hello.server_name().unwrap_or_default();
         let is_name = |known: &String| known.eq_ignore_ascii_case(name);
         match &*self.public.borrow() {

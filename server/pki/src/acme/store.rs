@@ -32,6 +32,7 @@ impl AcmeStore {
             HEXLOWER.encode(&sha256(text.as_bytes())[..DIGEST_BYTES])
         };
         let names = digest(&options.names);
+
         Self {
             dir: options.cache_dir.clone(),
             // Other contacts get another account, because the CA keeps the contacts of an existing one.

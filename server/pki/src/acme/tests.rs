@@ -99,6 +99,7 @@ async fn selected(
         None,
         &[b"h2", ACME_TLS_ALPN_NAME],
     );
+
     let (near, far) = tokio::io::duplex(64 * 1024);
     let name = ServerName::try_from(name.to_owned()).expect("a name");
     let (accepted, connected) = tokio::join!(
@@ -166,6 +167,7 @@ pub(super) async fn order_error(options: &AcmeOptions) -> String {
     let mut status = manager.status();
     let is_finished = |status: &PublicCertificateStatus| status.next_attempt_unix_s > now_unix();
     assert!(!is_finished(&status.borrow()), "an order is due");
+
     let failed = tokio::select! {
         () = manager.run() => unreachable!("it does not end"),
         failed = wait_for(&mut status, is_finished) => failed,
@@ -188,6 +190,7 @@ fn names_that_no_public_ca_certifies_are_rejected() {
         let error = error(&[name.to_owned()]);
         assert!(error.contains("not a DNS name"), "{name}: {error}");
     }
+
     assert!(error(&[]).contains("not 0"));
     assert!(error(&vec!["a.example".to_owned(); 101]).contains("not 101"));
 }
@@ -203,9 +206,11 @@ async fn each_name_has_its_certificate() {
     let h2: &[&[u8]] = &[b"h2"];
     let own_leaf = Some(own_leaf);
     assert_eq!(selected(&resolver, "a.kvorum.test", h2).await, own_leaf);
+
     let (public, _) = server(&["a.kvorum.test", "b.kvorum.test"], 3600);
     resolver.install(names, &public).expect("a pair");
     let public_leaf = Some(public.chain.leaf().clone());
+
     // A client sends no name if it connects to an address.
     for (name, expected) in [
         ("a.kvorum.test", &public_leaf),
@@ -215,14 +220,17 @@ async fn each_name_has_its_certificate() {
     ] {
         assert_eq!(selected(&resolver, name, h2).await, *expected, "{name}");
     }
+
     // Only a CA that validates a name requests this protocol alone, and there is no order.
     let alone: &[&[u8]] = &[ACME_TLS_ALPN_NAME];
     assert_eq!(selected(&resolver, "a.kvorum.test", alone).await, None);
+
     let both: &[&[u8]] = &[ACME_TLS_ALPN_NAME, b"h2"];
     assert_eq!(
         selected(&resolver, "a.kvorum.test", both).await,
         public_leaf
     );
+
     let (expired, _) = server(&["a.kvorum.test"], -60);
     resolver.install(names, &expired).expect("a pair");
     assert_eq!(selected(&resolver, "a.kvorum.test", h2).await, own_leaf);
@@ -241,6 +249,7 @@ async fn a_restart_uses_the_stored_certificate_and_remembers_failures() {
         ..PublicCertificateStatus::default()
     };
     assert_eq!(status(&first), due_at_once(&options));
+
     let store = &first.store;
     // A clock that was wrong does not delay the next order for years.
     let soon = now_unix() + 3000;
@@ -252,11 +261,13 @@ async fn a_restart_uses_the_stored_certificate_and_remembers_failures() {
         assert_eq!(status.failures, 4);
         assert!((earliest..=latest).contains(&status.next_attempt_unix_s));
     }
+
     let (public, _) = server(&["a.kvorum.test", "b.kvorum.test"], 90 * 24 * 3600);
     let validity = public.chain.validity;
     let pem = public.to_pem();
     let stored = rustls_acme::CertCache::store_cert(store, &[], "", pem.as_bytes()).await;
     stored.expect("stored");
+
     let second = start();
     let expected = PublicCertificateStatus {
         not_after_unix_s: Some(validity.not_after_unix),
@@ -264,13 +275,16 @@ async fn a_restart_uses_the_stored_certificate_and_remembers_failures() {
         ..due_at_once(&options)
     };
     assert_eq!(status(&second), expected);
+
     let leaf = selected(&second.resolver(), "a.kvorum.test", &[b"h2"]).await;
     assert_eq!(leaf.as_ref(), Some(public.chain.leaf()));
+
     // Other names need another certificate.
     let mut others = options.clone();
     others.names.push("c.kvorum.test".to_owned());
     let third = AcmeManager::new(others.clone(), own().0);
     assert_eq!(status(&third), due_at_once(&others));
+
     // A damaged one is reported and ordered again.
     let damaged = rustls_acme::CertCache::store_cert(store, &[], "", b"-----BEGIN").await;
     damaged.expect("stored");
@@ -282,6 +296,7 @@ async fn a_restart_uses_the_stored_certificate_and_remembers_failures() {
 async fn an_unreachable_ca_is_asked_again_and_an_unknown_one_is_not_trusted() {
     let dir = TempDir::new();
     let (own, own_leaf) = own();
+
     // Nobody listens there.
     let options_for = |url: &str| options(&dir.0, url, &server(&["x.test"], 60).1);
     let manager = AcmeManager::new(options_for("https://127.0.0.1:1/dir"), own);
@@ -295,9 +310,11 @@ async fn an_unreachable_ca_is_asked_again_and_an_unknown_one_is_not_trusted() {
         "{error}"
     );
     assert!(failed.next_attempt_unix_s >= now_unix());
+
     let leaf = selected(&resolver, "a.kvorum.test", &[b"h2"]).await;
     assert_eq!(leaf, Some(own_leaf));
     task.abort();
+
     // The certificate of this one was issued by another CA.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
     let listener = listener.expect("a port");
@@ -310,6 +327,7 @@ async fn an_unreachable_ca_is_asked_again_and_an_unknown_one_is_not_trusted() {
         &[],
     );
     let tls = TlsAcceptor::from(Arc::new(tls.expect("a config")));
+
     let ca = tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let _ = tls.accept(socket).await;
@@ -317,6 +335,7 @@ async fn an_unreachable_ca_is_asked_again_and_an_unknown_one_is_not_trusted() {
     });
     let mut options = options_for(&format!("https://127.0.0.1:{port}/dir"));
     options.cache_dir = dir.0.join("other");
+
     let error = order_error(&options).await;
     assert!(
         error.contains("console-acme-ca-file") && error.contains("UnknownIssuer"),

@@ -26,6 +26,7 @@ pub(crate) fn cluster_valid(validity: Validity) -> Cluster {
     let issuer = root
         .new_issuing_ca(&domain, validity)
         .expect("an issuing CA");
+
     Cluster {
         domain,
         root,
@@ -41,6 +42,7 @@ impl Cluster {
         let mut issuer = issuer.expect("an issuing CA");
         let cross = self.root.cross_sign(&issuer);
         issuer.cross = Some(cross.expect("cross-signed"));
+
         Self {
             domain: self.domain,
             root,
@@ -131,6 +133,7 @@ fn parts_that_do_not_belong_together_are_refused() {
 #[test]
 fn server_certificates_never_outlive_the_issuing_ca() {
     const ISSUING_CA_LIFETIME_S: i64 = 90 * DAY;
+
     let cluster = cluster_valid(Validity::from_now(NOW, ISSUING_CA_LIFETIME_S));
     let long = Validity::from_now(NOW, 400 * DAY);
     let end =
@@ -141,6 +144,7 @@ fn server_certificates_never_outlive_the_issuing_ca() {
         NOW + ISSUING_CA_LIFETIME_S
     );
     assert_eq!(end(&client("alice")), NOW + 400 * DAY);
+
     let late = Validity::from_now(NOW + ISSUING_CA_LIFETIME_S + DAY, DAY);
     let wrong = cluster
         .issuer
@@ -165,18 +169,21 @@ fn a_browser_finds_nothing_to_complain_about() {
             .value
             .digital_signature()
     );
+
     let usage = leaf
         .extended_key_usage()
         .expect("readable")
         .expect("there")
         .value;
     assert!(usage.server_auth && !usage.client_auth && usage.other.is_empty());
+
     let names = leaf
         .subject_alternative_name()
         .expect("readable")
         .expect("there")
         .value;
     assert_eq!(names.general_names.len(), 3);
+
     let validity = Validity::from_certificate(&chain[0]).expect("dates");
     assert!(validity.not_after_unix - validity.not_before_unix <= 397 * DAY);
     assert_eq!(leaf.raw_serial().len(), 16);
@@ -193,18 +200,21 @@ fn no_two_serials_and_no_two_authorities_are_alike() {
             )
         );
     }
+
     let name = |root: &RootCa| {
         parsed(&root.certificate)
             .expect("a root")
             .subject()
             .to_string()
     };
+
     let other = RootCa::generate(&cluster.domain, Validity::UNLIMITED).expect("a root");
     assert_ne!(
         name(&cluster.root),
         name(&other),
         "a chain would be tried against both"
     );
+
     assert_eq!(
         domain_of_ca(&cluster.root.certificate),
         Some(cluster.domain)
@@ -214,6 +224,7 @@ fn no_two_serials_and_no_two_authorities_are_alike() {
 #[test]
 fn a_list_of_revoked_certificates_names_them() {
     use x509_parser::prelude::{CertificateRevocationList, FromDer};
+
     let cluster = cluster();
     let serial = Serial::from_certificate(&cluster.chain(&client("a"))[0]).expect("a serial");
     let revoked = (serial.clone(), NOW);
@@ -226,11 +237,13 @@ fn a_list_of_revoked_certificates_names_them() {
     let issuer = parsed(&cluster.issuer.certificate).expect("a CA");
     list.verify_signature(issuer.public_key())
         .expect("signed by the issuing CA");
+
     let listed: Vec<Serial> = list
         .iter_revoked_certificates()
         .map(|entry| Serial::from_bytes(entry.raw_serial()))
         .collect();
     assert_eq!(listed, [serial]);
+
     cluster
         .issuer
         .crl_pem(&[], 8, NOW, NOW)

@@ -51,19 +51,23 @@ fn files_that_belong_together_change_together_or_not_at_all() {
     write_files(&dir.0, &pair(b"old"), SECRET_MODE).expect("written");
     let in_the_way = dir.0.join(temp_name(ADMIN_KEY));
     fs::create_dir(&in_the_way).expect("made");
+
     let error =
         write_files(&dir.0, &pair(b"new"), SECRET_MODE).expect_err("no place for the second");
     assert!(error.to_string().contains(ADMIN_KEY), "{error}");
+
     fs::remove_dir(&in_the_way).expect("removed");
     let read = |name| read_secret(&dir.0, name).expect("ours").expect("there");
     for name in [ADMIN_CRT, ADMIN_KEY] {
         assert_eq!(read(name).as_slice(), b"old");
     }
+
     assert_eq!(fs::read_dir(&dir.0).expect("ours").count(), 2);
     write_files(&dir.0, &pair(b"new"), SECRET_MODE).expect("written");
     for name in [ADMIN_CRT, ADMIN_KEY] {
         assert_eq!(read(name).as_slice(), b"new");
     }
+
     assert_eq!(fs::read_dir(&dir.0).expect("ours").count(), 2);
 }
 
@@ -76,12 +80,14 @@ fn written_files_are_readable_by_the_owner_only() {
         assert_eq!(read.as_slice(), bytes);
         assert_eq!(dir.mode(SEAL_KEY), 0o600);
     }
+
     assert_eq!(dir.mode(""), 0o700);
     assert_eq!(
         fs::read_dir(&dir.0).expect("ours").count(),
         1,
         "nothing is left beside it"
     );
+
     check_all(&dir.0).expect("as it should be");
     assert!(read_secret(&dir.0, "absent").expect("no fault").is_none());
     remove(&dir.0, SEAL_KEY).expect("ours");
@@ -96,11 +102,13 @@ fn nothing_is_written_or_removed_through_a_link_to_a_directory() {
     write_secret(&outside.0, SEAL_KEY, b"theirs").expect("written");
     let link = dir.0.join("linked");
     symlink(&outside.0, &link).expect("ours");
+
     let written = write_secret(&link, MEMBER_PEM, b"secret");
     assert!(is(written, "is a symbolic link"));
     let removed = remove(&link, SEAL_KEY);
     assert!(is(removed, "is a symbolic link"));
     assert_eq!(fs::read_dir(&outside.0).expect("ours").count(), 1);
+
     let file = dir.0.join("file");
     fs::write(&file, "no directory").expect("ours");
     let written = write_secret(&file, MEMBER_PEM, b"secret");
@@ -115,10 +123,12 @@ fn leftover_temp_files_are_replaced() {
     symlink(&outside, dir.0.join(".node.pem.new")).expect("ours");
     write_secret(&dir.0, MEMBER_PEM, b"new").expect("written");
     assert_eq!(fs::read(&outside).expect("ours"), b"untouched");
+
     // A link at the path of the file is replaced, not followed.
     symlink(&outside, dir.0.join("linked")).expect("ours");
     write_secret(&dir.0, "linked", b"new").expect("written");
     assert_eq!(fs::read(&outside).expect("ours"), b"untouched");
+
     assert_eq!(
         read_secret(&dir.0, "linked")
             .expect("ours")
@@ -144,6 +154,7 @@ fn a_file_that_others_may_read_is_refused_with_the_command_that_helps() {
         );
         check_all(&dir.0).expect_err("open to others");
     }
+
     for mode in [0o600, 0o400] {
         dir.set_mode(MEMBER_PEM, mode);
         read_secret(&dir.0, MEMBER_PEM).expect("closed to others");
@@ -163,6 +174,7 @@ fn a_directory_that_others_may_use_is_refused_with_the_command_that_helps() {
         );
         create_dir(&dir.0).expect_err("one that was there is checked");
     }
+
     dir.set_mode("", 0o700);
     let absent = dir.0.join("absent");
     let wrong = check_dir(&absent).expect_err("not there").to_string();
@@ -170,6 +182,7 @@ fn a_directory_that_others_may_use_is_refused_with_the_command_that_helps() {
         wrong.contains(&format!("mkdir -m 700 {}", absent.display())),
         "{wrong}"
     );
+
     let wrong = write_secret(&absent, "x", b"").expect_err("not there");
     assert!(wrong.to_string().contains("does not exist"), "{wrong}");
 }
@@ -181,16 +194,19 @@ fn links_and_other_things_are_refused() {
     symlink(dir.0.join("real"), dir.0.join("link")).expect("ours");
     let wrong = read_secret(&dir.0, "link").expect_err("a link");
     assert!(wrong.to_string().contains("is a symbolic link"), "{wrong}");
+
     check_all(&dir.0).expect_err("a link");
     let dir_link = dir.0.join("dir-link");
     symlink(&dir.0, &dir_link).expect("ours");
     let wrong = check_dir(&dir_link).expect_err("a link");
     assert!(wrong.to_string().contains("is a symbolic link"), "{wrong}");
+
     let wrong = check_dir(&dir.0.join("real")).expect_err("a file");
     assert!(wrong.to_string().contains("is not a "), "{wrong}");
     fs::create_dir(dir.0.join("dir")).expect("ours");
     let wrong = read_secret(&dir.0, "dir").expect_err("a directory");
     assert!(wrong.to_string().contains("is not a "), "{wrong}");
+
     // Reading a pipe would block.
     let pipe = dir.0.join("pipe");
     let made = std::process::Command::new("mkfifo")
@@ -199,6 +215,7 @@ fn links_and_other_things_are_refused() {
         .arg(&pipe)
         .status();
     assert!(made.expect("mkfifo is everywhere").success());
+
     let wrong = read_secret(&dir.0, "pipe").expect_err("a pipe");
     assert!(wrong.to_string().contains("is not a "), "{wrong}");
 }
@@ -209,6 +226,7 @@ fn files_of_other_users_are_rejected() {
         skip("root", "only root can change the owner of a file");
         return;
     }
+
     let dir = TempDir::new();
     write_secret(&dir.0, SEAL_KEY, b"key").expect("written");
     chown(dir.0.join(SEAL_KEY), Some(65_534), None).expect("root may");
@@ -216,6 +234,7 @@ fn files_of_other_users_are_rejected() {
         .expect_err("another owner")
         .to_string();
     assert!(wrong.contains("chown 0 "), "{wrong}");
+
     chown(&dir.0, Some(65_534), None).expect("root may");
     let wrong = check_dir(&dir.0).expect_err("another owner");
     assert!(

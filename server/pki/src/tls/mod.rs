@@ -46,6 +46,7 @@ pub fn accept_any_server() -> Arc<dyn rustls::client::danger::ServerCertVerifier
 #[must_use]
 pub fn describe_tls_error(error: &rustls::Error) -> String {
     use rustls::{AlertDescription as Alert, Error};
+
     let text = match error {
         Error::NoCertificatesPresented => return CertificateError::NoCertificate.to_string(),
         Error::InvalidCertificate(error) => return certificate_error::describe(error),

@@ -97,10 +97,12 @@ impl CertificateFiles {
                 check.verify_client(chain, now_unix)?;
                 check.verify_leaf(chain)
             });
+
             // The names of all of the host's CAs would exceed the handshake's size limit.
             if matches!(self.trusted_ca, TrustedCa::Pem(_)) {
                 verifier.hints = hints;
             }
+
             Arc::new(verifier)
         } else {
             Arc::new(NoClientAuth)
@@ -145,6 +147,7 @@ impl CertificateFiles {
                 Err(_) => Arc::new(ChainVerifier::new(|_, _| Err(unknown_issuer()))),
             },
         };
+
         let client = ClientConfig::builder_with_provider(Arc::new(self.policy.provider()))
             .with_protocol_versions(&self.policy.versions())?
             .dangerous()
@@ -246,6 +249,7 @@ impl PeerCheck {
                 names.any(|name| name.as_str().is_ok_and(is_allowed))
             })
         };
+
         let has_hostname = || {
             EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
                 let has = |name| leaf.verify_is_valid_for_subject_name(&name).is_ok();
@@ -283,6 +287,7 @@ impl PeerCheck {
         let Ok(certificate) = parsed(certificate) else {
             return false;
         };
+
         let is_for_clients = certificate.extended_key_usage().is_ok_and(|usage| {
             usage.is_none_or(|usage| usage.value.client_auth || usage.value.any)
         });
@@ -322,6 +327,7 @@ fn certified_key(
     {
         return Err(rustls::Error::from(rustls::InconsistentKeys::KeyMismatch).into());
     }
+
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }
 
@@ -343,6 +349,7 @@ fn revoked_serials(file: &[u8]) -> Result<BTreeSet<Vec<u8>>, CertificateFileErro
                 .map(|entry| entry.raw_serial().to_vec()),
         );
     }
+
     Ok(serials)
 }
 
@@ -350,10 +357,12 @@ fn has_signed(root: &CertificateDer<'_>, certificate: &X509Certificate<'_>) -> b
     let Ok(root) = parsed(root) else {
         return false;
     };
+
     let key = &root.public_key().subject_public_key.data;
     let content = &certificate.tbs_certificate;
     let signature = &certificate.signature_value;
     let algorithms = provider().signature_verification_algorithms.all;
+
     // A root with name constraints is left to webpki, which knows them.
     root.subject().as_raw() == certificate.issuer().as_raw()
         && matches!(root.name_constraints(), Ok(None))

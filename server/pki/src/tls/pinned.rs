@@ -71,6 +71,7 @@ fn join_client_config(
             .unwrap_or(Err(CertificateError::PinMismatch));
         verified.map(drop).map_err(CertificateError::into_tls)
     });
+
     let builder = tls13_client()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));

@@ -43,8 +43,10 @@ pub fn console_server_config(
         let builder = versions(policy)?.with_no_client_auth();
         return Ok(finish(builder, certificates, protocols)?);
     };
+
     let mut named = RootCertStore::empty();
     let authorities = trust_store.roots.iter().chain(&trust_store.intermediates);
+
     // Unparsable certificates are skipped here; the verification reports them.
     named.add_parsable_certificates(authorities.cloned());
     let mut verifier = ChainVerifier::of_clients(trust_store);

@@ -69,6 +69,7 @@ async fn handshake(
         stream.read_u8().await?;
         Ok::<_, std::io::Error>(stream)
     };
+
     let connect = async {
         let mut stream = TlsConnector::from(client).connect(name, near).await?;
         stream.write_all(b"c").await?;
@@ -119,6 +120,7 @@ async fn clients_come_in_as_the_listener_demands() {
             .expect("a config"),
         )
     };
+
     let with = Arc::new(client_config(&cluster, Some(&alice)));
     let without = Arc::new(client_config(&cluster, None));
     for certs in [true, false] {
@@ -131,15 +133,18 @@ async fn clients_come_in_as_the_listener_demands() {
         );
         assert_eq!(ends.1.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     }
+
     let ends = handshake(listen(false), without.clone(), "127.0.0.1")
         .await
         .expect("let in");
     assert!(ends.1.get_ref().1.peer_certificates().is_none());
+
     let (server, client) = handshake(listen(true), without.clone(), "::1")
         .await
         .expect_err("refused");
     assert!(server.contains("no certificate was shown"), "{server}");
     assert!(client.contains("demands a certificate"), "{client}");
+
     let (_, client) = handshake(listen(false), without, "other.example")
         .await
         .expect_err("not its name");
@@ -159,6 +164,7 @@ async fn both_versions_of_tls_are_spoken_to_clients() {
     );
     let listener = Arc::new(listener.expect("a config"));
     let alice = bundle(&cluster, &user("alice"));
+
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
         let mut roots = RootCertStore::empty();
         roots.add(cluster.root.certificate.clone()).expect("a root");
@@ -189,6 +195,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
             true,
             &[b"h2"],
         );
+
         let client = Arc::new(client_config(&ours, Some(presented)));
         handshake(
             Arc::new(listener.expect("a config")),
@@ -198,15 +205,18 @@ async fn rejected_clients_cause_messages_on_both_sides() {
         .await
         .expect_err("refused")
     };
+
     let mut trust_store = ours.trust_store();
     trust_store
         .revoked_serials
         .insert(alice.chain.serial.clone());
+
     let (server, client) = refused(trust_store, &alice).await;
     assert!(
         server.contains("was revoked") && client.contains("was revoked"),
         "{server} / {client}"
     );
+
     let mut trust_store = ours.trust_store();
     trust_store.revoked_users.insert("alice".to_owned());
     let (server, _) = refused(trust_store, &alice).await;
@@ -214,6 +224,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
         server.contains("every certificate of user \"alice\" was revoked"),
         "{server}"
     );
+
     let (server, _) = refused(ours.trust_store(), &bundle(&theirs, &user("alice"))).await;
     assert!(server.contains("another cluster"), "{server}");
     let over = ours.issue(&user("alice"), Validity::from_now(now() - DAY, DAY / 2));
@@ -223,6 +234,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
         "{server}"
     );
     assert!(client.contains("expired"), "{client}");
+
     let stranger = Cluster {
         domain: ours.domain,
         root: theirs.root,
@@ -249,6 +261,7 @@ async fn a_session_resumes_until_the_configuration_is_swapped() {
         .expect("a config")
     };
     let live = ReloadableTls::new(Arc::new(make(cluster.trust_store())));
+
     let client = Arc::new(client_config(&cluster, Some(&alice)));
     let kind = async || {
         let ends = handshake(live.borrow().clone(), client.clone(), "node.example").await?;
@@ -270,6 +283,7 @@ async fn a_session_resumes_until_the_configuration_is_swapped() {
         Ok(Some(HandshakeKind::Resumed)),
         "else the rest proves nothing"
     );
+
     live.send_replace(Arc::new(make(cluster.trust_store())));
     assert_eq!(
         kind().await,
@@ -277,6 +291,7 @@ async fn a_session_resumes_until_the_configuration_is_swapped() {
         "what came before the swap is not taken"
     );
     assert_eq!(kind().await, Ok(Some(HandshakeKind::Resumed)));
+
     let mut denying = cluster.trust_store();
     denying.revoked_serials.insert(alice.chain.serial.clone());
     live.send_replace(Arc::new(make(denying)));
@@ -303,6 +318,7 @@ async fn members_meet_members_only_and_never_resume() {
             identity_at_server(&ends, &trust_store, CertificatePurpose::Peer),
             IdentityKind::Member(2)
         );
+
         let presented = ends
             .0
             .get_ref()
@@ -323,12 +339,14 @@ async fn members_meet_members_only_and_never_resume() {
         );
         assert_eq!(ends.1.get_ref().1.alpn_protocol(), Some(PEER_PROTOCOL));
     }
+
     for subject in [user("alice"), admin("root"), CertificateSubject::JoinServer] {
         let stranger = at(&bundle(&cluster, &subject));
         let (server, _) = handshake(one.server.clone(), stranger.client, "any.name")
             .await
             .expect_err("no member");
         assert!(server.contains("member"), "{server}");
+
         let (_, client) = handshake(stranger.server, one.client.clone(), "any.name")
             .await
             .expect_err("no member");
@@ -337,6 +355,7 @@ async fn members_meet_members_only_and_never_resume() {
             "{client}"
         );
     }
+
     let other = crate::ca::tests::cluster();
     let other = peer_tls_configs(
         &bundle(&other, &member_subject(2)),
@@ -360,12 +379,14 @@ async fn a_client_that_is_no_member_does_not_reach_members_by_any_protocol() {
         Arc::new(cluster.trust_store()),
     )
     .expect("configs");
+
     let mut client = client_config(&cluster, None);
     client.alpn_protocols = vec![PEER_PROTOCOL.to_vec()];
     let (server, _) = handshake(own.server.clone(), Arc::new(client.clone()), "node.example")
         .await
         .expect_err("empty trust store");
     assert!(server.contains("no certificate"), "{server}");
+
     client.alpn_protocols = vec![b"h2".to_vec()];
     let (server, client) = handshake(own.server, Arc::new(client), "node.example")
         .await
@@ -387,6 +408,7 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
                 .expect("a config"),
             )
         };
+
     let pinned = RootPin::from_certificate(&ours.root.certificate).expect("a root");
     let client = Arc::new(pinned.client_config().expect("a config"));
     let roots = [ours.root.certificate.clone()];
@@ -399,6 +421,7 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
     .expect("pinned");
     let presented = ends.0.get_ref().1.peer_certificates().expect("a chain");
     assert_eq!(pinned.verify(presented), Ok(ours.domain));
+
     // A man in the middle with a CA of its own, first alone and then with our public root certificate added to its
     // chain.
     let their_root = [theirs.root.certificate.clone()];
@@ -406,6 +429,7 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
         theirs.root.certificate.clone(),
         ours.root.certificate.clone(),
     ];
+
     let (_, words) = handshake(
         door(&theirs, &CertificateSubject::JoinServer, &their_root),
         client.clone(),
@@ -414,6 +438,7 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
     .await
     .expect_err("not pinned");
     assert!(words.contains("not the one that the token pins"), "{words}");
+
     handshake(
         door(&theirs, &CertificateSubject::JoinServer, &both),
         client.clone(),
@@ -428,6 +453,7 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
     )
     .await
     .expect_err("no root to see");
+
     // A client or member of the cluster that impersonates the join listener.
     for subject in [
         member_subject(1),
@@ -476,6 +502,7 @@ fn the_peer_port_knows_members_from_machines_that_join() {
     assert_eq!(of(&[b"h2", JOIN_PROTOCOL]), PeerAlpn::Join);
     assert_eq!(of(&[b"h2"]), PeerAlpn::Other);
     assert_eq!(of(&[]), PeerAlpn::Other);
+
     assert_eq!(
         PeerAlpn::from_client_hello(None::<std::iter::Empty<&[u8]>>),
         PeerAlpn::Other

@@ -33,6 +33,7 @@ fn the_uri_determines_the_identity() {
         (member.user(), member.member_id(), member.is_admin()),
         (None, Some(0xfeed), false)
     );
+
     who(&member_subject(1), CertificatePurpose::Client);
     who(&member_subject(1), CertificatePurpose::Server);
     let alice = who(&client("alice & co/ü"), CertificatePurpose::Client);
@@ -41,9 +42,11 @@ fn the_uri_determines_the_identity() {
         (alice.user(), alice.is_admin()),
         (Some("alice & co/ü"), false)
     );
+
     let root = who(&admin("root"), CertificatePurpose::Client);
     assert_eq!((root.user(), root.is_admin()), (Some("root"), true));
     assert_eq!(root.not_after_unix, NOW + DAY);
+
     let console = who(
         &CertificateSubject::Console {
             names: vec!["10.0.0.1".to_owned()],
@@ -54,6 +57,7 @@ fn the_uri_determines_the_identity() {
         (console.kind.clone(), console.user()),
         (IdentityKind::Server, None)
     );
+
     assert_eq!(
         who(&CertificateSubject::JoinServer, CertificatePurpose::Server).kind,
         IdentityKind::Server
@@ -68,6 +72,7 @@ fn a_member_called_like_a_user_is_not_that_user() {
         member_name: "root".to_owned(),
         names: Vec::new(),
     };
+
     let identity = cluster
         .trust_store()
         .verify_chain(&cluster.chain(&subject), CertificatePurpose::Client);
@@ -87,6 +92,7 @@ fn only_members_are_peers() {
         );
         assert!(matches!(wrong, CertificateError::NotMember(_)), "{wrong}");
     }
+
     let console = CertificateSubject::Console {
         names: vec!["a.example".to_owned()],
     };
@@ -122,11 +128,13 @@ fn clients_do_not_serve_and_listeners_are_no_clients() {
             "{wrong}"
         );
     }
+
     let wrong = refused(
         &trust_store,
         &cluster.chain(&CertificateSubject::JoinServer),
         CertificatePurpose::Client,
     );
+
     assert!(
         matches!(
             wrong,
@@ -156,6 +164,7 @@ fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
             ours: ours.domain
         }
     );
+
     // An attacker who knows our trust domain and creates a CA with its name.
     let root = RootCa::generate(&ours.domain, Validity::UNLIMITED).expect("a root");
     let issuer = root
@@ -166,6 +175,7 @@ fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
         root,
         issuer,
     };
+
     for (subject, purpose) in [
         (member_subject(1), CertificatePurpose::Peer),
         (admin("root"), CertificatePurpose::Client),
@@ -175,6 +185,7 @@ fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
             CertificateError::UnknownAuthority
         );
     }
+
     // A URI of another trust domain, signed by our own CA, is rejected although only we could have issued it.
     let validity = Validity::from_now(NOW, DAY);
     let issued = ours
@@ -205,6 +216,7 @@ fn only_the_expiry_of_a_client_certificate_depends_on_the_time() {
         time: unix_time(NOW + 400 * DAY + 1),
         not_after: unix_time(NOW + 400 * DAY),
     };
+
     assert_eq!(
         trust_store.verify_client(&chain, NOW + 400 * DAY + 1),
         Err(expired)
@@ -223,6 +235,7 @@ fn a_revoked_member_is_rejected_with_any_certificate() {
         CertificatePurpose::Peer,
     );
     assert!(matches!(error, CertificateError::Revoked(_)), "{error}");
+
     let other = cluster.chain(&member_subject(2));
     trust_store
         .verify_chain(&other, CertificatePurpose::Peer)
@@ -240,6 +253,7 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
         refused(&trust_store, &chain, CertificatePurpose::Client),
         CertificateError::Revoked(serial.clone())
     );
+
     trust_store
         .permanently_revoked_serials
         .insert(serial.clone());
@@ -248,10 +262,12 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
         CertificateError::IssuerRemoved(serial),
         "not told that it can be taken back"
     );
+
     trust_store
         .verify_chain(&cluster.chain(&client("alice")), CertificatePurpose::Client)
         .expect("another of hers");
     trust_store.permanently_revoked_serials.clear();
+
     let above = Serial::from_certificate(&cluster.issuer.certificate).expect("a serial");
     trust_store.revoked_serials = BTreeSet::from([above]);
     let wrong = refused(&trust_store, &chain, CertificatePurpose::Client);
@@ -259,10 +275,12 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
         wrong.to_string().contains("authority above it was revoked"),
         "{wrong}"
     );
+
     trust_store.revoked_serials.clear();
     trust_store.revoked_users.insert("alice".to_owned());
     let wrong = refused(&trust_store, &chain, CertificatePurpose::Client);
     assert_eq!(wrong, CertificateError::UserRevoked("alice".to_owned()));
+
     trust_store
         .verify_chain(&cluster.chain(&client("bob")), CertificatePurpose::Client)
         .expect("another user");
@@ -331,6 +349,7 @@ fn certificates_of_our_own_that_we_would_not_make_are_refused() {
         let uri = |uri: &String| SanType::URI(uri.as_str().try_into().expect("ascii"));
         params.subject_alt_names = uris.iter().map(uri).collect();
         params.extended_key_usages = usages.to_vec();
+
         let key = KeyPair::generate().expect("random");
         let signer = cluster.issuer.signer().expect("a signer");
         let leaf = params
@@ -340,6 +359,7 @@ fn certificates_of_our_own_that_we_would_not_make_are_refused() {
             .clone();
         vec![leaf, cluster.issuer.certificate.clone()]
     };
+
     let for_clients = [ExtendedKeyUsagePurpose::ClientAuth];
     let node = format!("kvorum://{domain}/node/1");
     let wrong = refused(
@@ -351,6 +371,7 @@ fn certificates_of_our_own_that_we_would_not_make_are_refused() {
         matches!(wrong, CertificateError::NotMember(_)),
         "both usages are wanted: {wrong}"
     );
+
     let two = [node, format!("kvorum://{domain}/admin/root")];
     for uris in [
         &two[..],
@@ -391,12 +412,14 @@ fn ca_and_client_certificates_are_not_interchangeable() {
             CertificatePurpose::Client,
         )
         .expect_err("the root");
+
     // A client that uses its key to sign certificates.
     let alice = cluster.issue(&client("alice"), Validity::from_now(NOW, DAY));
     let mut params = CertificateParams::default();
     let uri = format!("kvorum://{}/admin/root", cluster.domain);
     params.subject_alt_names = vec![SanType::URI(uri.try_into().expect("ascii"))];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+
     let key = KeyPair::generate().expect("random");
     let signer = rcgen::Issuer::from_ca_cert_der(alice.chain.leaf(), alice.key.signing());
     let forged = params
@@ -415,17 +438,20 @@ fn a_chain_serves_both_roots_while_they_change() {
     let rotated = old.rotated();
     let chain = rotated.chain(&member_subject(7));
     assert_eq!(chain.len(), 3);
+
     for trust_store in [old.trust_store(), rotated.trust_store()] {
         trust_store
             .verify_chain(&chain, CertificatePurpose::Peer)
             .expect("accepted by either root");
     }
+
     let mut both = old.trust_store();
     both.roots.push(rotated.root.certificate.clone());
     both.verify_chain(&chain, CertificatePurpose::Peer)
         .expect("accepted by both");
     both.verify_chain(&old.chain(&member_subject(7)), CertificatePurpose::Peer)
         .expect("the old one's are still good");
+
     let gone = rotated.trust_store();
     assert_eq!(
         refused(
@@ -449,6 +475,7 @@ fn damaged_chains_are_refused_and_nothing_panics() {
             .wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(seed >> 33).expect("31 bits")
     };
+
     for _ in 0..4000 {
         let mut changed = chain.clone();
         let which = random() % changed.len();
@@ -461,6 +488,7 @@ fn damaged_chains_are_refused_and_nothing_panics() {
                 der[bit / 8] ^= 1 << (bit % 8);
             }
         }
+
         changed[which] = CertificateDer::from(der);
         trust_store
             .verify_chain(&changed, CertificatePurpose::Client)

@@ -90,14 +90,17 @@ fn is_whole(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else {
         return false;
     };
+
     let key = NO_CHECKSUM.trim_end_matches(['0', '"']);
     let Some(at) = text.rfind(key).map(|at| at + key.len() + 1) else {
         return true;
     };
+
     let mut bare = text.to_owned();
     if bare.get(at..at + CHECKSUM_DIGITS).is_none() {
         return false;
     }
+
     bare.replace_range(at..at + CHECKSUM_DIGITS, "00000000");
     seal(&bare) == text
 }
@@ -115,6 +118,7 @@ impl StoredIdentity {
         if !disk.exists(name).map_err(|e| failed("look for", e))? {
             return Ok(None);
         }
+
         let file = disk
             .open(name, OpenMode::Existing)
             .map_err(|e| failed("open", e))?;
@@ -123,11 +127,13 @@ impl StoredIdentity {
         if len == 0 || len > MAX_BYTES {
             return Err(wrong(format!("the file has {len} bytes")));
         }
+
         let mut text = vec![0; usize::try_from(len).unwrap_or(0)];
         file.read_at(0, &mut text).map_err(|e| failed("read", e))?;
         if !is_whole(&text) {
             return Err(wrong("the checksum is wrong".into()));
         }
+
         let version: Version = serde_json::from_slice(&text).map_err(|e| wrong(e.to_string()))?;
         if version.format > FORMAT {
             return Err(StorageError::UnsupportedVersion {
@@ -136,6 +142,7 @@ impl StoredIdentity {
                 known: FORMAT,
             });
         }
+
         let on_disk: IdentityJson =
             serde_json::from_slice(&text).map_err(|e| wrong(e.to_string()))?;
         let id = |field: &str, text: &str| {
@@ -151,6 +158,7 @@ impl StoredIdentity {
         };
         let members: Result<Vec<_>, StorageError> =
             on_disk.members.into_iter().map(known).collect();
+
         Ok(Some(Self {
             origin: on_disk.origin,
             members: members?,
@@ -176,10 +184,12 @@ impl StoredIdentity {
         };
         let text = serde_json::to_string_pretty(&on_disk)
             .map_err(|e| failed("encode", std::io::Error::other(e)))?;
+
         let text = seal(&(text + "\n"));
         if disk.exists(&new).map_err(|e| failed("look for", e))? {
             disk.remove(&new).map_err(|e| failed("remove", e))?;
         }
+
         let file = disk
             .open(&new, OpenMode::New)
             .map_err(|e| failed("create", e))?;
@@ -210,6 +220,7 @@ mod tests {
             "{{\n  \"member_id\": \"8e9e05c5\",\n  {NO_CHECKSUM}\n}}\n"
         ));
         assert!(is_whole(text.as_bytes()), "{text}");
+
         for at in 0..text.len() {
             for bit in 0..8 {
                 let mut bytes = text.clone().into_bytes();

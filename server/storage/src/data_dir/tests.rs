@@ -53,14 +53,17 @@ fn the_identity_is_kept_and_cannot_become_another() {
     let mut dir = DataDir::open(temp.path()).expect("open");
     dir.set_identity(identity()).expect("write");
     drop(dir);
+
     let mut dir = DataDir::open(temp.path()).expect("reopen");
     assert_eq!(dir.identity(), Some(&identity()));
     assert_eq!(mode(&temp.path().join("member.json")), 0o600);
+
     let renamed = StoredIdentity {
         name: "other".into(),
         ..identity()
     };
     dir.set_identity(renamed).expect("a new name is fine");
+
     let other = StoredIdentity {
         member_id: MemberId(1),
         ..identity()
@@ -85,6 +88,7 @@ fn a_second_open_is_refused_with_the_pid_until_the_first_is_gone() {
         error.contains(&expected) && error.contains("--data-dir"),
         "{error}"
     );
+
     drop(first);
     DataDir::open(temp.path()).expect("the lock is free");
 }
@@ -95,6 +99,7 @@ fn the_lock_of_another_process_is_free_once_it_is_killed() {
     drop(DataDir::open(temp.path()).expect("open"));
     let lock = temp.path().join("lock");
     fs::write(&lock, "4711\n").expect("write");
+
     let script = format!(
         "exec 9<>{}; flock 9; echo locked; exec sleep 60",
         lock.display()
@@ -104,11 +109,13 @@ fn the_lock_of_another_process_is_free_once_it_is_killed() {
         .stdout(std::process::Stdio::piped())
         .spawn()
         .expect("a shell");
+
     let mut line = String::new();
     let stdout = child.stdout.as_mut().expect("a pipe");
     std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout), &mut line).expect("read");
     assert_eq!(line, "locked\n");
     assert!(refused(temp.path()).contains("(pid 4711)"));
+
     child.kill().expect("kill -9");
     child.wait().expect("wait");
     DataDir::open(temp.path()).expect("the lock is free");
@@ -120,6 +127,7 @@ fn directories_of_others_are_refused_and_left_as_they_were() {
     fs::write(temp.path().join("lock"), "theirs").expect("write");
     fs::write(temp.path().join("available"), "").expect("write");
     fs::set_permissions(temp.path(), PermissionsExt::from_mode(0o755)).expect("chmod");
+
     let error = refused(temp.path());
     assert!(
         error.contains("\"available\"") && error.contains("empty directory"),
@@ -171,6 +179,7 @@ fn the_directory_may_be_a_link_but_nothing_in_it() {
     let link = temp.path().join("link");
     fs::create_dir(&real).expect("mkdir");
     symlink(&real, &link).expect("link");
+
     let dir = DataDir::open(&link).expect("open");
     assert_eq!(dir.path(), fs::canonicalize(&real).expect("resolve"));
     drop(dir);
@@ -185,6 +194,7 @@ fn the_directory_may_be_a_link_but_nothing_in_it() {
         );
         fs::remove_file(&path).expect("remove");
     }
+
     fs::create_dir(real.join("state.redb")).expect("mkdir");
     assert!(refused(&real).contains("\"state.redb\", which is a directory"));
 }
@@ -211,12 +221,14 @@ fn a_damaged_newer_or_missing_identity_is_refused() {
             "{error}"
         );
     }
+
     fs::write(&file, whole).expect("write");
     let error = refused(temp.path());
     assert!(
         error.contains("made by a newer kvorum (format 9, this build knows 1)"),
         "{error}"
     );
+
     fs::remove_file(&file).expect("remove");
     fs::write(temp.path().join("state.redb"), "x").expect("write");
     assert!(refused(temp.path()).contains("the file is missing, but state.redb is there"));

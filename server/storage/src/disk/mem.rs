@@ -131,6 +131,7 @@ impl MemDisk {
             .iter()
             .map(|file| Inode::after_crash(file, &mut rng))
             .collect();
+
         let mut names = state.synced_names.clone();
         let kept = rng.below(state.name_changes.len() as u64 + 1);
         for change in state
@@ -140,6 +141,7 @@ impl MemDisk {
         {
             change.apply(&mut names);
         }
+
         let durable_log = state.durable_log;
         let synced_names = names.clone();
         Self(Arc::new(Mutex::new(State {
@@ -202,6 +204,7 @@ impl Inode {
                 _ => change.apply_torn(&mut image, rng),
             }
         }
+
         Self {
             now: image.clone(),
             synced: image,
@@ -225,6 +228,7 @@ impl Change {
             }
             return;
         };
+
         let mut at = *offset;
         let end = offset + data.len() as u64;
         while at < end {
@@ -293,6 +297,7 @@ impl State {
         if self.faults.full_at_write.is_some_and(|n| self.writes > n) {
             return full();
         }
+
         let used: u64 = self
             .names
             .values()
@@ -302,6 +307,7 @@ impl State {
         if grown > 0 && self.faults.capacity.is_some_and(|c| used + grown > c) {
             return full();
         }
+
         Ok(())
     }
 }
@@ -402,17 +408,20 @@ impl DiskFile for MemFile {
         state.writes += 1;
         state.check_write()?;
         state.check_space(self.inode, offset + data.len() as u64)?;
+
         let failed_sync = self.durable && state.failing_sync();
         let file = &mut state.files[self.inode];
         write(&mut file.now, offset, data);
         if failed_sync {
             return Err(io::Error::from_raw_os_error(5));
         }
+
         if self.durable && power == PowerState::On {
             write(&mut file.synced, offset, data);
         } else {
             file.pending.push(Change::Write(offset, data.to_vec()));
         }
+
         power.to_result()
     }
 
@@ -441,10 +450,12 @@ impl DiskFile for MemFile {
             file.pending.clear();
             return Err(io::Error::from_raw_os_error(5));
         }
+
         let mut synced = std::mem::take(&mut file.synced);
         for change in file.pending.drain(..) {
             change.apply(&mut synced);
         }
+
         file.synced = synced;
         Ok(())
     }

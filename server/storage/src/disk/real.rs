@@ -86,6 +86,7 @@ impl Disk for RealDisk {
                 return Ok((Arc::new(RealFile(file)), SyncMethod::Dsync));
             }
         }
+
         let file = self.open_with(name, OFlags::empty())?;
         Ok((Arc::new(RealFile(file)), SyncMethod::Fdatasync))
     }

@@ -59,10 +59,12 @@ impl FrameHeader {
         if block.len() < HEADER_LEN || &block[0..4] != MAGIC {
             return None;
         }
+
         let crc = u32::from_le_bytes(array4(&block[4..]));
         if crc != crc_from(id, &block[8..HEADER_LEN]) {
             return None;
         }
+
         Some(Self {
             crc,
             sequence: u64::from_le_bytes(array8(&block[8..])),
@@ -138,6 +140,7 @@ impl<'a> FrameWriter<'a> {
         };
         head[1..9].copy_from_slice(&entry.index.to_le_bytes());
         head[9..17].copy_from_slice(&entry.term.to_le_bytes());
+
         let len =
             u32::try_from(entry.data.len()).expect("`check_order` limits the size of a batch");
         head[17..21].copy_from_slice(&len.to_le_bytes());
@@ -159,12 +162,14 @@ impl<'a> FrameWriter<'a> {
         let header = &mut self.0.as_mut_slice()[..HEADER_LEN];
         header[0..4].copy_from_slice(MAGIC);
         header[8..16].copy_from_slice(&sequence.to_le_bytes());
+
         let body_len = u32::try_from(body_len).expect("`count_fitting` limits the size of a frame");
         header[16..20].copy_from_slice(&body_len.to_le_bytes());
         header[20..24].copy_from_slice(&body_crc.to_le_bytes());
         header[24..28].copy_from_slice(&previous_crc.to_le_bytes());
         header[32..40].copy_from_slice(&tail.index.to_le_bytes());
         header[40..48].copy_from_slice(&tail.term.to_le_bytes());
+
         let crc = crc_from(id, &header[8..HEADER_LEN]);
         header[4..8].copy_from_slice(&crc.to_le_bytes());
         crc
@@ -208,6 +213,7 @@ pub(crate) fn next_record(body: &mut Bytes) -> Result<LogRecord, String> {
         CONF_CHANGE_V2 => EntryKind::ConfChangeV2,
         other => return Err(format!("record kind {other} is unknown")),
     };
+
     let len = body.try_get_u32_le().map_err(cut)? as usize;
     if len > body.len() {
         return Err(format!(
@@ -215,6 +221,7 @@ pub(crate) fn next_record(body: &mut Bytes) -> Result<LogRecord, String> {
             body.len()
         ));
     }
+
     Ok(LogRecord::Entry(Entry {
         index: a,
         term: b,

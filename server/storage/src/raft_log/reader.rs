@@ -31,6 +31,7 @@ impl RaftLog {
         let segments = older
             .map(|(file_id, _)| *file_id)
             .chain([self.active.id.file_id]);
+
         LogReader {
             disk: self.disk.clone(),
             segments: segments.collect(),
@@ -54,6 +55,7 @@ impl LogReader {
             while let Some(header) = segment.header(offset)? {
                 let frame_at = offset;
                 offset += header.disk_len();
+
                 // A header names the last entry before its frame.
                 if segment
                     .header(offset)?
@@ -76,11 +78,13 @@ impl LogReader {
                         entries.push(entry);
                     }
                 }
+
                 if bytes >= bytes_max || next > self.read.last {
                     return Ok(entries);
                 }
             }
         }
+
         Ok(entries)
     }
 }

@@ -49,11 +49,13 @@ impl SegmentReader {
             let what = format!("the file ends after {len} bytes, before its first frame");
             return Err(StorageError::corrupt(&path, len, what));
         }
+
         let mut header = vec![0; BLOCK];
         file.read_at(0, &mut header)
             .map_err(|e| failed("read", e))?;
         let id = SegmentId::parse(&header, file_id, len, &path)?;
         let len = len - len % BLOCK as u64;
+
         Ok(Self {
             id,
             path,
@@ -80,6 +82,7 @@ impl SegmentReader {
             let read = self.file.read_at(offset, &mut self.window);
             read.map_err(|e| StorageError::io(&self.path, "read", e))?;
         }
+
         let at = usize::try_from(offset - self.window_at).expect("the offset is inside the window");
         Ok(&self.window[at..at + BLOCK])
     }
@@ -117,6 +120,7 @@ impl SegmentReader {
         if header.disk_len() > self.len - offset {
             return Ok(None);
         }
+
         let len = header.body_len as usize;
         let mut body = vec![0; len];
         if HEADER_LEN + len <= BLOCK {
@@ -125,6 +129,7 @@ impl SegmentReader {
             let read = self.file.read_at(offset + HEADER_LEN as u64, &mut body);
             read.map_err(|e| StorageError::io(&self.path, "read", e))?;
         }
+
         Ok(header.body_matches(self.id, &body).then(|| body.into()))
     }
 }
@@ -145,6 +150,7 @@ impl SegmentListing {
             .map_err(|e| StorageError::io(disk.path(""), "list", e))?;
         let mut found: Vec<FileName> = names.iter().filter_map(|n| FileName::parse(n)).collect();
         found.sort_unstable();
+
         let mut listing = Self {
             next_id: 1,
             ..Self::default()
@@ -157,6 +163,7 @@ impl SegmentListing {
                 FileName::Spare(id) => listing.spares.push_back(id),
             }
         }
+
         Ok(listing)
     }
 }
@@ -207,6 +214,7 @@ impl LogReplay {
             self.end = end;
             reader.sync()?;
             self.reject_later_frames(reader, &damage)?;
+
             match self.next_segment_with_frames(&mut segments, later, &damage)? {
                 Some(next) => {
                     self.torn = None;
@@ -218,6 +226,7 @@ impl LogReplay {
                 None => return Ok(segments.split_off(later)),
             }
         }
+
         Ok(Vec::new())
     }
 
@@ -234,6 +243,7 @@ impl LogReplay {
                 });
                 break;
             };
+
             let applied = self
                 .check_chain(&header)
                 .and_then(|()| self.replay_frame(&header, body));
@@ -241,6 +251,7 @@ impl LogReplay {
             self.last_frame_at = offset;
             offset += header.disk_len();
         }
+
         Ok(offset)
     }
 
@@ -272,18 +283,21 @@ impl LogReplay {
             let Some((first_offset, header)) = reader.find_header(BLOCK as u64, u64::MAX)? else {
                 continue;
             };
+
             let follows = self
                 .last_frame
                 .is_none_or(|(sequence, _)| header.sequence == sequence + 1);
             if first_offset == BLOCK as u64 && follows {
                 return Ok(Some(at));
             }
+
             let first = BLOCK as u64;
             let (file, offset) = if first_offset > first {
                 (&reader.path, first)
             } else {
                 (file, *offset)
             };
+
             let what = format!(
                 "frames are missing although later ones exist, in {} at byte {first_offset}",
                 reader.path.display()
@@ -307,6 +321,7 @@ impl LogReplay {
                     header.sequence
                 ));
             }
+
             if header.tail != self.tail {
                 return Err(format!(
                     "frame {} continues after index {} term {}, the log ends at index {} term {}",
@@ -321,6 +336,7 @@ impl LogReplay {
             self.base = header.tail;
             self.tail = header.tail;
         }
+
         self.last_frame = Some((header.sequence, header.crc));
         Ok(())
     }
@@ -350,6 +366,7 @@ impl LogReplay {
         if index == 0 || index > self.tail.index.saturating_add(1) {
             return Err(format!("entry {index} follows entry {}", self.tail.index));
         }
+
         if index <= self.base.index {
             // Overwrites entries of segments that were already released. All later entries are void too.
             self.entries.clear();
@@ -361,21 +378,25 @@ impl LogReplay {
             let keep = usize::try_from(index - 1 - self.base.index).unwrap_or(usize::MAX);
             self.entries.truncate(keep);
         }
+
         let before = self.entries.back().map_or(self.base.term, |e| e.term);
         if term < before {
             return Err(format!(
                 "entry {index} has term {term}, the entry before it has {before}"
             ));
         }
+
         self.tail = LastEntry { index, term };
         if let Some((_, highest)) = self.highest.last_mut() {
             *highest = (*highest).max(index);
         }
+
         self.replayed_bytes += size_of::<Entry>() + entry.data.len();
         self.entries.push_back(entry);
         if self.replayed_bytes > REPLAYED_BYTES_MAX {
             self.drop_applied();
         }
+
         Ok(())
     }
 

@@ -97,6 +97,7 @@ impl SegmentRecycler {
         if let Some(id) = lock(&self.0.pool).ready.take() {
             return Ok(id);
         }
+
         let mut pool = lock(&self.0.pool);
         self.recycle_retired(&mut pool)?;
         match pool.ready.take() {
@@ -163,6 +164,7 @@ impl SegmentRecycler {
         } else {
             disk.remove(&name).map_err(|e| failed("remove", e))?;
         }
+
         disk.sync_dir()
             .map_err(|e| failed("sync the directory of", e))
     }
@@ -191,6 +193,7 @@ impl SegmentRecycler {
             file_id,
             salt: salt(self.0.seed, file_id),
         };
+
         // Consumed even if the following steps fail, so that a file id is never used twice.
         pool.next_id += 1;
         let new = new_name(file_id);
@@ -211,6 +214,7 @@ impl SegmentRecycler {
             let _ = disk.remove(&new);
             return Err(failed("write", e));
         }
+
         disk.rename(&new, &id.name())
             .map_err(|e| failed("rename", e))?;
         disk.sync_dir()

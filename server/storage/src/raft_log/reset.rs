@@ -36,6 +36,7 @@ impl RaftLog {
             );
             return Err(StorageError::OutOfOrder(what));
         }
+
         let mut stats = AppendStats::default();
         let group = LogBatch {
             hard_state: Some(hard_state),
@@ -46,10 +47,12 @@ impl RaftLog {
         self.write_frame(groups, extra, 2 * OVERHEAD, &mut stats)?;
         self.is_marker_last = false;
         self.active.highest = index;
+
         // Release the segments only now that the frame that voids their entries is durable.
         while let Some((file_id, _)) = self.older.pop_front() {
             self.recycler.retire(file_id);
         }
+
         Ok(stats)
     }
 }
@@ -88,11 +91,13 @@ impl LogReplay {
                 }
             }
         }
+
         let empty = self.run(readers);
         // Report damage before the unreadable file first.
         if let Some(error) = open_error {
             return Err(empty.err().unwrap_or(error));
         }
+
         let empty = empty?;
         Ok((empty, self.check_bounds(disk, options)?))
     }
@@ -119,6 +124,7 @@ impl LogReplay {
                 return Ok(Some((base, self.hard_state_after_reset(base))));
             }
         }
+
         self.check_reaches(disk, applied, "the state store has applied")?;
         if options.applied.is_some() && applied < self.base.index {
             let first = self.base.index + 1;
@@ -128,6 +134,7 @@ impl LogReplay {
             let damage = StorageError::corrupt(disk.path(""), 0, what);
             return Err(damage.missing_from(applied + 1));
         }
+
         Ok(None)
     }
 
@@ -135,6 +142,7 @@ impl LogReplay {
         if self.tail.index >= index {
             return Ok(());
         }
+
         let (file, offset) = match self.highest.last() {
             Some((file_id, _)) => (disk.path(&segment::name(*file_id)), self.end),
             None => (disk.path(""), 0),
@@ -155,6 +163,7 @@ impl LogReplay {
         let Some(behind) = index.checked_sub(self.base.index) else {
             return false;
         };
+
         let found = match behind
             .checked_sub(1)
             .and_then(|at| usize::try_from(at).ok())

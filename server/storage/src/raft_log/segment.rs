@@ -72,6 +72,7 @@ impl SegmentId {
                 "the checksum of the file header is wrong",
             ));
         }
+
         let format = u32::from_le_bytes(array4(&block[8..]));
         if format > FORMAT {
             return Err(StorageError::UnsupportedVersion {
@@ -80,6 +81,7 @@ impl SegmentId {
                 known: FORMAT,
             });
         }
+
         let id = Self {
             file_id: u64::from_le_bytes(array8(&block[16..])),
             salt: u64::from_le_bytes(array8(&block[24..])),
@@ -91,11 +93,13 @@ impl SegmentId {
             );
             return Err(StorageError::corrupt(path, 16, what));
         }
+
         let made = u64::from_le_bytes(array8(&block[32..]));
         if bytes != made {
             let what = format!("the file was made with {made} bytes and has {bytes}");
             return Err(StorageError::corrupt(path, bytes.min(made), what));
         }
+
         Ok(id)
     }
 }
@@ -134,6 +138,7 @@ impl FileName {
         if stem.len() != 16 || !stem.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f')) {
             return None;
         }
+
         let id = u64::from_str_radix(stem, 16).ok()?;
         match kind {
             "log" => Some(Self::Segment(id)),

@@ -61,11 +61,13 @@ impl SegmentScrubber {
         if let Some(from) = self.searched {
             return self.search(disk, from, bytes);
         }
+
         let until = self.offset.saturating_add(bytes);
         while self.offset < until {
             if self.frame()? {
                 continue;
             }
+
             // The read-ahead window may be older than the latest appends.
             if !self.refresh(disk)? {
                 return Ok(false);
@@ -75,6 +77,7 @@ impl SegmentScrubber {
                 break;
             }
         }
+
         Ok(true)
     }
 
@@ -86,6 +89,7 @@ impl SegmentScrubber {
         if self.reader.body(self.offset, &header)?.is_none() {
             return Ok(false);
         }
+
         let follows = self.last.is_none_or(|(sequence, crc)| {
             (header.sequence, header.previous_crc) == (sequence + 1, crc)
         });
@@ -96,6 +100,7 @@ impl SegmentScrubber {
             );
             return Err(StorageError::corrupt(&self.reader.path, self.offset, what));
         }
+
         self.last = Some((header.sequence, header.crc));
         self.offset += header.disk_len();
         self.frames += 1;
@@ -120,6 +125,7 @@ impl SegmentScrubber {
             self.searched = Some(to);
             return Ok(to < self.reader.len);
         }
+
         self.searched = None;
         if !self.refresh(disk)? {
             return Ok(false);
@@ -127,6 +133,7 @@ impl SegmentScrubber {
         if self.frame()? {
             return Ok(true);
         }
+
         let what = "a frame is damaged although a later one was written after it";
         Err(StorageError::corrupt(&self.reader.path, self.offset, what))
     }

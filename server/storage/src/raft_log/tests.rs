@@ -77,6 +77,7 @@ fn every_group_comes_back_as_it_was_written() {
     let mut kinds = vec![entry(1, 1, 0), entry(2, 1, 5000), entry(3, 2, 17)];
     kinds[1].kind = EntryKind::ConfChange;
     kinds[2].kind = EntryKind::ConfChangeV2;
+
     let groups = [
         LogBatch {
             number: 1,
@@ -91,6 +92,7 @@ fn every_group_comes_back_as_it_was_written() {
     ];
     let stats = log.append(&groups).expect("append");
     assert_eq!((stats.frames, stats.bytes), (1, 2 * BLOCK as u64));
+
     kinds.push(entry(4, 2, 1));
     for _ in 0..3 {
         let (log, recovered) = open(&disk.killed()).expect("reopen");
@@ -128,6 +130,7 @@ fn a_lower_index_replaces_the_tail() {
         .expect("append");
     log.append(&[group(vec![entry(4, 2, 9)])]).expect("append");
     log.append(&[group(vec![entry(5, 2, 9)])]).expect("append");
+
     let (_, recovered) = open(&disk.killed()).expect("reopen");
     let terms: Vec<_> = recovered
         .entries
@@ -156,12 +159,14 @@ fn appends_that_do_not_continue_the_log_are_refused_and_change_nothing() {
             hard_state: Some(state(1, 1, 2)),
         },
     ];
+
     for group in bad {
         let error = log
             .append(std::slice::from_ref(&group))
             .expect_err("must be refused");
         assert!(matches!(error, StorageError::OutOfOrder(_)), "{error}");
     }
+
     assert_eq!(disk.ops(), before);
     append_one(&mut log, 2, 10);
 }
@@ -183,6 +188,7 @@ fn a_group_larger_than_a_segment_gets_a_segment_of_its_own() {
     append_one(&mut log, 1, 10);
     append_one(&mut log, 2, 5 * SEGMENT as usize);
     append_one(&mut log, 3, 10);
+
     let (_, recovered) = open(&disk.killed()).expect("reopen");
     assert_eq!(
         recovered.entries,
@@ -192,6 +198,7 @@ fn a_group_larger_than_a_segment_gets_a_segment_of_its_own() {
             entry(3, 1, 10)
         ]
     );
+
     log.release(2);
     log.preallocate_segment().expect("prepare");
     let (_, recovered) = open(&disk.killed()).expect("reopen");
@@ -214,10 +221,12 @@ fn release_frees_whole_segments_and_keeps_the_hard_state() {
         log.release(i.saturating_sub(20));
         log.preallocate_segment().expect("prepare");
     });
+
     let files = disk.list().expect("list").len();
     assert!(files <= 7, "{files} files");
     let (_, recovered) = open(&disk.killed()).expect("reopen");
     assert_eq!(recovered.hard_state, state(3, 8, 1));
+
     let first = recovered.entries[0].index;
     assert!((60..=81).contains(&first), "{first}");
     assert_eq!(recovered.base, (first - 1, 3));
@@ -247,6 +256,7 @@ fn recycled_segments_never_replay_old_frames() {
         let (_, recovered) = open(&disk.killed()).expect("reopen");
         assert_eq!(recovered.entries.last().map(|e| e.index), Some(i));
     }
+
     let ids: Vec<String> = disk.list().expect("list");
     assert!(ids.len() <= 4, "{ids:?}");
 }
@@ -259,6 +269,7 @@ fn a_reset_starts_the_log_behind_a_snapshot() {
     log.reset(1000, 5, state(5, 2, 1000)).expect("reset");
     log.append(&[group(vec![entry(1001, 5, 10)])])
         .expect("append");
+
     let (log, recovered) = open(&disk.killed()).expect("reopen");
     assert_eq!(indices(&recovered), [1001]);
     assert_eq!(
@@ -274,6 +285,7 @@ fn a_failed_sync_is_final() {
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
     disk.fail_sync_at(0);
+
     let error = log
         .append(&[group(vec![entry(2, 1, 10)])])
         .expect_err("EIO");
@@ -282,12 +294,14 @@ fn a_failed_sync_is_final() {
         "{error}"
     );
     assert!(!error.is_out_of_space());
+
     for _ in 0..3 {
         let error = log
             .append(&[group(vec![entry(2, 1, 10)])])
             .expect_err("still failed");
         assert!(matches!(error, StorageError::Poisoned(_)), "{error}");
     }
+
     assert!(matches!(
         log.write_sync_marker(),
         Err(StorageError::Poisoned(_))
@@ -302,6 +316,7 @@ fn recovery_rewrites_the_last_frame_after_a_failed_sync() {
     disk.fail_sync_at(0);
     log.append(&[group(vec![entry(2, 1, 10)])])
         .expect_err("EIO");
+
     let restarted = disk.killed();
     let (_, recovered) = open(&restarted).expect("reopen");
     let seen = indices(&recovered);
@@ -326,6 +341,7 @@ fn a_full_disk_refuses_the_append_and_takes_it_once_there_is_space() {
     assert!(error.is_out_of_space(), "{error}");
     assert!(index > 10);
     assert!(log.append(&[group(vec![entry(index, 1, 3000)])]).is_err());
+
     let (_, recovered) = open(&disk.killed()).expect("a full disk does not stop the start");
     assert_eq!(recovered.entries.len() as u64, index - 1);
     disk.clear_faults();
@@ -345,6 +361,7 @@ fn files_of_others_in_the_directory_are_left_alone() {
     ] {
         disk.open(name, crate::disk::OpenMode::New).expect("create");
     }
+
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
     open(&disk.killed()).expect("reopen");
@@ -367,9 +384,11 @@ fn another_thread_may_recycle_while_the_log_appends() {
             append_one(&mut log, i, 3000);
             log.release(i.saturating_sub(10));
         }
+
         done.store(true, Ordering::Relaxed);
     });
     recycler.run(true).expect("recycle");
+
     let (_, recovered) = open(&disk.killed()).expect("reopen");
     assert_eq!(recovered.entries.last().map(|e| e.index), Some(2000));
     assert!((1900..=1991).contains(&recovered.entries[0].index));
@@ -382,6 +401,7 @@ fn retained_entries_are_read_back_without_those_that_were_overwritten() {
     for entry in overwritten.chain((21..=40).map(|index| entry(index, 2, 100))) {
         log.append(&[group(vec![entry])]).expect("append");
     }
+
     let read = |log: &RaftLog, (first, last, term), bytes_max| {
         let reader = log.reader(kvorum_core::raft_log::LogRead { first, last, term });
         reader.read(bytes_max).expect("read")
@@ -403,6 +423,7 @@ fn retained_entries_are_read_back_without_those_that_were_overwritten() {
     let released = log.released();
     assert_eq!((log.segments(), released), (6, 14));
     assert_eq!(read(&log, (released, 20, 1), usize::MAX), []);
+
     assert_eq!(
         read(&log, (released + 1, 20, 1), usize::MAX),
         entries(15..=20, 1, 3000)

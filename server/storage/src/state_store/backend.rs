@@ -114,6 +114,7 @@ mod tests {
         ] {
             assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
         }
+
         let error = describe(path, "open", redb::Error::Io(failed()));
         assert!(!matches!(error, StorageError::Corrupt { .. }), "{error}");
     }

@@ -31,10 +31,12 @@ fn set_hook() {
             let Some(waiting) = waiting else {
                 return before(panic);
             };
+
             let message = panic
                 .payload_as_str()
                 .unwrap_or("no message")
                 .replace('\n', " ");
+
             // The caller keeps the receiver until this thread has sent its result.
             let _ = waiting.send(message);
             if cfg!(panic = "abort") {
@@ -68,6 +70,7 @@ pub fn catch_panic<T: Send + 'static>(
             let _ = done.send(outcome);
         });
     spawned.map_err(|e| StorageError::io(path, "start a thread for", e))?;
+
     // Returns an error once the thread has dropped its sender, which it does before it sends the result.
     match panics.recv() {
         Ok(panic) => {

@@ -41,6 +41,7 @@ impl OpenDatabase {
             let what = "the file is empty: its content was lost";
             return Err(StorageError::corrupt(&path, 0, what));
         }
+
         let file = Arc::new(DeferringFile::new(file));
         let given_up = Arc::new(AtomicBool::new(false));
         let db = builder(options)
@@ -141,6 +142,7 @@ pub(super) fn create(disk: &dyn Disk, options: StateStoreOptions) -> Result<(), 
     if disk.exists(NEW_FILE).map_err(|e| failed("look for", e))? {
         disk.remove(NEW_FILE).map_err(|e| failed("remove", e))?;
     }
+
     let OpenDatabase { db, file } = OpenDatabase::create_new(disk, NEW_FILE, options)?;
     let made = || -> Result<(), redb::Error> {
         let txn = begin_write(&db, Durability::Immediate)?;

@@ -75,14 +75,17 @@ impl Defragmenter {
         if self.swaps != self.store.replacements.load(Ordering::SeqCst) {
             return Ok(DefragStep::Superseded);
         }
+
         self.apply_removals()?;
         if self.copy_records(bytes)? {
             return Ok(DefragStep::More);
         }
+
         self.copy_table(LEASES, |key| key.to_be_bytes().to_vec())?;
         self.copy_table(META, |key| key.as_bytes().to_vec())?;
         self.copy_table(MARKS, |key| key.as_bytes().to_vec())?;
         self.check_count()?;
+
         let staged = self.staging.finish()?;
         let before = self.store.file_bytes()?;
         self.store.install_copy(staged)?;
@@ -97,6 +100,7 @@ impl Defragmenter {
         if removed.is_empty() {
             return Ok(());
         }
+
         let path = self.staging.path();
         let txn = self.staging.txn()?;
         let mut table = txn
@@ -107,6 +111,7 @@ impl Defragmenter {
                 .remove(revision)
                 .map_err(|e| describe_storage(&path, "remove", e))?;
         }
+
         Ok(())
     }
 
@@ -126,6 +131,7 @@ impl Defragmenter {
         let mut to = to
             .open_table(RECORDS)
             .map_err(|e| describe(&path, "open", e.into()))?;
+
         let mut cursor = to
             .upper_bound_mut(Bound::<Revision>::Unbounded)
             .map_err(|e| describe_storage(&path, "read", e))?;
@@ -145,10 +151,12 @@ impl Defragmenter {
                 break;
             }
         }
+
         cursor
             .close()
             .map_err(|e| describe_storage(&path, "write", e))?;
         drop(to);
+
         // Sync after each step, so that appends to the log never wait for a large flush.
         self.staging.count_written(written, 1)?;
         Ok(written >= bytes)
@@ -169,6 +177,7 @@ impl Defragmenter {
         let mut to = to
             .open_table(table)
             .map_err(|e| describe(&path, "open", e.into()))?;
+
         for item in from.iter().map_err(|e| store.storage_error("read", e))? {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
             if codec::open_row(&encode_key(key.value()), value.value()).is_none() {
@@ -177,6 +186,7 @@ impl Defragmenter {
             to.insert(key.value(), value.value())
                 .map_err(|e| describe_storage(&path, "write", e))?;
         }
+
         Ok(())
     }
 
@@ -190,6 +200,7 @@ impl Defragmenter {
             .map_err(|e| describe(&path, "open", e.into()))?
             .len()
             .map_err(|e| describe_storage(&path, "read", e))?;
+
         let txn = self.store.begin_read()?;
         let table = txn
             .open_table(RECORDS)

@@ -80,6 +80,7 @@ impl DiskFile for DeferringFile {
                     .copy_from_slice(&data[relative(*at, from)..relative(*at, to)]);
             }
         }
+
         Ok(())
     }
 

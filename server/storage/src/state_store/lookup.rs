@@ -61,12 +61,14 @@ impl StateStore {
         if from > to {
             return Ok(Vec::new());
         }
+
         let _inside = RedbCallGuard::enter();
         let txn = self.begin_read()?;
         let table = txn
             .open_table(RECORDS)
             .map_err(|e| self.failed("open", e.into()))?;
         self.check_before(&table, from)?;
+
         let range = table
             .range(from..=to)
             .map_err(|e| self.storage_error("read", e))?;
@@ -80,6 +82,7 @@ impl StateStore {
             }
             records.push(record);
         }
+
         if records.len() < limit {
             self.check_after(&table, to)?;
         }

@@ -115,6 +115,7 @@ impl StagingDatabase {
         };
         let staged = StagedDatabase::new(disk.clone(), name);
         let db = OpenDatabase::create_new(&*disk, staged.name(), options)?;
+
         let mut staging = Self {
             path: staged.path(),
             staged: Some(staged),
@@ -141,6 +142,7 @@ impl StagingDatabase {
             let txn = begun.map_err(|e| describe(&self.path, "begin to write", e.into()))?;
             self.txn = Some(Txn(txn));
         }
+
         let txn = self.txn.as_ref().map(|txn| &txn.0);
         txn.ok_or_else(|| StorageError::Poisoned(self.path()))
     }
@@ -173,6 +175,7 @@ impl StagingDatabase {
         let Some(Txn(mut txn)) = self.txn.take() else {
             return Ok(());
         };
+
         let failed = |e| describe(&self.path, "commit", e);
         txn.set_durability(Durability::Immediate)
             .map_err(|e| failed(e.into()))?;

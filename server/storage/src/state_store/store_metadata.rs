@@ -42,6 +42,7 @@ impl StateStore {
         let Some(index) = self.mark(&marks, MARK_BASE)? else {
             return Ok(None);
         };
+
         let term = self.mark(&marks, MARK_BASE_TERM)?.unwrap_or(0);
         Ok(Some((Index(index), Term(term))))
     }
@@ -55,6 +56,7 @@ impl StateStore {
         if self.base()?.is_none_or(|(base, _)| base > begins) {
             return Ok(());
         }
+
         let _inside = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::Immediate)?;
         let mut marks = txn
@@ -65,6 +67,7 @@ impl StateStore {
                 .remove(name)
                 .map_err(|e| self.storage_error("write", e))?;
         }
+
         drop(marks);
         txn.commit().map_err(|e| self.failed("commit", e.into()))
     }
@@ -99,11 +102,13 @@ impl StateStore {
             let what = format!("applied index {} after {before}", mark.applied);
             return Err(StorageError::OutOfOrder(what));
         }
+
         for (name, value) in [(MARK_APPLIED, mark.applied.0), (MARK_TERM, mark.term.0)] {
             marks
                 .insert(name, codec::seal_mark(name, value).as_slice())
                 .map_err(write)?;
         }
+
         Ok(())
     }
 
@@ -133,6 +138,7 @@ impl StateStore {
         if !tables.any(|t| t.name() == MARKS.name()) {
             return Err(foreign());
         }
+
         let marks = txn.open_table(MARKS).map_err(|_| foreign())?;
         let format = self
             .mark(&marks, MARK_FORMAT)?

@@ -84,18 +84,21 @@ fn records_come_back_by_revision_and_in_order() {
         .expect("flush");
     assert_eq!(stats.records, records.len() as u64);
     assert_eq!(all(&store), records);
+
     for expected in &records {
         assert_eq!(
             store.get(expected.revision).expect("get").as_ref(),
             Some(expected)
         );
     }
+
     let from = Revision { main: 10, sub: 1 };
     let to = Revision::last_of(11);
     let some = store.scan(from, to, 100).expect("scan");
     assert_eq!(some, records[25..30]);
     assert_eq!(store.scan(from, to, 2).expect("scan"), records[25..27]);
     assert!(store.scan(to, from, 2).expect("scan").is_empty());
+
     drop(store);
     let (store, restored) = open(&disk).expect("reopen");
     assert_eq!((restored.applied, restored.term), (Index(5), Term(0)));
@@ -127,6 +130,7 @@ fn side_tables_come_back_as_they_were_last_changed() {
         )
         .expect("flush");
     drop(store);
+
     let (_, restored) = open(&disk).expect("reopen");
     assert_eq!(
         restored.leases,
@@ -135,6 +139,7 @@ fn side_tables_come_back_as_they_were_last_changed() {
             (LeaseId(7), Bytes::from_static(b"seven"))
         ]
     );
+
     assert_eq!(
         restored.meta,
         [("compact".to_owned(), Bytes::from_static(b"6"))]
@@ -148,6 +153,7 @@ fn a_flush_out_of_order_is_refused_and_leaves_nothing() {
     store
         .flush((2..10).map(|m| record(m, 0, 9)), &mark(5))
         .expect("flush");
+
     let before = all(&store);
     let side = vec![MetadataWrite::MetaPut("x".into(), Bytes::new())];
     let refusals = [
@@ -167,10 +173,12 @@ fn a_flush_out_of_order_is_refused_and_leaves_nothing() {
             "{refusal:?}"
         );
     }
+
     assert_eq!(all(&store), before);
     drop(store);
     let (store, restored) = open(&disk).expect("reopen");
     assert_eq!((restored.applied, restored.meta.len()), (Index(5), 0));
+
     store
         .flush([record(10, 0, 1)].into_iter(), &mark(6))
         .expect("the store still works");
@@ -183,10 +191,12 @@ fn removed_records_are_gone_and_stay_gone_after_the_next_flush() {
     store
         .flush((2..1000).map(|m| record(m, 0, 100)), &mark(5))
         .expect("flush");
+
     let gone: Vec<Revision> = (2..900).map(Revision::first_of).collect();
     store.remove(&gone).expect("remove");
     store.remove(&gone).expect("removing twice is harmless");
     assert_eq!(all(&store).len(), 100);
+
     store.flush(std::iter::empty(), &mark(6)).expect("flush");
     let (store, _) = open(&disk.crash(1)).expect("reopen");
     assert_eq!(all(&store).len(), 100);
@@ -215,6 +225,7 @@ fn readers_see_finished_flushes_and_never_wait_for_the_writer() {
             let records = (first..first + 100).map(|m| record(m, 0, 50));
             store.flush(records, &mark(first as u64)).expect("flush");
         }
+
         readers.into_iter().for_each(|r| r.join().expect("reader"));
     });
 }
@@ -251,6 +262,7 @@ fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<()
         gone.iter().for_each(|r| drop(next.records.remove(r)));
         return Ok(());
     }
+
     let last = next.records.keys().next_back().map_or(1, |r| r.main);
     let last = last.max(next.applied as i64);
     let count = rng.below(40) as i64;
@@ -258,6 +270,7 @@ fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<()
         .map(|i| record(last + i, 0, rng.below(600) as usize))
         .collect();
     next.applied = (last + count) as u64;
+
     let value = Bytes::from(next.applied.to_string());
     let side = vec![MetadataWrite::MetaPut("applied".into(), value.clone())];
     next.meta.insert("applied".into(), value);
@@ -276,6 +289,7 @@ fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<()
 fn history(seed: u64) -> usize {
     let mut rng = SplitMix64(seed);
     let mut disk = MemDisk::new();
+
     // Possible states after a crash: the last flush, the flush in progress, or removals that were not flushed.
     let mut allowed = vec![Model::default()];
     let mut seen = 0;
@@ -296,6 +310,7 @@ fn history(seed: u64) -> usize {
                 Err(error) => panic!("seed {seed}, life {life}: {error}"),
             }
         };
+
         let mut model = Model::of(&store, restored);
         assert!(
             allowed.contains(&model),
@@ -307,6 +322,7 @@ fn history(seed: u64) -> usize {
                 .map(|m| (m.applied, m.records.len()))
                 .collect::<Vec<_>>()
         );
+
         seen += model.records.len();
         disk.cut_power_at(rng.below(80));
         allowed = vec![model.clone()];
@@ -318,11 +334,13 @@ fn history(seed: u64) -> usize {
             if done.is_err() {
                 break;
             }
+
             if flushed {
                 allowed = vec![next.clone()];
             }
             model = next;
         }
+
         // While the store is still open, so that closing it changes nothing.
         disk = if rng.below(4) == 0 {
             disk.killed()
@@ -330,6 +348,7 @@ fn history(seed: u64) -> usize {
             disk.crash(rng.next())
         };
     }
+
     seen
 }
 
@@ -354,10 +373,12 @@ fn a_full_disk_or_a_failed_sync_is_an_error_and_loses_no_flush() {
             } else {
                 disk.fail_sync_at(n);
             }
+
             let result = store.flush((50..400).map(|m| record(m, 0, 1000)), &mark(6));
             failures += u32::from(result.is_err());
             drop(store);
             disk.clear_faults();
+
             let (store, restored) = open(&disk.crash(n)).expect("reopen");
             match (result.is_ok(), restored.applied.0) {
                 (_, 6) => assert_eq!(all(&store).len(), 398),
@@ -366,6 +387,7 @@ fn a_full_disk_or_a_failed_sync_is_an_error_and_loses_no_flush() {
             }
         }
     }
+
     assert!(failures > 10, "{failures}");
 }
 
@@ -377,18 +399,21 @@ fn a_record_whose_bytes_changed_is_refused_by_every_read() {
         .flush((2..400).map(|m| record(m, 0, 900)), &mark(5))
         .expect("flush");
     drop(store);
+
     let bytes = disk
         .dump()
         .into_iter()
         .find(|(n, _)| n == FILE)
         .expect("file")
         .1;
+
     let expected = record(200, 0, 900);
     let at = bytes
         .windows(900)
         .position(|w| w == expected.kv)
         .expect("the value is in the file");
     disk.flip_bit(FILE, at as u64 + 450, 2).expect("flip");
+
     let (store, _) = open(&disk).expect("the tree is whole");
     let error = store.get(expected.revision).expect_err("get").to_string();
     assert!(
@@ -401,6 +426,7 @@ fn a_record_whose_bytes_changed_is_refused_by_every_read() {
             .expect("its neighbour is whole")
             .is_some()
     );
+
     store
         .scan(Revision::first_of(190), Revision::last_of(210), 100)
         .expect_err("scan");
@@ -424,10 +450,12 @@ fn a_flipped_bit_never_changes_the_recovered_state() {
     store
         .flush((2..3000).map(|m| record(m, 0, 60)), &mark)
         .expect("flush");
+
     let expected = all(&store);
     drop(store);
     let (store, restored) = open(&disk).expect("reopen");
     drop(store);
+
     let len = disk
         .dump()
         .iter()
@@ -435,6 +463,7 @@ fn a_flipped_bit_never_changes_the_recovered_state() {
         .expect("file")
         .1
         .len() as u64;
+
     let mut rng = SplitMix64(1);
     let mut refused = 0;
     let mut harmless = 0;
@@ -443,6 +472,7 @@ fn a_flipped_bit_never_changes_the_recovered_state() {
         let bit = rng.below(8) as u8;
         let copy = disk.killed();
         copy.flip_bit(FILE, offset, bit).expect("flip");
+
         let read = std::panic::catch_unwind(|| {
             let (store, restored) = open(&copy)?;
             let mut records = Vec::new();
@@ -467,6 +497,7 @@ fn a_flipped_bit_never_changes_the_recovered_state() {
             Ok(Err(_)) | Err(_) => refused += 1,
         }
     }
+
     assert!(
         refused > 100 && harmless > 10,
         "{refused} refused, {harmless} harmless"
@@ -484,6 +515,7 @@ fn a_newer_format_is_rejected_with_advice() {
             .insert(MARK_FORMAT, format.as_slice())
             .expect("insert");
     });
+
     let error = open(&disk).map(|_| ()).expect_err("newer").to_string();
     assert!(
         error.contains("made by a newer kvorum (format 4, this build knows 1)"),
@@ -516,6 +548,7 @@ fn files_that_are_no_state_store_are_refused() {
         assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
         assert!(error.to_string().contains(FILE), "{error}");
     }
+
     let disk = MemDisk::new();
     disk.open(FILE, OpenMode::New).expect("create");
     edit(&disk, |txn| {
@@ -525,6 +558,7 @@ fn files_that_are_no_state_store_are_refused() {
             .insert(1, 1)
             .expect("insert");
     });
+
     let error = open(&disk).map(|_| ()).expect_err("refused").to_string();
     assert!(
         error.contains("not a kvorum state store") && error.contains("--data-dir"),
@@ -551,6 +585,7 @@ fn a_store_on_disk_survives_being_dropped() {
         .flush((2..5000).map(|m| record(m, 0, 300)), &mark(44))
         .expect("flush");
     drop(store);
+
     let (store, restored) = StateStore::open(disk(), StateStoreOptions::default()).expect("reopen");
     assert_eq!(restored.applied, Index(44));
     assert_eq!(all(&store).len(), 4998);
@@ -577,6 +612,7 @@ fn records_of_any_sizes_take_no_more_space_than_estimated() {
             let stats = txn.stats().expect("stats");
             stats.allocated_pages() as usize * stats.page_size()
         };
+
         let count = (4 << 20) / (sizes.iter().sum::<usize>() + 32) * sizes.len();
         let sizes_in_turn = sizes.iter().copied().cycle().take(count);
         let estimate: usize = sizes_in_turn.clone().map(stored_bytes_max).sum();
@@ -584,6 +620,7 @@ fn records_of_any_sizes_take_no_more_space_than_estimated() {
         let records = (2..).zip(sizes_in_turn);
         let records = records.map(|(main, len)| record(main, 0, len));
         store.flush(records, &mark(1)).expect("flush");
+
         let taken = allocated() - before;
         // Each flush also takes a few pages for the lists of tables, which members count apart.
         let allowed = estimate + (64 << 10);

@@ -75,6 +75,7 @@ impl StateView<'_> {
             .map_err(|e| store.storage_error("read", e))?;
         let mut seen = 0;
         let mut last = None;
+
         for item in range {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
             let revision = key.value();
@@ -83,10 +84,12 @@ impl StateView<'_> {
             if last >= Some(revision) {
                 return Err(store.out_of_order());
             }
+
             last = Some(revision);
             seen += 1;
             f(revision, tombstone, kv)?;
         }
+
         store.check_count("records", seen, &table)
     }
 }
@@ -115,16 +118,19 @@ impl StateStore {
         if let Some(after) = after {
             self.check_before(&table, after)?;
         }
+
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = table
             .range::<Revision>((from, Bound::Unbounded))
             .map_err(|e| self.storage_error("read", e))?;
         let mut seen = CheckedRecords::default();
         let mut last = after;
+
         for item in range {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let revision = key.value();
             let (_, kv) = self.open_record(revision, value.value())?;
+
             // A lookup must find each record that the scan returns.
             let sought = table
                 .get(&revision)
@@ -132,6 +138,7 @@ impl StateStore {
             if last >= Some(revision) || sought.is_none() {
                 return Err(self.out_of_order());
             }
+
             last = Some(revision);
             seen.records += 1;
             seen.bytes += kv.len() as u64;
@@ -140,6 +147,7 @@ impl StateStore {
                 break;
             }
         }
+
         Ok(seen)
     }
 }

@@ -34,6 +34,7 @@ impl fmt::Display for LogSummary {
         } else {
             write!(f, "entries {first} to {last} (term {})", self.term)?;
         }
+
         let HardState { term, vote, commit } = self.hard_state;
         write!(f, ", in term {term} voted {vote:x}, committed {commit}")?;
         if let Some(torn) = &self.torn {
@@ -44,6 +45,7 @@ impl fmt::Display for LogSummary {
                 torn.offset
             )?;
         }
+
         Ok(())
     }
 }
@@ -69,6 +71,7 @@ pub(super) fn read(
             return None;
         }
     };
+
     let options = RaftLogOptions {
         applied: expected.map(|p| p.applied),
         base: expected.and_then(|p| p.base),
@@ -86,6 +89,7 @@ pub(super) fn read(
         findings.extend(more.filter(|error| position_of(error) != position));
         return None;
     }
+
     let where_it_lies = disk.path("");
     findings.extend(
         replay
@@ -93,6 +97,7 @@ pub(super) fn read(
             .iter()
             .filter_map(|entry| check_entry(entry, &where_it_lies)),
     );
+
     Some(LogSummary {
         segments: listing.segments.len(),
         entries: (replay.base.index + 1, replay.tail.index),

@@ -37,6 +37,7 @@ impl Disk for OverlayDisk {
         if mode == OpenMode::New {
             return Err(read_only());
         }
+
         let below = self.0.open(name, mode)?;
         let len = below.len()?;
         let written = Mutex::new(OverlayPages {
@@ -119,6 +120,7 @@ impl DiskFile for Overlay {
         if written.pages.is_empty() && written.below_len == written.len {
             return self.below.read_at(offset, buf);
         }
+
         for (page, at, to, len) in pages(offset, buf.len()) {
             let target = &mut buf[to..to + len];
             match written.pages.get(&page) {
@@ -126,6 +128,7 @@ impl DiskFile for Overlay {
                 None => target.copy_from_slice(&self.below(&written, page)?[at..at + len]),
             }
         }
+
         Ok(())
     }
 
@@ -140,6 +143,7 @@ impl DiskFile for Overlay {
                 bytes[at..at + len].copy_from_slice(&data[from..from + len]);
             }
         }
+
         written.len = written.len.max(offset + data.len() as u64);
         Ok(())
     }
@@ -178,6 +182,7 @@ mod tests {
         let file = disk.open("f", OpenMode::New).expect("create");
         let content: Vec<u8> = (0..40_000_u32).map(|i| (i % 251) as u8).collect();
         file.write_at(0, &content).expect("write");
+
         let before = disk.dump();
         let overlay = OverlayDisk(Arc::new(disk.clone()));
         let over = overlay.open("f", OpenMode::Existing).expect("open");
@@ -205,8 +210,10 @@ mod tests {
                     assert_eq!(bytes, model[at as usize..at as usize + len]);
                 }
             }
+
             assert_eq!(over.len().expect("length"), model.len() as u64);
         }
+
         over.read_at(model.len() as u64, &mut [0])
             .expect_err("behind the end");
         assert_eq!(disk.dump(), before);

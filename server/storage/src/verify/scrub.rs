@@ -81,6 +81,7 @@ impl Segments {
             self.current = SegmentScrubber::open(disk, id, in_use, self.last.take())?;
             return Ok(true);
         };
+
         let before = (check.frames, check.bytes);
         let more = check.step(disk, bytes)?;
         totals.frames += check.frames - before.0;
@@ -89,6 +90,7 @@ impl Segments {
             self.last = check.end();
             self.current = None;
         }
+
         Ok(true)
     }
 }

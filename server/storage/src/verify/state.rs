@@ -92,6 +92,7 @@ fn read_all(disk: Arc<dyn Disk>) -> Result<StateCheck, StorageError> {
         }
         Ok(())
     })?;
+
     let summary = StateSummary {
         applied: restored.applied,
         term: restored.term,
@@ -125,6 +126,7 @@ fn check_tables(store: &StateStore, restored: &RecoveredState) -> Vec<StorageErr
             Err(e) => wrong(format!("lease {:x} cannot be read: {e}", id.0)),
         }
     }
+
     let conf_state = restored.meta.iter().find(|(key, _)| key == "conf_state");
     match conf_state.map(|(_, bytes)| decode_conf_state(bytes)) {
         Some(Err(e)) => wrong(format!("the Raft configuration cannot be decoded: {e}")),
@@ -134,5 +136,6 @@ fn check_tables(store: &StateStore, restored: &RecoveredState) -> Vec<StorageErr
         None if restored.applied > Index(0) => wrong("the Raft configuration is missing".into()),
         _ => {}
     }
+
     findings
 }

@@ -40,6 +40,7 @@ fn record(main: i64) -> Record {
         version: main - 1,
         lease: 0,
     };
+
     Record {
         revision: Revision::first_of(main),
         tombstone: false,
@@ -73,6 +74,7 @@ fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
         writes: side(),
     };
     store.flush(records, &mark).expect("flush");
+
     for index in 1..=60 {
         let entry = Entry {
             term: 1,
@@ -80,12 +82,14 @@ fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
             kind: EntryKind::Normal,
             data: Bytes::new(),
         };
+
         let padding = Entry {
             kind: EntryKind::ConfChange,
             index: index + 1,
             data: Bytes::from(vec![1; 3000]),
             ..entry.clone()
         };
+
         if index % 2 == 1 {
             let group = LogBatch {
                 number: 0,
@@ -99,6 +103,7 @@ fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
             log.append(&[group]).expect("append");
         }
     }
+
     log.write_sync_marker().expect("settle");
 }
 
@@ -129,11 +134,14 @@ fn a_healthy_member_is_described_and_left_as_it_is() {
     let before = (state.dump(), log.dump(), state.ops(), log.ops());
     let report = look(&state, &log);
     assert!(report.is_clean(), "{report}");
+
     let found = report.state.expect("state");
     assert_eq!((found.records, found.leases, found.meta), (500, 39, 1));
     assert_eq!((found.revision, found.applied.0), (501, 20));
+
     let found = report.log.expect("log");
     assert_eq!((found.entries, found.hard_state.commit), ((1, 60), 59));
+
     // Reading a log syncs its segments and changes nothing else.
     let syncs = segments(&log).len() as u64;
     let after = (state.dump(), log.dump(), state.ops(), log.ops() - syncs);
@@ -145,11 +153,13 @@ fn all_defects_are_reported() {
     let (state, log) = member(500);
     let names = segments(&log);
     assert!(names.len() > 3, "{names:?}");
+
     log.flip_bit(&names[0], 2 * 4096 + 100, 1).expect("flip");
     log.flip_bit(&names[2], 4096 + 100, 1).expect("flip");
     let (store, _) = StateStore::open(Arc::new(state.clone()), OPTIONS).expect("open");
     let mut odd = record(900);
     odd.kv = Bytes::from_static(b"no pair");
+
     let mark = FlushMetadata {
         applied: Index(21),
         term: Term(1),
@@ -161,6 +171,7 @@ fn all_defects_are_reported() {
     };
     store.flush([odd].into_iter(), &mark).expect("flush");
     drop(store);
+
     let text = look(&state, &log).to_string();
     for expected in [
         &format!("{} at byte 8192", names[0]),
@@ -182,10 +193,12 @@ fn a_log_that_ends_before_the_applied_index_is_reported() {
     let report = look(&state, &MemDisk::new());
     assert!(!report.is_clean());
     assert_eq!(report.findings[0].first_missing_index(), Some(1));
+
     let names = segments(&log);
     let copy = log.killed();
     copy.remove(&names[1]).expect("remove");
     assert!(!look(&state, &copy).is_clean());
+
     log.remove(&names[0]).expect("remove");
     log.remove(&names[1]).expect("remove");
     assert!(!look(&state, &log).is_clean());
@@ -205,6 +218,7 @@ fn start(state: &MemDisk, log: &MemDisk) -> Option<(Vec<Record>, Vec<Entry>)> {
         });
     });
     scanned.ok()?;
+
     let options = RaftLogOptions {
         applied: Some(restored.applied.0),
         ..LOG_OPTIONS
@@ -220,6 +234,7 @@ fn no_flipped_bit_that_matters_goes_unseen() {
     let mut rng = SplitMix64(8);
     let mut seen = 0;
     let mut harmless = 0;
+
     for round in 0..400 {
         let state = state.killed();
         let log = log.killed();
@@ -228,6 +243,7 @@ fn no_flipped_bit_that_matters_goes_unseen() {
         let flipped = synced.flip_random_bits(rng.next(), 1).remove(0);
         disk.flip_bit(&flipped.name, flipped.offset, flipped.bit)
             .expect("flip");
+
         let report = look(&state, &log);
         if report.is_clean() {
             harmless += 1;
@@ -236,6 +252,7 @@ fn no_flipped_bit_that_matters_goes_unseen() {
             seen += 1;
         }
     }
+
     assert!(
         seen > 50 && harmless > 20,
         "{seen} seen, {harmless} harmless"
@@ -254,11 +271,13 @@ fn a_directory_is_looked_at_under_its_lock_and_not_written_to() {
         ..StoredIdentity::default()
     })
     .expect("identity");
+
     let (store, _) = StateStore::open(data.state_disk(), OPTIONS).expect("open");
     let (mut log, _) = RaftLog::open(data.log_disk(), LOG_OPTIONS).expect("open");
     fill(&store, &mut log, 50);
     drop((store, log));
     assert!(matches!(verify(&path), Err(DataDirError::InUse { .. })));
+
     drop(data);
     let files = || {
         let mut files: Vec<_> = [path.clone(), path.join("log")]
@@ -272,10 +291,12 @@ fn a_directory_is_looked_at_under_its_lock_and_not_written_to() {
         files
     };
     let before = files();
+
     let report = verify(&path).expect("verify");
     assert!(report.is_clean(), "{report}");
     assert!(report.to_string().contains("member 0000000000000007 (one)"));
     assert!(before == files(), "something was changed");
+
     std::fs::remove_file(path.join("member.json")).expect("remove");
     assert_eq!(verify(&path).expect("verify").findings.len(), 1);
     assert!(verify(&path.join("nowhere")).is_err());

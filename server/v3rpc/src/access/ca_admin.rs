@@ -39,6 +39,7 @@ pub(crate) fn admin_name(
     {
         return Ok(user.to_owned());
     }
+
     let reason = match (auth_info.user_name(), identity) {
         (Some(user), _) => {
             format!("user {user:?} has not the role root, and shows no administrator's certificate")
@@ -52,11 +53,13 @@ pub(crate) fn admin_name(
         },
         (None, _) => "this connection shows no certificate".to_owned(),
     };
+
     let root = if auth {
         ", or log in as a user who has the role root"
     } else {
         ""
     };
+
     Err(Status::new(
         Code::PermissionDenied,
         format!("kvorum: only administrators may do this, and {reason}: {HELP}{root}"),

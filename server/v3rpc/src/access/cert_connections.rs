@@ -55,11 +55,13 @@ impl CertConnections {
         let (Some(authenticator), Some(chain @ [_, ..])) = (&self.authenticator, verified) else {
             return Ok(ClientIdentity::from_chain(verified));
         };
+
         let client = authenticator.identify(chain)?;
         self.close_revoked();
         if let Some(reason) = client.denied(&self.ca_state.borrow().borrow()) {
             return Err(reason.to_string());
         }
+
         let certificate = Rc::new(ClientCertificate::from_cluster_ca(client));
         let mut certificates = self.certificates.borrow_mut();
         certificates.push(Rc::downgrade(&certificate));
@@ -101,6 +103,7 @@ impl CertConnections {
         let Some(mut authenticator) = self.authenticator.clone() else {
             return;
         };
+
         let mut ca_state = self.ca_state.borrow().clone();
         let mut clock = interval(EXPIRY_CHECK_INTERVAL);
         loop {

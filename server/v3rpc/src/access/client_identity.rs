@@ -185,6 +185,7 @@ mod tests {
             ClientIdentity::from_chain(Some(&[certificate(&[""])])).user(),
             None
         );
+
         let garbage = CertificateDer::from(vec![1, 2, 3]);
         assert_eq!(ClientIdentity::from_chain(Some(&[garbage])).user(), None);
     }
@@ -206,11 +207,13 @@ mod tests {
         let identity = ClientIdentity::from_chain(Some(&[certificate(&["alice"])]));
         let certificate = identity.certificate().expect("certified");
         assert_eq!(identity.revocation_error(), None);
+
         let first = identity.wait_revoked();
         let second = identity.wait_revoked();
         tokio::pin!(first, second);
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
+
         certificate.revoke("gone");
         certificate.revoke("gone again");
         assert_eq!(first.await.message, "kvorum: gone");

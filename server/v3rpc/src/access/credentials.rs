@@ -66,6 +66,7 @@ impl Credentials {
             handle.check_user_not_revoked(&auth_info)?;
             return Ok(auth_info);
         }
+
         let Some(name) = &self.cert_user else {
             return Ok(AuthInfo::anonymous());
         };
@@ -73,6 +74,7 @@ impl Credentials {
         if is_enabled {
             handle.check_user_not_revoked(&auth_info)?;
         }
+
         Ok(auth_info)
     }
 
@@ -81,6 +83,7 @@ impl Credentials {
         if self.token.is_none() && self.cert_user.is_none() {
             return pending().await;
         }
+
         let mut changes = handle.watch_ca_state();
         // An error means that the member has stopped.
         while changes.changed().await.is_ok() {
@@ -89,6 +92,7 @@ impl Credentials {
                 return refused;
             }
         }
+
         pending().await
     }
 }

@@ -15,6 +15,7 @@ impl Access {
         if allows(&self.hosts, &host) {
             return None;
         }
+
         tracing::warn!(
             host,
             "rejecting HTTP request to prevent DNS rebinding attacks"
@@ -34,6 +35,7 @@ impl Access {
         } else {
             headers.get(header::ORIGIN).filter(is_allowed)?.clone()
         };
+
         let methods = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
         let names = HeaderValue::from_static("accept, content-type, authorization");
         Some([
@@ -130,10 +132,12 @@ mod tests {
             access.cors(headers).map(|cors| cors[1].1.clone())
         };
         assert_eq!(origin(&Access::default(), &headers).expect("all"), "*");
+
         let one = access(&["https://a.example"], &["*"]);
         assert_eq!(origin(&one, &headers), None);
         headers.insert("origin", HeaderValue::from_static("https://a.example"));
         assert_eq!(origin(&one, &headers).expect("listed"), "https://a.example");
+
         headers.insert("origin", HeaderValue::from_static("https://b.example"));
         assert_eq!(origin(&one, &headers), None);
     }

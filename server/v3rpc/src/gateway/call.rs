@@ -47,6 +47,7 @@ pub(super) async fn answer(
     if method != Method::POST {
         return Err(Status::unimplemented("Method Not Allowed"));
     }
+
     let (request, response) = transcode::messages(rpc).ok_or_else(not_found)?;
     let time = headers.get(TIMEOUT).map(parse_timeout).transpose()?;
     let time = time.filter(|time| !time.is_zero());
@@ -56,6 +57,7 @@ pub(super) async fn answer(
         metadata: metadata(headers, time.is_some()),
         response,
     };
+
     let mut incoming = Incoming::new(body, &cx.message_limits, &info.limiter);
     let answering = async {
         let requests = if rpc.client_streaming {
@@ -69,6 +71,7 @@ pub(super) async fn answer(
             let message = framing::with_prefix(&message)?;
             RequestBody::Gateway(stream::iter([Ok(message)]).boxed_local())
         };
+
         let open_calls = Arc::clone(info.limiter.through_gateway());
         let permit = open_calls.acquire_owned().await;
         let permit = permit.map_err(|_| Error::Stopped)?;
@@ -77,6 +80,7 @@ pub(super) async fn answer(
             Rpc::Stream(rpc) => responses::serve(cx, call, rpc, requests, permit).await,
         }
     };
+
     match time {
         None => answering.await,
         Some(time) if time < TIMEOUT_MIN => Err(Status::deadline_exceeded()),
@@ -125,6 +129,7 @@ fn metadata(headers: &HeaderMap, has_timeout: bool) -> HeaderMap {
             metadata.append(name, value.clone());
         }
     }
+
     // Tells that the call came this way: no client certificate speaks for it.
     let mark = HeaderName::from_static("grpcgateway-accept");
     metadata.insert(mark, HeaderValue::from_static("*/*"));
@@ -157,6 +162,7 @@ mod tests {
             "Bearer t"
         );
         assert_eq!(read("grpc-metadata-hasleader", "true")["hasleader"], "true");
+
         for name in [
             "cookie",
             "grpc-timeout",

@@ -105,10 +105,12 @@ impl Incoming {
                 let reservation = self.reservation.take();
                 return Ok(value.map(|json| (json, reservation)));
             }
+
             self.reserve().await?;
             if self.deadline.is_none() && self.values.waiting() > 0 {
                 self.deadline = Some(Instant::now() + self.limits.body_timeout);
             }
+
             match self.deadline {
                 None => self.receive().await?,
                 Some(deadline) => match timeout_at(deadline, self.receive()).await {
@@ -130,6 +132,7 @@ impl Incoming {
             let text = format!("kvorum: a JSON message is larger than max ({max} bytes)");
             return Err(limit(Code::ResourceExhausted, text));
         }
+
         if self.reservation.is_none() && waiting > self.limits.budget.free_bytes() {
             let rest = self.body.size_hint().upper();
             let rest = rest.and_then(|bytes| usize::try_from(bytes).ok());
@@ -137,6 +140,7 @@ impl Incoming {
             let reserving = self.limits.reserve(&self.limiter.receiving, bytes);
             self.reservation = Some(reserving.await.map_err(Refusal::Limit)?);
         }
+
         Ok(())
     }
 
@@ -220,6 +224,7 @@ mod tests {
             if begun.starts_with("{}") {
                 next(&mut incoming).await.expect("valid").expect("complete");
             }
+
             let status = incoming.only().await.expect_err("broken");
             assert_eq!(
                 status,

@@ -55,10 +55,12 @@ pub(crate) async fn respond(
     if let Err(refused) = cx.cert_connections.check(&info.identity) {
         return reply::error(&refused);
     }
+
     let access = &cx.options.access;
     if let (false, Some(refusal)) = (info.is_tls, access.refuse_host(&request)) {
         return refusal;
     }
+
     let path = gateway_path(request.uri().path()).filter(|_| access.gateway);
     if path
         .as_ref()
@@ -67,6 +69,7 @@ pub(crate) async fn respond(
         drain(body).await;
         return access::refuse_common_name();
     }
+
     let cors = access.cors(request.headers());
     let mut response = match path {
         _ if request.method() == Method::OPTIONS => Response::new(ReplyBody::whole(Bytes::new())),
@@ -160,11 +163,13 @@ mod tests {
     async fn a_body_that_is_not_wanted_is_read_for_a_while_only() {
         use http_body_util::{Full, StreamBody};
         use hyper::body::Frame;
+
         let whole = Full::new(Bytes::from_static(b"{}"));
         drain(Box::pin(whole.map_err(|never| match never {}))).await;
         let piece = || Ok(Frame::data(Bytes::from_static(&[b' '; 4096])));
         let endless = futures_util::stream::repeat_with(piece);
         drain(Box::pin(StreamBody::new(endless))).await;
+
         let silent = futures_util::stream::pending();
         let begin = tokio::time::Instant::now();
         drain(Box::pin(StreamBody::new(silent))).await;

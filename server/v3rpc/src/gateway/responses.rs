@@ -52,12 +52,14 @@ pub(super) async fn serve(
         },
         Err(status) => return Ok(only_error(&status)),
     };
+
     // The first line decides on the status, and etcd says nothing before it.
     let first = match lines.next().await {
         Ok(Some(first)) => first,
         Ok(None) => return Ok(Response::new(ReplyBody::pieces(stream::empty()))),
         Err(status) => return Ok(only_error(&status)),
     };
+
     let rest = stream::unfold(Some(lines), |lines| async {
         let mut lines = lines?;
         match lines.next().await {
@@ -85,6 +87,7 @@ impl Lines {
                 let json = transcode::response_json(&message, &self.call.response)?;
                 return Ok(Some(reply::line("result", &json)));
             }
+
             let payload = tokio::select! {
                 biased;
                 payload = poll_fn(|task| self.events.poll_next(task)) => payload,

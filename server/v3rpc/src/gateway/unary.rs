@@ -33,6 +33,7 @@ pub(super) async fn serve(
         // Nothing else bounds small answers that a client does not read.
         return Err(ClientLimitError::UnreadBytes(unread.bytes_max()).into());
     }
+
     let answering = unary::answer(cx, &call.info, &call.route, rpc, &call.metadata, requests);
     let (response, _) = Box::pin(answering).await?;
     let mut hold = cx.gateway_answers.reserve();
@@ -48,11 +49,13 @@ pub(super) async fn serve(
             }
         }
     }
+
     let message = response.into_message();
     let shape = call.response.clone();
     let write = move || transcode::response_json(&message, &shape);
     let json = transcode::run(bytes, write).await?;
     hold.shrink(hold.bytes().saturating_sub(json.len()));
+
     // What has happened is answered in any case.
     let json = if hold.is_large() {
         json.into()

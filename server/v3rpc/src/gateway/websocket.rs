@@ -54,6 +54,7 @@ pub(super) async fn upgrade(
             return response;
         }
     };
+
     let message_bytes_max = incoming::value_bytes_max(&cx.message_limits);
     // The call runs with the connection, not in the task that axum starts.
     let (sender, socket) = oneshot::channel();
@@ -65,6 +66,7 @@ pub(super) async fn upgrade(
             // The connection may be gone already.
             let _ = sender.send(socket);
         });
+
     let cx = Rc::clone(cx);
     let info = Rc::clone(info);
     let token = token(&head.headers).map(|token| (header::AUTHORIZATION, token));
@@ -115,6 +117,7 @@ async fn converse(
             }
         }
     };
+
     let answering = async {
         let pieces = stream::poll_fn(move |task| hear.poll_recv(task));
         let body = Box::pin(StreamBody::new(pieces));
@@ -137,6 +140,7 @@ async fn converse(
         () = hearing => {}
         () = answering => {}
     }
+
     // The caller may be gone already.
     let _ = sink.close().await;
 }

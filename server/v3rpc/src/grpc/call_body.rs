@@ -157,6 +157,7 @@ impl Body for CallBody {
                 return Poll::Ready(frame);
             }
         };
+
         match payload {
             Some(payload) => Poll::Ready(Some(Ok(Frame::data(payload)))),
             None => this.end(framing::ok_trailers()),

@@ -45,5 +45,6 @@ pub(crate) fn record(route: &Route, call: &AnsweredCall<'_>) {
     if let Some(status) = call.error {
         span.set_status(SpanStatus::error(status.message.to_string()));
     }
+
     span.end_with_timestamp(end);
 }

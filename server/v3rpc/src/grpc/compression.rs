@@ -45,6 +45,7 @@ impl Encoding {
                 "grpc: compressed flag set with identity or empty encoding",
             ));
         }
+
         let mut opened = Vec::new();
         let limit = (message_bytes_max as u64).saturating_add(1);
         MultiGzDecoder::new(message)
@@ -53,6 +54,7 @@ impl Encoding {
             .map_err(|error| {
                 Status::internal(format!("grpc: failed to decompress the message: {error}"))
             })?;
+
         if opened.len() > message_bytes_max {
             return Err(Status::new(
                 Code::ResourceExhausted,
@@ -61,6 +63,7 @@ impl Encoding {
                 ),
             ));
         }
+
         Ok(opened.into())
     }
 }
@@ -85,6 +88,7 @@ mod tests {
         assert_eq!(opened, Ok(Bytes::from_static(b"hello")));
         let bomb = packed(&vec![0; 10_000_000]);
         assert!(bomb.len() < 20_000);
+
         let refused = Encoding::Gzip
             .decompress(&bomb, 1000)
             .expect_err("too large");
@@ -95,10 +99,12 @@ mod tests {
                 "grpc: received message after decompression larger than max 1000"
             )
         );
+
         let broken = Encoding::Gzip
             .decompress(b"no gzip", 1000)
             .expect_err("broken");
         assert_eq!(broken.code, Code::Internal);
+
         let cut = packed(b"hello");
         let broken = Encoding::Gzip.decompress(&cut[..cut.len() - 1], 1000);
         assert_eq!(broken.expect_err("cut").code, Code::Internal);
@@ -110,6 +116,7 @@ mod tests {
         assert_eq!(Encoding::parse(None), Ok(Encoding::Identity));
         assert_eq!(of("identity"), Ok(Encoding::Identity));
         assert_eq!(of("gzip"), Ok(Encoding::Gzip));
+
         let refused = of("snappy").expect_err("unknown");
         assert_eq!(
             (refused.code, &*refused.message),
@@ -118,6 +125,7 @@ mod tests {
                 "grpc: Decompressor is not installed for grpc-encoding \"snappy\""
             )
         );
+
         let marked = Encoding::Identity
             .decompress(b"", 10)
             .expect_err("not compressed");

@@ -202,6 +202,7 @@ impl MessageDecoder {
             self.chunk = chunk;
             return;
         }
+
         if self.buffer.is_empty() {
             let whole = self
                 .incomplete_bytes()
@@ -211,6 +212,7 @@ impl MessageDecoder {
             self.buffer
                 .extend_from_slice(&std::mem::take(&mut self.chunk));
         }
+
         self.buffer.extend_from_slice(&chunk);
     }
 
@@ -220,10 +222,12 @@ impl MessageDecoder {
         else {
             return Ok(None);
         };
+
         let end = PREFIX_BYTES + message_bytes;
         if buffered.len() < end {
             return Ok(None);
         }
+
         let mut message = if self.buffer.is_empty() {
             self.chunk.split_to(end)
         } else {
@@ -233,6 +237,7 @@ impl MessageDecoder {
         if compressed {
             message = self.encoding.decompress(&message, self.message_bytes_max)?;
         }
+
         Ok(Some(message))
     }
 }
@@ -245,6 +250,7 @@ fn parse_prefix(
     let Some((mut prefix, _)) = buffered.split_at_checked(PREFIX_BYTES) else {
         return Ok(None);
     };
+
     let flag = prefix.get_u8();
     let length = prefix.get_u32() as usize;
     if length > message_bytes_max {
@@ -258,6 +264,7 @@ fn parse_prefix(
             "grpc: received unexpected payload format {flag}"
         )));
     }
+
     Ok(Some((flag == 1, length)))
 }
 
@@ -339,6 +346,7 @@ mod tests {
                     seen.push(message);
                 }
             }
+
             assert_eq!(seen, [&b"one"[..], b"", b"three"], "pieces of {size}");
             assert!(frames.is_empty());
         }
@@ -364,6 +372,7 @@ mod tests {
             frames.take().expect_err("compressed").message,
             "grpc: compressed flag set with identity or empty encoding"
         );
+
         let mut frames = MessageDecoder::new(4, Encoding::Identity);
         frames.push(Bytes::from_static(b"\x07\0\0\0\0"));
         assert_eq!(

@@ -26,11 +26,13 @@ pub(crate) fn reject_response<B>(request: &Request<B>) -> Option<Response<()>> {
         let kind = String::from_utf8_lossy(kind);
         let text = format!("invalid gRPC request content-type {kind:?}");
         let status = Status::new(Code::InvalidArgument, text);
+
         return Some(with_http_status(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             &status,
         ));
     }
+
     let broken = headers
         .iter()
         .find_map(|(name, value)| match name.as_str() {
@@ -44,6 +46,7 @@ pub(crate) fn reject_response<B>(request: &Request<B>) -> Option<Response<()>> {
             &Status::internal(text),
         ));
     }
+
     if request.method() != Method::POST {
         let text = format!(
             "Received a HEADERS frame with :method {:?} which should be POST",
@@ -54,6 +57,7 @@ pub(crate) fn reject_response<B>(request: &Request<B>) -> Option<Response<()>> {
             &Status::internal(text),
         ));
     }
+
     None
 }
 
@@ -75,6 +79,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
         2..=9 => {}
         _ => return Err(format!("transport: timeout string is too long: {text:?}")),
     }
+
     let unrecognized = || format!("transport: timeout unit is not recognized: {text:?}");
     let unit = text.chars().last().ok_or_else(unrecognized)?;
     let unit_of: fn(u64) -> Duration = match unit {
@@ -86,6 +91,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
         'n' => Duration::from_nanos,
         _ => return Err(unrecognized()),
     };
+
     let digits = text.strip_suffix(unit).unwrap_or_default();
     let plain = digits.bytes().all(|digit| digit.is_ascii_digit());
     let count = plain.then(|| digits.parse().ok()).flatten();
@@ -134,6 +140,7 @@ mod tests {
                 .headers_mut()
                 .append(*name, HeaderValue::from_static(value));
         }
+
         reject_response(&request).map(|response| {
             let text = response.headers()["grpc-message"].to_str().expect("ASCII");
             (response.status().as_u16(), text.to_owned())
@@ -149,6 +156,7 @@ mod tests {
         ] {
             assert_eq!(rejection(Method::POST, &[("content-type", kind)]), None);
         }
+
         for kind in [
             "application/grpcx",
             "application/grpc-web",
@@ -160,10 +168,12 @@ mod tests {
                 Some((415, text))
             );
         }
+
         assert_eq!(
             rejection(Method::POST, &[]),
             Some((415, "invalid gRPC request content-type \"\"".to_owned()))
         );
+
         assert_eq!(
             rejection(Method::PUT, &[("content-type", "application/grpc")]),
             Some((

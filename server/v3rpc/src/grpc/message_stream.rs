@@ -158,6 +158,7 @@ impl MessageStream {
                 self.is_required = false;
                 return Poll::Ready(Ok(Some(message)));
             }
+
             ready!(self.poll_reservation(task))?;
             match self.body.poll_data(task) {
                 Poll::Pending => return self.poll_timeout(task),
@@ -182,12 +183,14 @@ impl MessageStream {
             let reserving = self.limits.reserve(&self.limiter.receiving, message_bytes);
             self.reservation = ReservationState::Waiting(Box::pin(reserving));
         }
+
         if let ReservationState::Waiting(reserving) = &mut self.reservation {
             let reserved = ready!(reserving.as_mut().poll(task))?;
             self.reservation = ReservationState::Held(Box::new(reserved));
             // The client could not send the message before.
             self.timer = None;
         }
+
         Poll::Ready(Ok(()))
     }
 
@@ -196,6 +199,7 @@ impl MessageStream {
         if !self.is_required && self.frames.is_empty() {
             return Poll::Pending;
         }
+
         let message_bytes = self.frames.incomplete_bytes();
         let timer = self.timer.get_or_insert_with(|| {
             let bytes = message_bytes.unwrap_or_default() as u64;
@@ -203,6 +207,7 @@ impl MessageStream {
             Box::pin(sleep(self.limits.body_timeout + transfer_time))
         });
         ready!(timer.as_mut().poll(task));
+
         let received = self.frames.len().saturating_sub(PREFIX_BYTES);
         let expected = message_bytes.map_or(String::new(), |bytes| format!(" of {bytes}"));
         Poll::Ready(Err(Status::new(

@@ -24,6 +24,7 @@ impl<'a> Metadata<'a> {
         let mut timeout = None;
         let mut has_leader = None;
         let mut encoding = None;
+
         // One pass is cheaper than a lookup for each of them.
         for (name, value) in headers {
             let found = match name.as_str() {
@@ -35,6 +36,7 @@ impl<'a> Metadata<'a> {
             };
             found.get_or_insert(value);
         }
+
         let client_api_version = match version {
             None => "unknown",
             Some(value) => std::str::from_utf8(value.as_bytes())
@@ -47,6 +49,7 @@ impl<'a> Metadata<'a> {
         if timeout == Some(Duration::ZERO) {
             return Err(Status::deadline_exceeded());
         }
+
         Ok(Self {
             timeout,
             require_leader: has_leader.is_some_and(|value| value == "true"),
@@ -90,6 +93,7 @@ mod tests {
                 encoding: Encoding::Identity,
             }
         );
+
         let none = HeaderMap::new();
         assert_eq!(
             Metadata::read(&none).expect("valid").client_api_version,
@@ -102,6 +106,7 @@ mod tests {
         for name in [&b""[..], b"identity"] {
             assert!(Metadata::read(&headers(&[("grpc-encoding", name)])).is_ok());
         }
+
         let headers = headers(&[("grpc-encoding", b"snappy")]);
         let status = Metadata::read(&headers).expect_err("not installed");
         assert_eq!(status.code, Code::Unimplemented);

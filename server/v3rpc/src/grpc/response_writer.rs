@@ -88,6 +88,7 @@ impl EncodedResponse {
         let connection = Arc::clone(&info.unread_responses);
         let stalled = wait_stalled(Rc::downgrade(&memory), connection);
         info.calls.reset_after(Watchdog::Message, stalled);
+
         LargeMessage {
             part: self.first,
             sent: 0,
@@ -149,6 +150,7 @@ impl LargeMessage {
         if rest_bytes == 0 {
             return None;
         }
+
         let _held: Rc<dyn Any> = match &self.call {
             LargeCall::Unary(open) => {
                 let charge = self.wait_charge(rest_bytes.min(PIECE_BYTES));
@@ -156,17 +158,20 @@ impl LargeMessage {
             }
             LargeCall::Stream(held) => Rc::clone(held),
         };
+
         let rest = self.part.get(self.sent..).unwrap_or_default();
         let message = Bytes::copy_from_slice(rest.get(..PIECE_BYTES).unwrap_or(rest));
         self.sent += message.len();
         let sent_pieces = &self.memory.sent_pieces;
         sent_pieces.set(sent_pieces.get() + 1);
+
         while self.sent == self.part.len() && !self.part.is_empty() {
             if let Some(reservation) = &mut *self.memory.reservation.borrow_mut() {
                 reservation.shrink(self.sent);
             }
             (self.part, self.sent) = (self.rest.next().unwrap_or_default(), 0);
         }
+
         Some(FrameBuf::Holding { message, _held })
     }
 
@@ -192,6 +197,7 @@ async fn wait_stalled(memory: Weak<SendMemory>, connection: Arc<UnreadResponses>
         let Some(memory) = memory.upgrade() else {
             return std::future::pending().await;
         };
+
         let sent = memory.sent_pieces.get();
         let reservation = memory.reservation.borrow();
         let blocks_others = reservation
@@ -202,6 +208,7 @@ async fn wait_stalled(memory: Weak<SendMemory>, connection: Arc<UnreadResponses>
             connection.record_given_up();
             return;
         }
+
         sent_before = sent;
     }
 }
@@ -312,6 +319,7 @@ fn encode_large_range(
         count: range.count,
     };
     last_fields.encode(&mut tail);
+
     let header_bytes = header.encoded_len();
     let pairs_bytes: usize = range.pieces.iter().map(Bytes::len).sum();
     let message_bytes = key_len(1)
@@ -329,12 +337,14 @@ fn encode_large_range(
     encode_key(1, WireType::LengthDelimited, &mut head);
     encode_varint(header_bytes as u64, &mut head);
     header.encode_raw(&mut head);
+
     let mut pieces = range.pieces;
     if small {
         pieces.drain(..).for_each(|piece| head.put_slice(&piece));
         head.put_slice(&tail);
         return Ok(head.freeze().into());
     }
+
     pieces.push(tail.freeze());
     Ok(EncodedResponse {
         first: head.freeze(),
@@ -372,6 +382,7 @@ mod tests {
                 ..RangeResponse::default()
             };
             let encoded = Bytes::from(pairs.encode_to_vec());
+
             let range = EncodedRange {
                 revision: 9,
                 more,
@@ -379,12 +390,14 @@ mod tests {
                 pieces: vec![encoded.slice(..7), encoded.slice(7..)],
                 hold: MemoryBudget::new(1 << 20, 0, Duration::ZERO).reserve(),
             };
+
             let expected = RangeResponse {
                 header: Some(header()),
                 more,
                 count,
                 ..pairs
             };
+
             let reply = encode_large_range(&header(), range).expect("below the limit");
             assert_eq!(reply.message_bytes(), expected.encoded_len());
             assert_eq!(reply.into_message(), expected.encode_to_vec());

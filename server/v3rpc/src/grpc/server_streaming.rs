@@ -96,6 +96,7 @@ pub(crate) async fn start(
             return Err(status);
         }
     };
+
     let end = CallEnd {
         identity: info.identity.clone(),
         credentials: credentials.clone(),
@@ -104,6 +105,7 @@ pub(crate) async fn start(
     };
     let ended = ended(cx, info, end);
     let next = Rc::default();
+
     let call = StreamCall {
         guard: guard.into_owned(&info.limiter),
         origin: info.origin(&headers),
@@ -116,6 +118,7 @@ pub(crate) async fn start(
         },
         credentials,
     };
+
     let cx = Rc::clone(cx);
     let handler = async move {
         // All of it, as it counts the end of the call when it is dropped.
@@ -131,6 +134,7 @@ pub(crate) async fn start(
         record_if_broken(&cx, rpc, record.code);
         outcome
     };
+
     Ok(ResponseEvents {
         handler: Some(Box::pin(handler)),
         next,
@@ -148,6 +152,7 @@ fn ended(
     if !info.calls.has_watchdogs() {
         return Box::pin(async move { end.wait(&cx).await });
     }
+
     // Only the watchdog looks for reasons, as a call is polled several times for each event.
     let reason = Rc::new(Cell::new(None));
     let found = Rc::clone(&reason);
@@ -187,11 +192,13 @@ async fn check_access<'a>(
     if cx.handle.is_learner() && !learner::allows_stream(rpc) {
         return Err(Error::NotForLearner.into());
     }
+
     // Rules for single requests of a stream are checked with each request.
     if !matches!(route.rule, AccessRule::Public | AccessRule::KeyPermissions) {
         let auth_info = credentials.auth_info(&cx.handle).await?;
         route.rule.check(&cx.handle, &auth_info, &Bytes::new())?;
     }
+
     Ok(metadata)
 }
 
@@ -239,6 +246,7 @@ impl StreamCall {
             mut messages,
             mut out,
         } = self;
+
         let handle = &cx.handle;
         let limiter = guard.limiter();
         let messages = &mut messages;

@@ -31,12 +31,14 @@ pub(crate) fn record(cx: &IoContext, route: &Route, call: AnsweredCall<'_>) {
     if call.answered.duration_since(call.arrived) < SLOW_REQUEST {
         return;
     }
+
     let operation = operation(call.rpc, call.message);
     let is_write = match &operation {
         Some(Operation::RequestTxn(request)) => !txn::is_read_only(request),
         Some(Operation::RequestRange(_)) | None => false,
         Some(_) => true,
     };
+
     let client = call.connection.origin(call.headers);
     cx.handle.record_slow_request(AnsweredRequest {
         method: route.name,

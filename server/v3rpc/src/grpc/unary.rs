@@ -55,14 +55,17 @@ pub(crate) async fn answer<'a>(
             return Err(status);
         }
     };
+
     // Pinned here: passed by value, it would take twice its memory in every call.
     let response = pin!(handle_call(cx, route, rpc, &call_head, body));
     let outcome = with_deadline(call_head.timeout, response).await;
+
     // The duration of blocking calls depends on other clients.
     if !rpc.waits() {
         let answered = call_head.answered.get().unwrap_or_else(Instant::now);
         warn_if_slow(cx, route, answered.duration_since(started_at));
     }
+
     match &outcome {
         Err(status) => record.code = status.code,
         Ok((response, _)) => {
@@ -71,6 +74,7 @@ pub(crate) async fn answer<'a>(
             cx.bytes.sent.increment(response.message_bytes() as u64);
         }
     }
+
     outcome
 }
 
@@ -85,6 +89,7 @@ fn begin<'a>(
     let opened = rpc.waits().then(|| connection.limiter.open_stream());
     let stream_guard = Cell::new(opened.transpose()?);
     let metadata = cx.check_call(headers, false)?;
+
     Ok(CallHead {
         connection,
         headers,
@@ -113,8 +118,10 @@ async fn identify(
         is_local: identity.is_local(),
         stream_guard: None,
     };
+
     // Public RPCs ignore the token: a client with an expired one must be able to get a new one.
     let authenticates = rule != AccessRule::Public && cx.handle.is_auth_enabled();
+
     // Authentication may be enabled while a blocking call waits.
     if authenticates || rpc.waits() {
         let credentials = Credentials::read(&cx.options, identity, call_head.headers);
@@ -123,6 +130,7 @@ async fn identify(
         }
         caller.credentials = Some(Box::new(credentials));
     }
+
     Ok(caller)
 }
 
@@ -151,12 +159,14 @@ async fn handle_call<'a>(
         let mut messages = MessageStream::unary(body, &cx.message_limits, limiter, encoding);
         messages.recv_unary().await?
     };
+
     let arrived = Instant::now();
     route.metrics.received.increment(1);
     cx.bytes.received.increment(message.len() as u64);
     if cx.handle.is_learner() && !learner::allows_unary(rpc, &message)? {
         return Err(Error::NotForLearner.into());
     }
+
     // Acquired after the whole message has arrived, so that slow messages do not block other calls of the client.
     let queued = QueuedMessage {
         budget: &cx.message_limits.budget,
@@ -164,13 +174,16 @@ async fn handle_call<'a>(
         reservation,
     };
     let permit = limiter.acquire_call(queued).await?;
+
     // Blocking calls acquire a permit for each step instead.
     let permit = (!rpc.waits()).then_some(permit);
+
     // The client may have been revoked while the message arrived.
     cx.cert_connections.check(&call_head.connection.identity)?;
     let caller = identify(cx, route.rule, rpc, call_head).await;
     let mut caller = caller.map_err(|refused| route.refusal(refused))?;
     check_access(cx, route, call_head, &mut caller, &message)?;
+
     if rpc.waits() {
         let open = call_head.stream_guard.take();
         caller.stream_guard = open.map(|open| Arc::new(open.into_owned(limiter)));
@@ -178,6 +191,7 @@ async fn handle_call<'a>(
         let waited = Box::pin(wait_for_others(cx, identity, caller, route, &message)).await;
         return waited.map(|response| (response, None));
     }
+
     let is_read_only_txn = Cell::new(false);
     let result = call(
         cx,
@@ -188,6 +202,7 @@ async fn handle_call<'a>(
         message.clone(),
     )
     .await;
+
     let now = Instant::now();
     let duration = if is_read_only_txn.get() {
         Some(&route.metrics.read_only_duration)
@@ -212,6 +227,7 @@ async fn handle_call<'a>(
     if cx.options.sends_traces {
         call_trace::record(route, &answered);
     }
+
     slow_request::record(cx, route, answered);
     result.map(|response| (response, permit))
 }
@@ -234,6 +250,7 @@ fn check_access(
     if !needs_ca_admin {
         return route.rule.check(&cx.handle, &caller.auth_info, message);
     }
+
     let identity = &call_head.connection.identity;
     let headers = call_head.headers;
     let name = ca_admin::admin_name(&cx.handle, &caller.auth_info, identity, headers);

@@ -33,6 +33,7 @@ pub(super) fn select(path: &str, query: &str) -> Option<Probe> {
         ),
         _ => return None,
     };
+
     match names.next() {
         Some(only) => {
             checks.retain(|check| *check == only);
@@ -53,6 +54,7 @@ pub(super) async fn probe(
 ) -> Response<Bytes> {
     let mut details = String::new();
     let mut healthy = true;
+
     // etcd knows no such check, so it shows only when it fails; a check that is asked for alone stands alone.
     // What waits for that disk is not asked for then: a probe must learn the reason before it gives up.
     if probe == "readyz"
@@ -63,6 +65,7 @@ pub(super) async fn probe(
         details.push_str(&format!("[-]disk failed: {reason}\n"));
         checks.retain(|check| *check != LINEARIZABLE_READ);
     }
+
     if probe == "readyz"
         && checks.len() > 1
         && let Some(reason) = cx.handle.server_certificate_error()
@@ -70,6 +73,7 @@ pub(super) async fn probe(
         healthy = false;
         details.push_str(&format!("[-]certificate failed: {reason}\n"));
     }
+
     for name in checks {
         let outcome = check(&cx.handle, name).await;
         let health = &cx.metrics.health;
@@ -82,10 +86,12 @@ pub(super) async fn probe(
             }
         }
     }
+
     if !healthy {
         tracing::error!(probe, details, "health check failed");
         return go_error(StatusCode::SERVICE_UNAVAILABLE, &details);
     }
+
     if !params(query).any(|(name, _)| name == "verbose") {
         details.clear();
     }
@@ -149,12 +155,14 @@ async fn check_health(handle: &MemberHandle, query: &str) -> Result<(), String> 
             raised => format!("ALARM {}", raised.as_str_name()),
         });
     }
+
     // The first of several counts.
     let serializable = params(query).find(|pair| pair.0 == "serializable");
     let serializable = serializable.is_some_and(|pair| pair.1 == "true");
     if !serializable && status.leader == 0 {
         return Err("RAFT NO LEADER".to_owned());
     }
+
     let read = read(handle, serializable).await;
     read.map_err(|error| format!("RANGE ERROR:{error}"))
 }

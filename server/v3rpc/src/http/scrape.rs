@@ -35,6 +35,7 @@ pub(super) async fn scrape(
         metrics.scrapes.in_flight.dec();
         body
     });
+
     // The first error means that the runtime ends, and takes its threads with it.
     match made.await.map_err(io::Error::other).flatten() {
         Ok(body) => {

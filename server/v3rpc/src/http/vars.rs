@@ -21,9 +21,11 @@ pub(super) fn vars(handle: &MemberHandle, info: &ConnectionInfo) -> Response<Byt
     if is_guarded && !has_machine && info.identity.administrator().is_none() {
         return go_error(StatusCode::FORBIDDEN, REFUSED);
     }
+
     let arguments: Vec<String> = std::env::args_os()
         .map(|argument| quoted(&argument.to_string_lossy()))
         .collect();
+
     // There is no garbage collector to tell of; what the process holds is the one figure with an equal here.
     let memory = kvorum_member::resident_bytes()
         .map(|bytes| format!(r#""Sys":{bytes}"#))
@@ -77,6 +79,7 @@ mod tests {
             raft_status(0x6733, &status),
             r#"{"id":"6733","term":2,"vote":"6733","commit":4,"lead":"6733","raftState":"StateLeader","applied":4,"progress":{"6733":{"match":4,"next":5,"state":"StateReplicate"}},"leadtransferee":"0"}"#
         );
+
         let alone = raft_status(1, &MemberStatus::default());
         assert!(alone.contains(r#""raftState":"StateFollower","applied":0,"progress":{},"#));
     }

@@ -310,12 +310,14 @@ impl ClientLimiters {
         if let Some(limiter) = clients.get(&client).and_then(Weak::upgrade) {
             return limiter;
         }
+
         if clients.len() == clients.capacity() {
             clients.retain(|_, limiter| limiter.strong_count() > 0);
             // The next search for unused limiters is only due when there are twice as many.
             let remaining = clients.len();
             clients.reserve(remaining);
         }
+
         let limiter = Arc::new(ClientLimiter::new(self.limits));
         clients.insert(client, Arc::downgrade(&limiter));
         limiter
@@ -381,9 +383,11 @@ mod tests {
         let _second = same.acquire_call(message(&budget, 0)).await;
         let mut third = std::pin::pin!(flooder.acquire_call(message(&budget, 0)));
         assert!(third.as_mut().now_or_never().is_none(), "two of two run");
+
         let other = limiters.get(client("10.0.0.2"));
         let entered = other.acquire_call(message(&budget, 0)).now_or_never();
         assert!(entered.is_some(), "not its matter");
+
         drop(first);
         assert!(third.await.is_ok(), "its turn");
     }
@@ -402,6 +406,7 @@ mod tests {
             .await
             .expect("free");
         assert_eq!(budget.usage().held_bytes, 0, "handed on");
+
         let received = {
             let mut reservation = budget.reserve();
             assert!(reservation.try_grow(60 * KIB));
@@ -413,6 +418,7 @@ mod tests {
         let mut waits = Box::pin(limiter.acquire_call(received));
         assert!(waits.as_mut().now_or_never().is_none());
         assert_eq!(budget.usage().held_bytes, 60 * KIB, "once, and not twice");
+
         let too_large = limiter
             .acquire_call(message(&budget, 60 * KIB))
             .now_or_never();
@@ -420,19 +426,24 @@ mod tests {
             too_large.expect("at once").expect_err("refused"),
             ClientLimitError::QueuedBytes(100 * KIB)
         );
+
         let mut queue: Vec<_> = (1..8)
             .map(|_| Box::pin(limiter.acquire_call(message(&budget, 0))))
             .collect();
         assert!(queue.iter_mut().all(|one| one.now_or_never().is_none()));
+
         let one_more = limiter.acquire_call(message(&budget, 0)).now_or_never();
         let refused = one_more.expect("at once").expect_err("refused");
         assert_eq!(refused, ClientLimitError::QueuedCalls(8));
+
         let status = Status::from(refused);
         assert_eq!(status.code, Code::ResourceExhausted);
         assert!(status.message.contains("--max-client-calls"));
+
         drop(runs);
         let turn = waits.await.expect("its turn");
         assert_eq!(budget.usage().held_bytes, 0);
+
         drop((turn, queue));
         assert!(
             limiter
@@ -458,12 +469,14 @@ mod tests {
             limiter.open_stream().map(drop),
             Err(ClientLimitError::OpenStreams(2))
         );
+
         drop(first);
         let third = limiter.open_stream().expect("room again");
         assert_eq!(
             limiter.open_stream().map(drop),
             Err(ClientLimitError::OpenStreams(2))
         );
+
         drop((second, third));
         assert_eq!(limiter.open_streams.load(Ordering::Relaxed), 0);
     }

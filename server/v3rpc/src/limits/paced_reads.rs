@@ -53,6 +53,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for PacedReads<S> {
         if self.limiter.is_congested() {
             self.pause = Some(Box::pin(sleep(PAUSE)));
         }
+
         Poll::Ready(Ok(()))
     }
 }

@@ -88,11 +88,13 @@ mod tests {
         let second = second.expect("one goes beyond");
         let mut third = pin!(limits.reserve(&flooder, 100 * KIB));
         assert!(third.as_mut().now_or_never().is_none());
+
         let others = limits.reserve(&other, 200 * KIB).now_or_never();
         assert!(others.expect("it has its own memory").is_ok());
         drop(first.expect("there is room"));
         let third = third.await.expect("its turn");
         assert_eq!(third.into_reservation().bytes(), 100 * KIB);
+
         drop(second);
         assert_eq!(limits.budget.usage().held_bytes, 0);
     }

@@ -64,6 +64,7 @@ mod tests {
             }],
             ..TxnRequest::default()
         };
+
         for (txn, expected) in [
             (many(3000), false),
             (many(3001), true),
@@ -72,6 +73,7 @@ mod tests {
         ] {
             assert_eq!(has_too_many_ops(&txn.encode_to_vec(), 3000), expected);
         }
+
         assert!(!has_too_many_ops(&[0xff; 5000], 0), "no message");
     }
 }

@@ -88,6 +88,7 @@ impl UnreadResponses {
                 bytes,
             });
         }
+
         self.try_add(bytes).then(|| UnreadCharge {
             unread: Arc::clone(self),
             connection: Some(Arc::clone(connection)),
@@ -130,6 +131,7 @@ impl UnreadResponses {
             let connection_notified = connection.sent.notified();
             let client_notified = self.sent.notified();
             pin!(connection_notified, client_notified);
+
             // Registers for notifications before the check, so that none is missed.
             connection_notified.as_mut().enable();
             client_notified.as_mut().enable();
@@ -139,11 +141,13 @@ impl UnreadResponses {
                 self.sent.notify_one();
                 return Some(charge);
             }
+
             tokio::select! {
                 () = connection_notified => {}
                 () = client_notified => {}
                 () = sleep_until(since + timeout) => {}
             }
+
             let now = connection.sent_count.load(Ordering::Relaxed);
             if now != sent_count {
                 (sent_count, since) = (now, Instant::now());
@@ -177,6 +181,7 @@ impl Drop for UnreadCharge {
         if let Some(connection) = &self.connection {
             connection.record_sent();
         }
+
         // No call waits while less than half is used, so most responses need no notification.
         if before >= unread.bytes_max / 2 {
             unread.sent.notify_one();
@@ -226,11 +231,13 @@ mod tests {
             .map_while(|_| client.charge(&connection, 2_000))
             .collect();
         assert_eq!(sent.len(), 1 + 3, "with what HTTP/2 keeps of each");
+
         let first = client.wait_charge(&connection, 2_000, PATIENCE);
         let second = client.wait_charge(&connection, 2_000, PATIENCE);
         pin!(first, second);
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
+
         sent.truncate(1);
         let first = first.await.expect("there is room");
         let second = second.await.expect("for both");
@@ -246,9 +253,11 @@ mod tests {
         let sent = [(); 2].map(|()| client.charge(&stuck, 400).expect("fits"));
         let short = Duration::from_millis(20);
         assert!(client.wait_charge(&stuck, 400, short).await.is_none());
+
         for _ in 0..10 {
             drop(client.charge(&other, 400).expect("it reads"));
         }
+
         drop(sent);
         assert_eq!(
             (
@@ -265,11 +274,13 @@ mod tests {
         let client = UnreadResponses::new(1_000);
         let message = client.charge_unchecked(400).attach_to(vec![7; 400]);
         assert!(!client.is_full());
+
         let another = client.charge_unchecked(400);
         assert!(client.is_full());
         let part = message.slice(399..);
         drop((message, another));
         assert_eq!(counted_bytes(&client), 400 + RESPONSE_OVERHEAD_BYTES);
+
         drop(part);
         assert_eq!(counted_bytes(&client), 0);
     }

@@ -115,6 +115,7 @@ pub(crate) async fn accept(
             () = stop.wait() => return Ok(()),
         };
         let permit = permit.map_err(io::Error::other)?;
+
         let dispatched = accepted.and_then(|(socket, from)| {
             let Some(address_permit) = dispatcher.admit(from.ip()) else {
                 // Resets the connection, so that the client fails at once.
@@ -123,6 +124,7 @@ pub(crate) async fn accept(
                 log.log(from.ip(), reason);
                 return Ok(());
             };
+
             dispatcher.dispatch(AcceptedConnection {
                 socket,
                 config: Arc::clone(&config),
@@ -130,6 +132,7 @@ pub(crate) async fn accept(
             });
             Ok(())
         });
+
         if let Err(error) = dispatched {
             tracing::warn!(%error, listener = ?config.scope, "cannot accept a connection");
             tokio::time::sleep(RETRY_INTERVAL).await;
@@ -152,6 +155,7 @@ mod tests {
             scope: ListenerScope::Client,
             is_loopback: true,
         });
+
         let (threads, mut receivers): (Vec<_>, Vec<_>) =
             (0..2).map(|_| mpsc::unbounded_channel()).unzip();
         let mut dispatcher = ConnectionDispatcher::new(threads, 6);
@@ -165,6 +169,7 @@ mod tests {
                 permit: (permit.expect("four places"), address_permit),
             });
         }
+
         assert_eq!(dispatcher.permits.available_permits(), 2);
         for receiver in &mut receivers {
             let mut received = 0;
@@ -173,6 +178,7 @@ mod tests {
             }
             assert_eq!(received, 2);
         }
+
         assert_eq!(
             dispatcher.permits.available_permits(),
             6,
@@ -188,12 +194,14 @@ mod tests {
         assert!(permits.iter().all(Option::is_some));
         assert!(admit(1).is_none());
         assert!(admit(2).is_some());
+
         permits.pop();
         assert!(admit(1).is_some());
         drop(permits);
         for last in 0..=255 {
             drop(admit(last));
         }
+
         let known = dispatcher.addresses.lock().expect("no panic").len();
         assert!(
             known < 64,

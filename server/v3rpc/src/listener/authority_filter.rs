@@ -61,6 +61,7 @@ impl AuthorityFilter {
             }
             self.out.append(&mut frame);
         }
+
         if self.is_finished {
             self.finish();
         }
@@ -111,6 +112,7 @@ fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
         if !has_value {
             continue;
         }
+
         // The name is a literal, too, if there is no index. gRPC's clients in C++ and Python send it like this.
         let is_authority = match index {
             0 => text(string(&mut rest)?)? == b":authority",
@@ -125,6 +127,7 @@ fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
             break (frame.get(..before)?, rest);
         }
     };
+
     let mut replaced = [before, REPLACEMENT, after].concat();
     let [.., a, b, c] = (replaced.len() - FRAME_HEAD_BYTES).to_be_bytes();
     replaced.splice(..3, [a, b, c]);
@@ -151,6 +154,7 @@ fn integer(rest: &mut &[u8], prefix_bits: u32) -> Option<usize> {
         }
         return None;
     }
+
     Some(value)
 }
 

@@ -97,11 +97,13 @@ impl Future for Call {
                 *watchdog = Some(new);
             }
         }
+
         let mut watchdogs = this.watchdogs.iter_mut().flatten();
         if polled.is_pending() && watchdogs.any(|watchdog| watchdog.as_mut().poll(task).is_ready())
         {
             return Poll::Ready(());
         }
+
         polled
     }
 }
@@ -176,11 +178,13 @@ impl OpenCalls {
                 self.calls.push(call);
             }
         }
+
         let mut next = self.executor.0.started.borrow_mut();
         if next.is_empty() {
             // Keeps the memory for the next calls.
             *next = started;
         }
+
         count
     }
 
@@ -205,6 +209,7 @@ mod tests {
             executor.reset_after(Watchdog::Message, pending());
             pending().await
         });
+
         let started = poll_fn(|task| Poll::Ready(calls.take_started(0, task))).await;
         assert_eq!(started, 1);
         poll_fn(|task| calls.poll_ended(task)).await;

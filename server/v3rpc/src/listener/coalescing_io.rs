@@ -137,6 +137,7 @@ impl<S: AsyncRead + Unpin> Inner<S> {
             self.monitor.record_received(read);
             return polled;
         };
+
         while filter.out.is_empty() {
             let mut chunk = [0; FILTERED_READ_BYTES];
             let mut read = ReadBuf::new(&mut chunk);
@@ -148,12 +149,14 @@ impl<S: AsyncRead + Unpin> Inner<S> {
             self.monitor.record_received(read.filled());
             filter.feed(read.filled());
         }
+
         let count = filter.out.len().min(buffer.remaining());
         buffer.put_slice(filter.out.get(..count).unwrap_or_default());
         filter.out.drain(..count);
         if filter.is_finished && filter.out.is_empty() {
             self.filter = None;
         }
+
         Poll::Ready(Ok(()))
     }
 }
@@ -174,6 +177,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
             self.sent += count;
             self.needs_flush = true;
         }
+
         if !self.out.is_empty() {
             self.recycle();
         }
@@ -181,6 +185,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
             ready!(Pin::new(&mut self.socket).poll_flush(task))?;
             self.needs_flush = false;
         }
+
         Poll::Ready(Ok(()))
     }
 
@@ -193,6 +198,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
             self.light_passes = 0;
             return;
         }
+
         self.light_passes += 1;
         if self.light_passes >= SHRINK_AFTER_PASSES {
             self.out.shrink_to(KEEP_BYTES);
@@ -233,6 +239,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for CoalescingIo<S> {
             inner.has_stopped = true;
             return Poll::Pending;
         }
+
         let before = buffer.filled().len();
         let polled = inner.poll_read(task, buffer);
         inner.readable = inner
@@ -358,6 +365,7 @@ mod tests {
             io.write_all(&[frame; 300]).await.expect("room");
             io.flush().await.expect("deferred");
         }
+
         assert_eq!(io.0.borrow().socket.writes, 0);
         assert!(drain(&io).is_ready());
         assert_eq!(io.0.borrow().socket.writes, 1);
@@ -380,6 +388,7 @@ mod tests {
                 Poll::Pending => break,
             }
         }
+
         assert!(wrote.len() < HIGH_WATER_BYTES + 20_000, "bounded");
         assert!(drain(&io).is_pending());
         io.0.borrow_mut().socket.room = usize::MAX;
@@ -394,10 +403,12 @@ mod tests {
         assert!(Pin::new(&mut io).poll_write(task, &[0; 200_000]).is_ready());
         assert!(drain(&io).is_ready());
         assert!(io.0.borrow().out.capacity() >= 200_000);
+
         for _ in 0..SHRINK_AFTER_PASSES {
             assert!(Pin::new(&mut io).poll_write(task, b"small").is_ready());
             assert!(drain(&io).is_ready());
         }
+
         assert!(io.0.borrow().out.capacity() <= KEEP_BYTES);
     }
 

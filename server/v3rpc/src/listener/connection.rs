@@ -101,6 +101,7 @@ pub(crate) async fn serve_local(
         scope: ListenerScope::Client,
         is_loopback: true,
     };
+
     let client = ConnectedClient {
         remote: (Ipv4Addr::LOCALHOST, 0).into(),
         reached: Ipv4Addr::LOCALHOST.into(),
@@ -126,6 +127,7 @@ async fn serve_socket(
     if begin(deadline, &mut stop, socket.peek(&mut first)).await? == 0 {
         return Ok(());
     }
+
     let is_tls = first == [TLS_HANDSHAKE];
     let mut client = ConnectedClient {
         remote,
@@ -133,6 +135,7 @@ async fn serve_socket(
         is_tls,
         identity: ClientIdentity::Anonymous,
     };
+
     match &config.tls {
         Some(tls) if is_tls => {
             let failed = |error: io::Error| {
@@ -144,6 +147,7 @@ async fn serve_socket(
                     error
                 }
             };
+
             let hello = LazyConfigAcceptor::new(Acceptor::default(), socket);
             let hello = begin(deadline, &mut stop, hello).await.map_err(failed)?;
             let hello = match &cx.service {
@@ -231,6 +235,7 @@ async fn serve_protocol(
         let socket = PacedReads::new(socket, Arc::clone(&info.limiter));
         return http2::serve(Rc::clone(api), info, socket, read_ahead, stop).await;
     }
+
     let (reader, writer) = tokio::io::split(socket);
     let socket = tokio::io::join(Cursor::new(read_ahead).chain(reader), writer);
     match &cx.service {
@@ -288,6 +293,7 @@ async fn hold(cx: &IoContext, socket: &mut (impl AsyncRead + Unpin)) -> io::Resu
             },
         }
     }
+
     Ok(received.freeze())
 }
 
@@ -305,6 +311,7 @@ fn has_request(mut frames: &[u8]) -> bool {
             .get(FRAME_HEADER_BYTES + payload_bytes..)
             .unwrap_or_default();
     }
+
     false
 }
 

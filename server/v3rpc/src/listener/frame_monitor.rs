@@ -50,6 +50,7 @@ impl FrameHeaderScanner {
             if let Some(free) = self.head.get_mut(self.known..self.known + taken) {
                 free.copy_from_slice(head);
             }
+
             self.known += taken;
             bytes = rest;
             if self.known == HEAD_BYTES {
@@ -95,6 +96,7 @@ impl FrameMonitor {
         let last_stream = &mut self.last_stream;
         let in_headers = &mut self.in_headers;
         let lacks_frames = &mut self.lacks_frames;
+
         self.received.feed(bytes, |head| {
             *in_headers = matches!(head.kind, HEADERS | CONTINUATION);
             match head.kind {
@@ -150,6 +152,7 @@ impl FrameMonitor {
             self.strikes = 0;
             return false;
         }
+
         let interval = if open_calls == 0 {
             IDLE_INTERVAL
         } else {
@@ -158,6 +161,7 @@ impl FrameMonitor {
         if before.is_some_and(|before| now.duration_since(before) < interval) {
             self.strikes += 1;
         }
+
         self.strikes > STRIKES_MAX
     }
 
@@ -198,6 +202,7 @@ mod tests {
         wire.extend(frame(PING, ACK, 0, &[6; 8]));
         wire.extend(frame(DATA, 1, 3, &[]));
         wire.extend(frame(PING, 0, 0, &[6; 8]));
+
         for size in 1..=wire.len() {
             let mut pings = FrameMonitor::default();
             wire.chunks(size)

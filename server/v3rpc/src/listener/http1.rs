@@ -52,6 +52,7 @@ pub(crate) async fn serve_gateway(
     let info = Rc::new(info);
     let upgrade = Rc::new(Cell::new(None));
     let service_upgrade = Rc::clone(&upgrade);
+
     let service = service_fn(move |request: Request<Incoming>| {
         let cx = Rc::clone(&cx);
         let upgrade = Rc::clone(&service_upgrade);
@@ -66,6 +67,7 @@ pub(crate) async fn serve_gateway(
         }
     });
     serve(socket, service, &options, (&identity, idle_timeout), stop).await?;
+
     if let Some(after_http) = upgrade.take() {
         tokio::select! {
             biased;
@@ -73,6 +75,7 @@ pub(crate) async fn serve_gateway(
             () = after_http => {}
         }
     }
+
     Ok(())
 }
 
@@ -143,6 +146,7 @@ where
         .serve_connection(TokioIo::new(socket), service)
         .with_upgrades();
     let mut connection = pin!(connection);
+
     let served = tokio::select! {
         biased;
         // HTTP/1 has no message for closing the connection.
@@ -228,6 +232,7 @@ mod tests {
             reached: None,
             admin: None,
         };
+
         let options = ServerOptions {
             drain_timeout: Duration::from_millis(1),
             ..ServerOptions::default()
@@ -235,6 +240,7 @@ mod tests {
         let (mut browser, socket) = tokio::io::duplex(1024);
         let request = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
         browser.write_all(request).await.expect("open");
+
         let (stopping, stop) = ShutdownSignal::new();
         stopping.send_replace(true);
         let settings = (&options, &ClientIdentity::Anonymous);

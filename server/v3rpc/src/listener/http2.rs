@@ -91,6 +91,7 @@ where
         let unary_calls = Rc::clone(&unary_calls);
         service_fn(move |request| respond(&cx, &info, &unary_calls, request))
     };
+
     let options = &cx.options;
     let connection = http2::Builder::new(calls.executor().clone())
         .auto_date_header(false)
@@ -110,6 +111,7 @@ where
         ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
     };
+
     let outcome = tokio::select! {
         biased;
         // What arrives after that is not looked at.
@@ -118,6 +120,7 @@ where
         () = stop.wait() => None,
         _ = identity.wait_revoked() => None,
     };
+
     let drain_timeout = match identity.revocation_error() {
         Some(_) => REVOKED_DRAIN_TIMEOUT,
         None => options.drain_timeout,
@@ -238,6 +241,7 @@ impl Keepalive {
             if self.waiting && !heard {
                 return Poll::Ready(());
             }
+
             self.waiting = !self.waiting;
             let pause = if self.waiting {
                 socket.ping();
@@ -263,6 +267,7 @@ where
             while ended < PASS_CALLS_MAX && self.calls.poll_ended(task).is_ready() {
                 ended += 1;
             }
+
             let is_full = ended >= PASS_CALLS_MAX;
             let readable = if is_full { 0 } else { PASS_READ_BYTES };
             self.gather.allow_reading(readable);
@@ -272,13 +277,16 @@ where
                 self.calls.drop_started();
                 return Poll::Ready(closed.map_err(io::Error::other));
             }
+
             let started = self.calls.take_started(PASS_CALLS_MAX - ended, task);
             ended = PASS_CALLS_MAX.min(ended + started);
+
             // A client can send frames without end that begin no call.
             if is_full || started == 0 {
                 break;
             }
         }
+
         if ended >= PASS_CALLS_MAX {
             // Other connections come first.
             task.waker().wake_by_ref();
@@ -287,16 +295,19 @@ where
             // up to 61 times before the runtime looks at the sockets.
             let _ready_later = pin!(yield_now()).poll(task);
         }
+
         let gather = &self.gather;
         let open = self.calls.len();
         if gather.too_many_pings(open, self.ping_interval_min) {
             return Poll::Ready(Err(io::Error::other("the client pings too often")));
         }
+
         let is_dead = self.keepalive.poll(gather, task).is_ready();
         let flushed = poll_always(|task| gather.poll_flush_buffer(task), task);
         if let Poll::Ready(Err(error)) = flushed {
             return Poll::Ready(Err(error));
         }
+
         if is_dead || self.poll_block(task).is_ready() {
             Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
         } else {
@@ -368,9 +379,11 @@ fn respond(
             Ok(response.map(|body| CallBody::http(body, open)))
         });
     }
+
     if let Some(refusal) = headers::reject_response(&request) {
         return answered(refusal.map(|()| CallBody::empty()));
     }
+
     let route = match route {
         Ok(route) => route,
         Err(_) if reflection::is_reflection(request.uri().path()) => {
@@ -378,6 +391,7 @@ fn respond(
         }
         Err(status) => return answered(failed(&status)),
     };
+
     let (head, body) = request.into_parts();
     let headers = head.headers;
     let body = RequestBody::Http2(body);

@@ -106,6 +106,7 @@ mod tests {
         for (method, count) in [("Put", 2), ("Range", 3), ("Put", 5)] {
             family.counter([method]).increment(count);
         }
+
         for _ in 0..2 {
             let families = registry.gather();
             let series = families[0].get_metric().iter();

@@ -47,12 +47,14 @@ fn collect() -> ProcResult<Vec<MetricFamily>> {
     let process = Process::myself()?;
     let stat = process.stat()?;
     let seconds = |ticks| ticks as f64 / procfs::ticks_per_second() as f64;
+
     // Read once: who watches for restarts must not see the clock being set. A service does not see `/proc/stat`.
     static BOOTED_S: LazyLock<f64> = LazyLock::new(|| {
         let since_boot = clock_gettime(ClockId::Boottime);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         now.as_secs_f64() - since_boot.tv_sec as f64 - since_boot.tv_nsec as f64 / 1e9
     });
+
     let started_s = *BOOTED_S + seconds(stat.starttime);
     let limit_open = file_limit() as f64;
 let open = process.fd_count()? as f64;
@@ -64,6 +66,7 @@ let open = process.fd_count()? as f64;
         ("process_network_receive_bytes_total", "Bytes received in this network namespace.", received as f64),
         ("process_network_transmit_bytes_total", "Bytes sent in this network namespace.", sent as f64),
     ];
+
     let gauges = [
         ("os_fd_limit", "Files this process may have open.", limit_open),
         ("os_fd_used", "Files this process has open.", open),
@@ -74,17 +77,20 @@ let open = process.fd_count()? as f64;
         ("process_virtual_memory_bytes", "Addresses this process has in use, bytes.", stat.vsize as f64),
         ("process_virtual_memory_max_bytes", "Addresses this process may use, bytes.", limit(Resource::As) as f64),
     ];
+
     let mut families = Vec::new();
     for (name, help, value) in counters {
         let counter = Counter::new(name, help).expect("a valid name");
         counter.inc_by(value);
         families.extend(counter.collect());
     }
+
     for (name, help, value) in gauges {
         let gauge = Gauge::new(name, help).expect("a valid name");
         gauge.set(value);
         families.extend(gauge.collect());
     }
+
     Ok(families)
 }
 
@@ -104,6 +110,7 @@ mod tests {
         assert!(value("process_max_fds") >= value("os_fd_used"));
         assert!(value("process_resident_memory_bytes") > 1e6);
         assert!(value("process_virtual_memory_bytes") > value("process_resident_memory_bytes"));
+
         let now = std::time::SystemTime::now();
         let now = now.duration_since(std::time::UNIX_EPOCH).expect("later");
         let age_s = now.as_secs_f64() - value("process_start_time_seconds");

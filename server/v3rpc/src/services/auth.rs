@@ -71,10 +71,12 @@ impl Auth for ServiceContext {
             .handle
             .authenticate(caller.from, &request.name, password);
         let token = token.await.map_err(refusal)?;
+
         // Checked after the password, so that only the user learns of the revocation.
         self.handle
             .check_user_not_revoked(&AuthInfo::user(request.name, 0))
             .map_err(refusal)?;
+
         Ok(Response::new(AuthenticateResponse {
             header: self.header(),
             token,
@@ -91,6 +93,7 @@ impl Auth for ServiceContext {
         } else {
             self.handle.hash_password(password).await.map_err(refusal)?
         };
+
         let op = Op::UserAdd(UserAdd {
             name: request.name.clone(),
             password_hash,
@@ -143,6 +146,7 @@ impl Auth for ServiceContext {
         } else {
             self.handle.hash_password(password).await.map_err(refusal)?
         };
+
         let op = Op::UserChangePassword(UserPassword {
             name: request.name.clone(),
             password_hash,

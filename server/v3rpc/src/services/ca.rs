@@ -95,6 +95,7 @@ impl Trust for ServiceContext {
             secret_sha256: Bytes::new(),
             ..token.clone()
         };
+
         Ok(Response::new(TokenListResponse {
             is_stale,
             header: self.header(),
@@ -131,6 +132,7 @@ impl Trust for ServiceContext {
         let by = admin_name(&caller)?;
         let issuing = async move { Ok(handle.issue_certificate(&by, &request).await?) };
         let issued = self.run_audited(&caller, description, issuing).await?;
+
         Ok(Response::new(CertificateIssueResponse {
             header: self.header(),
             ..issued
@@ -153,6 +155,7 @@ impl Trust for ServiceContext {
                 root: ack.root,
                 ..CertificateEntry::default()
             });
+
         let revocations = ca_state
             .revoked_serials()
             .chain(ca_state.revoked_users.values());
@@ -196,6 +199,7 @@ impl Trust for ServiceContext {
             Some(change) => drop(self.change_ca(&caller, change).await?),
             None => drop(self.handle.last_known_ca_state().await),
         }
+
         let mut progress = self.handle.ca_rotation_progress();
         if progress.stage() == RotationStage::RemoveOldRoot {
             // The last stage also waits for members that are not reachable.
@@ -205,6 +209,7 @@ impl Trust for ServiceContext {
             let unreached = unreached.filter(|id| !skipped.is_some_and(|all| all.contains(id)));
             progress.waiting_members.extend(unreached);
         }
+
         progress.header = self.header();
         Ok(Response::new(progress))
     }

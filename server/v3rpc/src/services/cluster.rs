@@ -39,6 +39,7 @@ impl Cluster for ServiceContext {
         let is_learner = request.is_learner;
         let adding = self.handle.member_add(&caller.auth_info, urls, is_learner);
         let added = adding.await.map_err(refusal)?;
+
         Ok(Response::new(MemberAddResponse {
             header: self.bare_header(),
             member: Some(added.member),
@@ -116,6 +117,7 @@ impl Membership for ServiceContext {
         };
         let replacing = self.handle.member_replace(&caller.auth_info, replacement);
         let added = replacing.await.map_err(refusal)?;
+
         Ok(Response::new(kvorumpb::ReplaceMemberResponse {
             header: self.bare_header(),
             member: Some(added.member),

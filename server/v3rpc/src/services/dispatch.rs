@@ -39,6 +39,7 @@ impl Services {
             tasks: tasks.clone(),
         });
         let context = || Arc::clone(&context);
+
         // The value of a candidate is as large as that of any key. `unary.rs` has checked its size.
         let election = ElectionServer::from_arc(context()).max_decoding_message_size(usize::MAX);
         let routes = Routes::new(AuthServer::from_arc(context()))
@@ -68,6 +69,7 @@ impl Services {
         if let Some(refused) = response.extensions_mut().remove::<tonic::Status>() {
             return Err(refused.into());
         }
+
         let body = response.into_body().collect().await?;
         match body.trailers().and_then(tonic::Status::from_header_map) {
             Some(failed) if failed.code() != tonic::Code::Ok => Err(failed.into()),

@@ -72,6 +72,7 @@ mod tests {
         };
         let answer = check("").await.expect("serving").into_inner();
         assert_eq!(answer.status(), ServingStatus::Serving);
+
         let refused = check("etcd").await.expect_err("unknown");
         assert_eq!(refused.code(), tonic::Code::NotFound);
         assert_eq!(refused.message(), "unknown service");

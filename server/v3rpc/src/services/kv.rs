@@ -57,12 +57,14 @@ impl RangeResponseParts<'_> {
         for pair in self.kvs {
             bytes += field_bytes(2, pair.len());
         }
+
         if self.more {
             bytes += key_len(3) + 1;
         }
         if self.count != 0 {
             bytes += key_len(4) + encoded_len_varint(self.count.cast_unsigned());
         }
+
         bytes
     }
 
@@ -71,14 +73,17 @@ impl RangeResponseParts<'_> {
             put_length(buffer, 1, header.encoded_len());
             header.encode_raw(buffer);
         }
+
         for pair in self.kvs {
             put_length(buffer, 2, pair.len());
             buffer.put_slice(pair);
         }
+
         if self.more {
             encode_key(3, WireType::Varint, buffer);
             encode_varint(1, buffer);
         }
+
         if self.count != 0 {
             encode_key(4, WireType::Varint, buffer);
             encode_varint(self.count.cast_unsigned(), buffer);
@@ -127,6 +132,7 @@ mod tests {
                 revision: 9,
                 raft_term: 2,
             };
+
             let reply = RangeResult {
                 revision: 9,
                 kvs: kvs
@@ -137,6 +143,7 @@ mod tests {
                 count,
             };
             let framed = range_frame(&header, &reply).expect("small");
+
             let response = RangeResponse {
                 header: Some(header),
                 kvs,
@@ -144,6 +151,7 @@ mod tests {
                 count,
             };
             assert_eq!(&framed[PREFIX_BYTES..], response.encode_to_vec());
+
             assert_eq!(
                 framed[..PREFIX_BYTES],
                 encode_message(&response).expect("small")[..PREFIX_BYTES]

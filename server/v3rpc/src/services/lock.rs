@@ -68,6 +68,7 @@ impl Election for ServiceContext {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Reply<CampaignResponse> {
         let (caller, CampaignRequest { name, lease, value }) = open(request)?;
         let acquired = self.acquire_lock(&caller, &name, lease, value).await?;
+
         // etcd elects a candidate whose lease has expired, so there could be two leaders.
         let (own, _) = acquired.ok_or(Status::NOT_ELECTED)?;
         Ok(Response::new(CampaignResponse {
@@ -133,6 +134,7 @@ pub(crate) async fn observe(
     loop {
         let first = queue.first_key(client).await;
         let (revision, leader) = first.map_err(Status::without_code)?;
+
         // Without a leader, any event of the queue is a reason to look again.
         let (key, range_end) = match &leader {
             Some(leader) => (leader.key.clone(), Bytes::new()),
@@ -142,6 +144,7 @@ pub(crate) async fn observe(
         if let Some(leader) = leader {
             send_leader(out, client.handle.header(revision), leader).await?;
         }
+
         let watching = client.watch(key, range_end, revision + 1).await;
         let mut watcher = watching.map_err(Status::without_code)?;
         'leads: while let Some((header, events)) =

@@ -87,6 +87,7 @@ impl LockQueue {
             turn = self.wait_for_turn(client, &own) => turn.map_err(Status::without_code),
             never = renew(client, lease), if renews => match never {},
         };
+
         // A key that was the first before this call is a lock that its owner holds.
         let is_held = own.is_first && !own.is_new;
         if turn.is_err() && !is_held {
@@ -97,6 +98,7 @@ impl LockQueue {
                 tracing::warn!(%error, "the key of a lock or candidate could not be removed");
             }
         }
+
         Ok(turn?.map(|revision| (own, revision)))
     }
 
@@ -119,6 +121,7 @@ impl LockQueue {
         let (revision, [existing, first]) = found(client.txn(request).await?);
         let create_revision = existing.as_ref().map_or(revision, |it| it.create_revision);
         let is_new = existing.is_none();
+
         let mut is_first = first.is_none_or(|first| first.create_revision == create_revision);
         if existing.is_some_and(|existing| existing.value != value) {
             // If the key has disappeared meanwhile, its owner has to wait to learn that.
@@ -126,6 +129,7 @@ impl LockQueue {
                 .await?
                 .0;
         }
+
         Ok(LockKey {
             key,
             lease,
@@ -160,6 +164,7 @@ impl LockQueue {
             let Some(previous) = previous else {
                 return Ok(Some(revision));
             };
+
             tokio::select! {
                 deleted = wait_for_deletion(client, previous.key, revision) => deleted?,
                 deleted = wait_for_deletion(client, own.key.clone(), revision) => deleted?,

@@ -79,15 +79,18 @@ impl Maintenance for ServiceContext {
         if self.handle.leader() != own_id {
             return Err(refusal(Error::NotLeader));
         }
+
         let voter = |member: &Member| member.id == request.target_id && !member.is_learner;
         if !self.handle.members().iter().any(voter) {
             return Err(refusal(Error::BadLeaderTransferee));
         }
+
         if request.target_id != own_id {
             let target = MemberId(request.target_id);
             let moved = self.handle.move_leader(&caller.auth_info, target).await;
             moved.map_err(refusal)?;
         }
+
         Ok(Response::new(MoveLeaderResponse { header: None }))
     }
 
@@ -108,6 +111,7 @@ impl Maintenance for ServiceContext {
             let text = "kvorum: there is no earlier version to downgrade to";
             return Err(Status::new(Code::FailedPrecondition, text).into());
         }
+
         Ok(Response::new(DowngradeResponse {
             header: self.header(),
             version: CLUSTER_VERSION.trim_end_matches(".0").to_owned(),
@@ -185,11 +189,13 @@ mod tests {
         for text in ["3.5", "3.5.0", "3.5.7", "3.5.0-rc.1", "3.5.0+x"] {
             assert_eq!(parsed(text), Ok(DOWNGRADE_VERSION));
         }
+
         for text in [
             "", "x", "3", "3.5.0.1", "v3.5", " 3.5", "3.5.", "-1.5", "3.5.x",
         ] {
             assert_eq!(parsed(text), Err(text));
         }
+
         let (major, minor) = DOWNGRADE_VERSION;
         assert_eq!(parsed(CLUSTER_VERSION), Ok((major, minor + 1)));
     }

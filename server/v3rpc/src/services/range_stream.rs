@@ -37,17 +37,20 @@ pub(crate) async fn range_stream(
     let pieces = cx.handle.range_pieces(&auth_info, request, piece_bytes);
     let mut pieces = pieces.await?;
     drop(permit);
+
     loop {
         out.wait_for_capacity().await;
         let permit = limiter.acquire_step().await;
         let mut reservation = cx.handle.reply_budget().reserve();
         reservation.grow(piece_bytes).await?;
+
         let piece = pieces.next().await?;
         drop(permit);
         let last = piece.last.is_some();
         let header = piece.last.map(|last| cx.handle.header(last.revision));
         let message = piece_frame(&piece, header)?;
         drop(piece);
+
         // A single key-value pair may exceed the chunk size.
         let missing = message.len().saturating_sub(reservation.bytes());
         reservation.grow(missing).await?;
@@ -69,6 +72,7 @@ fn check_streamable(request: &RangeRequest) -> Result<(), Status> {
             "RangeStream does not support custom sort orders",
         ));
     }
+
     let filters = [
         request.min_mod_revision,
         request.max_mod_revision,
@@ -80,6 +84,7 @@ fn check_streamable(request: &RangeRequest) -> Result<(), Status> {
             "RangeStream does not support revision filters",
         ));
     }
+
     Ok(())
 }
 
@@ -124,6 +129,7 @@ mod tests {
             revision: 7,
             ..Default::default()
         };
+
         let last = RangeSummary {
             revision: 7,
             more: true,
@@ -161,6 +167,7 @@ mod tests {
         };
         assert_eq!(request(SortOrder::None, SortTarget::Value, 0), Ok(()));
         assert_eq!(request(SortOrder::Ascend, SortTarget::Key, 0), Ok(()));
+
         for (order, target, filter, text) in [
             (SortOrder::Descend, SortTarget::Key, 0, "custom sort orders"),
             (SortOrder::Ascend, SortTarget::Mod, 1, "custom sort orders"),

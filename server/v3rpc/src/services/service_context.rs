@@ -43,6 +43,7 @@ impl ServiceContext {
             detail: detail.into(),
             ..AuditEvent::default()
         };
+
         let handle = self.handle.clone();
         let work = |_| async move {
             let result = change.await?;

@@ -21,6 +21,7 @@ pub(crate) async fn snapshot(
     let SnapshotRequest {} = out.receive_single(messages).await?;
     let permit = limiter.acquire_step().await;
     let auth_info = credentials.auth_info(&cx.handle).await?;
+
     // The member creates only a few snapshots at once; no client may use all of them.
     let _snapshot_permit = limiter.acquire_snapshot()?;
     let mut stream = cx.handle.snapshot(&auth_info).await?;
@@ -34,5 +35,6 @@ pub(crate) async fn snapshot(
         };
         out.send_message(&response).await?;
     }
+
     Ok(())
 }

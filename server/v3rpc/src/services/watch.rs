@@ -52,12 +52,14 @@ pub(crate) async fn watch(
             WatchCallEvent::Request(message) => {
                 out.count_received(message.len());
                 let request = decode_streamed(message)?;
+
                 // A stream may outlive its token, so each request is authenticated, as in etcd. A rejected watch
                 // does not end the stream.
                 match credentials.auth_info(&cx.handle).await {
                     Ok(auth_info) => stream.request(&auth_info, request),
                     Err(error) => stream.request_refused(error, request),
                 }
+
                 requests = requests.wrapping_add(1);
                 if requests.is_multiple_of(REQUESTS_PER_TURN) {
                     tokio::task::yield_now().await;
@@ -111,6 +113,7 @@ async fn respond(
     {
         batch.add(frame)?;
     }
+
     for (payload, messages) in batch.finish() {
         out.send(payload, messages).await;
     }
@@ -142,6 +145,7 @@ impl ResponseBatch {
         self.copied.extend_from_slice(&frame.head);
         self.copied_messages += 1;
         self.bytes += PREFIX_BYTES + message_bytes;
+
         if copies {
             self.copied.extend_from_slice(&frame.body);
         } else {
@@ -150,6 +154,7 @@ impl ResponseBatch {
                 .push((FrameBuf::Two(head, frame.body), self.copied_messages));
             self.copied_messages = 0;
         }
+
         Ok(())
     }
 
@@ -187,16 +192,19 @@ mod tests {
         batch.add(frame(b"d", Bytes::new())).expect("small");
         batch.add(frame(b"e", large.clone())).expect("small");
         batch.add(frame(b"f", Bytes::new())).expect("small");
+
         let mut pieces = batch.finish();
         assert_eq!(
             pieces.iter().map(|piece| piece.1).collect::<Vec<_>>(),
             [3, 1]
         );
+
         let FrameBuf::Two(head, body) = &pieces[0].0 else {
             panic!("not shared")
         };
         assert_eq!(body.as_ptr(), large.as_ptr());
         assert_eq!(&head[..], b"\0\0\0\0\x03abc\0\0\0\0\x01d\0\0\0\x10\x02e");
+
         let last = pieces[1].0.copy_to_bytes(6);
         assert_eq!(&last[..], b"\0\0\0\0\x01f");
     }

@@ -42,6 +42,7 @@ async fn read_response(socket: &mut TcpStream, stream: u8) -> Vec<(u8, Vec<u8>)>
         if of != stream {
             continue;
         }
+
         frames.push((kind, payload));
         if kind > HEADERS || flags & END_STREAM != 0 {
             return frames;
@@ -58,6 +59,7 @@ async fn a_url_or_a_list_as_authority_is_answered_also_by_index() {
         let mut hello = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
         hello.extend(frame(SETTINGS, 0, 0, &[]));
         socket.write_all(&hello).await.expect("open");
+
         // POST, http; then the fields that enter the table: the authority second to last, so it is index 64 below.
         let first = [
             &b"\x83\x86"[..],
@@ -67,6 +69,7 @@ async fn a_url_or_a_list_as_authority_is_answered_also_by_index() {
             b"\x40\x02te\x08trailers",
         ]
         .concat();
+
         // Trailers, type, authority, path, from newest to oldest.
         let second = b"\x83\x86\xc1\xc0\xbf\xbe";
         for (stream, block) in [(1, &first[..]), (3, second)] {

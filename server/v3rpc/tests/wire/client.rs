@@ -94,6 +94,7 @@ impl Client {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
+
         let request = request.body(()).expect("valid headers");
         let mut sender = self.0.clone().ready().await.expect("an open connection");
         let (response, requests) = sender.send_request(request, false).expect("not closed");
@@ -109,6 +110,7 @@ impl Client {
     pub(crate) async fn send_request(&self, request: Request<()>, body: Bytes) -> (u16, CallError) {
         let mut sender = self.0.clone().ready().await.expect("an open connection");
         let (response, mut requests) = sender.send_request(request, false).expect("not closed");
+
         // Fails if the server has already rejected the call.
         let _ = requests.send_data(body, true);
         let response = response.await.expect("an answer");
@@ -133,6 +135,7 @@ impl Client {
         while let Some(chunk) = body.data().await {
             text.extend_from_slice(&chunk.expect("not reset"));
         }
+
         (status, String::from_utf8(text).expect("text"))
     }
 }
@@ -160,6 +163,7 @@ impl Call {
             }
             self.body = Some(response.into_body());
         }
+
         let body = self.body.as_mut().expect("set above");
         loop {
             if let Some(message) = take_message(&mut self.buffer) {

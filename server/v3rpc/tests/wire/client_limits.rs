@@ -53,6 +53,7 @@ async fn large_messages_that_come_slowly_leave_room_for_other_clients() {
         ..TestServerOptions::default()
     })
     .await;
+
     let whole = framed(&put(500_000));
     let mut calls = Vec::new();
     for _ in 0..30 {
@@ -66,6 +67,7 @@ async fn large_messages_that_come_slowly_leave_room_for_other_clients() {
             .expect("what is small is not held back, and all of it came in order");
         calls.push((client, call));
     }
+
     // In two pieces, so that it needs memory in between.
     let own = framed(&put(60_000));
     let client = connect_other_client(&server).await;
@@ -78,14 +80,17 @@ async fn large_messages_that_come_slowly_leave_room_for_other_clients() {
         .await
         .expect("the beginning has come");
     call.requests.send_data(end, true).expect("open");
+
     let answer = call.next::<PutResponse>().await;
     answer.expect("not its matter").expect("an answer");
+
     // All other calls can continue, one after the other.
     for (_, call) in &mut calls {
         let rest = whole.slice(20_000..);
         // Bytes beyond the flow-control window are sent later.
         call.requests.send_data(rest, true).expect("open");
     }
+
     for (_client, mut call) in calls {
         let answer = call.next::<PutResponse>().await;
         answer.expect("its turn comes").expect("an answer");
@@ -102,6 +107,7 @@ async fn who_waits_for_his_own_messages_for_too_long_is_told_so() {
     .await;
     let client = Client::connect(&server).await;
     let mut open = Vec::new();
+
     // The limit of one client is 576 KiB here, plus one message beyond it; less than 8 KiB are left.
     for bytes in [500_000, 81_000, 100_000, 8_000] {
         let mut call = client.open(PUT, &[]).await;
@@ -113,6 +119,7 @@ async fn who_waits_for_his_own_messages_for_too_long_is_told_so() {
             .expect("all before it has come");
         open.push(call);
     }
+
     let mut last = open.pop().expect("four");
     let refused = last.next::<PutResponse>().await.expect_err("no room");
     assert_eq!(refused.code, 8, "ResourceExhausted");
@@ -142,8 +149,10 @@ async fn small_answers_that_nobody_takes_are_bounded() {
     let client = Client::connect(&server).await;
     let stored = client.unary::<PutResponse>(PUT, &put(60_000)).await;
     stored.expect("stored");
+
     let sender = connect_with_window(&server, 0).await;
     let mut bodies = Vec::new();
+
     // The limits are 4 MiB for the client, a quarter of the request memory, and 256 KiB for the connection. That is
     // enough for 69 and 4 responses.
     for _ in 0..100 {
@@ -158,14 +167,17 @@ async fn small_answers_that_nobody_takes_are_bounded() {
         let answer = answer.await.expect("a head needs no window");
         bodies.push(answer.into_body());
     }
+
     for body in &mut bodies[73..] {
         let piece = timeout(PATIENCE, body.data()).await.expect("given up");
         let ended = piece.expect("not a good end").expect_err("nothing fits");
         assert_eq!(ended.reason(), Some(h2::Reason::ENHANCE_YOUR_CALM));
     }
+
     for body in &mut bodies[..73] {
         body.flow_control().release_capacity(0).expect("still open");
     }
+
     // Connections that read are served, even of the same client.
     for client in [client, connect_other_client(&server).await] {
         let read: RangeResponse = client.unary(RANGE, &get()).await.expect("served");
@@ -179,6 +191,7 @@ async fn small_answers_in_json_that_nobody_takes_are_bounded() {
     let client = Client::connect(&server).await;
     let stored = client.unary::<PutResponse>(PUT, &put(40_000)).await;
     stored.expect("stored");
+
     let sender = connect_with_window(&server, 0).await;
     let mut answers = Vec::new();
     for _ in 0..100 {
@@ -190,6 +203,7 @@ async fn small_answers_in_json_that_nobody_takes_are_bounded() {
         sending.send_data(key, true).expect("open");
         answers.push(answer.await.expect("a head needs no window"));
     }
+
     let statuses: Vec<_> = answers.iter().map(|a| a.status().as_u16()).collect();
     // The limit is 4 MiB, and each response has 53,333 characters plus field names. Responses that have already been
     // requested are sent as well.
@@ -197,6 +211,7 @@ async fn small_answers_in_json_that_nobody_takes_are_bounded() {
     let accepted = accepted.expect("not all of them");
     assert!((70..80).contains(&accepted), "{accepted}");
     assert!(statuses[accepted..].iter().all(|status| *status == 429));
+
     let read: RangeResponse = client.unary(RANGE, &get()).await.expect("served");
     assert_eq!(read.kvs.len(), 1);
 }
@@ -207,12 +222,14 @@ async fn a_stop_waits_for_an_answer_that_is_being_read() {
     let client = Client::connect(&server).await;
     let stored = client.unary::<PutResponse>(PUT, &put(60_000)).await;
     stored.expect("stored");
+
     let sender = connect_with_window(&server, 10_000).await;
     let request = http::Request::post(format!("http://localhost{RANGE}"))
         .header("content-type", "application/grpc")
         .header("te", "trailers")
         .body(())
         .expect("valid headers");
+
     let mut sender = sender.ready().await.expect("open");
     let (answer, mut sending) = sender.send_request(request, false).expect("open");
     sending.send_data(framed(&get()), true).expect("open");
@@ -233,9 +250,11 @@ async fn a_stop_waits_for_an_answer_that_is_being_read() {
         body.flow_control().release_capacity(count).expect("open");
         received += count;
     }
+
     assert!(received > 60_000, "{received}");
     let trailers = body.trailers().await.expect("not cut off");
     assert_eq!(trailers.expect("a status")["grpc-status"], "0");
+
     drop((sender, sending));
     stopping.join().expect("no panic");
 }

@@ -60,6 +60,7 @@ pub(crate) async fn connect_tls(
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
+
     let name = ServerName::try_from("localhost").expect("a name");
     let socket = TcpStream::connect(address).await?;
     TlsConnector::from(Arc::new(config))
@@ -75,6 +76,7 @@ async fn endpoints_answer_over_both_versions_of_http() {
         format!(r#"{{"etcdserver":"{SERVER_VERSION}","etcdcluster":"3.6.0","storage":"3.6.0"}}"#);
     let verbose = "[+]data_corruption ok\n[+]serializable_read ok\n\
                    [+]linearizable_read ok\n[+]non_learner ok\nok\n";
+
     for (path, status, body) in [
         ("/health", 200, r#"{"health":"true","reason":""}"#),
         (
@@ -104,11 +106,13 @@ async fn endpoints_answer_over_both_versions_of_http() {
             answer.starts_with(&format!("HTTP/1.1 {status} ")),
             "{path}: {answer}"
         );
+
         assert!(
             answer.ends_with(&format!("\r\n\r\n{body}")),
             "{path}: {answer}"
         );
     }
+
     for path in [
         "/version",
         "/health",
@@ -132,6 +136,7 @@ async fn metrics_are_what_was_counted_also_when_compressed() {
             .await
             .expect("answered");
     }
+
     let (status, text) = client.get("/metrics").await;
     assert_eq!(status, 200);
     for line in [
@@ -146,6 +151,7 @@ async fn metrics_are_what_was_counted_also_when_compressed() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
+
     // Any method works, as with Prometheus' library.
     let answer = http1(&server, "POST /metrics").await;
     let kind = "Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n";
@@ -153,6 +159,7 @@ async fn metrics_are_what_was_counted_also_when_compressed() {
         answer.starts_with("HTTP/1.1 200 ") && answer.contains(kind),
         "{answer}"
     );
+
     let bytes = http1_bytes(
         &server,
         "GET /metrics",
@@ -166,6 +173,7 @@ async fn metrics_are_what_was_counted_also_when_compressed() {
     let (head, body) = bytes.split_at(end + 4);
     let head = String::from_utf8_lossy(head);
     assert!(head.contains("Content-Encoding: gzip\r\n"), "{head}");
+
     let mut unpacked = String::new();
     flate2::read::GzDecoder::new(body)
         .read_to_string(&mut unpacked)
@@ -180,6 +188,7 @@ async fn variables_are_json_and_name_what_runs() {
     let answer = http1(&server, "GET /debug/vars").await;
     let kind = "Content-Type: application/json; charset=utf-8\r\n";
     assert!(answer.contains(kind), "{answer}");
+
     for part in [
         "{\n\"cmdline\": [\"",
         "\"file_descriptor_limit\": ",
@@ -202,6 +211,7 @@ async fn a_metrics_listener_serves_scrapers_and_probes_only() {
     for path in ["/metrics", "/health", "/livez", "/readyz/data_corruption"] {
         assert_eq!(client.get(path).await.0, 200, "{path}");
     }
+
     // The listener is on loopback.
     assert_eq!(client.get("/debug/vars").await.0, 200);
     for path in ["/version", RANGE, "/v3/kv/range", "/"] {
@@ -238,6 +248,7 @@ async fn tls_and_plain_share_a_listener() {
         .unary::<RangeResponse>(RANGE, &get("k"))
         .await
         .expect("plain");
+
     let socket = tls(&server, b"h2").await.expect("a handshake");
     assert_eq!(socket.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     let secure = Client::over(socket).await;
@@ -245,6 +256,7 @@ async fn tls_and_plain_share_a_listener() {
         .unary::<RangeResponse>(RANGE, &get("k"))
         .await
         .expect("over TLS");
+
     let mut socket = tls(&server, b"http/1.1").await.expect("a handshake");
     let request = b"GET /livez HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     socket.write_all(request).await.expect("open");
@@ -262,6 +274,7 @@ async fn what_a_listener_does_not_speak_is_reset() {
     })
     .await;
     tls(&only_tls, b"h2").await.expect("a handshake");
+
     let only_plain = start_server().await;
     for (server, first) in [
         (&only_tls, &b"PRI * HTTP"[..]),

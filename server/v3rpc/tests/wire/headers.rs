@@ -61,11 +61,13 @@ fn keys() -> Vec<TestCall> {
         revision: 2,
         ..get("k")
     };
+
     let compact = CompactionRequest {
         revision: 2,
         physical: false,
     };
     let delete_range = "/etcdserverpb.KV/DeleteRange";
+
     vec![
         row(RANGE, &get("k"), At(1)),
         row(PUT, &put("k", "v"), At(2)),
@@ -89,6 +91,7 @@ fn leases_and_maintenance(own: u64) -> Vec<TestCall> {
     };
     let hash_kv = HashKvRequest { revision: 3 };
     let move_leader = MoveLeaderRequest { target_id: own };
+
     vec![
         row("/etcdserverpb.Lease/LeaseGrant", &grant, At(4)),
         row("/etcdserverpb.Lease/LeaseTimeToLive", &time_to_live, At(4)),
@@ -141,6 +144,7 @@ fn locks_and_elections() -> Vec<TestCall> {
         lease: 7,
         ..Default::default()
     };
+
     let leader = LeaderRequest { name: "e".into() };
     let unlock = UnlockRequest { key: "l/7".into() };
     vec![
@@ -171,6 +175,7 @@ async fn every_answer_has_the_header_of_the_table() {
     let mut rows = keys();
     rows.extend(leases_and_maintenance(own.member_id));
     rows.extend(locks_and_elections());
+
     for (path, request, rule) in rows {
         let expected = match rule {
             Absent => None,

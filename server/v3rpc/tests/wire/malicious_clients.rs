@@ -79,6 +79,7 @@ fn block() -> Vec<u8> {
             block.extend(text.bytes());
         }
     }
+
     block
 }
 
@@ -145,6 +146,7 @@ async fn each_step_of_a_connection_has_a_deadline() {
     let greeting = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
     let mut slow = Vec::new();
     let mut patient = Vec::new();
+
     for said in [
         &b""[..],                               // TCP
         b"\x16\x03\x01\x02\x00\x01\x00\x01",    // TLS
@@ -159,10 +161,12 @@ async fn each_step_of_a_connection_has_a_deadline() {
             sockets.push(socket);
         }
     }
+
     others_are_served(&server).await;
     for mut socket in slow {
         read_to_end(&mut socket).await;
     }
+
     for (step, mut socket) in patient.into_iter().enumerate() {
         assert!(
             is_open(&mut socket).await,
@@ -181,6 +185,7 @@ async fn a_message_that_does_not_come_whole_is_given_up_and_says_so() {
         ..PutRequest::default()
     };
     let whole = framed(&put);
+
     for (sent, text) in [
         (0, "0 bytes came"),
         (3, "0 bytes came"),
@@ -195,6 +200,7 @@ async fn a_message_that_does_not_come_whole_is_given_up_and_says_so() {
         let before = "kvorum: the request's message did not come in time: ";
         assert_eq!(refused.message, format!("{before}{text}"));
     }
+
     // The connection is still usable.
     client
         .unary::<PutResponse>(PUT, &put)
@@ -211,6 +217,7 @@ async fn half_received_messages_share_a_budget() {
         ..TestServerOptions::default()
     })
     .await;
+
     let put = PutRequest {
         key: "k".into(),
         value: vec![7; 50_000].into(),
@@ -218,6 +225,7 @@ async fn half_received_messages_share_a_budget() {
     };
     let whole = framed(&put);
     let mut calls = Vec::new();
+
     for _ in 0..20 {
         let client = Client::connect(&server).await;
         let mut call = client.open(PUT, &[]).await;
@@ -226,12 +234,14 @@ async fn half_received_messages_share_a_budget() {
             .expect("open");
         calls.push(call);
     }
+
     others_are_served(&server).await;
     // All calls continue one after the other, and every put succeeds.
     for call in &mut calls {
         let rest = whole.slice(20_000..);
         call.requests.send_data(rest, true).expect("open");
     }
+
     for mut call in calls {
         let answer = call.next::<PutResponse>().await;
         answer.expect("its turn comes").expect("an answer");
@@ -246,6 +256,7 @@ async fn a_flood_of_continuations_ends_the_connection() {
     for _ in 0..10_000 {
         flood.extend(frame(CONTINUATION, 0, 1, &[]));
     }
+
     // The server may close the connection before it has read everything.
     let _ = socket.write_all(&flood).await;
     let said = read_to_end(&mut socket).await;
@@ -274,6 +285,7 @@ async fn rapid_resets_end_the_connection() {
         flood.extend(frame(HEADERS, END_HEADERS, stream, &block()));
         flood.extend(frame(RST_STREAM, 0, stream, &[0, 0, 0, 8]));
     }
+
     let _ = socket.write_all(&flood).await;
     let said = read_to_end(&mut socket).await;
     assert_eq!(goaway(&said), Some(11), "ENHANCE_YOUR_CALM");
@@ -289,6 +301,7 @@ async fn floods_that_ask_for_answers_are_held_back() {
         let payload: &[u8] = if kind == PING { &[0; 8] } else { &[] };
         let piece = frame(kind, 0, 0, payload).repeat(1000);
         let mut sent = 0;
+
         // The server stops reading, so the socket buffers of some MiB fill up.
         while tokio::time::timeout(SHORT, socket.write_all(&piece))
             .await
@@ -297,6 +310,7 @@ async fn floods_that_ask_for_answers_are_held_back() {
             sent += piece.len();
             assert!(sent < 64 << 20, "the server takes everything: {kind}");
         }
+
         others_are_served(&server).await;
     }
 }
@@ -307,10 +321,12 @@ async fn floods_that_ask_for_answers_are_held_back() {
 async fn a_burst_of_small_requests_is_no_attack() {
     const REQUESTS: u32 = 5000;
     const WINDOW_UPDATE: u8 = 8;
+
     let server = TestServer::start(TestServerOptions::default()).await;
     let mut socket = connect_http2(&server).await;
     let open_window = frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 24).to_be_bytes());
     socket.write_all(&open_window).await.expect("open");
+
     let message = framed(&put("k", "v"));
     let burst = |streams: std::ops::Range<u32>, flags| {
         let request = |number| {
@@ -320,12 +336,14 @@ async fn a_burst_of_small_requests_is_no_attack() {
         };
         streams.flat_map(request).collect::<Vec<u8>>()
     };
+
     let without_end = REQUESTS..2 * REQUESTS;
     let mut late: Vec<u8> = without_end
         .clone()
         .flat_map(|number| frame(DATA, END_STREAM, 2 * number + 1, &[]))
         .collect();
     late.extend(burst(2 * REQUESTS..2 * REQUESTS + 1, END_STREAM));
+
     let mut heard = Vec::new();
     for (requests, expected) in [
         (burst(0..REQUESTS, END_STREAM), REQUESTS),
@@ -369,6 +387,7 @@ async fn who_answers_no_ping_is_gone_and_who_does_stays() {
     let client = Client::connect(&server).await;
     let mut watch = client.open(WATCH, &[]).await;
     watch.send(&create("k", 0));
+
     let _created: WatchResponse = watch.next().await.expect("open").expect("an answer");
     let patient_server = TestServer::start(TestServerOptions::default()).await;
     let mut patient = connect_http2(&patient_server).await;
@@ -378,6 +397,7 @@ async fn who_answers_no_ping_is_gone_and_who_does_stays() {
         let ping = frame(PING, 0, 0, b"kvorum\0\0");
         assert!(heard.windows(ping.len()).any(|frame| frame == ping));
     }
+
     assert!(is_open(&mut patient).await, "a fixed timeout");
     let stored = client.unary::<PutResponse>(PUT, &put("k", "v")).await;
     stored.expect("the same connection");
@@ -392,6 +412,7 @@ async fn a_body_without_end_is_refused_by_its_length() {
     let mut call = client.open(PUT, &[]).await;
     let gigabyte = Bytes::from_static(b"\0\x40\0\0\0garbage");
     call.requests.send_data(gigabyte, false).expect("open");
+
     let refused = call.next::<PutResponse>().await.expect_err("refused");
     assert_eq!(refused.code, 8, "ResourceExhausted");
     assert!(

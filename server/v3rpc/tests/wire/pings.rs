@@ -55,11 +55,13 @@ async fn hasty_pings_under_a_quiet_watch_end_it() {
     let (client, pinging) = pinging(&server).await;
     let mut watch = client.open(WATCH, &[]).await;
     watch.send(&create("k", 0));
+
     let created: WatchResponse = watch.next().await.expect("open").expect("an answer");
     assert!(created.created);
     let (answered, why) = pinging.ping_until_closed().await;
     assert!(answered <= 5, "{answered}");
     assert!(why.contains("too_many_pings"), "{why}");
+
     watch
         .next::<WatchResponse>()
         .await

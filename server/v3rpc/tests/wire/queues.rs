@@ -99,6 +99,7 @@ async fn a_free_lock_is_taken_and_its_holder_may_take_it_again() {
         let header = held.header.expect("a header");
         assert_eq!((header.revision, header.member_id != 0), (2, true));
     }
+
     let left = unlock(&client, "l/10").await.expect("held");
     assert_eq!(left.header.expect("a header").revision, 3);
     let nothing = unlock(&client, "l/10").await.expect("no error");
@@ -110,6 +111,7 @@ async fn a_holder_who_asks_again_and_gives_up_keeps_the_lock() {
     let server = start_server().await;
     let client = client(&server, &[0x10]).await;
     lock(&client, 0x10).await.expect("free");
+
     // Somewhere among them, the deadline passes once the key has been found.
     for microseconds in (10..2000).step_by(10) {
         let deadline = format!("{microseconds}u");
@@ -128,13 +130,16 @@ async fn the_lock_goes_to_whoever_waits_longest() {
     let server = start_server().await;
     let client = client(&server, &[0x10, 0x12, 0x11]).await;
     lock(&client, 0x10).await.expect("free");
+
     // In the order of the requests, not of the keys.
     let mut second = start_waiting(&client, 0x12, &["l/10", "l/12"]).await;
     let mut third = start_waiting(&client, 0x11, &["l/10", "l/11", "l/12"]).await;
     unlock(&client, "l/10").await.expect("held");
+
     let held: LockResponse = second.next().await.expect("no error").expect("held");
     assert_eq!(held.key, "l/12");
     assert_eq!(keys(&client).await, ["l/11", "l/12"]);
+
     unlock(&client, "l/12").await.expect("held");
     let held: LockResponse = third.next().await.expect("no error").expect("held");
     assert_eq!(held.key, "l/11");
@@ -150,11 +155,13 @@ async fn who_gives_up_leaves_nothing_and_the_next_is_not_held_up() {
     drop(gives_up);
     wait_for_keys(&client, &["l/1", "l/3"]).await;
     unlock(&client, "l/1").await.expect("held");
+
     let held: LockResponse = stays.next().await.expect("no error").expect("held");
     assert_eq!(held.key, "l/3");
     let late = client.open(LOCK, &[("grpc-timeout", b"50m")]).await;
     let mut late = late;
     late.send(&lock_of(1));
+
     let ended = late.next::<LockResponse>().await.expect_err("held");
     assert_eq!(
         (ended.code, &*ended.message),
@@ -170,6 +177,7 @@ async fn a_lease_that_ends_gives_the_lock_on_and_loses_its_place() {
     lock(&client, 1).await.expect("free");
     let mut loses = start_waiting(&client, 2, &["l/1", "l/2"]).await;
     let mut next = start_waiting(&client, 3, &["l/1", "l/2", "l/3"]).await;
+
     // It fails while the lock is still held. (etcd #9921)
     revoke(&client, 2).await;
     let lost = loses.next::<LockResponse>().await.expect_err("expired");
@@ -177,6 +185,7 @@ async fn a_lease_that_ends_gives_the_lock_on_and_loses_its_place() {
         (lost.code, &*lost.message),
         (2, "mutex: session is expired")
     );
+
     revoke(&client, 1).await;
     let held: LockResponse = next.next().await.expect("no error").expect("held");
     assert_eq!(held.key, "l/3");
@@ -204,6 +213,7 @@ async fn refusals_behind_a_lock_have_their_text_and_no_code() {
         (unknown.code, &*unknown.message),
         (2, "etcdserver: requested lease not found")
     );
+
     let empty = unlock(&client, "").await.expect_err("no key");
     assert_eq!(
         (empty.code, &*empty.message),
@@ -221,6 +231,7 @@ async fn a_stopping_listener_ends_the_wait_and_removes_the_key() {
     let mut server = TestServer::start(options).await;
     let client = client(&server, &[1, 2]).await;
     lock(&client, 1).await.expect("free");
+
     let mut call = start_waiting(&client, 2, &["l/1", "l/2"]).await;
     let server = tokio::task::spawn_blocking(move || {
         server.stop_listener();
@@ -231,6 +242,7 @@ async fn a_stopping_listener_ends_the_wait_and_removes_the_key() {
         (ended.code, &*ended.message),
         (14, "etcdserver: server stopped")
     );
+
     let server = server.await.expect("no panic");
     let reply = server.range("l/", "l0").await;
     assert_eq!(reply, ["l/1"]);
@@ -282,6 +294,7 @@ async fn an_election_has_one_leader_and_then_the_next() {
     let client = client(&server, &[0x10, 0x11]).await;
     let nobody = client.unary::<LeaderResponse>(LEADER, &election()).await;
     assert_eq!(nobody.expect_err("none").message, "election: no leader");
+
     let elected = campaign(&client, 0x10, "a").await;
     let leader = elected.leader.expect("a key");
     let expected = LeaderKey {
@@ -291,21 +304,26 @@ async fn an_election_has_one_leader_and_then_the_next() {
         lease: 0x10,
     };
     assert_eq!(leader, expected);
+
     // A second campaign with the same lease changes the value and keeps the leadership.
     let again = campaign(&client, 0x10, "b").await;
     assert_eq!(again.leader.as_ref(), Some(&leader));
+
     let now: LeaderResponse = client.unary(LEADER, &election()).await.expect("elected");
     assert_eq!(now.kv.expect("a pair").value, "b");
     let mut next = candidate(&client, 0x11, &["e/10", "e/11"]).await;
     let resigned = resign(&client, Some(leader.clone())).await.expect("led");
     assert_eq!(resigned.header.expect("a header").revision, 5);
+
     let elected: CampaignResponse = next.next().await.expect("no error").expect("elected");
     assert_eq!(elected.leader.expect("a key").key, "e/11");
+
     // As in etcd, the revision at which the key was created.
     assert_eq!(elected.header.expect("a header").revision, 4);
     resign(&client, Some(leader.clone()))
         .await
         .expect("no error, although it led before");
+
     let late = proclaim(&client, Some(leader), "c")
         .await
         .expect_err("led before");
@@ -319,10 +337,12 @@ async fn leaders_must_be_named_and_leases_must_live() {
     let text = r#""leader" field must be provided"#;
     let nobody = resign(&client, None).await.expect_err("nobody");
     assert_eq!((nobody.code, &*nobody.message), (2, text));
+
     let nobody = proclaim(&client, None, "x").await.expect_err("nobody");
     assert_eq!((nobody.code, &*nobody.message), (2, text));
     let leader = campaign(&client, 1, "a").await.leader;
     let mut expires = candidate(&client, 2, &["e/1", "e/2"]).await;
+
     // It fails while the other one leads.
     revoke(&client, 2).await;
     let lost = expires
@@ -356,13 +376,16 @@ async fn observers_hear_every_leader_from_the_present_one_on() {
         let revision = response.header.expect("a header").revision;
         (revision, text(pair.key), text(pair.value))
     }
+
     let leader = campaign(&client, 1, "a").await.leader;
     assert_eq!(next(&mut observer).await, (2, "e/1".into(), "a".into()));
     proclaim(&client, leader.clone(), "b").await.expect("leads");
     assert_eq!(next(&mut observer).await, (3, "e/1".into(), "b".into()));
+
     let _next = candidate(&client, 2, &["e/1", "e/2"]).await;
     resign(&client, leader).await.expect("leads");
     assert_eq!(next(&mut observer).await, (5, "e/2".into(), "next".into()));
+
     let delete = DeleteRangeRequest {
         key: "e/2".into(),
         ..Default::default()

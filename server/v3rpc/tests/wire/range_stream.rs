@@ -70,6 +70,7 @@ async fn the_pieces_are_together_what_a_range_answers() {
             .revision,
         1
     );
+
     fill(&client).await;
     let counted = RangeRequest {
         count_only: true,
@@ -79,6 +80,7 @@ async fn the_pieces_are_together_what_a_range_answers() {
         keys_only: true,
         ..all(0)
     };
+
     let past = RangeRequest {
         revision: 50,
         ..all(20)
@@ -87,6 +89,7 @@ async fn the_pieces_are_together_what_a_range_answers() {
         key: "k007".into(),
         ..Default::default()
     };
+
     let none = RangeRequest {
         key: "none".into(),
         ..Default::default()
@@ -114,6 +117,7 @@ async fn the_pieces_are_together_what_a_range_answers() {
             streamed.iter().all(|piece| bytes(piece) <= 100 * 1024),
             "pieces are bounded"
         );
+
         let whole: RangeResponse = client.unary(RANGE, &request).await.expect("read");
         assert_eq!(merged(streamed), whole, "{request:?}");
     }
@@ -126,8 +130,10 @@ async fn a_stream_reads_one_revision_however_slow_its_reader() {
     fill(&client).await;
     let mut call = client.open(RANGE_STREAM, &[]).await;
     call.send(&all(0));
+
     let first: RangeStreamResponse = call.next().await.expect("open").expect("a piece");
     assert_eq!(first.range_response.expect("a piece").kvs.len(), 10);
+
     // The rest exceeds the client's window. It must not contain these later writes.
     for number in 0..200 {
         let request = put(&format!("k{number:03}"), "new");
@@ -136,6 +142,7 @@ async fn a_stream_reads_one_revision_however_slow_its_reader() {
             .await
             .expect("stored");
     }
+
     let mut seen = 10;
     let mut end = None;
     while let Some(piece) = call.next::<RangeStreamResponse>().await.expect("open") {
@@ -144,6 +151,7 @@ async fn a_stream_reads_one_revision_however_slow_its_reader() {
         seen += piece.kvs.len();
         end = piece.header.map(|header| (header.revision, piece.count));
     }
+
     assert_eq!((seen, end), (200, Some((201, 200))));
 }
 
@@ -160,12 +168,14 @@ async fn a_compaction_ends_a_stream_that_reads_below_it() {
             .expect("open")
             .is_some()
     );
+
     for _ in 0..2 {
         client
             .unary::<PutResponse>(PUT, &put("k", "v"))
             .await
             .expect("stored");
     }
+
     let compact = CompactionRequest {
         revision: 203,
         physical: true,
@@ -174,6 +184,7 @@ async fn a_compaction_ends_a_stream_that_reads_below_it() {
         .unary::<CompactionResponse>("/etcdserverpb.KV/Compact", &compact)
         .await
         .expect("compacted");
+
     let ended = loop {
         match call.next::<RangeStreamResponse>().await {
             Ok(piece) => assert!(piece.is_some(), "the end came too soon"),
@@ -200,18 +211,21 @@ async fn a_change_of_permissions_ends_a_stream_that_is_being_read() {
             .expect("open");
         call.next::<AuthenticateResponse>().await.expect(method)
     };
+
     let root = framed(&AuthUserAddRequest {
         name: "root".into(),
         password: "secret".into(),
         ..Default::default()
     });
     auth("UserAdd", &root, "").await;
+
     let grant = framed(&AuthUserGrantRoleRequest {
         user: "root".into(),
         role: "root".into(),
     });
     auth("UserGrantRole", &grant, "").await;
     auth("AuthEnable", &framed(&AuthEnableRequest {}), "").await;
+
     let log_in = framed(&AuthenticateRequest {
         name: "root".into(),
         password: "secret".into(),
@@ -224,10 +238,12 @@ async fn a_change_of_permissions_ends_a_stream_that_is_being_read() {
         .open(RANGE_STREAM, &[("token", token.as_bytes())])
         .await;
     call.send(&all(0));
+
     let first = call.next::<RangeStreamResponse>().await;
     assert!(first.expect("open").is_some());
     let role = framed(&AuthRoleAddRequest { name: "new".into() });
     auth("RoleAdd", &role, &token).await;
+
     let ended = loop {
         match call.next::<RangeStreamResponse>().await {
             Ok(piece) => assert!(piece.is_some(), "the end came too soon"),

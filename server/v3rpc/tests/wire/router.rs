@@ -38,6 +38,7 @@ async fn start(options: ServerOptions, tls: Option<ListenerTls>) -> RouterServer
         tls,
         scope: ListenerScope::Console,
     };
+
     let address_of = |Extension(client): Extension<ConnectionInfo>| async move {
         assert_eq!(client.reached, Some(client.address));
         client.address.to_string()
@@ -45,6 +46,7 @@ async fn start(options: ServerOptions, tls: Option<ListenerTls>) -> RouterServer
     let router = Router::new().route("/", get(address_of));
     let (stop, stopping) = watch::channel(false);
     let serving = serve_router(listener, router, member.handle(), options, stopping);
+
     RouterServer {
         address,
         stop,
@@ -125,10 +127,12 @@ async fn a_connection_too_many_waits_for_its_place() {
         exchange(&mut socket).await;
         served.push(socket);
     }
+
     let mut last = server.connect().await;
     last.write_all(REQUEST).await.expect("queued");
     let waiting = tokio::time::timeout(Duration::from_millis(100), last.readable()).await;
     assert!(waiting.is_err(), "the last waits while the others are open");
+
     served.pop();
     read_answer(&mut last).await;
     server.end().await;
@@ -152,6 +156,7 @@ async fn a_flood_of_headers_is_refused() {
         let expected = "HTTP/1.1 431 Request Header Fields Too Large";
         assert!(answer.starts_with(expected), "{answer}");
     }
+
     server.end().await;
 }
 
@@ -162,10 +167,12 @@ async fn a_new_certificate_serves_the_next_connection() {
     let server = start(ServerOptions::default(), Some(configs.subscribe())).await;
     let connect = |certificate| connect_tls(server.address, certificate, b"http/1.1");
     exchange(connect(old.clone()).await.expect("trusted")).await;
+
     let (new, config) = self_signed();
     assert!(connect(new.clone()).await.is_err());
     configs.send_replace(config);
     assert!(connect(old).await.is_err());
+
     exchange(connect(new).await.expect("trusted")).await;
     server.end().await;
 }
@@ -182,10 +189,12 @@ async fn whoever_does_not_shake_hands_is_let_go() {
     let mut plain = server.connect().await;
     let mut half = server.connect().await;
     plain.write_all(REQUEST).await.expect("open");
+
     // The header of a record, and nothing in it.
     half.write_all(b"\x16\x03\x01\x01\x00").await.expect("open");
     for socket in [&mut silent, &mut plain, &mut half] {
         is_let_go(socket).await;
     }
+
     server.end().await;
 }

@@ -53,16 +53,20 @@ async fn a_watch_sees_what_is_put_until_it_is_cancelled() {
     let client = Client::connect(&server).await;
     let mut call = client.open(WATCH, &[("hasleader", b"true")]).await;
     call.send(&create("k", 0));
+
     let created = next(&mut call).await;
     assert_eq!((created.created, created.watch_id), (true, 0));
     assert_eq!(created.header.expect("a header").revision, 1);
+
     client
         .unary::<PutResponse>(PUT, &put("k", "v"))
         .await
         .expect("stored");
+
     let seen = next(&mut call).await;
     assert_eq!(seen.header.expect("a header").revision, 2);
     assert_eq!(seen.events[0].kv.as_ref().expect("a pair").value, "v");
+
     call.send(&cancel(0));
     let canceled = next(&mut call).await;
     assert_eq!((canceled.canceled, canceled.watch_id), (true, 0));
@@ -76,6 +80,7 @@ async fn a_half_closed_watch_goes_on() {
     call.send(&create("k", 0));
     call.requests.send_data(Bytes::new(), true).expect("open");
     assert!(next(&mut call).await.created);
+
     client
         .unary::<PutResponse>(PUT, &put("k", "v"))
         .await
@@ -90,6 +95,7 @@ async fn a_slow_reader_gets_every_event_in_order() {
     let mut call = client.open(WATCH, &[]).await;
     call.send(&create("k", 0));
     assert!(next(&mut call).await.created);
+
     // Several times the reader's window of 256 KiB.
     for number in 0..300_u32 {
         let mut value = vec![b'x'; 10_000];
@@ -99,6 +105,7 @@ async fn a_slow_reader_gets_every_event_in_order() {
             .await
             .expect("stored");
     }
+
     let mut expected = 0_u32;
     while expected < 300 {
         for event in next(&mut call).await.events {
@@ -122,6 +129,7 @@ async fn a_broken_watch_request_ends_the_stream_and_nothing_else() {
         call.next::<WatchResponse>().await.expect_err("broken").code,
         13
     );
+
     client
         .unary::<PutResponse>(PUT, &put("k", "v"))
         .await
@@ -152,10 +160,12 @@ async fn keep_alives_are_answered_in_order_until_the_caller_ends() {
         .await
         .expect("granted");
     assert_eq!((granted.id, granted.ttl), (7, 60));
+
     let mut call = client.open("/etcdserverpb.Lease/LeaseKeepAlive", &[]).await;
     for id in [7, 8, 7] {
         call.send(&LeaseKeepAliveRequest { id });
     }
+
     call.requests.send_data(Bytes::new(), true).expect("open");
     let mut answers = Vec::new();
     while let Some(answer) = call
@@ -166,6 +176,7 @@ async fn keep_alives_are_answered_in_order_until_the_caller_ends() {
         assert!(answer.header.is_some_and(|header| header.member_id != 0));
         answers.push((answer.id, answer.ttl));
     }
+
     assert_eq!(answers, [(7, 60), (8, 0), (7, 60)]);
 }
 
@@ -181,6 +192,7 @@ async fn health_is_told_and_watched() {
         .await
         .expect("known");
     assert_eq!(known.status, 1);
+
     let other = HealthCheckRequest {
         service: "other".to_owned(),
     };
@@ -188,6 +200,7 @@ async fn health_is_told_and_watched() {
         .unary::<HealthCheckResponse>("/grpc.health.v1.Health/Check", &other)
         .await;
     assert_eq!(unknown.expect_err("unknown").code, 5);
+
     let mut call = client.open("/grpc.health.v1.Health/Watch", &[]).await;
     call.send(&other);
     let state: HealthCheckResponse = call.next().await.expect("open").expect("a state");
@@ -201,12 +214,14 @@ async fn stopping_answers_calls_under_way_and_ends_streams_with_the_connection()
     let mut watch = client.open(WATCH, &[]).await;
     watch.send(&create("k", 0));
     assert!(next(&mut watch).await.created);
+
     let mut call = client.open(PUT, &[]).await;
     // The response to a later call proves that the server has read the headers of this one.
     client
         .unary::<PutResponse>(PUT, &put("other", "v"))
         .await
         .expect("stored");
+
     let address = server.address;
     let stopping = std::thread::spawn(move || {
         server.stop_listener();
@@ -215,9 +230,11 @@ async fn stopping_answers_calls_under_way_and_ends_streams_with_the_connection()
     while tokio::net::TcpStream::connect(address).await.is_ok() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
+
     call.send(&put("k", "v"));
     let answer: PutResponse = call.next().await.expect("served").expect("an answer");
     assert!(answer.header.is_some());
+
     // The event of the put may arrive before the connection ends.
     let ended = loop {
         match watch.next::<WatchResponse>().await {
@@ -253,6 +270,7 @@ async fn the_services_describe_themselves() {
         other => panic!("{other:?}"),
     };
     assert!(services.iter().any(|it| it.name == "etcdserverpb.KV"));
+
     let symbol = MessageRequest::FileContainingSymbol("etcdserverpb.RangeRequest".into());
     let described = ask(symbol).await;
     assert!(matches!(

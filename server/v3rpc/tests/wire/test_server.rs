@@ -97,6 +97,7 @@ impl TestServer {
             large_request_bytes: test_options.large_request_bytes,
             ..Default::default()
         };
+
         let peers = Peers::start(PeerOptions::default()).expect("a thread");
         let member = Member::start(options, peers).expect("a member starts in an empty directory");
         let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -107,12 +108,14 @@ impl TestServer {
             certificate = Some(generated);
             watch::Sender::new(config).subscribe()
         });
+
         let listener = Listener {
             socket,
             tls,
             allow_plain: test_options.plain,
             scope: test_options.scope,
         };
+
         let options = ServerOptions {
             header_timeout: test_options.header_timeout,
             handshake_timeout: test_options.handshake_timeout,
@@ -123,6 +126,7 @@ impl TestServer {
             keepalive_timeout: test_options.keepalive,
             ..ServerOptions::default()
         };
+
         let handles = (0..2).map(|_| member.handle().expect("a port")).collect();
         let listener = ClientServer::start(vec![listener], handles, options).expect("threads");
         member.ready().await;

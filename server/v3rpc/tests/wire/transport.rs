@@ -30,6 +30,7 @@ fn head(method: Method, headers: &[(&str, &str)]) -> Request<()> {
 #[tokio::test]
 async fn heads_that_are_no_calls_are_refused_as_grpc_go_does() {
     const GRPC: (&str, &str) = ("content-type", "application/grpc");
+
     let server = start_server().await;
     let client = Client::connect(&server).await;
     for (method, headers, http, code, text) in [
@@ -92,6 +93,7 @@ async fn heads_that_are_no_calls_are_refused_as_grpc_go_does() {
             "{headers:?}"
         );
     }
+
     let read: RangeResponse = client.unary(RANGE, &get("k")).await.expect("read");
     assert_eq!(read.count, 0, "nothing of it was done");
 }
@@ -101,6 +103,7 @@ fn packed(message: &impl Message) -> Bytes {
     encoder
         .write_all(&message.encode_to_vec())
         .expect("in memory");
+
     let packed = encoder.finish().expect("in memory");
     let mut buffer = BytesMut::new();
     buffer.put_u8(1);
@@ -112,17 +115,20 @@ fn packed(message: &impl Message) -> Bytes {
 #[tokio::test]
 async fn gzip_is_understood_and_bounded() {
     const GZIP: &[(&str, &[u8])] = &[("grpc-encoding", b"gzip")];
+
     let server = start_server().await;
     let client = Client::connect(&server).await;
     client
         .raw::<PutResponse>(PUT, packed(&put("k", vec![b'x'; 10_000])), GZIP)
         .await
         .expect("unpacked");
+
     let read: RangeResponse = client
         .raw(RANGE, framed(&get("k")), GZIP)
         .await
         .expect("not packed is fine too");
     assert_eq!(read.kvs[0].value.len(), 10_000);
+
     let bomb = client
         .raw::<PutResponse>(PUT, packed(&put("k", vec![0; 5_000_000])), GZIP)
         .await
@@ -160,6 +166,7 @@ async fn streams_name_their_broken_messages_too() {
         let ended = call.next::<WatchResponse>().await.expect_err("broken");
         assert_eq!((ended.code, &*ended.message), (13, text));
     }
+
     let mut call = client.open("/etcdserverpb.Lease/LeaseKeepAlive", &[]).await;
     call.requests.send_data(Bytes::new(), true).expect("open");
     let nothing = call.next::<LeaseKeepAliveResponse>().await;

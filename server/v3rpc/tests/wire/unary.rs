@@ -44,6 +44,7 @@ async fn a_put_is_read_back_with_full_headers() {
     let response: PutResponse = client.unary(PUT, &put("k", "v")).await.expect("stored");
     let written = response.header.expect("a header");
     assert_eq!(written.revision, 2);
+
     let response: RangeResponse = client.unary(RANGE, &get("k")).await.expect("found");
     let read = response.header.expect("a header");
     assert_eq!(
@@ -55,6 +56,7 @@ async fn a_put_is_read_back_with_full_headers() {
         (2, true, true)
     );
     assert_eq!((response.count, response.more), (1, false));
+
     assert_eq!(
         (&response.kvs[0].key[..], &response.kvs[0].value[..]),
         (&b"k"[..], &b"v"[..])
@@ -75,6 +77,7 @@ async fn headers_follow_the_rules_of_their_service() {
     let header = members.header.expect("a header");
     assert_eq!(header.revision, 0);
     assert_eq!(members.members[0].id, header.member_id);
+
     let done: DefragmentResponse = client
         .unary(
             "/etcdserverpb.Maintenance/Defragment",
@@ -83,6 +86,7 @@ async fn headers_follow_the_rules_of_their_service() {
         .await
         .expect("nothing to do");
     assert_eq!(done.header, None);
+
     let status: StatusResponse = client
         .unary("/etcdserverpb.Maintenance/Status", &StatusRequest {})
         .await
@@ -99,6 +103,7 @@ async fn refusals_carry_etcds_code_and_text() {
     let client = Client::connect(&server).await;
     let no_key = client.unary::<PutResponse>(PUT, &put("", "v")).await;
     assert_eq!(no_key, Err(refused(3, "etcdserver: key is not provided")));
+
     let future = RangeRequest {
         revision: 100,
         ..get("k")
@@ -110,6 +115,7 @@ async fn refusals_carry_etcds_code_and_text() {
             "etcdserver: mvcc: required revision is a future revision"
         ))
     );
+
     let gone = client
         .unary::<TxnResponse>("/etcdserverpb.KV/Nope", &TxnRequest::default())
         .await;
@@ -120,6 +126,7 @@ async fn refusals_carry_etcds_code_and_text() {
             "unknown method Nope for service etcdserverpb.KV"
         ))
     );
+
     let nameless = client
         .raw::<PutResponse>(
             "/etcdserverpb.Auth/UserAdd",
@@ -127,6 +134,7 @@ async fn refusals_carry_etcds_code_and_text() {
             &[],
         )
         .await;
+
     let no_name = refused(3, "etcdserver: user name is empty");
     assert_eq!(nameless, Err(no_name));
     let auth = client.raw::<PutResponse>(
@@ -179,6 +187,7 @@ async fn broken_messages_are_refused_and_the_connection_goes_on() {
             .await;
         assert_eq!(outcome, Err(refused(code, text)), "{bytes:?}");
     }
+
     client
         .unary::<PutResponse>(PUT, &put("k", "v"))
         .await
@@ -189,6 +198,7 @@ async fn broken_messages_are_refused_and_the_connection_goes_on() {
 async fn the_two_limits_of_a_request_have_their_own_texts() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
+
     // The listener of these tests allows requests of 64 KiB and messages that are 512 KiB larger.
     let message_bytes_max = 64 * 1024 + 512 * 1024;
     let large = put("k", vec![0; message_bytes_max]);
@@ -200,6 +210,7 @@ async fn the_two_limits_of_a_request_have_their_own_texts() {
             &format!("grpc: received message larger than max ({bytes} vs. {message_bytes_max})")
         ))
     );
+
     // The member of these tests has etcd's own limit, above what is sent here.
     client
         .unary::<PutResponse>(PUT, &put("k", vec![0; 500_000]))
@@ -224,6 +235,7 @@ async fn metadata_is_obeyed() {
             .await,
         Err(refused(3, "etcdserver: invalid client api version"))
     );
+
     let odd = client
         .raw::<RangeResponse>(RANGE, range, &[("grpc-timeout", b"soon")])
         .await;
@@ -252,6 +264,7 @@ async fn many_calls_on_one_connection_get_their_own_answers() {
     for call in calls {
         call.await.expect("answered");
     }
+
     let all = RangeRequest {
         key: Bytes::from_static(b"\0"),
         range_end: Bytes::from_static(b"\0"),

@@ -13,11 +13,13 @@ fn pair(slots: u32, settings: &[(u16, u32)]) -> (Connection, TcpStream) {
     let mut client = Connection::open(&ConnectOptions::plain(address), slots).expect("listening");
     let (mut server, _) = listener.accept().expect("connected");
     assert!(client.flush().expect("small write"));
+
     let mut preface = vec![0; frame::PREFACE.len()];
     server.read_exact(&mut preface).expect("preface");
     assert_eq!(preface, frame::PREFACE);
     assert_eq!(next_frame(&mut server).0.kind, kind::SETTINGS);
     assert_eq!(next_frame(&mut server).0.kind, kind::WINDOW_UPDATE);
+
     let mut bytes = Vec::new();
     frame::write_settings(&mut bytes, settings);
     frame::write_settings_ack(&mut bytes);
@@ -27,6 +29,7 @@ fn pair(slots: u32, settings: &[(u16, u32)]) -> (Connection, TcpStream) {
             .is_empty()
     );
     assert!(client.is_ready());
+
     let (ack, _) = next_frame(&mut server);
     assert!(ack.kind == kind::SETTINGS && ack.has(flag::ACK));
     (client, server)
@@ -51,6 +54,7 @@ fn feed(client: &mut Connection, server: &mut TcpStream, bytes: &[u8]) -> Result
         if client.fill()? {
             left -= client.end - client.start - before;
         }
+
         while let Some(event) = client.next_event()? {
             seen.push(match event {
                 Event::Message { slot, span } => {
@@ -64,6 +68,7 @@ fn feed(client: &mut Connection, server: &mut TcpStream, bytes: &[u8]) -> Result
             });
         }
     }
+
     client.flush()?;
     Ok(seen)
 }
@@ -100,6 +105,7 @@ fn reply(stream_id: u32, text: &str) -> Vec<u8> {
         &head_block(),
     );
     write_frame(&mut out, kind::DATA, 0, stream_id, &message(text));
+
     let trailers = hpack::encode(&[("grpc-status", "0")]);
     let flags = flag::END_HEADERS | flag::END_STREAM;
     write_frame(&mut out, kind::HEADERS, flags, stream_id, &trailers);
@@ -116,6 +122,7 @@ fn replies_find_their_slots_in_any_order() {
     for slot in 0..3 {
         client.call(SlotId(slot), &path(), &message("ask"), true);
     }
+
     client.flush().expect("small write");
     let bytes = [reply(5, "c"), reply(1, "a"), reply(3, "b")].concat();
     let seen = feed(&mut client, &mut server, &bytes).expect("valid");
@@ -130,6 +137,7 @@ fn replies_find_their_slots_in_any_order() {
             "1: Ok(())"
         ]
     );
+
     client.call(SlotId(1), &path(), &message("again"), true);
     client.flush().expect("small write");
     let seen = feed(&mut client, &mut server, &reply(7, "d")).expect("valid");
@@ -147,16 +155,19 @@ fn a_reply_may_be_cut_anywhere() {
         1,
         &head_block(),
     );
+
     // Two messages, spread over frames of three bytes.
     let data = [message("hello"), message(""), message("world")].concat();
     for chunk in data.chunks(3) {
         write_frame(&mut bytes, kind::DATA, 0, 1, chunk);
     }
+
     client.call(SlotId(0), &path(), &message("ask"), false);
     let mut seen = Vec::new();
     for byte in bytes {
         seen.extend(feed(&mut client, &mut server, &[byte]).expect("valid"));
     }
+
     assert_eq!(seen, ["0: hello", "0: ", "0: world"]);
 }
 
@@ -172,6 +183,7 @@ fn several_messages_in_one_frame_and_padding_are_taken_apart() {
         1,
         &head_block(),
     );
+
     let padded = [&[2][..], &message("one"), &message("two"), &[0, 0]].concat();
     write_frame(&mut bytes, kind::DATA, flag::PADDED, 1, &padded);
     assert_eq!(
@@ -221,6 +233,7 @@ fn a_reset_ends_the_call_with_an_error() {
     client.call(SlotId(0), &path(), &message("ask"), true);
     let mut bytes = Vec::new();
     write_frame(&mut bytes, kind::RST_STREAM, 0, 1, &[0, 0, 0, 8]);
+
     // A second one is for a stream that is over.
     write_frame(&mut bytes, kind::RST_STREAM, 0, 1, &[0, 0, 0, 0]);
     let seen = feed(&mut client, &mut server, &bytes).expect("valid");
@@ -243,6 +256,7 @@ fn a_goaway_and_a_cut_message_are_errors() {
         &head_block(),
     );
     write_frame(&mut bytes, kind::DATA, 0, 1, &message("hello")[..7]);
+
     let trailers = hpack::encode(&[("grpc-status", "0")]);
     write_frame(
         &mut bytes,
@@ -251,6 +265,7 @@ fn a_goaway_and_a_cut_message_are_errors() {
         1,
         &trailers,
     );
+
     let seen = feed(&mut client, &mut server, &bytes).expect("valid frames");
     assert_eq!(seen, ["0: Err(\"reply ended inside a message\")"]);
     let mut bytes = Vec::new();
@@ -261,6 +276,7 @@ fn a_goaway_and_a_cut_message_are_errors() {
         0,
         b"\0\0\0\0\0\0\0\x0btoo_many_pings",
     );
+
     let error = feed(&mut client, &mut server, &bytes)
         .expect_err("closing")
         .to_string();
@@ -274,6 +290,7 @@ fn pings_are_answered_and_received_bytes_credited() {
     client.flush().expect("small write");
     assert_eq!(next_frame(&mut server).0.kind, kind::HEADERS);
     assert_eq!(next_frame(&mut server).0.kind, kind::DATA);
+
     let mut bytes = Vec::new();
     write_frame(&mut bytes, kind::PING, 0, 0, b"12345678");
     write_frame(
@@ -284,15 +301,18 @@ fn pings_are_answered_and_received_bytes_credited() {
         &head_block(),
     );
     feed(&mut client, &mut server, &bytes).expect("valid");
+
     let (pong, payload) = next_frame(&mut server);
     assert!(pong.kind == kind::PING && pong.has(flag::ACK));
     assert_eq!(payload, b"12345678");
+
     let mut block = Vec::new();
     write_frame(&mut block, kind::DATA, 0, 1, &message(&"x".repeat(250)));
     let count = STREAM_WINDOW_BYTES as usize / 4 / (block.len() - HEAD_BYTES) + 1;
     for _ in 0..count {
         feed(&mut client, &mut server, &block).expect("valid");
     }
+
     let (update, payload) = next_frame(&mut server);
     assert_eq!((update.kind, update.stream_id), (kind::WINDOW_UPDATE, 1));
     let credited = frame::number(&payload).expect("four bytes") as usize;
@@ -311,12 +331,14 @@ fn calls_wait_for_window_and_for_a_free_stream() {
         client.output.is_empty(),
         "205 bytes do not fit into a window of 100"
     );
+
     let mut bytes = Vec::new();
     frame::write_settings(&mut bytes, &[(setting::INITIAL_WINDOW_SIZE, 1000)]);
     feed(&mut client, &mut server, &bytes).expect("valid");
     assert_eq!(next_frame(&mut server).0.kind, kind::SETTINGS);
     assert_eq!(next_frame(&mut server).0.stream_id, 1);
     assert_eq!(next_frame(&mut server).0.kind, kind::DATA);
+
     client.call(SlotId(1), &path(), &message("second"), true);
     assert!(client.output.is_empty(), "one stream at a time");
     let seen = feed(&mut client, &mut server, &reply(1, "ok")).expect("valid");
@@ -332,6 +354,7 @@ fn a_stream_sends_on_when_its_window_opens() {
     client.flush().expect("small write");
     assert_eq!(next_frame(&mut server).0.kind, kind::HEADERS);
     assert_eq!(next_frame(&mut server).1, message("12345"));
+
     let mut bytes = Vec::new();
     frame::write_window_update(&mut bytes, 1, 10);
     feed(&mut client, &mut server, &bytes).expect("valid");
@@ -354,5 +377,6 @@ fn numbers_of_streams_in_flight_are_never_given_twice() {
         used.push(id);
         feed(&mut client, &mut server, &reply(id, "ok")).expect("valid");
     }
+
     assert!(used.is_sorted_by(|a, b| a < b));
 }

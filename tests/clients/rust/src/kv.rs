@@ -20,6 +20,7 @@ async fn put_and_get(client: &mut Client) -> Outcome {
     let first = first.header().ok_or("no header")?.revision();
     equal(second.header().ok_or("no header")?.revision(), first + 1)?;
     equal(second.prev_key().ok_or("no previous value")?.value(), b"1")?;
+
     let got = client.get("rs/a", None).await?;
     let kv = got.kvs().first().ok_or("not found")?;
     equal((kv.value(), kv.version(), kv.lease()), (&b"2"[..], 2, 0))?;
@@ -32,11 +33,13 @@ async fn ranges(client: &mut Client) -> Outcome {
     for (key, value) in [("a", "3"), ("b", "1"), ("c", "2")] {
         client.put(format!("rs/range/{key}"), value, None).await?;
     }
+
     let prefix = || GetOptions::new().with_prefix();
     let by_value = prefix().with_sort(SortTarget::Value, SortOrder::Descend);
     let answer = client.get("rs/range/", Some(by_value)).await?;
     let values: Vec<&[u8]> = answer.kvs().iter().map(|kv| kv.value()).collect();
     equal(values, vec![b"3", b"2", b"1"])?;
+
     let answer = client.get("rs/range/", Some(prefix().with_limit(2))).await?;
     equal((answer.kvs().len(), answer.more(), answer.count()), (2, true, 3))?;
     let answer = client.get("rs/range/", Some(prefix().with_count_only())).await?;
@@ -79,6 +82,7 @@ async fn maintenance(client: &mut Client) -> Outcome {
     equal(status.version().split('.').next(), Some("3"))?;
     equal(status.leader() != 0, true)?;
     let members = client.member_list().await?;
+
     // Members of a cluster have names of their own, and one may be a little behind another.
     let expected = std::env::var("MEMBERS").map_or(Ok(1), |text| text.parse())?;
     equal(members.members().len(), expected)?;
@@ -86,6 +90,7 @@ async fn maintenance(client: &mut Client) -> Outcome {
         equal(members.members()[0].name(), "default")?;
         equal(client.hash_kv(0).await?.hash(), client.hash_kv(0).await?.hash())?;
     }
+
     client.defragment().await?;
     Ok(())
 }

@@ -19,12 +19,14 @@ async fn attach_and_revoke(client: &mut Client) -> Outcome {
     for key in ["rs/lease/b", "rs/lease/a"] {
         client.put(key, "v", Some(PutOptions::new().with_lease(lease.id()))).await?;
     }
+
     let options = || Some(LeaseTimeToLiveOptions::new().with_keys());
     let left = client.lease_time_to_live(lease.id(), options()).await?;
     equal((left.granted_ttl(), left.keys().len()), (100, 2))?;
     let leases = client.leases().await?;
     equal(leases.leases().iter().any(|other| other.id() == lease.id()), true)?;
     client.lease_revoke(lease.id()).await?;
+
     let prefix = GetOptions::new().with_prefix();
     equal(client.get("rs/lease/", Some(prefix)).await?.count(), 0)?;
     equal(client.lease_time_to_live(lease.id(), options()).await?.ttl(), -1)?;
@@ -40,6 +42,7 @@ async fn keep_alive(client: &mut Client) -> Outcome {
         let answer = answers.message().await?.ok_or("the stream ended")?;
         equal((answer.id(), answer.ttl()), (lease.id(), 60))?;
     }
+
     client.lease_revoke(lease.id()).await?;
     keeper.keep_alive().await?;
     equal(answers.message().await?.ok_or("the stream ended")?.ttl(), 0)
@@ -53,6 +56,7 @@ async fn expiry(client: &mut Client) -> Outcome {
         let put = client.put(key, "v", Some(options)).await?;
         last = put.header().ok_or("no header")?.revision();
     }
+
     let options = WatchOptions::new().with_prefix().with_start_revision(last + 1);
     let mut stream = client.watch("rs/expire/", Some(options)).await?;
     loop {

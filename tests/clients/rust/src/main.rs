@@ -48,6 +48,7 @@ async fn main() -> ExitCode {
         println!("FAIL to delete what an earlier run left: {why}");
         return ExitCode::from(1);
     }
+
     let mut failed = false;
     for (name, run) in [kv::CHECKS, txn::CHECKS, watch::CHECKS, lease::CHECKS].concat() {
         match one(&endpoint, run).await {
@@ -58,6 +59,7 @@ async fn main() -> ExitCode {
             }
         }
     }
+
     ExitCode::from(u8::from(failed))
 }
 

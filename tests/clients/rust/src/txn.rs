@@ -19,6 +19,7 @@ async fn both_branches(client: &mut Client) -> Outcome {
             .or_else([TxnOp::get("rs/txn", None)])
     };
     equal(client.txn(create()).await?.succeeded(), true)?;
+
     let answer = client.txn(create()).await?;
     equal(answer.succeeded(), false)?;
     match answer.op_responses().first() {
@@ -44,6 +45,7 @@ async fn comparisons(client: &mut Client) -> Outcome {
         let succeeded = client.txn(Txn::new().when([compare])).await?.succeeded();
         equal((&shown, succeeded), (&shown, holds))?;
     }
+
     Ok(())
 }
 

@@ -23,6 +23,7 @@ async fn events(stream: &mut WatchStream, count: usize) -> Result<Vec<Event>, St
         }
         events.extend_from_slice(answer.events());
     }
+
     Ok(events)
 }
 
@@ -42,6 +43,7 @@ async fn changes(client: &mut Client) -> Outcome {
     client.put("rs/watch/a", "1", None).await?;
     client.put("rs/watch/a", "2", None).await?;
     client.delete("rs/watch/a", None).await?;
+
     let events = events(&mut stream, 3).await?;
     let kinds: Vec<EventType> = events.iter().map(Event::event_type).collect();
     equal(kinds, vec![EventType::Put, EventType::Put, EventType::Delete])?;
@@ -56,12 +58,14 @@ async fn history(client: &mut Client) -> Outcome {
     for number in 1..1500 {
         client.put("rs/history", number.to_string(), None).await?;
     }
+
     let options = WatchOptions::new().with_start_revision(first);
     let mut stream = client.watch("rs/history", Some(options)).await?;
     let seen = events(&mut stream, 1500).await?;
     for (event, expected) in seen.iter().zip(first..) {
         equal(event.kv().map(|kv| kv.mod_revision()), Some(expected))?;
     }
+
     equal(seen.len(), 1500)
 }
 
@@ -79,6 +83,7 @@ async fn compacted(client: &mut Client) -> Outcome {
     let last = client.put("rs/compacted", "2", None).await?;
     let last = last.header().ok_or("no header")?.revision();
     client.compact(last, None).await?;
+
     // With several endpoints, the one that is asked may not have applied the compaction yet.
     for _ in 0..100 {
         let options = WatchOptions::new().with_start_revision(last - 1);
@@ -89,6 +94,7 @@ async fn compacted(client: &mut Client) -> Outcome {
             return equal(answer.compact_revision(), last);
         }
     }
+
     Err("the watch is not canceled".into())
 }
 
@@ -98,6 +104,7 @@ async fn progress_and_cancel(client: &mut Client) -> Outcome {
     let put = client.put("rs/progress", "1", None).await?;
     events(&mut stream, 1).await?;
     stream.request_progress().await?;
+
     let answer = stream.message().await?.ok_or("the stream ended")?;
     equal((answer.watch_id(), answer.events().len()), (-1, 0))?;
     let reached = answer.header().ok_or("no header")?.revision();

@@ -33,6 +33,7 @@ fn compaction_keeps_the_newest_record_of_each_key_and_a_deletion_exactly_there()
     model.delete_range(&delete("b", "")).expect("a delete at 6");
     model.delete_range(&delete("c", "")).expect("a delete at 7");
     compact(&mut model, 7);
+
     let everything = Selection {
         interval: Interval::all(),
         no_put: false,
@@ -85,6 +86,7 @@ fn a_hash_skips_what_compaction_drops() {
         long.hash_kv(&HashKvRequest { revision: 2 }),
         Err(ModelError::Compacted)
     );
+
     // At 4 the first record of "a" is superseded, whether its removal has happened or not.
     let mut later = long.clone();
     compact(&mut later, 4);
@@ -101,6 +103,7 @@ fn a_deletion_exactly_at_the_compact_revision_is_not_hashed() {
         .delete_range(&delete("x", ""))
         .expect("a delete at 4");
     compact(&mut without, 4);
+
     assert_eq!(
         hash(&model, 0).hash,
         hash(&without, 0).hash,

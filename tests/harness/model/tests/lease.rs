@@ -39,6 +39,7 @@ fn a_grant_raises_small_ttls_and_refuses_huge_ones_and_taken_ids() {
     assert_eq!(ask(3, 9_000_000_000), Ok(9_000_000_000));
     assert_eq!(ask(4, 9_000_000_001), Err(ModelError::LeaseTtlTooLarge));
     assert_eq!(ask(1, 60), Err(ModelError::LeaseExists));
+
     assert_eq!(
         ask(1, 9_000_000_001),
         Err(ModelError::LeaseTtlTooLarge),
@@ -54,6 +55,7 @@ fn a_revoke_deletes_its_keys_in_one_revision() {
     leased(&mut model, "a", 1);
     leased(&mut model, "c", 0);
     assert_eq!(revoke(&mut model, 1), 5);
+
     let all = Selection::of(&kvorum_proto::etcdserverpb::WatchCreateRequest {
         range_end: text("\0"),
         ..Default::default()
@@ -90,6 +92,7 @@ fn a_key_belongs_to_the_lease_of_its_last_put() {
     leased(&mut model, "b", 0);
     leased(&mut model, "c", 1);
     model.delete_range(&delete("c", "")).expect("a delete");
+
     let keys = |id| {
         let reply = model.lease_time_to_live(&LeaseTimeToLiveRequest { id, keys: true });
         reply.keys
@@ -118,6 +121,7 @@ fn time_to_live_counts_down_and_a_keep_alive_starts_it_again() {
         0,
         "unknown"
     );
+
     model.advance_ms(10_000);
     assert_eq!((ask(&model, 1), model.expired()), ((1, 0, 10), vec![1]));
 }

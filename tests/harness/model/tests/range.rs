@@ -86,6 +86,7 @@ fn count_ignores_limit_and_filters_and_more_tells_of_the_rest() {
         (keys(&reply), reply.count, reply.more),
         (vec!["a", "b"], 4, true)
     );
+
     let reply = model
         .range(&RangeRequest {
             limit: 4,
@@ -93,6 +94,7 @@ fn count_ignores_limit_and_filters_and_more_tells_of_the_rest() {
         })
         .expect("a page");
     assert_eq!((reply.kvs.len(), reply.more), (4, false));
+
     let filtered = RangeRequest {
         limit: 1,
         min_mod_revision: 4,
@@ -144,6 +146,7 @@ fn revision_filters_keep_what_lies_between_them() {
         }),
         "a"
     );
+
     assert_eq!(
         kept(RangeRequest {
             min_create_revision: 3,
@@ -196,6 +199,7 @@ fn keys_only_empties_values_after_sorting_by_them() {
     };
     let reply = model.range(&request).expect("a range");
     assert_eq!(keys(&reply), ["b", "a"]);
+
     assert!(
         reply
             .kvs

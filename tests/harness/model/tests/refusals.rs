@@ -23,6 +23,7 @@ fn every_request_needs_a_key() {
         model.txn(&when(vec![Compare::default()])),
         Err(ModelError::EmptyKey)
     );
+
     assert_eq!(
         model.txn(&just(vec![op(put("", "x"))])),
         Err(ModelError::EmptyKey)
@@ -37,6 +38,7 @@ fn unknown_sort_options_are_refused() {
         ..get("a", "")
     };
     assert_eq!(model.range(&order), Err(ModelError::InvalidSortOption));
+
     let target = RangeRequest {
         sort_target: -1,
         ..get("a", "")
@@ -52,6 +54,7 @@ fn what_is_ignored_must_not_be_given() {
         ..put("a", "x")
     };
     assert_eq!(model.put(&both), Err(ModelError::ValueProvided));
+
     let both = PutRequest {
         ignore_lease: true,
         lease: 4,
@@ -101,6 +104,7 @@ fn one_branch_puts_a_key_once() {
         model.txn(&just(twice.clone())),
         Err(ModelError::DuplicateKey)
     );
+
     let untaken = TxnRequest {
         failure: twice,
         ..TxnRequest::default()
@@ -110,6 +114,7 @@ fn one_branch_puts_a_key_once() {
         Err(ModelError::DuplicateKey),
         "also in the branch not taken"
     );
+
     let nested = vec![op(put("a", "1")), op(just(vec![op(put("a", "2"))]))];
     assert_eq!(model.txn(&just(nested)), Err(ModelError::DuplicateKey));
 }
@@ -124,6 +129,7 @@ fn then_and_else_may_put_the_same_key() {
     };
     assert!(model.txn(&both).is_ok());
     assert!(model.txn(&just(vec![op(both.clone())])).is_ok());
+
     let siblings = just(vec![op(both.clone()), op(both)]);
     assert_eq!(model.txn(&siblings), Err(ModelError::DuplicateKey));
 }
@@ -133,6 +139,7 @@ fn a_branch_does_not_put_what_it_deletes() {
     let mut model = Model::default();
     let covered = vec![op(put("b", "1")), op(delete("a", "c"))];
     assert_eq!(model.txn(&just(covered)), Err(ModelError::DuplicateKey));
+
     let beside = vec![
         op(put("c", "1")),
         op(delete("a", "c")),
@@ -142,6 +149,7 @@ fn a_branch_does_not_put_what_it_deletes() {
         model.txn(&just(beside)).is_ok(),
         "the end is not included, and deletes may overlap"
     );
+
     let inside = just(vec![op(just(vec![op(put("b", "1"))])), op(delete("b", ""))]);
     assert_eq!(model.txn(&inside), Err(ModelError::DuplicateKey));
 }
@@ -178,6 +186,7 @@ fn nospace_stops_what_adds_and_lets_the_rest_pass() {
     grant(&mut model, 1, 60);
     raise(&mut model, NOSPACE);
     assert_eq!(model.put(&put("a", "x")), Err(ModelError::NoSpace));
+
     let grant = LeaseGrantRequest { id: 2, ttl: 60 };
     assert_eq!(model.lease_grant(&grant), Err(ModelError::NoSpace));
     let untaken = TxnRequest {
@@ -192,6 +201,7 @@ fn nospace_stops_what_adds_and_lets_the_rest_pass() {
     assert!(model.txn(&just(vec![op(delete("a", ""))])).is_ok());
     assert!(model.delete_range(&delete("b", "")).is_ok());
     assert!(model.lease_revoke(&LeaseRevokeRequest { id: 1 }).is_ok());
+
     assert!(
         model
             .compact(&CompactionRequest {
@@ -219,6 +229,7 @@ fn corrupt_stops_everything_applied_but_not_reads() {
         model.lease_revoke(&LeaseRevokeRequest { id: 1 }),
         Err(ModelError::Corrupt)
     );
+
     let compaction = CompactionRequest {
         revision: 2,
         physical: false,

@@ -26,6 +26,7 @@ fn no_compare_at_all_succeeds_and_all_must_hold() {
     assert!(model.txn(&when(vec![])).expect("a txn").succeeded);
     let right = compare("a", Equal, Version, TargetUnion::Version(1));
     let wrong = compare("a", Greater, Version, TargetUnion::Version(1));
+
     assert!(
         !model
             .txn(&when(vec![right, wrong]))
@@ -45,6 +46,7 @@ fn every_target_is_compared_by_every_result() {
         })
         .expect("a put");
     type Union = fn(i64) -> TargetUnion;
+
     let targets: [(_, Union, i64); 4] = [
         (Version, TargetUnion::Version, 3),
         (Create, TargetUnion::CreateRevision, 3),
@@ -58,6 +60,7 @@ fn every_target_is_compared_by_every_result() {
         assert_eq!(truth(own - 1), [false, true, false, true], "{target:?}");
         assert_eq!(truth(own + 1), [false, false, true, true], "{target:?}");
     }
+
     let value = |result, given| {
         holds(
             &model,
@@ -78,6 +81,7 @@ fn a_missing_key_has_zeros_and_no_value() {
         &model,
         compare("a", Less, Mod, TargetUnion::ModRevision(1))
     ));
+
     for result in [Equal, Greater, Less, NotEqual] {
         assert!(
             !holds(
@@ -96,6 +100,7 @@ fn a_foreign_or_absent_operand_is_zero() {
         &model,
         compare("a", Greater, Version, TargetUnion::ModRevision(50))
     ));
+
     let absent = Compare {
         target_union: None,
         ..compare("a", Greater, Mod, TargetUnion::Lease(1))
@@ -121,6 +126,7 @@ fn an_unknown_result_holds_and_an_unknown_target_is_equal() {
             ..version.clone()
         }
     ));
+
     assert!(!holds(
         &model,
         Compare {
@@ -160,6 +166,7 @@ fn operations_see_the_effects_of_earlier_ones() {
     ];
     let reply = model.txn(&just(ops)).expect("a txn");
     assert_eq!((revision_of(&reply.header), model.revision()), (3, 3));
+
     let seen = |index: usize| inner_range(&reply.responses[index].response);
     assert_eq!(
         (keys(seen(0)), revision_of(&seen(0).header)),
@@ -169,6 +176,7 @@ fn operations_see_the_effects_of_earlier_ones() {
         (keys(seen(2)), revision_of(&seen(2).header)),
         (vec!["a", "b"], 3)
     );
+
     assert_eq!(
         (keys(seen(4)), revision_of(&seen(4).header)),
         (vec!["b"], 3)
@@ -198,10 +206,12 @@ fn nested_compares_see_the_state_before_the_whole_txn() {
     let Some(Response::ResponseTxn(nested)) = &reply.responses[1].response else {
         panic!("a nested reply")
     };
+
     assert_eq!(
         (nested.succeeded, &nested.header),
         (false, &Some(ResponseHeader::default()))
     );
+
     assert_eq!(
         pair(&model, "b").expect("it exists").value.as_ref(),
         b"did not"
@@ -218,6 +228,7 @@ fn all_changes_share_one_revision() {
     ];
     model.txn(&just(ops)).expect("a txn");
     assert_eq!(model.revision(), 3);
+
     assert!(
         ["a", "b"]
             .iter()
@@ -256,6 +267,7 @@ fn a_failing_check_of_the_chosen_path_undoes_everything() {
         })),
         ModelError::FutureRevision
     );
+
     assert_eq!(
         refused(op(RangeRequest {
             revision: 2,
@@ -289,6 +301,7 @@ fn an_explicit_revision_is_held_against_the_revision_before_the_txn() {
         }),
     ]);
     assert_eq!(model.txn(&own), Err(ModelError::FutureRevision));
+
     let before = just(vec![
         op(put("b", "1")),
         op(RangeRequest {

@@ -116,6 +116,7 @@ fn prev_kv_is_the_pair_before_unless_created_or_compacted() {
         (None, Some(4)),
         "revision 3 is compacted"
     );
+
     let fresh = model_with(&["a"]);
     assert_eq!(
         fresh.events(&selection, 2, 2)[0].1[0].prev_kv,
@@ -168,6 +169,7 @@ fn a_watcher_that_cannot_be_is_created_and_cancelled_in_one_answer() {
         })
         .canceled
     );
+
     let twice = create(WatchCreateRequest {
         watch_id: 5,
         ..watch("a", "")
@@ -190,6 +192,7 @@ fn a_watcher_behind_the_compact_revision_is_ended_but_keeps_its_id() {
             },
         );
     }
+
     let ended = stream.end_compacted(&model);
     assert_eq!(ended.len(), 1, "equal is fine");
     assert_eq!(
@@ -217,6 +220,7 @@ fn progress_speaks_for_the_whole_stream_or_not_at_all() {
     let model = model_with(&["a"]);
     let mut stream = WatchStream::default();
     assert_eq!(stream.progress(&model), None, "no watcher");
+
     stream.create(&model, &watch("a", ""));
     let reply = stream.progress(&model).expect("all delivered");
     assert_eq!(
@@ -227,6 +231,7 @@ fn progress_speaks_for_the_whole_stream_or_not_at_all() {
         ),
         (-1, 2, 0)
     );
+
     stream.create(
         &model,
         &WatchCreateRequest {

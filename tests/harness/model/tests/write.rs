@@ -42,6 +42,7 @@ fn a_put_gives_back_the_pair_before_it_when_asked() {
         })
         .expect("a put");
     assert_eq!(reply.prev_kv.expect("it existed").value.as_ref(), b"v2");
+
     let reply = model
         .put(&PutRequest {
             prev_kv: true,
@@ -62,6 +63,7 @@ fn ignore_value_and_ignore_lease_keep_what_was_there() {
             ..put("a", "")
         })
         .expect("a put");
+
     let kv = pair(&model, "a").expect("it exists");
     assert_eq!((kv.value.as_ref(), kv.lease), (&b"v2"[..], 5));
     model
@@ -82,11 +84,13 @@ fn a_put_needs_the_key_it_ignores_parts_of_and_the_lease_it_names() {
         ..put("a", "")
     };
     assert_eq!(model.put(&ignoring), Err(ModelError::KeyNotFound));
+
     let ignoring = PutRequest {
         ignore_lease: true,
         ..put("a", "x")
     };
     assert_eq!(model.put(&ignoring), Err(ModelError::KeyNotFound));
+
     let leased = PutRequest {
         lease: 9,
         ..put("a", "x")

@@ -45,6 +45,7 @@ pub(super) async fn load_until_killed(
             rpc, number, cycle, random, existing,
         )));
     }
+
     // The moment of the kill is the point of the test; nothing is waited for here.
     tokio::time::sleep(moment).await;
     server.kill();
@@ -55,6 +56,7 @@ pub(super) async fn load_until_killed(
         all.unknown.extend(outcome.unknown);
         all.leases.extend(outcome.leases);
     }
+
     all
 }
 
@@ -79,6 +81,7 @@ async fn write_until_gone(
         Ok(granted) => outcome.leases.push(granted.id),
         Err(_) => return outcome,
     }
+
     for serial in 0.. {
         // Names every write, so that the history can tell them apart.
         let name = format!(
@@ -97,11 +100,13 @@ async fn write_until_gone(
                     ),
                     "{status:?}"
                 );
+
                 outcome.unknown.push(write);
                 break;
             }
         }
     }
+
     outcome
 }
 
@@ -114,6 +119,7 @@ fn draw(random: &mut Seed, number: usize, name: &str, existing: &mut Vec<String>
         let gone = random.below(existing.len() as u64) as usize;
         write.push((existing.swap_remove(gone), None));
     }
+
     let puts = match kind {
         0..=6 => 1,
         7 | 8 => 3,
@@ -129,6 +135,7 @@ fn draw(random: &mut Seed, number: usize, name: &str, existing: &mut Vec<String>
         }
         write.push((key, Some(name.to_owned())));
     }
+
     write
 }
 

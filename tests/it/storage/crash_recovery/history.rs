@@ -89,6 +89,7 @@ impl AckHistory {
         for (revision, write) in added {
             self.apply(revision, write);
         }
+
         self.check_state(rpc).await?;
         self.check_leases(rpc).await
     }
@@ -99,6 +100,7 @@ impl AckHistory {
         if history == self.history {
             return Ok(());
         }
+
         let changed = self
             .history
             .iter()
@@ -117,6 +119,7 @@ impl AckHistory {
             .await
             .map_err(|status| status.to_string())?;
         let mut held = BTreeMap::new();
+
         for kv in answer.kvs {
             let key = text(&kv.key);
             let value = text(&kv.value);
@@ -128,9 +131,11 @@ impl AckHistory {
                 },
             );
         }
+
         if held == self.state {
             return Ok(());
         }
+
         let wrong = self
             .state
             .iter()
@@ -173,6 +178,7 @@ fn added_is_explained(
                 "revision {revision} was issued again, to {write:?}"
             ));
         }
+
         match added.get(revision) {
             Some(found) if sorted(found) == sorted(write) => {}
             found => {
@@ -182,12 +188,14 @@ fn added_is_explained(
             }
         }
     }
+
     let mut expected = before;
     for (revision, found) in added {
         expected += 1;
         if *revision != expected {
             return Err(format!("revision {expected} is missing from the history"));
         }
+
         let known = answered.contains_key(revision)
             || outcome
                 .unknown
@@ -197,6 +205,7 @@ fn added_is_explained(
             return Err(format!("nobody asked for {found:?} at {revision}"));
         }
     }
+
     Ok(())
 }
 
@@ -218,6 +227,7 @@ async fn read_history(rpc: &Rpc, start: i64) -> Result<BTreeMap<i64, Write>, Str
     if start > now {
         return Ok(history);
     }
+
     let mut stream = rpc.open::<pb::WatchRequest>();
     let whole_store = pb::WatchCreateRequest {
         key: vec![0].into(),
@@ -226,6 +236,7 @@ async fn read_history(rpc: &Rpc, start: i64) -> Result<BTreeMap<i64, Write>, Str
         ..Default::default()
     };
     stream.create(whole_store).await;
+
     while history
         .last_key_value()
         .is_none_or(|(revision, _)| *revision < now)
@@ -239,6 +250,7 @@ async fn read_history(rpc: &Rpc, start: i64) -> Result<BTreeMap<i64, Write>, Str
             history.entry(revision).or_default().push(change);
         }
     }
+
     Ok(history)
 }
 

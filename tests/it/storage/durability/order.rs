@@ -17,6 +17,7 @@ pub(super) fn check(calls: &[Call], folder: &str, names: &[String]) -> Result<()
         .iter()
         .filter(|call| call.file.starts_with(folder) && contains(&call.bytes, common))
         .collect();
+
     for name in names {
         let replied = replies
             .get(name.as_str())
@@ -26,6 +27,7 @@ pub(super) fn check(calls: &[Call], folder: &str, names: &[String]) -> Result<()
         if written.is_empty() {
             return Err(format!("{name}: never written below {folder}"));
         }
+
         if !written
             .iter()
             .any(|write| synced_before(calls, write, *replied))
@@ -39,6 +41,7 @@ pub(super) fn check(calls: &[Call], folder: &str, names: &[String]) -> Result<()
             ));
         }
     }
+
     Ok(())
 }
 
@@ -70,6 +73,7 @@ fn replies<'a>(calls: &[Call], names: &'a [String]) -> Result<HashMap<&'a str, u
             _ => connection.replies.take(call),
         }
     }
+
     let mut replies = HashMap::new();
     for connection in connections.values() {
         let asked = connection.requests.frames();
@@ -84,6 +88,7 @@ fn replies<'a>(calls: &[Call], names: &'a [String]) -> Result<HashMap<&'a str, u
             replies.insert(name.as_str(), *place);
         }
     }
+
     Ok(replies)
 }
 
@@ -123,11 +128,13 @@ impl Direction {
             let Some(body) = self.bytes.get(start..start + length) else {
                 break;
             };
+
             if header[3] == DATA_FRAME && length > 0 {
                 frames.push((stream, body, self.place_of(at)));
             }
             at = start + length;
         }
+
         frames
     }
 

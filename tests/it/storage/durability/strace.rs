@@ -32,6 +32,7 @@ pub(super) fn parse(trace: &str) -> Vec<Call> {
             ..call
         }));
     }
+
     calls
 }
 
@@ -48,6 +49,7 @@ impl OpenFiles {
         let Some((arguments, result)) = text.rsplit_once(" = ") else {
             return;
         };
+
         let descriptor = result.split('<').next().unwrap_or_default().to_owned();
         if arguments.contains("O_DSYNC") || arguments.contains("O_SYNC") {
             self.0.insert(descriptor);
@@ -74,6 +76,7 @@ fn whole_lines(trace: &str) -> Vec<(String, usize, usize)> {
         let Some((thread, text)) = line.trim_start().split_once(char::is_whitespace) else {
             continue;
         };
+
         let text = text.trim_start();
         if let Some(first) = text.strip_suffix("<unfinished ...>") {
             open.insert(thread, (place, first.trim_end().to_owned()));
@@ -87,6 +90,7 @@ fn whole_lines(trace: &str) -> Vec<(String, usize, usize)> {
             calls.push((text.to_owned(), place, place));
         }
     }
+
     calls
 }
 
@@ -104,15 +108,18 @@ fn call(text: &str, began: usize, ended: usize) -> Option<Call> {
         .split_once('<')
         .map_or("", |(_, file)| file)
         .trim_end_matches([')', '>']);
+
     let mut bytes = Vec::new();
     // Every other piece between quotes is a string: the first argument has none of its own.
     for piece in data.split('"').skip(1).step_by(2) {
         bytes.extend(unescape(piece));
     }
+
     // What was only looked at will be read again.
     let moved = if data.contains("MSG_PEEK") { 0 } else { result };
     bytes.truncate(usize::try_from(moved).unwrap_or(0));
     let file = String::from_utf8_lossy(&unescape(file)).into_owned();
+
     Some(Call {
         name: name.to_owned(),
         file,
@@ -143,6 +150,7 @@ fn unescape(text: &str) -> Vec<u8> {
             }
         }
     }
+
     bytes
 }
 
@@ -158,6 +166,7 @@ mod tests {
             (calls[0].name.as_str(), calls[0].file.as_str()),
             ("pwrite64", "/data/log/1")
         );
+
         assert_eq!(
             (calls[0].bytes.as_slice(), calls[0].result),
             (&b"k1"[..], 2)

@@ -71,6 +71,7 @@ impl Model {
             universe.insert(end.to_vec());
             universe.insert([end, b"\0"].concat());
         }
+
         // Beyond everything that has an end.
         universe.insert(b"\xff\xff\xff".to_vec());
         Self {
@@ -168,6 +169,7 @@ impl Model {
                 }
             }
         }
+
         true
     }
 

@@ -111,6 +111,7 @@ fn add_role(auth: &mut Arc<AuthStore>, dice: &mut Dice, name: &str) -> Vec<Grant
             granted.push((kind, key, range_end));
         }
     }
+
     granted
 }
 
@@ -120,6 +121,7 @@ fn world(dice: &mut Dice) -> World {
     add_user(&mut auth, "root");
     grant_role(&mut auth, "root", "root");
     add_user(&mut auth, USER);
+
     for name in ["r", "s", "t"] {
         let granted = add_role(&mut auth, dice, name);
         if dice.chance(70) {
@@ -128,15 +130,18 @@ fn world(dice: &mut Dice) -> World {
             all.for_each(|(kind, key, end)| model.permit(*kind, key, end));
         }
     }
+
     if dice.chance(3) {
         grant_role(&mut auth, USER, "root");
         model.is_root = true;
     }
+
     model.settle();
     assert!(change(
         &mut auth,
         auth_op::Op::Enable(kvorumpb::AuthEnable {})
     ));
+
     let mut lessor = Lessor::new(1);
     for id in LEASES {
         lessor.grant(LeaseId(id), 100, 0).expect("it is new");
@@ -147,6 +152,7 @@ fn world(dice: &mut Dice) -> World {
             keys.insert(key.to_vec());
         }
     }
+
     World {
         auth,
         lessor,
@@ -161,6 +167,7 @@ fn put(dice: &mut Dice) -> pb::PutRequest {
     } else {
         0
     };
+
     pb::PutRequest {
         key,
         lease,
@@ -202,6 +209,7 @@ fn txn(dice: &mut Dice, depth: usize) -> pb::TxnRequest {
         });
         operations.collect::<Vec<_>>()
     };
+
     let compares = dice.roll(5).saturating_sub(2);
     let mut compare = Vec::new();
     for _ in 0..compares {
@@ -212,6 +220,7 @@ fn txn(dice: &mut Dice, depth: usize) -> pb::TxnRequest {
             ..Default::default()
         });
     }
+
     pb::TxnRequest {
         compare,
         success: branch(dice),
@@ -254,6 +263,7 @@ fn allows(world: &World, caller: &AuthInfo, request: &Request) -> bool {
         decided.is_ok()
     };
     let logged = |op: Op| by(&required_permissions::command(&op));
+
     match request {
         Request::Range(r) => by(&required_permissions::range(r)),
         Request::Put(r) => logged(Op::Put(r.clone())),
@@ -295,6 +305,7 @@ fn compare(pairs: u64, seed: u64) -> Tally {
                 2 => CallerKind::Stale,
                 _ => CallerKind::User,
             };
+
             let now = world.auth.revision();
             let caller = match asks {
                 CallerKind::Nobody => AuthInfo::anonymous(),
@@ -302,6 +313,7 @@ fn compare(pairs: u64, seed: u64) -> Tally {
                 CallerKind::Stale => AuthInfo::user(USER, now - 1),
                 CallerKind::User => AuthInfo::user(USER, now),
             };
+
             let request = request(&mut dice);
             let wanted = world.model.allows(&asks, &request);
             let found = allows(&world, &caller, &request);
@@ -309,12 +321,14 @@ fn compare(pairs: u64, seed: u64) -> Tally {
             tally.allowed += u64::from(wanted);
             tally.leaks += u64::from(found && !wanted);
             tally.false_denials += u64::from(!found && wanted);
+
             if found != wanted && tally.first.is_none() {
                 let model = &world.model;
                 tally.first = Some(format!("{asks:?} {request:?}\nby {model:?}\nfound {found}"));
             }
         }
     }
+
     tally
 }
 

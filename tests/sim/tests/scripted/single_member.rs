@@ -38,6 +38,7 @@ impl StoreAccess for Flushed {
             Some(left) => self.holds.set(Some(left - 1)),
             None => {}
         }
+
         result
     }
 }
@@ -89,10 +90,12 @@ impl SingleMember {
                 restore.add(revision, tombstone, &numbers, kv.len());
             })
             .map_err(|e| e.to_string())?;
+
         let compact = restored_compact_revision(&restored);
         let applied = (restored.applied, restored.term);
         let mut store = restore.finish(state.clone(), 1 << 20, compact, applied);
         store.set_digest(restored_digest(&restored));
+
         let mut machine = machine();
         machine.restore(&store, &restored);
         let conf_state = restored.meta.iter().find(|(k, _)| k == META_CONF_STATE);
@@ -103,6 +106,7 @@ impl SingleMember {
             applied: restored.applied,
             applied_term: restored.term,
         };
+
         let mut alone = Self {
             disks,
             replica: Replica::new(replica_options(1, boot), start, machine)?,
@@ -146,6 +150,7 @@ impl SingleMember {
             };
             let answers = std::mem::take(&mut self.out.responses);
             self.answered += answers.iter().filter(|a| done(a)).count() as u64;
+
             let groups = std::mem::take(&mut self.out.log_batches);
             if let Some(last) = groups.last() {
                 self.log.append(&groups).map_err(|e| e.to_string())?;

@@ -50,11 +50,13 @@ fn member(id: u64, ids: &[u64]) -> Member {
         applied_term: Term(1),
         ..RaftStart::default()
     };
+
     let mut machine = machine();
     machine.restore_tables(&RecoveredState {
         meta: founded(ids),
         ..RecoveredState::default()
     });
+
     let (state, _) = open(&MemDisk::new());
     Member {
         replica: Replica::new(replica_options(id, id), start, machine).expect("a valid start"),
@@ -76,10 +78,12 @@ impl Member {
                 .advance(&self.store, &mut (), now_ms, &mut self.out)
                 .expect("nothing fails here");
             sends.append(&mut self.out.messages);
+
             let at = self.store.with(|store| store.current());
             for (id, answer) in self.out.responses.drain(..) {
                 self.answers.insert(id, (answer, at));
             }
+
             let groups = std::mem::take(&mut self.out.log_batches);
             if let Some(last) = groups.last() {
                 self.replica.on_persisted(last.number);
@@ -139,6 +143,7 @@ impl ThreeMembers {
                 let turned = m.turn(self.now_ms);
                 sends.extend(turned.into_iter().map(|s| (from, s)));
             }
+
             if sends.is_empty() {
                 return;
             }
@@ -196,6 +201,7 @@ impl ThreeMembers {
         let m = self.member(id);
         m.paused = false;
         m.replica.tick(now_ms);
+
         let request = self.read(id);
         let m = self.member(id);
         let mut sends = m.turn(now_ms);
@@ -203,6 +209,7 @@ impl ThreeMembers {
             m.receive(from, message, now_ms);
             sends.extend(m.turn(now_ms));
         }
+
         for send in sends {
             self.carry(MemberId(id), send);
         }

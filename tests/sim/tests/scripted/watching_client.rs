@@ -46,11 +46,13 @@ impl AppliedHistory {
             term: 1,
             now_ms: 0,
         };
+
         let applied = self
             .machine
             .apply(&mut self.store, context, &command(0, op))
             .expect("a whole disk");
         self.store.set_applied(self.applied, Term(1));
+
         let batch = EventBatch {
             first,
             last: applied.revision,
@@ -69,6 +71,7 @@ impl AppliedHistory {
         let (answer, _) = self.apply(Op::Compaction(request));
         answer.expect("within the history");
         self.flush();
+
         let mut removed = Vec::new();
         let mut cursor = CompactionCursor::new(revision);
         while self.store.compact_slice(&mut cursor, 1, &mut removed) {}

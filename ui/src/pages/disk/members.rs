@@ -22,11 +22,13 @@ pub(super) fn MemberDisks() -> impl IntoView {
         let answer = answer.get();
         answer.map_or_else(Vec::new, |members| missing(&members))
     });
+
     let disks = move || {
         let answer = answer.get();
         let members = answer.iter().flat_map(|members| members.iter());
         members.filter_map(disk).collect_view()
     };
+
     view! {
         <Answered status again lines=5>
             <MissingMembers missing=absent/>
@@ -39,6 +41,7 @@ pub(super) fn MemberDisks() -> impl IntoView {
 fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
     let disk = member.report()?;
     let (severity, prediction) = explain::predict_full_disk(disk);
+
     // Space that is reserved for root counts as taken, as the server cannot use it.
     let taken = disk.disk_size.saturating_sub(disk.disk_free);
     let database = match disk.quota {
@@ -49,6 +52,7 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
             format::bytes(quota)
         ),
     };
+
     let free = match disk.disk_size {
         0 => "size unknown".to_owned(),
         size => format!(
@@ -57,6 +61,7 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
             format::bytes(size)
         ),
     };
+
     let fact =
         |name: &'static str, value: String| view! { <div><dt>{name}</dt><dd>{value}</dd></div> };
     let self_badge = member

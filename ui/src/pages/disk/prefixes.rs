@@ -29,6 +29,7 @@ pub(super) fn Prefixes() -> impl IntoView {
         crumbs.extend(above.map(|(name, prefix)| (name, link(&prefix))));
         crumbs
     });
+
     let again = RwSignal::new(0);
     let usage = use_async_value(prefix, again, |prefix| async move {
         let usage = api::prefix_usage(&prefix).await?;
@@ -44,6 +45,7 @@ pub(super) fn Prefixes() -> impl IntoView {
             (None, None) => view! { <Skeleton lines=5/> }.into_any(),
         })
     };
+
     view! {
         <section class="browser usage" aria-labelledby="usage">
             <header class="head">
@@ -74,6 +76,7 @@ fn table(usage: &[PrefixUsage], parent: &[u8], link: &dyn Fn(&[u8]) -> String) -
     if usage.is_empty() {
         return view! { <p class="card quiet">"No keys here."</p> }.into_any();
     }
+
     let total: u64 = usage.iter().map(|used| used.bytes).sum();
     let row = |used: &PrefixUsage| row(used, parent, total, link);
     view! {
@@ -117,6 +120,7 @@ fn row(
             Some(view! { <Icon shape=IconName::Folder/> }),
         )
     };
+
     let label = format!("Open {} on the Keys page", bytes::escaped(&prefix));
     let share = used.bytes as f64 / total.max(1) as f64;
     view! {

@@ -68,6 +68,7 @@ impl Bulk {
             self.poll_after(POLL_EVERY);
             return;
         }
+
         spawn_local(async move {
             match requests::bulk_change().await {
                 Ok(newest) => {
@@ -139,6 +140,7 @@ impl Bulk {
             .and_then(|it| it.dyn_into::<HtmlInputElement>().ok());
         let Some(input) = input else { return };
         let file = input.files().and_then(|files| files.get(0));
+
         // The browser reports only another choice, and the same file may be compared again.
         input.set_value("");
         if let Some(file) = file {
@@ -193,6 +195,7 @@ impl Bulk {
             format::signed(revision),
             time.unwrap_or_default(),
         );
+
         let title = "Restore deleted keys?".to_owned();
         let restore = move || {
             let prefix = prefix.clone();
@@ -240,10 +243,12 @@ pub(super) fn BulkView(bulk: Bulk) -> impl IntoView {
             (change.state == BulkChangeState::Running).then_some(change.number)
         })
     });
+
     let ended = Memo::new(move |_| {
         let change = bulk.change.get();
         change.filter(|change| change.state != BulkChangeState::Running)
     });
+
     view! {
         <section aria-label="Last change of many keys">
             <FormError failure=bulk.failure/>
@@ -265,6 +270,7 @@ fn Progress(number: i64, bulk: Bulk) -> impl IntoView {
     };
     let text = move || bulk.change.with(|change| change.as_ref().map(counts));
     let stop = move |_| bulk.run(requests::stop(number));
+
     view! {
         <div class="actions">
             <progress
@@ -307,6 +313,7 @@ fn import_button(change: BulkChange, bulk: Bulk) -> Option<impl IntoView> {
     let replaced = change.replaced;
     let is_ready = change.kind == BulkChangeKind::Compare && change.state == BulkChangeState::Done;
     let import = move |_| asking.ask(bulk.import(created, replaced, change.revision));
+
     // The newest comparison may be that of another page, with another file.
     let button = move || {
         let is_own = bulk.compared.with(|own| own.as_ref() == Some(&change));
@@ -343,6 +350,7 @@ fn Deletion(row: PrefixDeletion, bulk: Bulk) -> impl IntoView {
     let unix_ms = row.unix_ms;
     let keys = name_keys(&prefix);
     let undo = move |_| asking.ask(bulk.restoration(prefix.clone(), row.revision, Some(unix_ms)));
+
     view! {
         <li class="actions">
             <span>{row.user}" deleted "{keys}", "<Moment unix_ms/></span>
@@ -382,6 +390,7 @@ fn sentence(change: &BulkChange) -> String {
         BulkChangeState::Stopped => ", then stopped".to_owned(),
         BulkChangeState::Failed => format!(". It failed: {}", change.error),
     };
+
     let counts = counts(change);
     match change.kind {
         BulkChangeKind::Compare => {
@@ -407,6 +416,7 @@ fn counts(change: &BulkChange) -> String {
             (0, ""),
         ],
     };
+
     let counts = counts.iter().filter(|(keys, _)| *keys > 0);
     let counts: Vec<String> = counts
         .map(|(keys, what)| format!("{} {what}", format::count(*keys)))
@@ -443,11 +453,13 @@ mod tests {
             skipped: 3,
             keys: Vec::new(),
         };
+
         let text = "Deletion of keys under app/ is running.";
         assert_eq!(sentence(&change), text);
         let interrupted = newest_after(Some(change.clone()), None).expect("it is still known");
         let text = "Deletion of keys under app/: 1,200 deleted, 3 left as they are. It failed: the member has restarted, and does not know how far it came.";
         assert_eq!(sentence(&interrupted), text);
+
         let compared = BulkChange {
             kind: BulkChangeKind::Compare,
             state: BulkChangeState::Failed,
@@ -455,6 +467,7 @@ mod tests {
             created: 2,
             ..change
         };
+
         let text = "Compared with the store: 2 new, 3 left out, as they had a lease. It failed: line 7 is not JSON. \
              Nothing is written yet.";
         assert_eq!(sentence(&compared), text);

@@ -46,6 +46,7 @@ pub(super) fn Difference(question: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoVie
             .href()
         })
     };
+
     move || {
         compared.get().map(|revision| {
             view! {

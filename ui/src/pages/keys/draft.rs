@@ -59,6 +59,7 @@ impl Draft {
                 ..Self::default()
             });
         };
+
         let base = BaseVersion::from(version(key, None).await?);
         let start = match address.at {
             Some(at) => BaseVersion::from(version(key, Some(at)).await?).value,

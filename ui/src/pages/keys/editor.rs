@@ -61,6 +61,7 @@ pub(super) fn KeyEditor() -> impl IntoView {
             ..KeysUrl::default()
         })
     });
+
     // A refresh of the listing must not open the editor again.
     let again = RwSignal::new(0);
     let opened = use_async_value(question, again, |address| async move {
@@ -73,6 +74,7 @@ pub(super) fn KeyEditor() -> impl IntoView {
             None => "New key".to_owned(),
         })
     };
+
     let close = move || shown.address.with(|address| address.closed().href());
     view! {
         <article class="card panel" aria-labelledby="key-name">
@@ -130,6 +132,7 @@ fn Form(address: KeysUrl, draft: Draft) -> impl IntoView {
             request_animation_frame(focus_step);
         }
     });
+
     let save = state.saver();
     move || match state.step.get() {
         EditorStep::Write => view! { <Write state save/> }.into_any(),
@@ -196,6 +199,7 @@ impl EditorState {
             let key = self.key();
             let seen = self.seen();
             let address = self.address.get_value();
+
             spawn_local(async move {
                 let answer = match api::put(&key, &value, seen).await {
                     Err(refused) if refused.code == Some(ErrorCode::Conflict) => {
@@ -207,10 +211,12 @@ impl EditorState {
                     draft::discard(&address);
                     let _ = shown.again.try_update(|again| *again += 1);
                 }
+
                 // The signal returns the value if the editor was closed meanwhile.
                 if self.busy.try_set(false).is_some() {
                     return;
                 }
+
                 match answer {
                     Ok(None) => {
                         let open = shown
@@ -241,6 +247,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
             Ok(value) => state.step.set(EditorStep::Review(value)),
         }
     };
+
     let name = state.is_new().then(|| {
         view! { <Field id="new-key" label="Key" value=state.new_key fills="off" focus=true/> }
     });
@@ -251,6 +258,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
         view! { <p class="gate-note">"This is your unsaved text from before. Discard it to see what is stored."</p> }
     });
     let auth = use_auth();
+
     let blind = move || {
         let is_unseen = state
             .new_key
@@ -259,6 +267,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
             view! { <p class="gate-note">"You may not read this key. If it exists, this replaces its value."</p> }
         })
     };
+
     let label = if state.is_new() { "Create" } else { "Review" };
     let command = move || {
         let key = state.new_key.with(|key| key.clone().into_bytes());
@@ -268,6 +277,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
             view! { <p class="quiet small">"The same in a shell:"</p> <CommandLine text/> }
         })
     };
+
     view! {
         <form class="edit" on:submit=submit>
             <fieldset class="form" disabled=state.busy>
@@ -327,6 +337,7 @@ fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl I
     let is_same = base.value == value && exists;
     let before = base.value;
     let after = value.clone();
+
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         save.run(value.clone());
@@ -364,16 +375,19 @@ fn Conflict(state: EditorState, theirs: BaseVersion, ours: Vec<u8>) -> impl Into
             format::signed(revision)
         ),
     };
+
     let before = base.value.clone();
     let began = base.value.clone();
     let began = Notation::of(&began).write(&began);
     let later = theirs.clone();
+
     // The next review compares with their version, and saves over no other.
     let go_on = move |_| {
         state.base.set(later.clone());
         state.base_key.set(state.key());
         state.step.set(EditorStep::Write);
     };
+
     view! {
         <div class="form edit">
             <p class="gate-note" role="alert" tabindex="-1" data-first="">{what}</p>

@@ -73,6 +73,7 @@ fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl In
             .href()
         })
     };
+
     let current = move || address.with(|it| it.at == Some(revision)).then_some("true");
     let compare = move || {
         address.with(|it| {
@@ -83,6 +84,7 @@ fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl In
             .href()
         })
     };
+
     let compared = move || {
         address
             .with(|it| it.compared == Some(revision))
@@ -99,6 +101,7 @@ fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl In
         }
         ChangeKind::Delete => ("delete", "deleted".to_owned(), String::new()),
     };
+
     view! {
         <li data-kind=kind>
             <a href=href prop:replace=true data-noscroll="" class="row" aria-current=current>

@@ -70,19 +70,23 @@ fn LineSlider(listing: Memo<KeyListing>) -> impl IntoView {
         revision: Some(listing.with(|listing| listing.revision)),
         ..KeysUrl::default()
     });
+
     let auth = use_auth();
     let outline = use_async_value(question, shown.again, move |question| async move {
         auth.check_read(&question.prefix)?;
         requests::outline(&question).await
     });
+
     // Without an outline there is no slider, and the listing itself says what is wrong.
     let lines = Memo::new(move |_| outline.with(|it| it.value.as_ref().map(|it| it.lines)));
+
     // Line that the slider was moved to, until the listing shows it.
     let pointed = RwSignal::new(None::<u64>);
     Effect::new(move || {
         shown.address.track();
         pointed.set(None);
     });
+
     let place = move || {
         let exact = pointed.get().or(shown.address.with(KeysUrl::position));
         let cursor = shown.address.with(|address| address.cursor.clone());
@@ -99,6 +103,7 @@ fn LineSlider(listing: Memo<KeyListing>) -> impl IntoView {
                     .with_untracked(|it| it.jump_to_line(position, outline)),
             )
         });
+
         // The slider may be moved again at once.
         let options = NavigateOptions {
             replace: true,
@@ -109,6 +114,7 @@ fn LineSlider(listing: Memo<KeyListing>) -> impl IntoView {
             navigate.with_value(|go| go(&to.href(), options));
         }
     };
+
     move || {
         let lines = lines.get()?;
         let said = move || place().map(|place| place.sentence());
@@ -190,6 +196,7 @@ mod tests {
         };
         let place = |line, cursor: &str| Place::of(&outline, line, Some(mark(cursor)));
         let said = |line, cursor| place(line, cursor).map(|place| place.sentence());
+
         for (line, cursor, sentence) in [
             (Some(1200), "x", "Line 1,201 of 2,500, near d"),
             (None, "e", "After line 1,001 of 2,500, near d"),
@@ -199,6 +206,7 @@ mod tests {
         ] {
             assert_eq!(said(line, cursor).as_deref(), Some(sentence));
         }
+
         assert_eq!(place(Some(9000), "a"), None);
     }
 }

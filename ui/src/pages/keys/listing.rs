@@ -19,6 +19,7 @@ pub(super) fn Listing() -> impl IntoView {
             .with(|it| it.value.clone().unwrap_or_default())
     });
     let loading = move || shown.listing.with(|it| it.loading);
+
     let rows = move || {
         listing.with(|listing| {
             let address = shown.address.get();
@@ -31,6 +32,7 @@ pub(super) fn Listing() -> impl IntoView {
                 .collect_view()
         })
     };
+
     view! {
         <div class="card listing" class:stale=loading aria-busy=move || loading().to_string()>
             <KeyTable>{rows}</KeyTable>
@@ -75,6 +77,7 @@ fn folder_row(address: &KeysUrl, folder: &CommonPrefix) -> AnyView {
     let parent = parent_of(address, &address.prefix);
     let name = bytes::escaped(bytes::last_segment(&prefix, &parent));
     let count = counted(folder.count, folder.count_capped);
+
     view! {
         <tr class="folder">
             <th scope="row">
@@ -155,6 +158,7 @@ fn place(page: &KeyListing, position: Option<u64>) -> String {
         }
         (_, None) => format::plural(lines, "line", "lines"),
     };
+
     // The slider below tells the number of all lines, however many there are.
     let has_pages = page.next_cursor.is_some() || position != Some(0);
     if has_pages && page.count_capped {
@@ -177,6 +181,7 @@ fn Foot(listing: Memo<KeyListing>) -> impl IntoView {
         let href = shown.address.with(|address| address.first_page().href());
         later.then(|| view! { <a href=href class="button">"First page"</a> })
     };
+
     let next = move || {
         let (cursor, revision) = listing.with(|it| (it.next_cursor.clone(), it.revision));
         let href = |cursor: String| {
@@ -186,6 +191,7 @@ fn Foot(listing: Memo<KeyListing>) -> impl IntoView {
         };
         cursor.map(|cursor| view! { <a href=href(cursor) class="button">"Next page"</a> })
     };
+
     view! {
         <footer>
             <span class="quiet">{count}</span>
@@ -237,6 +243,7 @@ mod tests {
         };
         let first = place(&listed(2, None), Some(0));
         assert_eq!(first, "Lines 1 to 2 · 7+ keys under this prefix");
+
         let place = |lines, next| place(&listed(lines, next), Some(100));
         assert_eq!(place(2, None), "Lines 101 to 102");
         assert!(place(0, Some("YQ")).starts_with("Only deleted keys in this part"));

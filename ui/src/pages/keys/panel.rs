@@ -34,6 +34,7 @@ pub(super) fn KeyPanel() -> impl IntoView {
     });
     let name = Memo::new(move |_| question.with(|(key, _)| bytes::escaped(key)));
     let close = move || address.with(|address| address.closed().href());
+
     view! {
         <article class="card panel" aria-labelledby="key-name">
             <header>
@@ -67,6 +68,7 @@ fn Actions(view: RwSignal<Shown>) -> impl IntoView {
         let row = view.with(|view| view.value.as_ref()?.as_ref().map(|view| view.row.clone()));
         row.filter(|_| !is_old && who.get().is_some())
     });
+
     let is_whole = Memo::new(move |_| view.with(is_whole));
     let edit = move || {
         let href = || shown.address.with(|address| address.editing().href());
@@ -74,11 +76,13 @@ fn Actions(view: RwSignal<Shown>) -> impl IntoView {
             .get()
             .then(|| view! { <a href=href() class="button">"Edit"</a> })
     };
+
     let delete = move |_| {
         if let Some(row) = newest.get_untracked() {
             asking.ask(deletion(&row.key.bytes(), row.mod_revision));
         }
     };
+
     view! {
         <Show when=move || newest.with(Option::is_some)>
             {edit}
@@ -145,6 +149,7 @@ fn OldVersion(view: RwSignal<Shown>) -> impl IntoView {
             .href()
         })
     };
+
     let written = move || {
         let found = view.with(|view| {
             view.value
@@ -154,6 +159,7 @@ fn OldVersion(view: RwSignal<Shown>) -> impl IntoView {
         });
         found.or(at.get()).map(format::signed)
     };
+
     let restore = move || {
         let href = move || shown.address.with(|address| address.editing().href());
         let has_value = view.with(is_whole);
@@ -161,6 +167,7 @@ fn OldVersion(view: RwSignal<Shown>) -> impl IntoView {
             .filter(|_| has_value)
             .map(|_| view! { <a href=href class="button">"Restore…"</a> })
     };
+
     move || {
         at.get().map(|_| {
             view! {
@@ -184,6 +191,7 @@ fn Metadata(view: KeyDetail) -> impl IntoView {
     };
     let fact =
         |name: &'static str, value: String| view! { <div><dt>{name}</dt><dd>{value}</dd></div> };
+
     view! {
         <dl class="strip">
             {fact("Version", format::signed(row.version))}

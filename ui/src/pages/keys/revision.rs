@@ -20,12 +20,14 @@ pub(super) fn RevisionBadge() -> impl IntoView {
         let pinned = shown.address.with(|address| address.revision);
         listed.or(pinned).or(newest.get())
     });
+
     let newer = Memo::new(move |_| {
         newest
             .get()
             .zip(read_at.get())
             .map_or(0, |(new, old)| (new - old).max(0))
     });
+
     let pinned = Memo::new(move |_| shown.address.with(|address| address.revision.is_some()));
     view! {
         <p class="pin" role="status">
@@ -51,6 +53,7 @@ fn Newer(newer: Memo<i64>, pinned: Memo<bool>) -> impl IntoView {
             view! { <button on:click=refresh>"Refresh"</button> }.into_any()
         }
     };
+
     view! {
         <span class="quiet">{text}</span>
         {to_newest}

@@ -36,11 +36,13 @@ pub(super) fn SearchBox() -> impl IntoView {
             .with_untracked(|it| it.search(&text.value(), in_values.checked()));
         navigate.with_value(|go| go(&to.href(), NavigateOptions::default()));
     };
+
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         search();
     };
     let is_searching = move || shown.address.with(|address| address.find.is_some());
+
     view! {
         <form class="prefix" role="search" aria-label="Search in keys" on:submit=submit>
             <label for="find">"Search"</label>
@@ -91,6 +93,7 @@ impl SearchState {
             }
             Err(failure) => self.failure = Some(failure),
         }
+
         let is_open = self.failure.is_none() && self.next.is_some();
         self.is_running = is_open && self.matches.len() < matches_wanted;
         self.is_running
@@ -142,6 +145,7 @@ impl Search {
             state.is_running = true;
             state.failure = None;
         });
+
         let wanted = self.state.with_untracked(|state| state.matches.len()) + MATCHES_SHOWN;
         spawn_local(async move {
             loop {
@@ -150,10 +154,12 @@ impl Search {
                     Ok(()) => requests::search(&question, next.flatten()).await,
                     Err(refused) => Err(refused),
                 };
+
                 // `None` if the page no longer exists.
                 if self.run.try_get_value() != Some(this) {
                     return;
                 }
+
                 let is_wanted = self.state.try_update(|state| state.add(answer, wanted));
                 if is_wanted != Some(true) {
                     return;
@@ -187,6 +193,7 @@ pub(super) fn SearchResults() -> impl IntoView {
         state.set(SearchState::default());
         search.go_on();
     });
+
     let rows = move || {
         state.with(|state| {
             let rows = state.matches.iter();
@@ -194,18 +201,21 @@ pub(super) fn SearchResults() -> impl IntoView {
                 .collect_view()
         })
     };
+
     let failure = Memo::new(move |_| state.with(|state| state.failure.clone()));
     let newest = move || {
         shown
             .address
             .with_untracked(|address| address.newest().href())
     };
+
     let failed = move || {
         failure
             .get()
             .map(|failure| view! { <ErrorView failure again newest=newest()/> })
     };
     let close = move || shown.address.with(|address| address.listing().href());
+
     view! {
         <div class="card listing">
             <KeyTable>{rows}</KeyTable>

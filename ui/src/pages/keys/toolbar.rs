@@ -24,6 +24,7 @@ pub(super) fn Toolbar() -> impl IntoView {
         };
         shown.address.with(|address| whole(address).href())
     };
+
     view! {
         <div class="toolbar">
             <PrefixBox/>
@@ -66,6 +67,7 @@ fn PrefixBox() -> impl IntoView {
             .with_untracked(|address| address.under(input.value().as_bytes()));
         navigate(&to.href(), NavigateOptions::default());
     };
+
     // Binary prefixes cannot be typed. The field shows them escaped, and the links to the parent folders work.
     let text = Memo::new(move |_| {
         shown
@@ -75,6 +77,7 @@ fn PrefixBox() -> impl IntoView {
                 Err(_) => bytes::escaped(&address.prefix),
             })
     });
+
     view! {
         <form class="prefix" role="search" on:submit=submit>
             <label for=SEARCH_ID>"Prefix"</label>

@@ -25,6 +25,7 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
                 .unwrap_or_else(|| ValueFormat::best(value, has_yaml))
         })
     });
+
     let is_cut = view.value_cut;
     let copied = Signal::derive(move || match form.get() {
         _ if is_cut => None,
@@ -36,12 +37,14 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
             |text| view! { <CopyButton text=Signal::derive(move || text.clone()) what="value"/> },
         )
     };
+
     let size = format::bytes(view.row.value_bytes);
     let key = view.row.key.bytes();
     let command = format!("etcdctl get --print-value-only {}", bytes::shell_key(&key));
     let cut = is_cut.then(|| {
         view! { <p class="quiet small">"The beginning of "{size}". All of it: "<code>{command}</code></p> }
     });
+
     // What cannot be copied whole.
     let is_file = is_cut || value.with_value(|value| bytes::readable(value).is_none());
     let download = is_file.then(|| {
@@ -53,6 +56,7 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
             </p>
         }
     });
+
     view! {
         <section class="value" aria-label="Value">
             <header>
@@ -72,6 +76,7 @@ fn body(value: &[u8], yaml: &str, form: ValueFormat) -> AnyView {
     if value.is_empty() {
         return view! { <p class="absent">"The value is empty."</p> }.into_any();
     }
+
     let text = bytes::in_order(match form {
         ValueFormat::Yaml => yaml.to_owned(),
         _ => String::from_utf8_lossy(value).into_owned(),

@@ -24,12 +24,14 @@ pub(super) fn WholePrefix() -> impl IntoView {
         flat: true,
         ..KeysUrl::default()
     });
+
     let auth = use_auth();
     let outline = use_async_value(question, shown.again, move |question| async move {
         auth.check_read(&question.prefix)?;
         let outline = requests::outline(&question).await?;
         Ok((question.prefix, outline))
     });
+
     // A request with the same result does not build the form again, which would forget the chosen file. What is known of
     // another prefix is not shown.
     let result = Memo::new(move |_| {
@@ -37,6 +39,7 @@ pub(super) fn WholePrefix() -> impl IntoView {
         let (value, failure) = outline.with(|it| (it.value.clone(), it.failure.clone()));
         (value.filter(|(of, _)| *of == prefix), failure)
     });
+
     let bulk = Bulk::new(shown.again);
     let close = move || address.with(|address| address.closed().href());
     let title = move || question.with(|question| title(&question.prefix));
@@ -52,6 +55,7 @@ pub(super) fn WholePrefix() -> impl IntoView {
             (None, None) => view! { <Skeleton lines=3/> }.into_any(),
         })
     };
+
     view! {
         <article class="card panel whole" aria-labelledby="key-name">
             <header>
@@ -91,6 +95,7 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
             </p>
         }
     });
+
     let text = describe(&outline);
     let is_empty = outline.lines == 0;
     let revision = outline.revision;
@@ -104,6 +109,7 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
     let compare = move |event| {
         bulk.compare(&event, outline.with_value(|(prefix, _)| prefix.clone()));
     };
+
     let ask = move |_| {
         asking.ask(outline.with_value(|(prefix, outline)| deletion(prefix, outline, bulk)));
     };
@@ -136,6 +142,7 @@ fn describe(outline: &KeyOutline) -> String {
     let (Some(first), Some(last)) = (&outline.first, &outline.last) else {
         return "There are no keys now.".to_owned();
     };
+
     let keys = format::plural(outline.lines, "key", "keys");
     let revision = format::signed(outline.revision);
     let first = bytes::escaped(&first.bytes());
@@ -160,11 +167,13 @@ fn deletion(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmation {
             (name.trim().to_owned(), command)
         }
     };
+
     let mut text = describe(outline);
     text += " Keys that somebody changes in the meantime are kept. Until the history is compacted, the deletion can be undone, except for keys with a lease.";
     if outline.has_kubernetes {
         text += " Some of the keys belong to Kubernetes, and it will lose these objects.";
     }
+
     let prefix = prefix.to_vec();
     let keys = format::plural(outline.lines, "key", "keys");
     let mut confirmation = Confirmation::new(

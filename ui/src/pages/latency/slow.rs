@@ -33,12 +33,14 @@ pub(super) fn SlowRequests() -> impl IntoView {
         let answer = answer.get();
         answer.map_or_else(Vec::new, |members| missing(&members))
     });
+
     // The table is replaced only if it changes, as it may have the focus.
     let slow = Memo::new(move |_| {
         answer
             .get()
             .map_or_else(Vec::new, |members| merge(&members))
     });
+
     view! {
         <section class="card">
             <h2>"Slow requests"</h2>
@@ -113,6 +115,7 @@ fn range(request: &SlowRequest) -> Option<AnyView> {
     if key.is_empty() && end.is_none() {
         return None;
     }
+
     let text = bytes::range(&key, end.as_deref());
     let page = match end {
         None => Some(KeysUrl::default().open(&key)),
@@ -141,6 +144,7 @@ fn describe_parts(request: &SlowRequest) -> String {
     let Some(stages) = request.stages else {
         return "no parts recorded".to_owned();
     };
+
     let CommitStages {
         waiting,
         log_sync,

@@ -48,6 +48,7 @@ fn remarks(report: &LeaseReport, is_search: bool) -> Vec<String> {
             ),
         }
     )];
+
     let hidden = report.total.saturating_sub(report.leases.len() as u64);
     match (is_search, report.is_cut, hidden) {
         (true, ..) | (false, false, 0) => {}
@@ -61,6 +62,7 @@ fn remarks(report: &LeaseReport, is_search: bool) -> Vec<String> {
             ));
         }
     }
+
     remarks.extend(silent_members(&report.silent_members));
     remarks
 }
@@ -156,6 +158,7 @@ fn revocation(lease: &LeaseSummary) -> Confirmation {
     });
     let effect = effect.unwrap_or_default();
     let text = format!("{}{effect}", deletion(lease));
+
     revoke(
         lease,
         format!("Revoke the lease {}?", lease.id),
@@ -225,6 +228,7 @@ mod tests {
         assert_eq!(time_left(&late), warning);
         assert_eq!(time_left(&lease(50, &[], 0)), text("50 s", "of 1 min"));
         assert_eq!(client(&late), text("–", "no renewal is known"));
+
         late.renewal = Some(LeaseRenewal {
             client: ClientOrigin {
                 address: "10.0.0.7".into(),
@@ -235,6 +239,7 @@ mod tests {
             age_ms: 48_000,
         });
         assert_eq!(client(&late), text("billing", "10.0.0.7 · at a, 48 s ago"));
+
         let links = vec![("a/b".into(), "/keys?key=a/b".into())];
         assert_eq!(keys(&late), Cell::Links(links, "and 2 more".into()));
     }
@@ -270,10 +275,12 @@ mod tests {
                 "2 leases are not listed, as you may not read their keys."
             ]
         );
+
         report.is_cut = true;
         report.silent_members = vec!["b".into()];
         let remarks = remarks(&report);
         assert!(remarks[1].starts_with("Only the leases that end first"));
+
         assert!(
             remarks[2].starts_with("Renewals through b are missing"),
             "{remarks:?}"

@@ -19,6 +19,7 @@ fn tables(report: &LockReport) -> Vec<DataTable> {
     if report.is_cut {
         remarks.push("There are more, of which those without a queue are left out first.".into());
     }
+
     let rows = |is_election| {
         let locks = report.locks.iter();
         let locks = locks.filter(move |lock| lock.is_election == is_election);
@@ -33,6 +34,7 @@ fn tables(report: &LockReport) -> Vec<DataTable> {
             "Nobody holds a lock. Locks of etcdctl lock and of etcd's client libraries appear here."
                 .to_owned(),
     };
+
     let elections = DataTable {
         title: "Elections".to_owned(),
         columns: &["Election", "Place", "Client", "Time left", "Lease", "Value"],
@@ -62,6 +64,7 @@ fn rows(lock: &LockSummary) -> Vec<TableRow> {
             if lock.is_election {
                 cells.push(Cell::Code(bytes::escaped(&place.value.bytes())));
             }
+
             TableRow {
                 id: bytes::escaped(&place.key.bytes()),
                 cells,
@@ -107,6 +110,7 @@ fn release(
     } else {
         (name(lock), "lock", "holder")
     };
+
     let client = client_name(lease).map_or_else(String::new, |client| format!(" ({client})"));
     let (label, title, effect) = if index == 0 {
         let next = lock.places.get(1).map(|next| {
@@ -119,6 +123,7 @@ fn release(
              happened. {}",
             next.unwrap_or_else(|| "Nobody waits to follow.".to_owned())
         );
+
         (
             "Release",
             format!("Release the {kind} {lock_name}?"),
@@ -132,6 +137,7 @@ fn release(
         let title = format!("Remove a waiting client from the {kind} {lock_name}?");
         ("Remove", title, effect)
     };
+
     let text = format!(
         "{effect} This revokes the lease {}. {}",
         lease.id,
@@ -183,9 +189,11 @@ mod tests {
         };
         let tables = tables(&report);
         assert_eq!((tables[0].rows.len(), tables[1].rows.len()), (2, 0));
+
         let [holder, waiter] = &tables[0].rows[..] else {
             panic!("two places")
         };
+
         let text = |text: &str, remark: &str| Cell::Text(text.into(), remark.into());
         assert_eq!(holder.cells[1], text("holds it", "asked 1 min 5 s ago"));
         let waits = text("waits, place 1", "asked 1 min 5 s ago, 7 more wait");
@@ -196,6 +204,7 @@ mod tests {
             (*label, &*question.title),
             ("Release", "Release the lock deploy?")
         );
+
         for part in [
             "The holder (ada) is not asked.",
             "The next holder is eve.",
@@ -203,9 +212,11 @@ mod tests {
         ] {
             assert!(question.text.contains(part), "{}", question.text);
         }
+
         let (label, question) = &waiter.changes[0];
         assert_eq!(*label, "Remove");
         assert!(question.text.starts_with("The waiting client (eve) loses"));
+
         lock.places[0].lease = None;
         assert!(rows(&lock)[0].changes.is_empty(), "the lease is unknown");
     }

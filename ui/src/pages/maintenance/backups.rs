@@ -21,6 +21,7 @@ fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable 
             None => "not yet".to_owned(),
         };
         let problem = backups.problem.clone().unwrap_or_default();
+
         TableRow {
             id: member.member_id.clone(),
             cells: vec![
@@ -35,10 +36,12 @@ fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable 
             changes: Vec::new(),
         }
     };
+
     let rows = members.iter().flat_map(|member| {
         let backups = member.report().into_iter().flatten();
         backups.map(move |backups| row(member, backups))
     });
+
     DataTable {
         title: "Backups".to_owned(),
         remarks: Vec::new(),
@@ -69,6 +72,7 @@ mod tests {
             is_self: true,
             answer: MemberAnswer::Report(reports),
         };
+
         let old = BackupReport {
             proven_unix_ms: Some(1000),
             is_old: true,
@@ -77,6 +81,7 @@ mod tests {
         };
         let table = table(&[member(vec![old]), member(Vec::new())], 13_000);
         assert_eq!(table.rows.len(), 1);
+
         let expected = Cell::Warning("12 s ago".into(), "no space".into());
         assert_eq!(table.rows[0].cells[1], expected);
     }

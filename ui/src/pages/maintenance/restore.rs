@@ -30,12 +30,14 @@ fn guide(members: &[MemberStatus], disks: &[MemberReport<DiskReport>], has_ca: b
         urls.map(|url| format!("{}={url}", member.name))
     });
     let cluster = urls.collect::<Vec<_>>().join(",");
+
     let restore = named.iter().map(|member| {
         let disk = disks.iter().find(|disk| disk.member_id == member.id);
         let data_dir = disk.and_then(|disk| Some(disk.report()?.data_dir.as_str()));
         let command = restore_command(member, data_dir.unwrap_or(DATA_DIR), &cluster, has_ca);
         (member.name.clone(), command)
     });
+
     let every = |command: String| (EVERY.to_owned(), command);
     // The name of each downloaded file matches. With several files, nothing is copied.
     let copy = format!("sudo install -o kvorum -g kvorum -m 600 ./*-revision-*.db {FILE}");
@@ -47,6 +49,7 @@ fn guide(members: &[MemberStatus], disks: &[MemberReport<DiskReport>], has_ca: b
         cells: vec![Cell::text(name), Cell::Command(command)],
         changes: Vec::new(),
     });
+
     DataTable {
         title: "Restore a snapshot".to_owned(),
         remarks: vec![
@@ -73,6 +76,7 @@ fn restore_command(member: &MemberStatus, data_dir: &str, cluster: &str, has_ca:
     } else {
         String::new()
     };
+
     let data_dir = word(data_dir);
     let old = word(&old);
     format!(
@@ -100,6 +104,7 @@ mod tests {
             ..MemberStatus::default()
         };
         let members = [member("1", "a"), member("2", "my b"), member("3", "")];
+
         let disks = [MemberReport {
             member_id: "1".into(),
             member_name: "a".into(),
@@ -114,14 +119,17 @@ mod tests {
             [Cell::Text(name, _), Cell::Command(command)] => (name.as_str(), command.as_str()),
             other => panic!("{other:?}"),
         });
+
         let steps: Vec<_> = steps.collect();
         let names: Vec<_> = steps.iter().map(|step| step.0).collect();
         assert_eq!(names, [EVERY, EVERY, "a", "my b", EVERY]);
+
         let a = "sudo mv -T /data/a /data/a.old && sudo install -d -o kvorum -g kvorum -m 700 /data/a && sudo -u kvorum \
                  kvorum snapshot restore /var/tmp/snapshot.db --data-dir /data/a --name a --initial-cluster \
                  'a=https://10.0.0.1:2380,my b=https://10.0.0.2:2380' --initial-advertise-peer-urls \
                  https://10.0.0.1:2380 --bump-revision 1000000000 --mark-compacted --pki-dir /data/a.old/pki";
         assert_eq!(steps[2].1, a);
+
         assert!(
             steps[3]
                 .1

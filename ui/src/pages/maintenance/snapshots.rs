@@ -25,6 +25,7 @@ pub(super) fn Snapshots() -> impl IntoView {
         let name = file.name();
         failure.set(None);
         news.set(format!("{name} is being checked."));
+
         spawn_local(async move {
             let (text, refused) = match check(file).await {
                 Ok(summary) => (describe(&name, &summary), None),
@@ -35,6 +36,7 @@ pub(super) fn Snapshots() -> impl IntoView {
             let _ = failure.try_set(refused);
         });
     };
+
     view! {
         <section class="card" aria-labelledby="snapshots">
             <h2 id="snapshots">"Snapshots"</h2>
@@ -73,6 +75,7 @@ async fn check(file: File) -> Result<SnapshotSummary, ApiError> {
     let disks = api::disk_reports().await?;
     let own = disks.iter().find(|member| member.is_self);
     let own = own.and_then(|member| member.report());
+
     // A browser sends the whole file before it shows that the member has refused it.
     let obstacle = own.and_then(|disk| find_upload_obstacle(file.size() as u64, disk.disk_free));
     match obstacle {

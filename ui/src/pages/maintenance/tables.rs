@@ -33,6 +33,7 @@ pub(super) fn ask_room(keep: String) -> TablesFuture {
         let usage = api::prefix_usage(b"").await?;
         let old_bytes = plans.iter().map(|plan| plan.bytes).max();
         let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);
+
         Ok(vec![
             largest_prefixes(&usage, &disks),
             remedies(advise(&disks, old_bytes.unwrap_or_default())),
@@ -55,6 +56,7 @@ fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable 
                 .to_owned(),
         ),
     };
+
     let row = |alarm: &Alarm| {
         let mut members = overview.members.iter();
         let member = members.find(|member| member.id == alarm.member_id);
@@ -66,6 +68,7 @@ fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable 
                 clearing(alarm.clone(), &member, overview.alarms.len() == 1),
             )
         });
+
         TableRow {
             id: format!("{} of {member}", alarm.kind),
             cells: vec![
@@ -76,6 +79,7 @@ fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable 
             changes: clear.into_iter().collect(),
         }
     };
+
     DataTable {
         title: "Alarms".to_owned(),
         remarks: remark.into_iter().collect(),
@@ -112,6 +116,7 @@ fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -
             ),
         })
     });
+
     let row = |used: &PrefixUsage| {
         let prefix = used.prefix.bytes();
         let name = match prefix.as_slice() {
@@ -124,6 +129,7 @@ fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -
             prefix,
             ..KeysUrl::default()
         };
+
         TableRow {
             id: format!("{name} {}", used.is_direct),
             cells: vec![
@@ -135,6 +141,7 @@ fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -
             changes: Vec::new(),
         }
     };
+
     DataTable {
         title: "What takes the room".to_owned(),
         remarks: sizes.collect(),
@@ -154,11 +161,13 @@ fn remedies(advice: Vec<Advice>) -> DataTable {
             Remedy::DeleteKeys => "Delete keys",
             Remedy::RaiseQuota => "Raise the quota",
         };
+
         let benefit = match advice.benefit {
             Benefit::Enough => "yes",
             Benefit::Partial => "a little",
             Benefit::Useless => "no",
         };
+
         TableRow {
             // A full disk may concern several members.
             id: format!("{remedy} {}", advice.text),
@@ -186,6 +195,7 @@ fn compactions(plans: &[CompactionPlan], is_raised: bool, now_unix_s: u64) -> Da
         let age = plan.unix_s.map(|unix_s| now_unix_s.saturating_sub(unix_s));
         let age = age.map(|age_s| format!("about {} old", format::rough_duration(age_s)));
         let removed = format::plural(plan.versions, "version", "versions");
+
         TableRow {
             id: format!("keep {kept}"),
             cells: vec![
@@ -236,11 +246,13 @@ fn compaction(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
         format::bytes(plan.bytes),
         format::signed(revision),
     );
+
     let mut command = format!("etcdctl compact {revision}");
     if clear_alarm {
         text += " The alarm is cleared as soon as there is room.";
         command = format!("etcdctl compact --physical {revision} && etcdctl alarm disarm");
     }
+
     let title = format!("Keep {}?", describe_kept(plan.kept));
     Confirmation::new(title, text, ("Compact", command), move || async move {
         api::compact(revision, clear_alarm).await.map(drop)
@@ -311,6 +323,7 @@ mod tests {
                 Cell::Text("3,999 versions".into(), "about 5 MiB".into()),
             ]
         );
+
         let commands: Vec<_> = row.changes.iter().map(|it| it.1.command.as_str()).collect();
         assert_eq!(
             commands,

@@ -43,6 +43,7 @@ pub(super) fn Actions(id: String, asking: ConfirmContext) -> impl IntoView {
         })
     });
     let name = move || member.with(|it| it.as_ref().map(|(name, ..)| name.clone()));
+
     // Buttons are created once for each change, as a new one would lose the focus.
     let actions =
         Memo::new(move |_| member.with(|it| it.as_ref().map_or(&[][..], |it| offered(it.1))));
@@ -52,12 +53,14 @@ pub(super) fn Actions(id: String, asking: ConfirmContext) -> impl IntoView {
             action.find_obstacle(live.overview.as_ref()?, member)
         })
     };
+
     let obstacles = Memo::new(move |_| {
         let mut obstacles: Vec<String> =
             actions.get().iter().copied().filter_map(obstacle).collect();
         obstacles.dedup();
         obstacles
     });
+
     let button = move |action: MemberAction| {
         let is_impossible = Memo::new(move |_| obstacle(action).is_some());
         let ask = move |_| {
@@ -68,6 +71,7 @@ pub(super) fn Actions(id: String, asking: ConfirmContext) -> impl IntoView {
                 asking.ask(question);
             }
         };
+
         view! {
             <button
                 aria-label=move || name().map(|name| format!("{}: {name}", label(action)))
@@ -78,6 +82,7 @@ pub(super) fn Actions(id: String, asking: ConfirmContext) -> impl IntoView {
             </button>
         }
     };
+
     let is_silent = Memo::new(move |_| member.with(|it| it.as_ref().is_some_and(|it| it.2)));
     let replace = move || {
         is_silent.get().then(|| {
@@ -86,6 +91,7 @@ pub(super) fn Actions(id: String, asking: ConfirmContext) -> impl IntoView {
             view! { <a class="button" href=href data-noscroll="" aria-label=label>"Replace"</a> }
         })
     };
+
     view! {
         <div class="actions">
             <For each=move || actions.get().iter().copied() key=|action| *action let:action>
@@ -126,6 +132,7 @@ pub(super) fn question(
             (format!("Remove {name}?"), text, command)
         }
     };
+
     let id = id.to_owned();
     let run = move || {
         let changed = api::change_member(action, id.clone());
@@ -162,6 +169,7 @@ mod tests {
             client_urls: vec![format!("https://m{id}:2379")],
             ..MemberStatus::default()
         };
+
         let overview = Overview {
             members: vec![
                 member("1", MemberRole::Leader),
@@ -175,6 +183,7 @@ mod tests {
         assert_eq!(remove.title, "Remove m3?");
         assert!(remove.text.contains("2 voters remain"), "{}", remove.text);
         assert_eq!(remove.command, "kvorum member remove 3");
+
         let lead = ask("2", MemberAction::Lead).expect("it exists");
         assert_eq!(
             lead.command,

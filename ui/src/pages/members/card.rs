@@ -31,6 +31,7 @@ pub(super) fn MemberCard(
         since.map(|unix_ms| view! { " since "<Moment unix_ms/> })
     };
     let is_self = move || line.with(|line| line.as_ref().is_some_and(|line| line.is_self));
+
     view! {
         <li class="card" data-state=state>
             <i class="member-mark"></i>
@@ -60,6 +61,7 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
     });
     let clients = member_fact(|member| addresses(&member.client_urls));
     let peers = member_fact(|member| addresses(&member.peer_urls));
+
     let of = id.clone();
     let process = Memo::new(move |_| {
         processes.with(|all| {
@@ -71,6 +73,7 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
         move || process.with(|it| it.as_ref().map_or_else(|| "unknown".to_owned(), value))
     };
     let copied = id.clone();
+
     view! {
         <dl class="facts">
             <div><dt>"Votes"</dt><dd>{vote}</dd></div>

@@ -63,6 +63,7 @@ fn JoinLine() -> impl IntoView {
     let is_root = use_auth().is_root();
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
+
     // Only this component has the token: it is a secret.
     let made = RwSignal::new(None::<CreateJoinTokenResponse>);
     let (known, news) = notice_newcomer(members, made);
@@ -71,17 +72,20 @@ fn JoinLine() -> impl IntoView {
         if busy.get_untracked() {
             return;
         }
+
         busy.set(true);
         failure.set(None);
         let ids =
             members.with_untracked(|members| members.iter().map(|it| it.id.clone()).collect());
         known.set_value(ids);
+
         spawn_local(async move {
             let wish = CreateJoinTokenRequest {
                 role: JoinTokenRole::Voter,
                 ..CreateJoinTokenRequest::default()
             };
             let answer = api::create_token(&wish).await;
+
             // Without effect if the guide is closed.
             let _ = busy.try_set(false);
             match answer {
@@ -90,6 +94,7 @@ fn JoinLine() -> impl IntoView {
             }
         });
     };
+
     let form = move || {
         (made.with(Option::is_none) && is_root.get()).then(|| {
             view! {
@@ -100,6 +105,7 @@ fn JoinLine() -> impl IntoView {
             }
         })
     };
+
     let line = move || {
         made.get().map(|token| {
             let command = format!("{} {}", JoinTokenRole::Voter.join_command(), token.token.0);
@@ -116,6 +122,7 @@ fn JoinLine() -> impl IntoView {
             }
         })
     };
+
     view! {
         {news}
         {form}
@@ -147,6 +154,7 @@ fn notice_newcomer(
             joined.set(Some(newcomer.name.clone()));
         }
     });
+
     let news = move || {
         let joined = joined.get().filter(|_| made.with(Option::is_none));
         joined.map(|name| view! { <p class="done" role="status">{name}" has joined."</p> })
@@ -176,6 +184,7 @@ fn ManualSteps() -> impl IntoView {
             "http"
         }
     });
+
     let name = RwSignal::new("new".to_owned());
     let url = RwSignal::new(format!("{scheme}://ADDRESS:2380"));
     let commands = Memo::new(move |_| {
@@ -183,6 +192,7 @@ fn ManualSteps() -> impl IntoView {
         let url = url.get();
         members.with(|members| manual_commands(members, name.trim(), url.trim()))
     });
+
     view! {
         <div class="form guide-fields">
             <Field id="new-name" label="Name of the new member" value=name fills="off"/>
@@ -222,6 +232,7 @@ fn manual_commands(members: &[MemberStatus], name: &str, url: &str) -> (String, 
     });
     let entries = entries.chain([format!("{name}={url}")]);
     let cluster = shell_word(entries.collect::<Vec<_>>().join(",").as_bytes());
+
     let name = shell_word(name.as_bytes());
     let url = shell_word(url.as_bytes());
     (
@@ -251,6 +262,7 @@ mod tests {
             add,
             "kvorum member add 'my c' --peer-urls http://10.0.0.3:2380 --learner"
         );
+
         let cluster = "'a=http://10.0.0.1:2380,2=http://10.0.0.2:2380,my c=http://10.0.0.3:2380'";
         assert!(
             start.contains(&format!("--initial-cluster {cluster} ")),

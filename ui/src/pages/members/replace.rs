@@ -16,12 +16,14 @@ pub(super) fn ReplaceSteps(id: String, asking: ConfirmContext) -> impl IntoView 
     let now = use_live();
     let of = id.clone();
     let is_member = Memo::new(move |_| now.live.with(|live| find(live, &of).is_some()));
+
     // The cluster says how far the replacement has come, so that a reload changes nothing.
     let state = move |step| match (step, is_member.get()) {
         (1, false) => "done",
         (1, true) | (2, false) => "now",
         _ => "later",
     };
+
     view! {
         <ol class="steps">
             <li data-state=move || state(1)>"Remove the lost member"</li>
@@ -41,6 +43,7 @@ fn Removal(id: String, asking: ConfirmContext) -> impl IntoView {
     let now = use_live();
     let is_root = use_auth().is_root();
     let id = StoredValue::new(id);
+
     // The effect, the reason why it is impossible now, and whether the member is back.
     let plan = Memo::new(move |_| {
         now.live.with(|live| {
@@ -54,6 +57,7 @@ fn Removal(id: String, asking: ConfirmContext) -> impl IntoView {
         })
     });
     let effect = move || plan.with(|plan| plan.as_ref().map(|plan| plan.0.clone()));
+
     let obstacle = move || plan.with(|plan| plan.as_ref().and_then(|plan| plan.1.clone()));
     let is_back = move || plan.with(|plan| plan.as_ref().is_some_and(|plan| plan.2));
     let ask = move |_| {
@@ -64,6 +68,7 @@ fn Removal(id: String, asking: ConfirmContext) -> impl IntoView {
             asking.ask(question);
         }
     };
+
     view! {
         <p>{effect}</p>
         <Show when=is_back><p class="remark" role="status">"This member answers: it need not be replaced."</p></Show>

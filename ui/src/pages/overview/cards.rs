@@ -31,6 +31,7 @@ pub(super) fn DatabaseCard() -> impl IntoView {
     };
     let used = part(|it| share(it, it.now.store.db_size_in_use));
     let taken = part(|it| health::quota_used(it).unwrap_or_default());
+
     view! {
         <section class="card quarter database">
             <h2>"Database"</h2>
@@ -118,6 +119,7 @@ fn alarms(overview: &Overview) -> String {
     if overview.alarms.is_empty() {
         return "none".to_owned();
     }
+
     let alarm =
         |alarm: &kvorum_console_api::Alarm| format!("{} on {}", alarm.kind, alarm.member_id);
     overview
@@ -150,6 +152,7 @@ pub(super) fn MemberCard() -> impl IntoView {
             .map(|started| now.clock_ms.get().saturating_sub(started));
         running_ms.map(uptime).unwrap_or_default()
     });
+
     let member_id = of(|it| it.identity.member_id.clone());
     let cluster_id = of(|it| it.identity.cluster_id.clone());
     view! {

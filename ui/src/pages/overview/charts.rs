@@ -21,6 +21,7 @@ pub(super) fn Charts() -> impl IntoView {
             ),
         ]
     });
+
     let writes = history.by_member(|point| Some(point.commit?.p99_ms));
     let syncs = history.by_member(|point| Some(point.sync?.p99_ms));
     view! {

@@ -15,11 +15,13 @@ pub(super) fn LeaderCard() -> impl IntoView {
     let changes: LeaderChanges = expect_context();
     let status = last_answer::status(changes.state);
     let answer = last_answer::answer(changes.state);
+
     // An answer with the same changes leaves the list, and what was opened in it, as it is.
     let known: Memo<Vec<LeaderChange>> = Memo::new(move |_| {
         let answer = answer.get();
         answer.map_or_else(Vec::new, |changes| changes.to_vec())
     });
+
     view! {
         <section class="card half leaders">
             <h2>"Leader changes"</h2>
@@ -38,6 +40,7 @@ fn timeline(changes: &[LeaderChange]) -> AnyView {
         }
         .into_any();
     }
+
     let (newest, older) = changes.split_at(changes.len().min(SHOWN));
     let older = (!older.is_empty()).then(|| {
         let count = format::plural(older.len() as u64, "older change", "older changes");

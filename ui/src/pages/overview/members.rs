@@ -19,6 +19,7 @@ pub(super) fn ClusterCard() -> impl IntoView {
             members.map(|member| member.id.clone()).collect::<Vec<_>>()
         })
     });
+
     view! {
         <section class="card cluster-card" data-level=level aria-label="Cluster">
             <Summary/>
@@ -49,6 +50,7 @@ fn Summary() -> impl IntoView {
                 .is_some_and(|it| !it.alarms.is_empty())
         })
     });
+
     view! {
         <p class="verdict">
             {move || view! { <Icon shape=icon(level.get())/> }}
@@ -73,6 +75,7 @@ fn Member(id: String) -> impl IntoView {
             .map(since)
     };
     let is_self = move || line.with(|line| line.as_ref().is_some_and(|line| line.is_self));
+
     view! {
         <li data-state=state>
             <i class="member-mark"></i>

@@ -27,6 +27,7 @@ pub(super) fn Tiles() -> impl IntoView {
             </div>
         }
     };
+
     view! {
         <dl class="card tiles">
             {tile("Revision", |now| format::signed(now.store.revision), |shown| compaction(shown.last()))}
@@ -50,6 +51,7 @@ fn change(shown: &[MetricsSample], of: fn(&MetricsSample) -> u64) -> String {
     let (Some(first), Some(last)) = (shown.first(), shown.last()) else {
         return String::new();
     };
+
     let change = of(last) as i64 - of(first) as i64;
     let minutes = (last.unix_ms.saturating_sub(first.unix_ms) / 60_000).max(1);
     match change {

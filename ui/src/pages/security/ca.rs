@@ -23,6 +23,7 @@ pub(crate) fn CaCards(again: RwSignal<u32>) -> impl IntoView {
         again.track();
         looks.update(|looks| *looks += 1);
     });
+
     let state = use_async_value(Memo::new(|_| ()), looks, |()| api::authority());
     let moving = Memo::new(move |_| {
         state.with(|state| {
@@ -30,6 +31,7 @@ pub(crate) fn CaCards(again: RwSignal<u32>) -> impl IntoView {
             own.is_some_and(|own| own.rotation.is_some())
         })
     });
+
     let timer = set_interval_with_handle(
         move || {
             if moving.get_untracked() {
@@ -38,6 +40,7 @@ pub(crate) fn CaCards(again: RwSignal<u32>) -> impl IntoView {
         },
         LOOK_EVERY,
     );
+
     // The browser's error value cannot be stored.
     let timer = timer.ok();
     on_cleanup(move || {
@@ -45,6 +48,7 @@ pub(crate) fn CaCards(again: RwSignal<u32>) -> impl IntoView {
             timer.clear();
         }
     });
+
     let asking = ConfirmContext::provide();
     // Keep the last response while the next request is in progress.
     let told = Memo::new(move |before: Option<&Option<CaResponse>>| {
@@ -60,6 +64,7 @@ pub(crate) fn CaCards(again: RwSignal<u32>) -> impl IntoView {
         (Some(told), None) => view! { <Cards told asking again/> }.into_any(),
         (None, None) => view! { <section class="card"><Skeleton lines=4/></section> }.into_any(),
     };
+
     view! {
         {body}
         <ConfirmDialog asking again/>
@@ -96,6 +101,7 @@ fn Own(own: ClusterCaStatus, asking: ConfirmContext, again: RwSignal<u32>) -> im
         denied,
         rotation,
     } = own;
+
     // Without a login there are no accounts, and only an account may make changes here.
     let may_change = use_auth().is_root().get_untracked();
     view! {

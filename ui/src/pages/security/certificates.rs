@@ -64,6 +64,7 @@ fn Row(
         ..
     } = certificate;
     let is_member = kind == CertificateKind::Member;
+
     let of = match kind {
         CertificateKind::Member => "member",
         CertificateKind::Client => "client",
@@ -72,6 +73,7 @@ fn Row(
     let old = (rotating && !of_newest_root).then(|| {
         view! { " " <span class="badge" data-level="warning">"old root"</span> }
     });
+
     let made_by = if is_member {
         view! { <span class="quiet">"itself"</span> }.into_any()
     } else {
@@ -84,6 +86,7 @@ fn Row(
         let denied = RevocationTarget::Serial(number.clone());
         asking.ask(ConfirmAction::Revoke(denied, whom.clone(), is_member));
     };
+
     let last = match (denied, may_change) {
         (true, _) => {
             view! { <span class="badge" data-level="critical">"Revoked"</span> }.into_any()
@@ -93,6 +96,7 @@ fn Row(
         }
         (false, false) => ().into_any(),
     };
+
     view! {
         <tr>
             <th scope="row">{subject} {old}</th>
@@ -136,12 +140,14 @@ pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
         left if left < SOON_MS => "warning",
         _ => "good",
     };
+
     let text = move || match left_ms() {
         0 => "over".to_owned(),
         // Certificates that do not expire are dated in the year 9999.
         left if left > 5000 * 365 * 86_400_000 => "never".to_owned(),
         left => format!("in {}", format::duration(left / 60_000 * 60_000)),
     };
+
     view! {
         <span class="result" data-level=level>
             <i class="dot"></i>
@@ -163,6 +169,7 @@ fn Refusals(denied: Vec<Revocation>, may_change: bool, asking: ConfirmContext) -
         let allow = move |_| asking.ask(ConfirmAction::Allow(asked.clone(), named.clone()));
         let button = may_change
             .then(|| view! { <button aria-label=label on:click=allow>"Accept again"</button> });
+
         view! {
             <tr>
                 <th scope="row">{whom}</th>

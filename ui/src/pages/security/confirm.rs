@@ -115,6 +115,7 @@ impl From<ConfirmAction> for Confirmation {
             let change = action.clone().run();
             async move { change.await.map(|Empty {}| ()) }
         };
+
         let typed = word.map(|word| {
             let hint = format!("The first {TYPED} digits of this cluster's trust domain: {word}");
             (word, hint)

@@ -21,6 +21,7 @@ pub(crate) fn Events(again: RwSignal<u32>) -> impl IntoView {
             (None, None) => view! { <Skeleton lines=6/> }.into_any(),
         }
     };
+
     view! {
         <section class="card">
             <h2>"Audit log"</h2>
@@ -34,6 +35,7 @@ fn Table(audit: AuditPage, before: RwSignal<Option<u64>>, again: RwSignal<u32>) 
     if audit.events.is_empty() {
         return view! { <p class="quiet">"Nothing yet."</p> }.into_any();
     }
+
     let next = audit.next;
     let label = match before.get_untracked() {
         Some(_) => "Newest",
@@ -45,6 +47,7 @@ fn Table(audit: AuditPage, before: RwSignal<Option<u64>>, again: RwSignal<u32>) 
     };
     let older = next
         .map(|next| view! { <button on:click=move |_| before.set(Some(next))>"Older"</button> });
+
     view! {
         <div class="scroll" tabindex="0" role="region" aria-label="Audit log">
             <table class="table stacked">
@@ -77,10 +80,12 @@ fn row(event: AuditEvent) -> impl IntoView {
         who if who.starts_with('?') => "unknown name".to_owned(),
         who => who.to_owned(),
     };
+
     let from = match event.from.as_str() {
         "" => view! { <span class="quiet">"this machine"</span> }.into_any(),
         _ => view! { <code>{event.from}</code> }.into_any(),
     };
+
     view! {
         <tr>
             <td><RelativeTime unix_ms=event.unix_ms/></td>

@@ -26,6 +26,7 @@ pub(crate) fn OwnUser(again: RwSignal<u32>) -> impl IntoView {
     });
     let name = move || own.get().map(|(user, ..)| user);
     let clock_ms = use_live().clock_ms;
+
     let left = move || {
         let (_, _, ends) = own.get()?;
         let left_ms = ends.unsigned_abs().saturating_sub(clock_ms.get());
@@ -34,6 +35,7 @@ pub(crate) fn OwnUser(again: RwSignal<u32>) -> impl IntoView {
             format::duration(left_ms / 60_000 * 60_000)
         ))
     };
+
     let has_password =
         Memo::new(move |_| own.get().is_some_and(|(_, has_password, _)| has_password));
     view! {
@@ -62,16 +64,19 @@ fn ChangePassword(changed: RwSignal<u32>) -> impl IntoView {
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
     let done = RwSignal::new(false);
+
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         if busy.get_untracked() {
             return;
         }
+
         done.set(false);
         if password.get_untracked() != again.get_untracked() {
             failure.set(Some(password_mismatch()));
             return;
         }
+
         busy.set(true);
         failure.set(None);
         let old = current.get_untracked();
@@ -92,10 +97,12 @@ fn ChangePassword(changed: RwSignal<u32>) -> impl IntoView {
             }
         });
     };
+
     let told = move || {
         done.get()
             .then(|| view! { <p class="done">"The password is changed. Your other sessions have ended."</p> })
     };
+
     view! {
         <details class="more">
             <summary>"Change the password"</summary>

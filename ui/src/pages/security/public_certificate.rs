@@ -24,6 +24,7 @@ pub(super) fn PublicCertificateCard(public: PublicCertificateStatus) -> impl Int
         None => view! { <span class="quiet">"none yet; browsers see the cluster's own"</span> }
             .into_any(),
     };
+
     let next = if ordering {
         view! { "now" }.into_any()
     } else {
@@ -35,6 +36,7 @@ pub(super) fn PublicCertificateCard(public: PublicCertificateStatus) -> impl Int
             <p class="refused">{tries} " failed. " {sentence(&error)}</p>
         }
     });
+
     view! {
         <section class="card public">
             <h2>"Public certificate of the console"</h2>

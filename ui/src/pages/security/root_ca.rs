@@ -33,6 +33,7 @@ pub(super) fn RootCaCard(
                 .into_any()
         }
     };
+
     view! {
         <section class="card">
             <h2>"Certificate authority"</h2>
@@ -98,6 +99,7 @@ fn Progress(
         };
         view! { <li data-state=state>{text}<span class="unseen">{said}</span></li> }
     };
+
     let force = move |_| asking.ask(ConfirmAction::Force(domain.clone()));
     let list = |label: &'static str, names: &[String]| {
         let names = names.join(", ");
@@ -107,6 +109,7 @@ fn Progress(
         view! { <div><dt>"Grace period ends"</dt><dd><ExpiryTime unix_s=rotation.grace_until_unix_s/></dd></div> }
     });
     let begun = format!("Begun by {}", rotation.begun_by);
+
     view! {
         <h3>"The root changes"</h3>
         <ol class="steps">{STAGES.into_iter().map(step).collect_view()}</ol>

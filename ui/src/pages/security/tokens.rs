@@ -28,6 +28,7 @@ pub(super) fn Tokens(
     } else {
         view! { <Table tokens=open may_change asking/> }.into_any()
     };
+
     view! {
         <section class="card">
             <h2>"Open join tokens"</h2>
@@ -52,10 +53,12 @@ fn Table(tokens: Vec<JoinTokenSummary>, may_change: bool, asking: ConfirmContext
             JoinTokenRole::Rejoin => "member that is back",
             JoinTokenRole::Admin => "administrator",
         };
+
         let name = match token.name.as_str() {
             "" => "any".to_owned(),
             name => name.to_owned(),
         };
+
         view! {
             <tr>
                 <th scope="row"><code>{token.id}</code></th>
@@ -105,6 +108,7 @@ fn Create(again: RwSignal<u32>) -> impl IntoView {
         if busy.get_untracked() {
             return;
         }
+
         busy.set(true);
         failure.set(None);
         let wish = CreateJoinTokenRequest {
@@ -126,10 +130,12 @@ fn Create(again: RwSignal<u32>) -> impl IntoView {
             }
         });
     };
+
     let label = Signal::derive(move || match role.get() {
         JoinTokenRole::Admin => "Make a token for ten minutes",
         _ => "Make a token for half an hour",
     });
+
     view! {
         <Made/>
         <details class="more">
@@ -177,6 +183,7 @@ fn Name(name: RwSignal<String>, role: RwSignal<JoinTokenRole>) -> impl IntoView 
             "Name of the member"
         }
     };
+
     let hint = move || match role.get() {
         JoinTokenRole::Client => {
             "Its certificate says this name; with authentication on, it is this user."
@@ -186,6 +193,7 @@ fn Name(name: RwSignal<String>, role: RwSignal<JoinTokenRole>) -> impl IntoView 
         }
         _ => "Leave it empty for any name.",
     };
+
     view! {
         <div class="field">
             <label for="token-name">{label}</label>
@@ -227,6 +235,7 @@ fn Made() -> impl IntoView {
 } else {
 "Run this on the machine that is to join. It is shown once and works once."
 };
+
             view! {
                 <div class="made" role="status">
                     <p>{text}</p>

@@ -32,6 +32,7 @@ fn table(reports: &[MemberReport<Vec<SettingReport>>], only: &str, text: &str) -
         };
         is_wanted && setting.contains(&text)
     };
+
     let mut remarks = Vec::new();
     if reports.len() > 1 {
         remarks.push(match different {
@@ -43,6 +44,7 @@ fn table(reports: &[MemberReport<Vec<SettingReport>>], only: &str, text: &str) -
             ),
         });
     }
+
     let absent = missing(reports).into_iter();
     remarks.extend(absent.map(|(name, reason)| format!("Without {name}: {reason}")));
     DataTable {
@@ -74,6 +76,7 @@ fn merge(reports: &[MemberReport<Vec<SettingReport>>]) -> Vec<ClusterSetting<'_>
             }
         }
     }
+
     settings
 }
 
@@ -102,6 +105,7 @@ impl ClusterSetting<'_> {
                 None => texts.push((text, member.clone())),
             }
         }
+
         if let [(text, _)] = &texts[..] {
             return (*text).to_owned();
         }
@@ -188,6 +192,7 @@ mod tests {
                 "Without d: it does not answer"
             ]
         );
+
         let ids = |table: &DataTable| -> Vec<String> {
             table.rows.iter().map(|row| row.id.clone()).collect()
         };
@@ -204,6 +209,7 @@ mod tests {
             Cell::Code("a (a); b (b); c (c)".into())
         );
         assert_eq!(all.rows[2].cells[1], Cell::Code("not set".into()));
+
         for (only, text, expected) in [
             (SET, "", &["max-txn-ops", "name"][..]),
             (DIFFERENT, "", &["max-txn-ops"]),
@@ -212,6 +218,7 @@ mod tests {
         ] {
             assert_eq!(ids(&table(&reports, only, text)), expected, "{only} {text}");
         }
+
         let alone = table(&reports[..1], "", "");
         assert!(alone.remarks.is_empty(), "there is nothing to compare");
     }

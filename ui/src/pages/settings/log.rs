@@ -63,6 +63,7 @@ impl LogState {
                 state.lines.set(LogLines::new(filter.clone()));
                 state.status.set(AnswerStatus::default());
             }
+
             if is_other || !state.is_paused.get_untracked() {
                 spawn_local(state.read());
             }
@@ -76,10 +77,12 @@ impl LogState {
         let Some(request) = next() else { return };
         let asked_ms = api::now_ms();
         let answer = api::log(&request).await;
+
         // A later request may have been faster, or the page may be gone.
         if next() != Some(request) {
             return;
         }
+
         match answer {
             Ok(reports) => {
                 self.lines
@@ -117,10 +120,12 @@ pub(super) fn MemberLogs() -> impl IntoView {
     let filter = RwSignal::new(String::new());
     let paused = state.is_paused;
     let lines = state.lines;
+
     let pause = move |_| paused.update(|paused| *paused = !*paused);
     let download = move |event: MouseEvent| state.download(&event);
     let status = Memo::new(move |_| state.status.get());
     let missing = Memo::new(move |_| lines.with(|lines| lines.missing.clone()));
+
     view! {
         <div class="toolbar">
             <FilterBox filter parameter="text" hint="text in the lines"/>
@@ -173,6 +178,7 @@ fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
             .into_any()
         }
     };
+
     view! {
         {list}
         <p class="quiet small">

@@ -55,11 +55,13 @@ impl LogLines {
         let missing = missing(&reports);
         let is_changed = missing != self.missing;
         self.missing = missing;
+
         for report in reports {
             let name = member_name(&report);
             let MemberAnswer::Report(page) = report.answer else {
                 continue;
             };
+
             match self
                 .positions
                 .iter_mut()
@@ -68,12 +70,14 @@ impl LogLines {
                 Some(position) => position.1 = page.last,
                 None => self.positions.push((report.member_id, page.last)),
             }
+
             if let Some(first) = page.lines.first().filter(|_| page.is_cut) {
                 let note = format!(
                     "Lines of {name} may be missing here: it has started again, or wrote more than it keeps."
                 );
                 self.push(first.time.clone(), "note", note);
             }
+
             for line in page.lines {
                 let text = format!("{}: {}", line.part, line.text);
                 let text = if is_cluster {
@@ -84,12 +88,14 @@ impl LogLines {
                 self.push(line.time, line.level.name(), text);
             }
         }
+
         if self.last_id > last_id {
             // Lines of the same time stay in their order.
             self.lines.sort_by(|a, b| a.time.cmp(&b.time));
             let excess = self.lines.len().saturating_sub(LINES_MAX);
             self.lines.drain(..excess);
         }
+
         is_changed || self.last_id > last_id
     }
 
@@ -169,11 +175,13 @@ mod tests {
         // Nothing new, but the position moves on.
         assert!(!lines.apply(vec![page("a", &[], 13), page("b", &[], 30), silent]));
         assert_eq!(lines.request(), "level=info&after=a:13,b:30");
+
         // A line that arrives late has its place, too.
         let mut restarted = page("b", &[("3", "late")], 2);
         if let MemberAnswer::Report(page) = &mut restarted.answer {
             page.is_cut = true;
         }
+
         assert!(lines.apply(vec![page("a", &[("5", "last")], 14), restarted]));
         assert!(texts(&lines)[2].starts_with("Lines of b may be missing"));
         assert_eq!(texts(&lines)[3], "b member: late");

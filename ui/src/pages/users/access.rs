@@ -34,6 +34,7 @@ pub(super) fn AccessCard(
             view! { <DataTables question=query ask=ask_access refresh_ms=REFRESH_MS again asking/> }
         })
     };
+
     view! {
         <section class="card">
             <h2>"Check access"</h2>
@@ -61,6 +62,7 @@ fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
             (None, _) => {}
         }
     });
+
     let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
@@ -75,12 +77,14 @@ fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
             question: Some(question),
             ..address.get_untracked()
         };
+
         let options = NavigateOptions {
             scroll: false,
             ..NavigateOptions::default()
         };
         navigate(&to.href(), options);
     };
+
     view! {
         <form class="form" on:submit=submit>
             <Field id="may-user" label="User" value=user fills="off" kept=true/>
@@ -134,11 +138,13 @@ fn describe(answer: &AccessResponse) -> DataTable {
             )
         }
     };
+
     let note = if answer.auth_enabled {
         "This holds in this console, and for clients of the etcd API."
     } else {
         "This holds in this console. Clients of the etcd API may read and write all keys, as authentication is off."
     };
+
     DataTable {
         title: format!("May {user} use {keys}?"),
         remarks: vec![note.to_owned()],
@@ -190,6 +196,7 @@ mod tests {
                 access: GrantedAccess::Read,
             },
         };
+
         let answer = AccessResponse {
             user: "ada".into(),
             keys: KeyRange {
@@ -202,6 +209,7 @@ mod tests {
         };
         let shown = describe(&answer);
         assert_eq!(shown.title, "May ada use app/x?");
+
         let sentences = |table: &DataTable| -> Vec<Cell> {
             table
                 .rows
@@ -218,6 +226,7 @@ mod tests {
             ]
             .map(Cell::text)
         );
+
         let denied = AccessResponse {
             write: AccessDecision::Denied(Vec::new()),
             read: AccessDecision::Root,

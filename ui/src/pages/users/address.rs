@@ -74,6 +74,7 @@ impl UsersUrl {
                 name: prefix.or_else(|| get("key"))?,
             })
         });
+
         Self {
             view: view.unwrap_or_default(),
             question,
@@ -87,12 +88,14 @@ impl UsersUrl {
             UsersView::User(name) => vec![format!("user={}", escape(name))],
             UsersView::Role(name) => vec![format!("role={}", escape(name))],
         };
+
         if let Some(question) = &self.question {
             let kind = if question.is_prefix { "prefix" } else { "key" };
             let user = escape(&question.user);
             let name = escape(&question.name);
             query.push(format!("may={user}&{kind}={name}"));
         }
+
         if query.is_empty() {
             HREF.to_owned()
         } else {
@@ -135,6 +138,7 @@ mod tests {
             });
             assert_eq!(read, url, "{href}");
         }
+
         assert_eq!(question(false).query(), "user=ada&key=app/x");
     }
 }

@@ -33,11 +33,13 @@ pub(super) fn command(change: &UserChange) -> String {
     if names.iter().any(|name| name.is_empty()) {
         return String::new();
     }
+
     let mut line = format!("etcdctl {words}");
     for name in names {
         line += " ";
         line += &shell_word(name.as_bytes());
     }
+
     line + &match change {
         UserChange::AddUser { password: None, .. } => " --no-password".to_owned(),
         UserChange::GrantPermission { permission, .. } => {
@@ -107,10 +109,12 @@ fn add_user(typed: Vec<String>) -> ChangeFuture {
                 request_id: None,
             });
         }
+
         make(user_with_password(&typed)).await?;
         if role.is_empty() {
             return Ok(());
         }
+
         let granted = make(UserChange::GrantRole { user, role }).await;
         granted.map_err(|refused| ApiError {
             message: format!(
@@ -287,6 +291,7 @@ fn granted(typed: &[String]) -> Option<UserChange> {
     if (kind == ALL) != key.is_empty() {
         return None;
     }
+
     let end = match &*kind {
         PREFIX | ALL => Some(prefix_end(&key)),
         RANGE => Some(match typed_at(typed, 3).into_bytes() {
@@ -295,12 +300,14 @@ fn granted(typed: &[String]) -> Option<UserChange> {
         }),
         _ => None,
     };
+
     // The store has no empty keys: all keys begin at the first possible one.
     let key = if key.is_empty() && end.is_some() {
         vec![0]
     } else {
         key
     };
+
     Some(UserChange::GrantPermission {
         role: typed_at(typed, 0),
         permission: KeyPermission {
@@ -373,6 +380,7 @@ mod tests {
             let wanted = format!("etcdctl role grant-permission app {wanted}");
             assert_eq!(line, wanted);
         }
+
         let nothing = ["app", PREFIX, "", "", READ].map(str::to_owned);
         assert_eq!(granted(&nothing), None, "it would be all keys");
     }

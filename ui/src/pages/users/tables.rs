@@ -23,6 +23,7 @@ pub(super) fn ask_all(_: String) -> TablesFuture {
             api::watches().await.ok()
         };
         let clients = watching.map(|reports| find_strangers(&store, &reports));
+
         Ok(vec![
             list_users(&store),
             list_roles(&store),
@@ -239,6 +240,7 @@ fn find_strangers(
 ) -> (usize, Vec<String>) {
     let reports = reports.iter().filter_map(MemberReport::report);
     let watching = reports.flat_map(|report| &report.clients);
+
     // A client may watch at several members.
     let mut clients: Vec<&ClientOrigin> = Vec::new();
     for it in watching.filter(|it| it.watches > 0) {
@@ -246,6 +248,7 @@ fn find_strangers(
             clients.push(&it.client);
         }
     }
+
     let is_user = |name: &str| store.users.iter().any(|user| user.name == name);
     let strangers = clients.iter().filter(|client| !is_user(&client.user));
     let names = strangers.map(|client| describe_client(client).0);
@@ -264,12 +267,14 @@ fn authentication(store: &UsersResponse, clients: Option<(usize, Vec<String>)>) 
         (false, Some(root)) => ("Off", OPEN, vec![turn_on(root, clients)]),
         (false, None) => ("Off", OPEN, Vec::new()),
     };
+
     let mut remarks = vec!["This console asks for a user in any case.".to_owned()];
     if !store.auth_enabled && root.is_none() {
         remarks.push(
             "To turn authentication on, first add a user root with a password, and grant it the role root.".to_owned(),
         );
     }
+
     DataTable {
         title: "Authentication of clients".to_owned(),
         remarks,
@@ -304,11 +309,13 @@ fn turn_on(
             strangers.join(", ")
         ),
     };
+
     let root = if root.has_password {
         "The user root, which is needed, exists and has a password."
     } else {
         "The user root has no password, so only a client with a certificate for root can be root."
     };
+
     question(
         "Turn authentication on?".to_owned(),
         format!(
@@ -336,6 +343,7 @@ fn roles_of(store: &UsersResponse, name: &str) -> DataTable {
     let Some(user) = store.users.iter().find(|user| user.name == name) else {
         return missing("user", name);
     };
+
     let row = |role: &str| {
         let is_granted = has_role(user, role);
         TableRow {
@@ -354,6 +362,7 @@ fn roles_of(store: &UsersResponse, name: &str) -> DataTable {
             }],
         }
     };
+
     DataTable {
         title: format!("User {name}"),
         remarks: vec![format!("Signs in with: {}", sign_in(user))],
@@ -397,6 +406,7 @@ fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
     if role.is_none() && name != ROOT {
         return missing("role", name);
     }
+
     let row = |permission: &KeyPermission| {
         let keys = show_keys(&permission.keys);
         let revoke = question(
@@ -410,12 +420,14 @@ fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
                 keys: permission.keys.clone(),
             },
         );
+
         TableRow {
             id: keys.clone(),
             cells: vec![Cell::Code(keys), Cell::text(access(permission.access))],
             changes: vec![revoke],
         }
     };
+
     let permissions = role.into_iter().flat_map(|role| &role.permissions);
     DataTable {
         title: format!("Role {name}"),
@@ -457,6 +469,7 @@ mod tests {
             },
             access,
         };
+
         UsersResponse {
             auth_enabled: false,
             users: vec![
@@ -494,9 +507,11 @@ mod tests {
                 "root | everything | ada, root".to_owned()
             ]
         );
+
         let granted = roles_of(&store, "root");
         let granted: Vec<_> = granted.rows.iter().map(|row| row.changes[0].0).collect();
         assert_eq!(granted, ["Grant", "Revoke"]);
+
         let permissions = permissions_of(&store, "app");
         let revoke = &permissions.rows[0].changes[0].1;
         assert_eq!(
@@ -519,6 +534,7 @@ mod tests {
             ];
             questions.map(|(_, question)| question.typed.is_some())
         };
+
         // The user root has no password, so it does not count.
         assert_eq!(guards(&store), [true, true, false, false, true]);
         store.users[1].has_password = true;
@@ -537,6 +553,7 @@ mod tests {
             watches,
             ..WatchClient::default()
         };
+
         let report = |id: &str, clients| MemberReport {
             member_id: id.into(),
             member_name: id.into(),
@@ -552,6 +569,7 @@ mod tests {
         ];
         let clients = find_strangers(&store, &reports);
         assert_eq!(clients, (2, vec!["127.0.0.1".to_owned()]));
+
         let question = |store: &UsersResponse| {
             let table = authentication(store, Some(clients.clone()));
             let change = table.rows[0].changes.first();
@@ -565,6 +583,7 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("root has no password"), "{text}");
+
         let (_, unwatched) = turn_on(&store.users[1], Some((0, Vec::new())));
         assert!(unwatched.text.contains("only read and write"));
         store.users.pop();

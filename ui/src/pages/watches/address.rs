@@ -59,6 +59,7 @@ impl WatchesUrl {
                 .iter()
                 .map(|id| format!("client={}", escape(id))),
         );
+
         if let Some(TailRange { name, is_key }) = &self.tail {
             query.push(match bytes::readable(name) {
                 Some(text) => format!("tail={}", escape(text)),
@@ -68,6 +69,7 @@ impl WatchesUrl {
                 query.push("only=1".to_owned());
             }
         }
+
         if !self.filter.is_empty() {
             query.push(format!("find={}", escape(&self.filter)));
         }
@@ -116,6 +118,7 @@ mod tests {
             user: "root".into(),
             user_agent: String::new(),
         };
+
         for (url, href) in [
             (WatchesUrl::default(), "/watches"),
             (tail(b"", false), "/watches?tail="),

@@ -28,6 +28,7 @@ pub(super) fn Clients(address: Memo<WatchesUrl>) -> impl IntoView {
         let answer = answer.get();
         answer.map(|reports| ClusterWatches::merge(&reports, before))
     });
+
     let asking = ConfirmContext::provide();
     close_on_esc(address);
     view! {
@@ -62,6 +63,7 @@ fn ClusterView(cluster: Memo<Option<ClusterWatches>>, address: Memo<WatchesUrl>)
     });
     let is_empty =
         Memo::new(move |_| cluster.with(|it| it.as_ref().is_some_and(|it| it.clients.is_empty())));
+
     let opened = Memo::new(move |_| address.with(|address| address.client.clone()));
     let list = move || {
         if is_empty.get() {
@@ -74,10 +76,12 @@ fn ClusterView(cluster: Memo<Option<ClusterWatches>>, address: Memo<WatchesUrl>)
         .into_any()
         }
     };
+
     let panel = move || {
         let id = opened.get();
         id.map(|id| view! { <ClientPanel cluster id/> })
     };
+
     view! {
         <MissingMembers missing/>
         <div class="columns">
@@ -140,6 +144,7 @@ fn row(client: &ClientWatches, opened: Option<&str>) -> AnyView {
         let opened = format::count(totals.opened_last_minute);
         view! { <em class="badge" data-level="warning">{opened}" opened within a minute"</em> }
     });
+
     view! {
         <tr aria-current=is_open.then_some("true")>
             <th scope="row">

@@ -66,12 +66,14 @@ impl ClusterWatches {
             };
             all.total += report.total;
             all.late += report.late;
+
             let first = all.clients.len();
             let clients = report.clients.iter().cloned();
             all.clients.extend(clients.map(|totals| ClientWatches {
                 totals,
                 watches: Vec::new(),
             }));
+
             for watch in &report.watches {
                 let mut line = WatchLine {
                     member_id: member.member_id.clone(),
@@ -87,6 +89,7 @@ impl ClusterWatches {
                 }
             }
         }
+
         all.join_clients();
         all
     }
@@ -102,6 +105,7 @@ impl ClusterWatches {
             }
             is_same
         });
+
         // Equal ones stay in the order of their names, so that the list does not move by itself.
         self.clients.sort_by_key(|client| Reverse(client.rank()));
         for client in &mut self.clients {
@@ -291,6 +295,7 @@ mod tests {
                 silent.clone(),
             ]
         };
+
         let first = ClusterWatches::merge(&reports(10, 1000), None);
         assert_eq!(first.clients[0].events_per_s(), None);
         let merged = ClusterWatches::merge(&reports(30, 3000), Some(&first));
@@ -307,9 +312,11 @@ mod tests {
         assert_eq!(merged.clients[0].events_per_s(), Some(10.0));
         assert_eq!(merged.missing, [("c".into(), "it does not answer".into())]);
         assert_eq!(merged.summary(), "13 watches of 3 clients, 1 behind");
+
         // The same answers again, as when only the state of the request has changed.
         let again = ClusterWatches::merge(&reports(30, 3000), Some(&merged));
         assert_eq!(again, merged);
+
         let mut slow = merged.clients[0].clone();
         slow.watches.reverse();
         let shown = slow.clone();

@@ -31,6 +31,7 @@ pub(super) fn ClientPanel(cluster: Memo<Option<ClusterWatches>>, id: String) -> 
             client.map(|client| describe_client(&client.totals.client))
         })
     };
+
     let title = move || name().map_or_else(|| "This client".to_owned(), |(name, _)| name);
     let close = || WatchesUrl::default().href();
     let body = move || {
@@ -40,6 +41,7 @@ pub(super) fn ClientPanel(cluster: Memo<Option<ClusterWatches>>, id: String) -> 
             _ => view! { <p class="absent">"It has no watch any more."</p> }.into_any(),
         })
     };
+
     view! {
         <article class="card panel" aria-labelledby="client-name">
             <header>
@@ -70,6 +72,7 @@ fn watches(client: &ClientWatches, may_end: bool, asking: ConfirmContext) -> Any
         let others = format::plural(others, "watch", "watches");
         view! { <p class="quiet small">{others}" more; those furthest behind are listed."</p> }
     });
+
     view! {
         <section aria-label="Watches of this client">
             <ul class="watch-list" role="list" tabindex="0">{lines}</ul>
@@ -91,6 +94,7 @@ fn line(
     let end = may_end.then(|| {
         view! { <button aria-label=label on:click=move |_| asking.ask(question.clone())>"End"</button> }
     });
+
     view! {
         <li data-late=(watch.behind() > 0).to_string()>
             <p class="key">{range}</p>
@@ -143,6 +147,7 @@ fn cancellation(client: &ClientOrigin, line: &WatchLine) -> Confirmation {
     let age = format::duration(line.watch.age_ms);
     let member_id = line.member_id.clone();
     let id = line.watch.id.clone();
+
     Confirmation::new(
         format!("End the watch on {range}?"),
         format!(
@@ -179,6 +184,7 @@ mod tests {
             ..WatchLine::default()
         };
         assert_eq!(position(&line), "Up to date · 12 events/s");
+
         line.watch.is_late = true;
         assert_eq!(
             position(&line),
@@ -188,6 +194,7 @@ mod tests {
             origin(&line),
             "From revision 7 · open for 1 min 1 s · member a · client port 4711"
         );
+
         let eve = ClientOrigin {
             user: "eve".into(),
             ..ClientOrigin::default()

@@ -54,6 +54,7 @@ impl TailState {
             status: RwSignal::default(),
             again: RwSignal::new(0),
         };
+
         let stream = StoredValue::new_local(None);
         let hidden = use_hidden();
         let auth = use_auth();
@@ -64,6 +65,7 @@ impl TailState {
                 state.lines.set(TailLines::default());
                 state.paused.set(None);
             }
+
             state.status.set(TailStatus::Connecting);
             // All pages share the six connections that browsers open to a server.
             if hidden.get() {
@@ -75,6 +77,7 @@ impl TailState {
                 state.status.set(TailStatus::Refused(refused));
                 return range;
             }
+
             let url = StoredValue::new(range.stream_url());
             let opened = TailStream::open(&url.get_value(), move |news| state.hear(news, url));
             stream.set_value(opened);
@@ -145,6 +148,7 @@ pub(super) fn LiveTail(address: Memo<WatchesUrl>) -> impl IntoView {
             .with(|paused| paused.as_ref().map(|it| it.matching(&filter)));
         paused.unwrap_or_else(|| state.lines.with(|lines| lines.matching(&filter)))
     });
+
     view! {
         <div class="toolbar">
             <RangeBox address/>
@@ -172,6 +176,7 @@ fn RangeBox(address: Memo<WatchesUrl>) -> impl IntoView {
         let Some(input) = input.get_untracked() else {
             return;
         };
+
         let range = TailRange {
             name: input.value().into_bytes(),
             is_key: is_key.get_untracked(),
@@ -179,11 +184,13 @@ fn RangeBox(address: Memo<WatchesUrl>) -> impl IntoView {
         let to = address.with_untracked(|address| address.follow(range));
         navigate(&to.href(), NavigateOptions::default());
     };
+
     let text = Memo::new(move |_| {
         let name = address.with(|it| it.tail.as_ref().map(|it| it.name.clone()));
         let name = name.unwrap_or_default();
         String::from_utf8(name).unwrap_or_else(|binary| bytes::escaped(binary.as_bytes()))
     });
+
     view! {
         <form class="prefix" role="search" on:submit=submit>
             <label for=SEARCH_ID>{move || if is_key.get() { "Key" } else { "Prefix" }}</label>
@@ -248,6 +255,7 @@ fn Lines(state: TailState, shown: Memo<Vec<TailLine>>) -> impl IntoView {
             _ => None,
         })
     });
+
     let again = state.again;
     let refused = move || {
         let failure = refusal.get();
@@ -286,6 +294,7 @@ fn tail_line(line: TailLine) -> AnyView {
             return view! { <li data-kind="gap"><p class="row">{note}</p></li> }.into_any();
         }
     };
+
     let open = RwSignal::new(false);
     let (word, text) = summarize(&event);
     let kind = if event.value.is_some() {
@@ -293,6 +302,7 @@ fn tail_line(line: TailLine) -> AnyView {
     } else {
         "delete"
     };
+
     let key = bytes::escaped(&event.key.bytes());
     let revision = format::signed(event.revision);
     let details = move || open.get().then(|| difference(&event));

@@ -105,6 +105,7 @@ pub(super) fn summarize(event: &TailEvent) -> (&'static str, String) {
     let Some(value) = &event.value else {
         return ("deleted", String::new());
     };
+
     let word = match event.previous {
         Some(_) => "changed",
         None => "created",
@@ -171,6 +172,7 @@ mod tests {
             lines.is_empty(),
             "nothing is missing before the first event"
         );
+
         for number in 0..LINES_MAX as u64 {
             let message = TailMessage {
                 events: vec![event("app/a", &number.to_string())],
@@ -178,6 +180,7 @@ mod tests {
             };
             lines.apply(message, number);
         }
+
         let last = TailMessage {
             events: vec![event("app/b", "x"), event("zoo", "app/")],
             skipped: 4,
@@ -185,6 +188,7 @@ mod tests {
         lines.apply(last, 9);
         lines.connect(9);
         assert_eq!(lines.matching("").len(), LINES_MAX);
+
         let found = |filter| -> Vec<u64> {
             let found = lines.matching(filter).into_iter();
             found.map(|line| line.id).collect()
@@ -192,6 +196,7 @@ mod tests {
         assert_eq!(found("app/b"), [504, 502, 501]);
         assert_eq!(found("zoo"), [504, 503, 501]);
         assert_eq!(found("499"), [504, 501, 500]);
+
         lines.connect(10);
         assert_eq!(lines.matching("499").len(), 3, "one note is enough");
     }

@@ -38,6 +38,7 @@ impl TailStream {
                 Err(error) => leptos::logging::error!("live tail: {error}"),
             }
         });
+
         let failed = source.clone();
         let on_error = Closure::<dyn FnMut()>::new(move || {
             hear(match failed.ready_state() {
@@ -48,6 +49,7 @@ impl TailStream {
         source.set_onopen(Some(on_open.as_ref().unchecked_ref()));
         source.set_onmessage(Some(on_message.as_ref().unchecked_ref()));
         source.set_onerror(Some(on_error.as_ref().unchecked_ref()));
+
         Some(Self {
             source,
             _on_open: on_open,

@@ -35,6 +35,7 @@ fn node(raw: &RawValue, budget: &mut Budget) -> Node {
         Some(b'"') => serde_json::from_str(text).ok().map(Node::Text),
         _ => None,
     });
+
     // JSON is YAML, so that what is not taken apart stays as it is, on one line. Line ends are never inside of texts.
     parsed
         .flatten()

@@ -116,6 +116,7 @@ fn message(bytes: &[u8], name: &str, budget: &mut Budget) -> Vec<(String, Node)>
             }
         }
     }
+
     members.extend(damage.map(damaged));
     members
 }
@@ -134,6 +135,7 @@ fn split<'a>(mut bytes: &'a [u8], budget: &mut Budget) -> (Values<'a>, Option<us
         fields.entry(number).or_default().push(value);
         bytes = rest;
     }
+
     (fields, None)
 }
 
@@ -198,6 +200,7 @@ fn entry(value: Wire<'_>, of: &str, budget: &mut Budget) -> (String, Node) {
     let Wire::Bytes(bytes) = value else {
         return (String::new(), guess(value, budget));
     };
+
     let (fields, _) = split(bytes, budget);
     let part = |number| {
         fields
@@ -263,6 +266,7 @@ fn guess(value: Wire<'_>, budget: &mut Budget) -> Node {
     if let Some(line) = text.filter(|text| !text.contains(char::is_control)) {
         return Node::Text(line.to_owned());
     }
+
     let (_, damage) = split(bytes, budget);
     let inner = match damage {
         None => budget.nested(|budget| Node::Map(message(bytes, "", budget))),
@@ -304,10 +308,12 @@ mod tests {
             "size",
             "wrapped",
         ];
+
         let lines = TABLE
             .lines()
             .filter(|line| !line.is_empty() && !line.starts_with('#'));
         assert_eq!(MESSAGES.len(), lines.clone().count());
+
         for line in lines {
             let name = line.split(' ').next().expect("a name");
             let fields = &MESSAGES[name];

@@ -46,6 +46,7 @@ fn pod() -> Vec<u8> {
             [field(1, "kubelet"), field(7, field(1, "{\"f:status\":{}}"))].concat(),
         ),
     ];
+
     let probe = field(
         1,
         field(
@@ -57,6 +58,7 @@ fn pod() -> Vec<u8> {
             .concat(),
         ),
     );
+
     let limits = field(1, [field(1, "cpu"), field(2, field(1, "500m"))].concat());
     let container = [
         field(1, "main"),
@@ -67,6 +69,7 @@ fn pod() -> Vec<u8> {
         field(8, limits),
         field(11, probe),
     ];
+
     let volume = [field(1, "tmp"), field(2, field(2, field(1, "")))].concat();
     let affinity = field(1, field(7, "zone"));
     let spec = [
@@ -135,6 +138,7 @@ fn damaged_objects_show_what_is_left_of_them() {
         let text = readable(&whole[..end]);
         assert_eq!(text.is_some(), end >= 4, "{end}");
     }
+
     assert!(readable(&whole[..whole.len() - 5]).is_some_and(|text| text.contains("damaged: ")));
     for place in 4..whole.len() {
         for bit in 0..8 {
@@ -151,6 +155,7 @@ fn hostile_values_cost_little_and_say_that_they_go_on() {
     for _ in 0..5000 {
         nested = field(1, nested);
     }
+
     let many = int(1, 1).repeat(700_000);
     let deep = format!("{}{}", "[".repeat(100), "]".repeat(100));
     let long = format!("[{}\"\"]", "\"a\", ".repeat(200_000));
@@ -200,6 +205,7 @@ empty: {}
 a: 12345678901234567890123
 "#;
     assert_eq!(readable(json.as_bytes()).as_deref(), Some(yaml));
+
     for other in ["", "1", "\"text\"", "{", "text", "k8s"] {
         assert_eq!(readable(other.as_bytes()), None, "{other}");
     }

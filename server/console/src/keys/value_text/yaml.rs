@@ -16,11 +16,13 @@ pub(super) fn write(node: &Node, bytes_max: usize) -> (String, bool) {
         bytes_max,
     };
     writer.block(node, 0);
+
     let is_cut = writer.is_full();
     let mut end = writer.text.len().min(bytes_max);
     while !writer.text.is_char_boundary(end) {
         end -= 1;
     }
+
     writer.text.truncate(end);
     (writer.text, is_cut)
 }
@@ -104,6 +106,7 @@ impl YamlWriter {
             self.text.push_str(text);
             return;
         }
+
         if let Some(indent) = indent
             && is_block(text)
         {
@@ -113,6 +116,7 @@ impl YamlWriter {
                 1 => "|",
                 _ => "|+",
             });
+
             let text = text.strip_suffix('\n').unwrap_or(text);
             for line in text.split('\n') {
                 match line {
@@ -123,8 +127,10 @@ impl YamlWriter {
                     }
                 }
             }
+
             return;
         }
+
         self.text.push('"');
         for c in text.chars() {
             match c {
@@ -139,6 +145,7 @@ impl YamlWriter {
                 c => self.text.push(c),
             }
         }
+
         self.text.push('"');
     }
 
@@ -158,6 +165,7 @@ fn is_plain(text: &str) -> bool {
     const RESERVED: &[char] = &[
         ',', '[', ']', '{', '}', '#', '&', '*', '!', '|', '>', '\'', '"', '%', '@', '`', ' ',
     ];
+
     let mark = text.strip_prefix(['-', '?', ':']);
     let is_mark = mark.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
         // Begin and end of documents.

@@ -36,6 +36,7 @@ fn a_decision_names_the_permission_that_decides_or_comes_nearest() {
         .with_user("bob", &["reader"])
         .with_user("eve", &[])
         .with_user("root", &["root"]);
+
     let read = KeyAccess::Read;
     let write = KeyAccess::Write;
     for (user, access, key, end, wanted) in [
@@ -66,6 +67,7 @@ fn a_decision_names_the_permission_that_decides_or_comes_nearest() {
 #[test]
 fn requests_are_decided_alike() {
     const ENDS: [&[u8]; 6] = [b"", b"\0", b"a", b"a\0", b"b", b"c"];
+
     let keys = ENDS.iter().skip(2);
     let intervals: Vec<(&[u8], &[u8])> = keys.flat_map(|key| ENDS.map(|end| (*key, end))).collect();
     let is_valid = |(key, end): &(&[u8], &[u8])| matches!(*end, b"" | b"\0") || key < end;

@@ -44,6 +44,7 @@ impl Rig {
             store: MvccStore::new(Arc::new(Nothing), 1 << 30),
             index: 0,
         };
+
         for op in [
             add("root"),
             grant_role("root", "root"),
@@ -56,11 +57,13 @@ impl Rig {
         ] {
             fixture.own(Op::Auth(kvorumpb::AuthOp { op: Some(op) }));
         }
+
         for id in [1, 2] {
             fixture.own(Op::LeaseGrant(pb::LeaseGrantRequest { id, ttl: 100 }));
         }
         fixture.own(Op::Put(put("r/a", 1)));
         fixture.own(Op::Put(put("w/a", 2)));
+
         let enable = auth_op::Op::Enable(kvorumpb::AuthEnable {});
         fixture.own(Op::Auth(kvorumpb::AuthOp { op: Some(enable) }));
         fixture
@@ -73,6 +76,7 @@ impl Rig {
             term: 1,
             now_ms: 0,
         };
+
         let command = Command {
             request_id: self.index,
             op: Some(op),
@@ -150,6 +154,7 @@ fn nested(request: Operation, depth: usize, in_failure: bool) -> Op {
     for _ in 0..depth {
         request = Operation::RequestTxn(txn(request));
     }
+
     Op::Txn(txn(request))
 }
 
@@ -166,9 +171,11 @@ fn cve_2026_33343_nested_transactions_are_checked() {
             assert_eq!(deep(range("r/a")), Ok(()));
             assert_eq!(deep(Operation::RequestPut(put("r/b", 0))), DENIED);
             assert_eq!(deep(Operation::RequestPut(put("w/b", 0))), Ok(()));
+
             let gone = |key| Operation::RequestDeleteRange(delete(key, false));
             assert_eq!(deep(gone("r/a")), DENIED);
             assert_eq!(deep(gone("w/b")), Ok(()));
+
             let conditional = Operation::RequestTxn(pb::TxnRequest {
                 compare: vec![pb::Compare {
                     key: "w/a".into(),
@@ -192,6 +199,7 @@ fn cve_2026_44283_old_pairs_are_for_readers_only() {
         let mut deep = |request| fixture.user(nested(request, depth, false));
         assert_eq!(deep(Operation::RequestPut(old("w/a"))), DENIED);
         assert_eq!(deep(Operation::RequestPut(old("rw/a"))), Ok(()));
+
         let gone = |key| Operation::RequestDeleteRange(delete(key, true));
         assert_eq!(deep(gone("w/a")), DENIED);
         assert_eq!(deep(gone("rw/a")), Ok(()));
@@ -248,6 +256,7 @@ fn cve_2026_33413_cluster_operations_require_root() {
         alarm: pb::AlarmType::Nospace as i32,
         ..Default::default()
     };
+
     let auth = |op| Op::Auth(kvorumpb::AuthOp { op: Some(op) });
     for op in [
         Op::Compaction(pb::CompactionRequest::default()),
@@ -270,6 +279,7 @@ fn cve_2026_33413_cluster_operations_require_root() {
         let stranger = fixture.by(&stranger, op.clone());
         assert_eq!(stranger, Err(Error::UserNotFound), "{op:?}");
     }
+
     let mut fixture = Rig::new();
     let look = Op::Alarm(pb::AlarmRequest::default());
     assert_eq!(fixture.user(look.clone()), Ok(()));
@@ -288,6 +298,7 @@ fn cve_2026_33413_revoking_a_lease_requires_write_permission_for_its_keys() {
         let nobody = fixture.by(&AuthInfo::anonymous(), op);
         assert_eq!(nobody, Err(Error::UserEmpty));
     }
+
     assert_eq!(fixture.user(grant), Ok(()));
     assert_eq!(fixture.user(revoke(3)), Ok(()));
     assert_eq!(fixture.user(revoke(1)), DENIED);
@@ -302,6 +313,7 @@ fn cve_2026_33413_members_are_changed_by_root_only_also_when_it_is_applied() {
         peer_urls: vec!["https://h9:2380".into()],
         promote: false,
     };
+
     let change = |caller: AuthInfo| kvorumpb::MemberChange {
         request_id: 1,
         ops: vec![kvorumpb::MemberOp {
@@ -309,6 +321,7 @@ fn cve_2026_33413_members_are_changed_by_root_only_also_when_it_is_applied() {
         }],
         caller: caller.to_wire(),
     };
+
     let now = fixture.state_machine.auth().revision();
     for (caller, wanted) in [
         (AuthInfo::anonymous(), Error::UserEmpty),
@@ -323,6 +336,7 @@ fn cve_2026_33413_members_are_changed_by_root_only_also_when_it_is_applied() {
             ClusterMembership::default()
         );
     }
+
     let root = change(AuthInfo::user("root", now));
     let changed = fixture
         .state_machine

@@ -19,16 +19,19 @@ fn check(mut tables: Tables, op: Op, wanted: Result<u64, Error>) {
     let changed = tables.change(op);
     let grown = changed.map(|_| tables.auth.revision() - before);
     assert_eq!(grown, wanted, "{shown}");
+
     if wanted.is_err() {
         assert_eq!(
             was, tables.auth,
             "{shown} was refused and changed something"
         );
     }
+
     let mut restored = AuthStore::default();
     for (key, value) in &tables.rows {
         assert!(restored.restore(key, value), "{key}");
     }
+
     restored.finish_restore();
     assert_eq!(restored, *tables.auth, "what is kept after {shown}");
     let rows = tables.auth.to_metadata_writes();
@@ -97,6 +100,7 @@ fn a_new_password_makes_the_tokens_of_the_user_worthless() {
             password_hash: bytes::Bytes::from_static(b"new"),
         })
     };
+
     let mut some = Tables::default().with_user("a", &["r"]).enabled();
     check(some.clone(), change("a"), Ok(1));
     check(some.clone(), change("b"), Err(Error::UserNotFound));
@@ -115,6 +119,7 @@ fn a_user_without_a_password_never_gets_one() {
         password_hash: bytes::Bytes::from_static(b"new"),
     }));
     assert_eq!(some.auth.password_hash("a"), Err(Error::NoPasswordUser));
+
     assert!(
         some.auth
             .user("a")
@@ -147,6 +152,7 @@ fn roles_are_granted_once_and_taken_back() {
     check(some(), revoke_role("a", "r"), Ok(1));
     check(some(), revoke_role("a", "s"), Err(Error::RoleNotGranted));
     check(some(), revoke_role("b", "r"), Err(Error::UserNotFound));
+
     let on = some().enabled();
     let protected = revoke_role("root", "root");
     check(on, protected.clone(), Err(Error::InvalidAuthMgmt));
@@ -173,16 +179,19 @@ fn roles_come_and_go_with_all_that_users_had_of_them() {
     check(some(), Op::RoleAdd(String::new()), Err(Error::RoleEmpty));
     check(some(), Op::RoleDelete("r".into()), Ok(1));
     check(some(), Op::RoleDelete("t".into()), Err(Error::RoleNotFound));
+
     let mut with_root = some();
     with_root.done(Op::RoleAdd("root".into()));
     let delete = Op::RoleDelete("root".into());
     check(with_root.clone(), delete.clone(), Ok(1));
     check(with_root.enabled(), delete, Err(Error::InvalidAuthMgmt));
+
     let mut on = some().enabled();
     on.may("a", RequiredPermission::read(b"k", b""))
         .expect("granted");
     on.done(Op::RoleDelete("r".into()));
     assert_eq!(on.auth.user("a").expect("it stays").roles, ["s"]);
+
     let refused = on.may("a", RequiredPermission::read(b"k", b""));
     assert_eq!(refused, Err(Error::PermissionDenied));
 }
@@ -199,6 +208,7 @@ fn permissions_name_a_key_or_an_interval() {
     ] {
         check(some(), read(key, end), Ok(1));
     }
+
     for (key, end) in [
         (&b"b"[..], &b"a"[..]),
         (b"a", b"a"),
@@ -208,11 +218,13 @@ fn permissions_name_a_key_or_an_interval() {
     ] {
         check(some(), read(key, end), Err(Error::InvalidAuthMgmt));
     }
+
     let nothing = Op::RoleGrantPermission(kvorumpb::RoleGrant {
         role: "r".into(),
         permission: None,
     });
     check(some(), nothing, Err(Error::PermissionNotGiven));
+
     let unknown = grant("s", Type::Read, b"a", b"");
     check(some(), unknown, Err(Error::RoleNotFound));
     check(some(), revoke("r", b"k", b""), Ok(1));
@@ -241,6 +253,7 @@ fn the_role_root_shows_one_permission_for_everything() {
     assert_eq!(some.auth.permissions("root"), Err(Error::RoleNotFound));
     some.done(Op::RoleAdd("root".into()));
     some.done(grant("root", Type::Read, b"x", b""));
+
     let shown = some.auth.permissions("root").expect("it is there");
     let shown: Vec<_> = shown
         .iter()
@@ -266,10 +279,12 @@ fn a_token_requires_the_auth_revision_of_the_password_check() {
     );
     assert_eq!(on.change(token("b", now)), Err(Error::AuthFailed));
     assert_eq!(on.change(token("a", now - 1)), Err(Error::AuthOldRevision));
+
     let mut none = on.clone();
     none.done(named("b", true));
     let now = none.auth.revision();
     assert_eq!(none.change(token("b", now)), Err(Error::AuthFailed));
+
     on.done(DISABLE);
     let now = on.auth.revision();
     assert_eq!(on.change(token("a", now)), Err(Error::AuthNotEnabled));
@@ -300,6 +315,7 @@ fn adjacent_grants_cover_intervals_across_them() {
     assert_eq!(write(b"y", b"\0"), Ok(()));
     assert_eq!(write(b"w", b"\0"), denied);
     assert_eq!(write(b"x", b"zzz"), Ok(()));
+
     // An empty interval counts as its first key.
     assert_eq!(read(b"b", b"a"), Ok(()));
     assert_eq!(read(b"x", b"a"), denied);
@@ -337,6 +353,7 @@ fn insufficient_credentials_have_specific_errors() {
         let found = on.auth.authorize(&caller, &[need]);
         assert_eq!(found, wanted, "{caller:?} {need:?}");
     }
+
     on.done(DISABLE);
     assert_eq!(
         on.auth.authorize(&AuthInfo::anonymous(), &[key, admin]),
@@ -359,6 +376,7 @@ fn users_can_read_themselves_and_their_roles() {
         denied
     );
     assert_eq!(on.may("root", RequiredPermission::SelfOrRoot("u")), Ok(()));
+
     assert_eq!(
         on.may("root", RequiredPermission::RoleHolderOrRoot("r")),
         Ok(())

@@ -14,10 +14,12 @@ fn a_rotation_waits_for_every_certificate_of_a_user() {
     for serial in [1, 2, 3] {
         cluster.does(certificate(serial, "apiserver", 1));
     }
+
     cluster.begin(30 * DAY).expect("begun");
     cluster.ack_all(1);
     cluster.issue_from(2).expect("all trust it");
     cluster.ack_all(2);
+
     // A new certificate with the same name does not replace another.
     cluster.does(certificate(7, "apiserver", 2));
     for (serial, old) in [(4, 1), (5, 2), (6, 2)] {
@@ -25,6 +27,7 @@ fn a_rotation_waits_for_every_certificate_of_a_user() {
         let progress = cluster.ca.rotation_progress(&cluster.members, cluster.now);
         assert_eq!(progress.old_users, ["apiserver"]);
     }
+
     cluster.does(renewed(8, 3, "apiserver"));
     cluster.now += 3 * DAY;
     assert_eq!(cluster.stage(), RotationStage::RemoveOldRoot);
@@ -40,10 +43,12 @@ fn a_certificate_that_is_shown_on_is_waited_for_to_the_end_of_the_grace_period()
         Op::Seen(CertificatesSeen { serials })
     };
     assert_eq!(cluster.apply(seen(1)), Err(CaError::NoRotation));
+
     cluster.begin(30 * DAY).expect("begun");
     cluster.ack_all(1);
     cluster.issue_from(2).expect("all trust it");
     cluster.ack_all(2);
+
     let waited = |cluster: &Cluster| {
         let progress = cluster.ca.rotation_progress(&cluster.members, cluster.now);
         let until = progress.old_certificates.iter().map(|old| old.until_unix_s);
@@ -53,11 +58,13 @@ fn a_certificate_that_is_shown_on_is_waited_for_to_the_end_of_the_grace_period()
         waited(&cluster),
         (RotationStage::ClientGracePeriod, vec![0])
     );
+
     cluster.does(renewed(2, 1, "ann"));
     assert_eq!(
         waited(&cluster),
         (RotationStage::ClientGracePeriod, vec![NOW + 3 * DAY])
     );
+
     // The response was lost, or a copy is in use on another machine.
     for day in (2..30).step_by(2) {
         cluster.now = NOW + day * DAY;
@@ -66,6 +73,7 @@ fn a_certificate_that_is_shown_on_is_waited_for_to_the_end_of_the_grace_period()
             RotationStage::ClientGracePeriod,
             "day {day}"
         );
+
         cluster.does(seen(1));
         // Other certificates are not recorded, as they do not delay the rotation.
         cluster.does(seen(2));
@@ -74,15 +82,18 @@ fn a_certificate_that_is_shown_on_is_waited_for_to_the_end_of_the_grace_period()
         assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
         assert_eq!(cluster.restored(), cluster.ca);
     }
+
     cluster.now = NOW + 30 * DAY;
     assert_eq!(
         cluster.stage(),
         RotationStage::RemoveOldRoot,
         "no longer than was promised"
     );
+
     let many = vec![bytes(1, 16); SEEN_CERTIFICATES_MAX + 1];
     let many = cluster.apply(Op::Seen(CertificatesSeen { serials: many }));
     assert_eq!(many, Err(CaError::Malformed));
+
     cluster.does(Op::Deny(deny(Subject::Serial(bytes(1, 16)))));
     assert_eq!(waited(&cluster), (RotationStage::RemoveOldRoot, vec![]));
 }
@@ -95,6 +106,7 @@ fn one_that_was_replaced_before_the_root_changed_is_watched_before_it_is_given_u
     let Op::Issued(next) = renewed(2, 1, "ann") else {
         panic!("a certificate");
     };
+
     cluster.does(Op::Issued(CertificateEntry { root: 1, ..next }));
     cluster.now += 40 * DAY;
     cluster.begin(10 * DAY).expect("begun");
@@ -102,6 +114,7 @@ fn one_that_was_replaced_before_the_root_changed_is_watched_before_it_is_given_u
     cluster.issue_from(2).expect("all trust it");
     cluster.ack_all(2);
     cluster.does(renewed(3, 2, "ann"));
+
     let progress = cluster.ca.rotation_progress(&cluster.members, cluster.now);
     assert_eq!(progress.old_certificates.len(), 2);
     cluster.now += DAY;
@@ -114,6 +127,7 @@ fn to_go_on_without_members_and_to_end_the_grace_period_are_two_decisions() {
     cluster.ack_all(1);
     cluster.does(certificate(1, "ann", 1));
     cluster.begin(30 * DAY).expect("begun");
+
     let bundle = cluster.ca.bundle_version();
     cluster.does(ack(1, bundle, 1));
     let force = |cluster: &Cluster| RotationForce {
@@ -125,6 +139,7 @@ fn to_go_on_without_members_and_to_end_the_grace_period_are_two_decisions() {
         ..force(&cluster)
     };
     cluster.does(Op::RotationForce(wish));
+
     let rotation = |cluster: &Cluster| cluster.ca.rotation().expect("goes on").clone();
     assert!(rotation(&cluster).without_unreached);
     assert_eq!(
@@ -132,6 +147,7 @@ fn to_go_on_without_members_and_to_end_the_grace_period_are_two_decisions() {
         RotationStage::DistributeRoot,
         "the leader has not said which"
     );
+
     let named = RotationForce {
         without_members: vec![2],
         unreached_named: true,
@@ -140,6 +156,7 @@ fn to_go_on_without_members_and_to_end_the_grace_period_are_two_decisions() {
     cluster.does(Op::RotationForce(named));
     assert!(!rotation(&cluster).without_unreached);
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
+
     cluster.issue_from(2).expect("allowed");
     cluster.does(ack(1, bundle, 2));
     assert_eq!(
@@ -147,6 +164,7 @@ fn to_go_on_without_members_and_to_end_the_grace_period_are_two_decisions() {
         RotationStage::ClientGracePeriod,
         "clients have their time"
     );
+
     let end = RotationForce {
         end_grace: true,
         ..force(&cluster)
@@ -165,6 +183,7 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
     assert_eq!(cluster.ca.roots.len(), 2, "both are trusted");
     assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
     assert_eq!(cluster.issue_from(2), Err(CaError::RotationNotReady));
+
     // The old root can still sign until then.
     cluster.issue_from(1).expect("of the old root");
     let bundle = cluster.ca.bundle_version();
@@ -172,14 +191,17 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
         cluster.does(ack(id, bundle, 1));
         assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
     }
+
     let waiting = cluster
         .ca
         .rotation_progress(&cluster.members, NOW)
         .waiting_members;
     assert_eq!(waiting, [3]);
+
     cluster.does(ack(3, bundle, 1));
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
+
     cluster.issue_from(2).expect("all trust it");
     assert_eq!(cluster.stage(), RotationStage::ReissueMembers);
     assert_eq!(
@@ -187,12 +209,14 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
         Err(CaError::RotationNotReady),
         "never back"
     );
+
     cluster.ack_all(2);
     let progress = cluster.ca.rotation_progress(&cluster.members, NOW);
     assert_eq!(progress.stage(), RotationStage::ClientGracePeriod);
     assert_eq!(progress.old_users, ["ann"]);
     assert_eq!(progress.grace_until_unix_s, NOW + 30 * DAY);
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
+
     // Ann receives a certificate of the new root.
     cluster.does(renewed(2, 1, "ann"));
     let progress = cluster.ca.rotation_progress(&cluster.members, NOW);
@@ -201,9 +225,11 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
         (RotationStage::ClientGracePeriod, 1)
     );
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
+
     // She may not have received it yet.
     cluster.now += 3 * DAY - 1;
     assert_eq!(cluster.stage(), RotationStage::ClientGracePeriod);
+
     cluster.now += 1;
     assert_eq!(cluster.stage(), RotationStage::RemoveOldRoot);
     cluster.drop_old().expect("nothing needs it");
@@ -223,6 +249,7 @@ fn the_grace_period_ends_by_itself_or_by_force() {
         cluster.begin(DAY).expect("allowed");
         let bundle = cluster.ca.bundle_version();
         cluster.does(ack(1, bundle, 1));
+
         if !force {
             cluster.does(ack(2, bundle, 1));
         } else {
@@ -234,6 +261,7 @@ fn the_grace_period_ends_by_itself_or_by_force() {
             };
             cluster.does(Op::RotationForce(force));
         }
+
         assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
         cluster.issue_from(2).expect("allowed");
         cluster.does(ack(1, bundle, 2));
@@ -243,6 +271,7 @@ fn the_grace_period_ends_by_itself_or_by_force() {
             assert_eq!(cluster.stage(), RotationStage::ClientGracePeriod);
             cluster.now += DAY;
         }
+
         assert_eq!(cluster.stage(), RotationStage::RemoveOldRoot);
         cluster.drop_old().expect("over");
     }

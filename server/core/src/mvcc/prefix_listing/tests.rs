@@ -53,6 +53,7 @@ fn numbered(store: &mut MvccStore, folder: &str, keys: u64) {
             0,
         );
     }
+
     store.commit(&write);
 }
 
@@ -140,6 +141,7 @@ fn naive(state: &BTreeMap<Vec<u8>, Revision>, request: &PrefixListingRequest) ->
         let Some(rest) = key.strip_prefix(request.prefix.as_slice()) else {
             continue;
         };
+
         let cut = (0..rest.len())
             .filter(|_| !request.delimiter.is_empty())
             .find(|at| rest[*at..].starts_with(&request.delimiter));
@@ -150,6 +152,7 @@ fn naive(state: &BTreeMap<Vec<u8>, Revision>, request: &PrefixListingRequest) ->
             });
             continue;
         };
+
         let name = [&request.prefix, &rest[..cut], &request.delimiter].concat();
         let same = |line: &&mut PrefixEntry| matches!(line, PrefixEntry::CommonPrefix { prefix, .. } if *prefix == name);
         match lines.iter_mut().find(same) {
@@ -157,6 +160,7 @@ fn naive(state: &BTreeMap<Vec<u8>, Revision>, request: &PrefixListingRequest) ->
             _ => lines.push(folder(&name, 1)),
         }
     }
+
     lines
 }
 
@@ -197,6 +201,7 @@ fn pages_of_random_keys_are_the_naive_listing_at_every_revision() {
             }
             states.push((store.current(), state));
         }
+
         for _ in 0..60 {
             let (revision, state) = &states[numbers.below(states.len())];
             let delimiters: [&[u8]; 6] = [b"", b"/", b"//", b"a/", b"\xff", b"\0"];
@@ -206,6 +211,7 @@ fn pages_of_random_keys_are_the_naive_listing_at_every_revision() {
                 1 + numbers.below(9),
             );
             request.revision = *revision;
+
             let want = naive(state, &request);
             assert_eq!(all_pages(&store, request.clone()), want, "{request:?}");
             let keys = state.keys().filter(|key| key.starts_with(&request.prefix));
@@ -214,10 +220,12 @@ fn pages_of_random_keys_are_the_naive_listing_at_every_revision() {
                 (page.count, page.count_capped),
                 (keys.count() as u64, false)
             );
+
             let (outline, _) = outlined(&store, &request);
             assert_eq!(outline.entries, want.len() as u64, "{request:?}");
             assert_eq!(outline.first.as_deref(), names(&want).first().copied());
             assert_eq!(outline.last.as_deref(), names(&want).last().copied());
+
             for position in 0..want.len() {
                 let (page, _) = listed(&store, &jump(&outline, &request, position));
                 assert_eq!(page.entries, want[position..][..page.entries.len()]);
@@ -233,6 +241,7 @@ fn a_key_equal_to_the_prefix_and_a_delimiter_at_its_end_are_lines_of_their_own()
     let (page, _) = listed(&store, &under(b"app", b"/", 9));
     assert_eq!(names(&page.entries), [b"app".as_slice(), b"app/", b"app0"]);
     assert_eq!(page.entries[1], folder(b"app/", 3));
+
     let (page, _) = listed(&store, &under(b"app/", b"/", 9));
     assert_eq!(
         names(&page.entries),
@@ -264,6 +273,7 @@ fn a_large_folder_is_counted_to_the_cap_and_jumped_over() {
     numbered(&mut store, "b/", COMMON_PREFIX_COUNT_MAX + 1);
     numbered(&mut store, "c/", 50_000);
     put(&mut store, b"d");
+
     let (page, holds) = listed(&store, &under(b"", b"/", 9));
     let capped = |name: &[u8]| PrefixEntry::CommonPrefix {
         prefix: name.to_vec(),
@@ -285,6 +295,7 @@ fn a_folder_of_bytes_without_a_successor_ends_the_listing() {
         let key = [b"\xff\xff".as_slice(), number.to_string().as_bytes()].concat();
         store.put(&mut write, &key, b"v", 0);
     }
+
     store.commit(&write);
     let (page, _) = listed(&store, &under(b"\xff", b"\xff", 1));
     assert_eq!(
@@ -308,6 +319,7 @@ fn a_flat_page_visits_its_own_keys_and_counts_up_to_the_cap() {
         (COUNTED_KEYS_MAX as u64, true)
     );
     assert!(holds <= COUNTED_KEYS_MAX / PAGE_KEYS + 1, "{holds} holds");
+
     let (all, holds) = listed(&store, &under(b"", b"", 100));
     assert_eq!((all.count, all.count_capped), (60_001, false));
     assert_eq!(holds, 1);
@@ -317,15 +329,18 @@ fn a_flat_page_visits_its_own_keys_and_counts_up_to_the_cap() {
 #[test]
 fn a_jump_anywhere_among_a_million_keys_visits_few_of_them() {
     const KEYS: u64 = 1_000_000;
+
     let mut store = empty();
     for part in 0..10 {
         numbered(&mut store, &format!("k{part}/"), KEYS / 10);
     }
+
     let flat = under(b"", b"", 100);
     let (outline, holds) = outlined(&store, &flat);
     assert_eq!(outline.entries, KEYS);
     assert!(outline.marks.len() <= MARKS_MAX && outline.marks.len() > MARKS_MAX / 4);
     assert!(holds <= KEYS as usize / PAGE_KEYS, "{holds} holds");
+
     let mut numbers = Numbers(1);
     for _ in 0..300 {
         let position = numbers.below(KEYS as usize);
@@ -337,6 +352,7 @@ fn a_jump_anywhere_among_a_million_keys_visits_few_of_them() {
         let visited_max = outline.distance as usize + 100 + PAGE_KEYS;
         assert!(holds <= visited_max / PAGE_KEYS + 1, "{holds} holds");
     }
+
     let (folders, holds) = outlined(&store, &under(b"", b"/", 100));
     assert_eq!(
         (folders.entries, holds),
@@ -354,10 +370,12 @@ fn a_page_over_too_many_deleted_keys_ends_early_and_leads_on() {
     for number in 0..30_000 {
         store.delete(&mut write, format!("a/{number:07}").as_bytes());
     }
+
     store.commit(&write);
     let mut request = under(b"", b"/", 2);
     let (page, _) = listed(&store, &request);
     assert!(page.entries.is_empty() && page.next.is_some());
+
     request.revision = page.revision;
     assert_eq!(names(&all_pages(&store, request)), [b"b".as_slice()]);
 }
@@ -368,10 +386,12 @@ fn a_folder_in_which_only_deleted_keys_follow_is_shown_once() {
     put(&mut store, b"a/");
     numbered(&mut store, "a/", 30_000);
     put(&mut store, b"b");
+
     let mut write = store.begin();
     for number in 0..30_000 {
         store.delete(&mut write, format!("a/{number:07}").as_bytes());
     }
+
     store.commit(&write);
     let lines = all_pages(&store, under(b"", b"/", 2));
     assert_eq!(names(&lines), [b"a/".as_slice(), b"b"]);
@@ -398,6 +418,7 @@ fn unreadable_revisions_are_rejected_also_during_a_listing() {
         PrefixScan::new(&store, at(99)).err(),
         Some(Error::FutureRevision)
     );
+
     let mut reading = PrefixScan::new(&store, at(2)).expect("it is readable");
     assert_eq!(reading.page(&store), Ok(true));
     store.set_compacted(3);
@@ -411,6 +432,7 @@ fn writes_during_a_listing_are_not_visible() {
     numbered(&mut store, "k", 2_500);
     let mut reading = PrefixScan::new(&store, under(b"k", b"", 5_000)).expect("it is readable");
     assert_eq!(reading.page(&store), Ok(true));
+
     put(&mut store, b"k0002000a");
     delete(&mut store, b"k0002001");
     while reading.page(&store).expect("nothing is compacted") {}

@@ -25,6 +25,7 @@ fn user(name: &str, role: &str) -> [Op; 2] {
         user: name.into(),
         role: role.into(),
     };
+
     [
         auth(auth_op::Op::UserAdd(add)),
         auth(auth_op::Op::UserGrantRole(grant)),
@@ -63,6 +64,7 @@ fn cluster() -> (Cluster, u64) {
     for id in 1..=4 {
         ops.push(Op::LeaseGrant(pb::LeaseGrantRequest { id, ttl: 100 }));
     }
+
     ops.extend([put("w/a", 1), put("r/a", 2), put("w/b", 3), put("r/b", 3)]);
     ops.push(auth(auth_op::Op::Enable(kvorumpb::AuthEnable {})));
     for op in ops {
@@ -73,6 +75,7 @@ fn cluster() -> (Cluster, u64) {
             "{answer:?}"
         );
     }
+
     (cluster, leader)
 }
 
@@ -88,6 +91,7 @@ fn etcd_14571_members_apply_permissions_alike() {
     let enable = auth(auth_op::Op::Enable(kvorumpb::AuthEnable {}));
     let root = known(&cluster, leader, "root");
     let before = known(&cluster, follower, "u");
+
     // A write that was accepted under old permissions is checked again when it is applied.
     for (caller, op, wanted) in [
         (&before, put("w/1", 0), Ok(())),
@@ -105,10 +109,12 @@ fn etcd_14571_members_apply_permissions_alike() {
         };
         assert_eq!(result.map(drop), wanted, "{op:?}");
     }
+
     cluster.ticks(20);
     cluster.assert_equal();
     let tables = cluster.machine(leader).auth();
     assert!(tables.is_enabled());
+
     for member in [1, 2, 3] {
         assert_eq!(cluster.machine(member).auth(), tables);
     }
@@ -198,12 +204,14 @@ fn cve_2023_32082_the_keys_of_a_lease_are_shown_to_their_readers_only() {
         assert_eq!(keys((5, true), &u), Ok(None));
         assert_eq!(keys((1, false), &u), Ok(Some(0)));
         assert_eq!(keys((3, true), &root), Ok(Some(2)));
+
         for of in [(1, false), (1, true), (4, true), (5, true)] {
             assert_eq!(keys(of, &nobody), Err(Error::UserEmpty));
         }
         let denied = all(&mut cluster, member, &u);
         assert_eq!(denied, Err(Error::PermissionDenied));
         assert_eq!(all(&mut cluster, member, &root), Ok(4));
+
         let none = all(&mut cluster, member, &nobody);
         assert_eq!(none, Err(Error::UserEmpty));
     }

@@ -126,17 +126,20 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
             wait_ms: UPGRADE_WAIT_MS,
         },
     };
+
     let start = RaftStart {
         conf_state: encode_conf_state(ids),
         applied: Index(1),
         applied_term: Term(1),
         ..RaftStart::default()
     };
+
     let mut state_machine = StateMachine::new(StateMachineOptions {
         quota_bytes: i64::MAX,
         lease_ttl_min_s: 1,
     });
     state_machine.restore_tables(&initial_members(ids));
+
     Member {
         replica: Replica::new(options, start, state_machine).expect("a valid start"),
         store: Cell(RefCell::new(MvccStore::new(Arc::new(NoRecords), 1 << 30))),
@@ -254,6 +257,7 @@ impl Cluster {
                 let from = MemberId(*id);
                 sends.extend(m.turn(self.now_ms).into_iter().map(|s| (from, s)));
             }
+
             if sends.is_empty() {
                 return;
             }
@@ -267,16 +271,19 @@ impl Cluster {
         if self.isolated.contains(&from.0) || self.isolated.contains(&send.to.0) {
             return;
         }
+
         let transfer = raft::eraftpb::MessageType::MsgTimeoutNow as i32;
         if self.drop_transfers
             && matches!(&send.message.body, Some(Body::Raft(m)) if m.kind == transfer)
         {
             return;
         }
+
         let twice = self.repeat_forwards && matches!(send.message.body, Some(Body::Forward(_)));
         let Some(m) = self.members.get_mut(&send.to.0).filter(|m| !m.removed) else {
             return;
         };
+
         for _ in 0..=usize::from(twice) {
             match m
                 .replica
@@ -321,6 +328,7 @@ impl Cluster {
             voters,
             ..Default::default()
         });
+
         let raft = kvorumpb::RaftMessage {
             kind: raft::eraftpb::MessageType::MsgSnapshot as i32,
             from,
@@ -511,6 +519,7 @@ impl Member {
         if self.removed {
             return sends;
         }
+
         loop {
             let more = match self
                 .replica
@@ -529,6 +538,7 @@ impl Member {
             self.knows_removal |= self.out.removed;
             self.removed |= self.knows_removal && self.replica.node().can_stop_after_removal();
             assert!(self.out.divergence.is_none(), "{:?}", self.out.divergence);
+
             let groups = std::mem::take(&mut self.out.log_batches);
             let wrote = !groups.is_empty();
             for group in groups {
@@ -538,6 +548,7 @@ impl Member {
                     self.replica.on_persisted(group.number);
                 }
             }
+
             if !more && !wrote {
                 return sends;
             }

@@ -40,6 +40,7 @@ fn a_renewal_during_a_checkpoint_survives_a_leader_change() {
         cluster.ticks(6);
         let id = cluster.keep_alive(leader, LEASE);
         (1..=3).for_each(|id| cluster.wake_disk(id));
+
         let answer = cluster.answer(leader, id);
         assert!(
             matches!(answer, Some(ReplicaResponse::Renewed(20))),
@@ -65,6 +66,7 @@ fn a_pause_does_not_cancel_a_proposed_expiry() {
     cluster.ticks(8);
     cluster.pause(5000);
     cluster.ticks(1);
+
     let id = cluster.keep_alive(leader, LEASE);
     (1..=3).for_each(|id| cluster.wake_disk(id));
 

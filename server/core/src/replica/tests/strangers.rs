@@ -30,6 +30,7 @@ fn forwarded_put(sequence: u64) -> Body {
         }),
         ..Command::default()
     };
+
     Body::Forward(ForwardedRequests {
         session: 1,
         floor: 1,
@@ -47,16 +48,19 @@ fn forwarded_put(sequence: u64) -> Body {
 fn requests_of_non_members_are_ignored() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
+
     // Long enough connected that a member can be removed.
     cluster.ticks(60);
     let before = cluster.revision(leader);
     cluster.receive(leader, MemberId(99), message(forwarded_put(1)));
     cluster.ticks(5);
     assert_eq!(cluster.revision(leader), before, "nobody knows 99");
+
     let other = MemberId(cluster.other_than(leader));
     cluster.receive(leader, other, message(forwarded_put(2)));
     cluster.ticks(5);
     assert_eq!(cluster.revision(leader), before + 1, "a member may");
+
     let removal = MemberOp {
         op: Some(member_op::Op::Remove(other.0)),
     };
@@ -69,6 +73,7 @@ fn requests_of_non_members_are_ignored() {
     );
     cluster.ticks(20);
     assert_eq!(cluster.voters(leader).len(), 2);
+
     let before = cluster.revision(leader);
     cluster.receive(leader, other, message(forwarded_put(3)));
     cluster.ticks(5);
@@ -110,6 +115,7 @@ fn a_snapshot_is_installed_only_if_it_is_newer_and_supported() {
     let follower = cluster.other_than(leader);
     cluster.put(leader, "k", "1");
     cluster.put(leader, "k", "2");
+
     let level = cluster.machine(follower).feature_level().level.0;
     let mut offer = |revision, level| {
         let feature_level = FeatureLevel(level);
@@ -133,6 +139,7 @@ fn a_snapshot_is_installed_only_if_it_is_newer_and_supported() {
             Err(MessageError::Malformed(_))
         ));
     }
+
     assert!(matches!(
         offer(3, level + 1),
         Err(MessageError::Unsupported(_))

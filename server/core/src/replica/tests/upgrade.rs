@@ -45,6 +45,7 @@ fn the_level_rises_after_all_members_have_supported_it_for_the_waiting_period() 
     for id in (1..=3).filter(|id| *id != follower) {
         cluster.install_build(id, 2);
     }
+
     cluster.ticks(2 * WAIT_TICKS);
     assert_eq!(level(&cluster, leader), 1, "one member is not upgraded");
 
@@ -59,6 +60,7 @@ fn the_level_rises_after_all_members_have_supported_it_for_the_waiting_period() 
     cluster.disconnect(follower);
     cluster.ticks(WAIT_TICKS);
     assert_eq!(level(&cluster, leader), 1);
+
     cluster.heal();
     (1..=3).for_each(|id| cluster.install_build(id, 2));
     cluster.ticks(10);
@@ -123,6 +125,7 @@ fn unknown_commands() -> [Vec<u8>; 2] {
         ..Command::default()
     }
     .encode_to_vec();
+
     let mut put = pb::PutRequest {
         key: "k".into(),
         ..Default::default()
@@ -158,6 +161,7 @@ fn an_entry_with_an_unknown_command_stops_the_member_before_any_of_it_is_applied
         let mut batch = Vec::new();
         add_field(1, &known.encode_to_vec(), &mut batch);
         add_field(1, &unknown, &mut batch);
+
         let index = applied.0 + 1;
         let append = RaftMessage {
             kind: MessageType::MsgAppend as i32,

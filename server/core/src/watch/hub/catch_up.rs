@@ -25,10 +25,12 @@ impl WatchHub {
         if !mutants::on(Mutant::SilentCompaction) {
             self.cancel_compacted(history.compacted());
         }
+
         let movable = self.take_movable();
         let Some((from, _)) = movable.first().copied() else {
             return Ok(self.has_unsynced());
         };
+
         let to = self.revision;
         if from > to {
             movable
@@ -36,6 +38,7 @@ impl WatchHub {
                 .for_each(|(next, key)| self.advance(key, next));
             return Ok(self.has_unsynced());
         }
+
         let page = history.page(from, to, self.page_records.max(1))?;
         self.size_pages(&page.records);
         let current = history.current();
@@ -46,6 +49,7 @@ impl WatchHub {
                 self.advance(key, page.complete_to + 1);
             }
         }
+
         Ok(self.has_unsynced())
     }
 
@@ -60,16 +64,19 @@ impl WatchHub {
             let Some(id) = self.watchers.get(&position.1).map(|w| w.stream) else {
                 continue;
             };
+
             match self.streams.get(&id) {
                 Some(stream) if stream.has_room(&self.buffer_usage) => movable.push(*position),
                 _ => stuck.push((id, *position)),
             }
         }
+
         for (stream, position) in stuck {
             self.unsynced.remove(&position);
             self.blocked.add(stream, position);
             self.blocked.mark_full(stream);
         }
+
         movable
     }
 
@@ -102,6 +109,7 @@ impl WatchHub {
         let Some(w) = self.watchers.get(&key) else {
             return Ok(0);
         };
+
         let interval = w.selector.interval();
         let mut encoded_events = EncodedEvents::default();
         for r in records.iter().filter(|r| r.revision.main >= next) {
@@ -109,6 +117,7 @@ impl WatchHub {
             if !interval.contains(k) || !w.selector.accepts(r.tombstone) {
                 continue;
             }
+
             let main = r.revision.main;
             let prev = if w.selector.prev_kv && has_previous(r) {
                 history.pair_at(k, main - 1)?
@@ -117,6 +126,7 @@ impl WatchHub {
             };
             encoded_events.push(main, r.tombstone, &r.kv, prev.as_deref());
         }
+
         let mut encoded = 0;
         if !encoded_events.is_empty() {
             let size = self
@@ -127,6 +137,7 @@ impl WatchHub {
             encoded = fragments.iter().map(|fragment| fragment.bytes.len()).sum();
             self.send(key, &fragments, Some(current));
         }
+
         Ok(encoded)
     }
 
@@ -142,6 +153,7 @@ impl WatchHub {
             let Some(w) = self.watchers.get(&key) else {
                 continue;
             };
+
             let stream = w.stream;
             let id = w.id;
             self.remove(key);

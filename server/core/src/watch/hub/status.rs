@@ -79,6 +79,7 @@ impl WatchHub {
             if stream.watchers.is_empty() {
                 continue;
             }
+
             let unread = stream.unread_events();
             let mut status = StreamStatus {
                 id: *id,
@@ -86,6 +87,7 @@ impl WatchHub {
                 late: 0,
                 lag: WatcherLag::default(),
             };
+
             for key in stream.watchers.values() {
                 let Some(w) = self.watchers.get(key) else {
                     continue;
@@ -96,12 +98,15 @@ impl WatchHub {
                 status.lag.bytes += lag.bytes;
                 ranked.push((Reverse(lag), *key));
             }
+
             streams.push(status);
         }
+
         if ranked.len() > limit {
             ranked.select_nth_unstable(limit);
             ranked.truncate(limit);
         }
+
         ranked.sort_unstable();
         let watchers = ranked.into_iter().filter_map(|(Reverse(lag), key)| {
             let w = self.watchers.get(&key)?;

@@ -19,15 +19,18 @@ fn each_way_to_be_no_snapshot_is_named() {
         text.contains("expected sha256") && text.contains("take another snapshot"),
         "{text}"
     );
+
     for length in [0, 31, 32, 33, 4096, sound.len() - 1, sound.len() - 32] {
         let text = refused(&sound[..length], ChecksumPolicy::Required);
         assert!(text.contains("cut short"), "{length}: {text}");
     }
+
     let text = refused(b"", ChecksumPolicy::Optional);
     assert!(
         text.contains("neither of its two meta pages can be used"),
         "{text}"
     );
+
     let text = refused(&[7; 8192], ChecksumPolicy::Optional);
     assert!(text.contains("it is no database of etcd"), "{text}");
     let text = refused(&written(&[("other", Vec::new())]), ChecksumPolicy::Optional);
@@ -46,6 +49,7 @@ fn a_damaged_meta_page_is_stood_in_for_by_the_other() {
             "byte {at}"
         );
     }
+
     let mut bytes = snapshot();
     bytes[20] ^= 1;
     bytes[PAGE_BYTES + 20] ^= 1;
@@ -192,12 +196,14 @@ fn no_change_of_any_byte_makes_the_reader_panic() {
     let mut rng = fastrand::Rng::with_seed(0x5eed);
     let mut below = |bound: usize| rng.usize(..bound.max(1));
     let mut outcomes = [0u32; 2];
+
     for round in 0..8000 {
         let mut bytes = if round % 4 == 0 {
             many.clone()
         } else {
             sound.clone()
         };
+
         for _ in 0..=below(3) {
             // Page headers contain the structure, so damage them more often than the rest.
             let page = below(bytes.len() / PAGE_BYTES);
@@ -211,12 +217,15 @@ fn no_change_of_any_byte_makes_the_reader_panic() {
                 _ => u8::try_from(below(256)).expect("a byte"),
             };
         }
+
         if below(10) == 0 {
             bytes.truncate(below(bytes.len()));
         }
         outcomes[usize::from(walk(&bytes, ChecksumPolicy::Ignored).is_ok())] += 1;
+
         // Changes in buckets that etcd does not have may be accepted, but must not cause a panic.
         let _ = read(&bytes);
     }
+
     assert!(outcomes.iter().all(|count| *count > 500), "{outcomes:?}");
 }

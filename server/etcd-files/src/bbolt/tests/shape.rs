@@ -29,6 +29,7 @@ fn branches(bytes: &[u8]) -> Vec<u16> {
         }
         page += 1 + header.overflow as usize;
     }
+
     found
 }
 
@@ -101,6 +102,7 @@ fn keys_out_of_order_are_never_written() {
             bucket.put(keys[1], b""),
             Err(StorageError::OutOfOrder(_))
         ));
+
         assert!(matches!(
             bucket.put(b"", b""),
             Err(StorageError::OutOfOrder(_))
@@ -126,6 +128,7 @@ fn a_snapshot_has_etcds_ten_buckets_with_etcds_bytes() {
         "meta",
     ];
     assert_eq!(names, ten);
+
     let shown: Vec<String> = all
         .iter()
         .flat_map(|(name, pairs)| {
@@ -134,6 +137,7 @@ fn a_snapshot_has_etcds_ten_buckets_with_etcds_bytes() {
             })
         })
         .collect();
+
     // Output of `etcd-dump-db iterate-bucket` for a snapshot of etcd.
     let expected = [
         r"alarm \x08\x05\x10\x01 ",
@@ -162,6 +166,7 @@ fn a_snapshot_is_read_back_entry_by_entry() {
         (summary.revision, summary.records, summary.leases),
         (4, 2, 1)
     );
+
     let deletion = KeyValue {
         key: Bytes::from_static(b"a"),
         ..KeyValue::default()

@@ -24,12 +24,14 @@ pub(super) fn lines(told: &RotateCaResponse) -> String {
     for member in &told.waiting_members {
         lines.push_str(&format!("  waiting for member {member:x}\n"));
     }
+
     if !told.waiting_members.is_empty() {
         lines.push_str(
             "  if a member does not return: `kvorum ca rotate --without-members` continues without unreachable \
              members\n",
         );
     }
+
     let ends = told.stage() == RotationStage::RemoveOldRoot;
     if ends {
         lines.push_str(
@@ -37,6 +39,7 @@ pub(super) fn lines(told: &RotateCaResponse) -> String {
              removed\n",
         );
     }
+
     if told.grace_until_unix_s > 0 && !ends {
         let until = time::format_utc(told.grace_until_unix_s);
         lines.push_str(&format!(
@@ -44,11 +47,13 @@ pub(super) fn lines(told: &RotateCaResponse) -> String {
              --end-grace` ends this at once\n"
         ));
     }
+
     for old in &told.old_certificates {
         if let Some(certificate) = &old.certificate {
             lines.push_str(&of_certificate(certificate, old, ends));
         }
     }
+
     lines
 }
 
@@ -83,12 +88,14 @@ fn of_certificate(certificate: &CertificateEntry, old: &OldRootCertificate, ends
     } else {
         escape_for_terminal(&certificate.issued_by)
     };
+
     let is_members = self_issuer(certificate).is_some();
     let again = if is_members {
         format!("copy pki/admin.* of {by} again to where it is used")
     } else {
         format!("`kvorum cert renew {}` where its files are", operand(user))
     };
+
     let unused = format!("`kvorum cert revoke {serial}` if it is no longer used");
     let help = match (old.until_unix_s, is_members) {
         _ if ends => format!("is refused once the old root is removed: {again}"),
@@ -155,6 +162,7 @@ mod tests {
                 assert!(lines.contains(part), "{part:?} is not in {lines}");
             }
         };
+
         let revoke = format!("`kvorum cert revoke {serial}`");
         let persons = told(old(CertificateKind::Client, "root", 0));
         has(
@@ -169,18 +177,22 @@ mod tests {
                 &revoke,
             ],
         );
+
         let mut dashed = persons.clone();
         for old in &mut dashed.old_certificates {
             let certificate = old.certificate.as_mut().expect("is there");
             certificate.subject = "-a b".into();
         }
+
         has(&dashed, &["`kvorum cert renew -- '-a b'` where"]);
         dashed.stage = RotationStage::RemoveOldRoot.into();
         has(&dashed, &["grace period was ended", "is refused once"]);
         assert!(!lines(&dashed).contains("1970"), "nothing is waited for");
+
         let members = told(old(CertificateKind::Admin, "member a1", 0));
         has(&members, &["member a1 renews it automatically", &revoke]);
         assert!(!lines(&members).contains("cert renew"), "a dead end");
+
         let copied = told(old(CertificateKind::Admin, "member a1", 120));
         has(
             &copied,

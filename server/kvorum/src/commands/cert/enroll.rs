@@ -21,6 +21,7 @@ pub(in crate::commands) fn get(
 ) -> Result<String, String> {
     let told = |error| format!("{}: {error}", out_dir.display());
     fs::create_dir_all(out_dir).map_err(told)?;
+
     // The token is bound to this key, which is therefore kept until the certificate is saved.
     let pending = out_dir.join(format!(".join-{}.key", token.id));
     let key = if pending.exists() {
@@ -38,6 +39,7 @@ pub(in crate::commands) fn get(
     check_free(&output, &granted.name, Some(&bundle.key))?;
     output.write(&bundle, &certificates(granted.bundle_der))?;
     fs::remove_file(&pending).map_err(told)?;
+
     let addresses = if endpoints.is_empty() {
         usage_hint::of_voters(granted.members)
     } else {
@@ -56,6 +58,7 @@ fn check_free(output: &OutputFiles, user: &str, own: Option<&KeyPair>) -> Result
     if !output.is_taken() || is_own {
         return Ok(());
     }
+
     Err(format!(
         "{} exists already: move it away and repeat this command, or run `kvorum cert renew {}` with the certificate of an \
          administrator",

@@ -35,6 +35,7 @@ pub(in crate::commands) fn names_files(user: &str) -> Result<(), String> {
             "{user:?} would overwrite {user}.crt, the roots that a client trusts: use another name"
         ));
     }
+
     Ok(())
 }
 
@@ -165,10 +166,12 @@ mod tests {
         let dir = std::env::temp_dir().join(format!("kvorum-output-{}", std::process::id()));
         let output = OutputFiles::of(&dir, "apiserver").expect("can be made");
         assert!(!output.is_taken());
+
         let elsewhere = dir.join("elsewhere");
         fs::write(&elsewhere, "kept").expect("writes");
         std::os::unix::fs::symlink(&elsewhere, &output.key).expect("links");
         assert!(output.is_taken());
+
         replace(&output.key, b"secret", SECRET_MODE).expect("writes");
         assert_eq!(fs::read(&elsewhere).expect("is there"), b"kept");
         let metadata = output.key.symlink_metadata().expect("is there");
@@ -185,6 +188,7 @@ mod tests {
         OutputFiles::of(&inner, "app").expect("can be made");
         drop(made);
         assert!(!dir.exists());
+
         let made = CreatedDirs::before(&inner);
         let output = OutputFiles::of(&inner, "app").expect("can be made");
         replace(&output.ca, b"x", PUBLIC).expect("writes");

@@ -26,6 +26,7 @@ pub(super) fn is_by_administrator(matches: &ArgMatches) -> bool {
     let Some(user) = matches.get_one::<String>("name") else {
         return false;
     };
+
     let own = path_of(matches, "out-dir")
         .join(format!("{user}.crt"))
         .canonicalize()
@@ -61,6 +62,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
             }),
         );
     }
+
     if has_failed {
         Err(lines.join("\n"))
     } else {
@@ -151,6 +153,7 @@ fn renew(matches: &ArgMatches, output: &OutputFiles, is_forced: bool) -> Result<
             time::format_utc(old.chain.validity.not_after_unix)
         ));
     }
+
     let chain = CertificateChain::new(certificates(granted.chain_der)).map_err(shown)?;
     let renewed = KeyPairChain::new(key, chain).map_err(shown)?;
     output.write(&renewed, &roots)?;

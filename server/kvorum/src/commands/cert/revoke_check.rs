@@ -15,6 +15,7 @@ pub(super) fn check(subject: &Subject, listed: &[CertificateEntry]) -> Result<()
     if listed.iter().any(names) {
         return Ok(());
     }
+
     let (what, all_the_same) = match subject {
         Subject::Serial(serial) => (
             format!(
@@ -58,6 +59,7 @@ mod tests {
         for known in [serial(1), serial(2), serial(3), user("app"), user("boss")] {
             check(&known, &all).expect("is listed");
         }
+
         // A member id is no user name.
         for unknown in [serial(4), user("ap"), user("ff"), user("")] {
             let text = check(&unknown, &all).expect_err("is not");

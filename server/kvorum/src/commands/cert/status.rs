@@ -23,6 +23,7 @@ impl<'a> CertificateStatuses<'a> {
     pub(super) fn of(told: &'a CertificateListResponse, stage: RotationStage, now: i64) -> Self {
         let all = || told.certificates.iter();
         let newest = all().map(|certificate| certificate.root).max();
+
         // Roots have consecutive numbers. The one before the newest is trusted only while clients and members switch;
         // before that, the newest has signed nothing.
         let oldest_root = match stage {
@@ -33,6 +34,7 @@ impl<'a> CertificateStatuses<'a> {
             | RotationStage::ClientGracePeriod
             | RotationStage::RemoveOldRoot => newest.map(|newest| newest.saturating_sub(1)),
         };
+
         Self {
             denied: &told.denied,
             replaced: all().flat_map(|c| &c.replaces).collect(),
@@ -51,6 +53,7 @@ impl<'a> CertificateStatuses<'a> {
             Some(_) => return "revoked",
             None => {}
         }
+
         // Members that have not reported a certificate have no root.
         let is_gone = (1..self.oldest_root).contains(&certificate.root);
         match certificate.not_after_unix_s <= self.now_unix_s {
@@ -100,6 +103,7 @@ mod tests {
             let all = told.certificates.iter();
             all.map(|c| states.shown(c)).collect::<Vec<_>>()
         };
+
         let gone = "issued by a removed root, not accepted";
         assert_eq!(
             shown(RotationStage::None, 1),

@@ -59,6 +59,7 @@ pub(super) fn check(subject: &CheckInput<'_>) -> Vec<CheckResult> {
     };
     let no_leaves = "there is no such setting: automatic certificates are signed by the cluster's own certificate \
                      authority, never by themselves";
+
     vec![
         line(
             "1.1.7",
@@ -123,6 +124,7 @@ fn config_mode(subject: &CheckInput<'_>) -> Verdict {
     let Some(path) = &subject.config else {
         return Ok("there is no such file".into());
     };
+
     let shown = path.display();
     let found = look(path)?;
     let mode = mode(&found);
@@ -143,6 +145,7 @@ fn config_owner(subject: &CheckInput<'_>) -> Verdict {
     let Some(path) = &subject.config else {
         return Ok("there is no such file".into());
     };
+
     let shown = path.display();
     let found = look(path)?;
     let uid = found.uid();
@@ -182,6 +185,7 @@ fn data_mode(subject: &CheckInput<'_>) -> Verdict {
             ));
         }
     }
+
     let mode = mode(&look(dir)?);
     Ok(format!("{} has mode {mode:o}", dir.display()))
 }
@@ -197,6 +201,7 @@ fn data_owner(subject: &CheckInput<'_>) -> Verdict {
             quoted(dir)
         ));
     }
+
     let foreign = foreign(dir, found.uid()).map_err(|error| format!("{shown}: {error}"))?;
     match foreign {
         Some(path) => Err(format!(
@@ -230,6 +235,7 @@ fn client_certificate(subject: &CheckInput<'_>) -> Verdict {
     if let Some(reason) = mismatch(settings) {
         return Err(reason);
     }
+
     let plain = settings.listen.clients.iter().find(|client| client.plain);
     if let Some(client) = plain {
         return Err(format!(
@@ -237,6 +243,7 @@ fn client_certificate(subject: &CheckInput<'_>) -> Verdict {
             client.address
         ));
     }
+
     certificate(subject, settings.tls_files.as_ref(), false)
 }
 
@@ -248,6 +255,7 @@ fn certificate(subject: &CheckInput<'_>, named: Option<&TlsFilePaths>, dials: bo
     };
     let pem = fs::read(cert).map_err(|error| format!("{}: {error}", cert.display()))?;
     check_leaf(&pem, dials).map_err(|reason| format!("{} {reason}", cert.display()))?;
+
     let shown = key.display();
     let mode = mode(&look(key)?);
     match mode & OTHERS {
@@ -290,6 +298,7 @@ fn peer_certificate(subject: &CheckInput<'_>) -> Verdict {
     if settings.listen.peers.is_empty() {
         return no_peers(settings);
     }
+
     let plain = |url: &&ListenUrl| url.scheme == Scheme::Http;
     if let Some(url) = settings.listen.peers.iter().find(plain) {
         return Err(format!(
@@ -297,6 +306,7 @@ fn peer_certificate(subject: &CheckInput<'_>) -> Verdict {
             url.address
         ));
     }
+
     certificate(subject, settings.peers.tls_files.as_ref(), true)
 }
 
@@ -323,13 +333,16 @@ fn own_authority(subject: &CheckInput<'_>) -> Verdict {
     if settings.listen.clients.iter().any(|client| client.tls) {
         authorities.push(of(&settings.tls_files).ok_or("client certificates are optional")?);
     }
+
     let secure = |url: &ListenUrl| url.scheme == Scheme::Https;
     if settings.listen.peers.iter().any(secure) {
         authorities.extend(of(&settings.peers.tls_files));
     }
+
     let Some(first) = authorities.first() else {
         return Err("without TLS there is no certificate authority".into());
     };
+
     // A missing file contains no CA, whatever Kubernetes uses.
     let read = |path: &PathBuf| Ok::<_, String>((path.clone(), public_keys(path)?));
     let ours: Vec<_> = authorities.iter().map(read).collect::<Result<_, _>>()?;
@@ -341,6 +354,7 @@ fn own_authority(subject: &CheckInput<'_>) -> Verdict {
             kubernetes.display()
         ));
     }
+
     let theirs = public_keys(kubernetes)?;
     if let Some((same, _)) = ours.iter().find(|(_, keys)| !keys.is_disjoint(&theirs)) {
         return Err(format!(
@@ -350,6 +364,7 @@ fn own_authority(subject: &CheckInput<'_>) -> Verdict {
             kubernetes.display()
         ));
     }
+
     Ok(format!(
         "{} differs from {}",
         first.display(),
@@ -367,6 +382,7 @@ fn public_keys(path: &Path) -> Result<BTreeSet<Vec<u8>>, String> {
         let certificate = block.parse_x509().map_err(|error| told(&error))?;
         keys.insert(certificate.public_key().raw.to_vec());
     }
+
     if keys.is_empty() {
         Err(told(&"holds no certificate"))
     } else {

@@ -24,6 +24,7 @@ pub(super) fn mismatch(settings: &Config) -> Option<String> {
             dir.display()
         ));
     }
+
     if settings
         .listen
         .clients
@@ -33,6 +34,7 @@ pub(super) fn mismatch(settings: &Config) -> Option<String> {
         // The system has chosen another port.
         return None;
     }
+
     let told = dir.join(PKI).join(ENDPOINTS);
     let text = match fs::read_to_string(&told) {
         Ok(text) => text,
@@ -42,8 +44,10 @@ pub(super) fn mismatch(settings: &Config) -> Option<String> {
         // The member has not started yet, or has no certificates of its own.
         Err(_) => return None,
     };
+
     // URLs that a member with these settings would save.
     let given = own_endpoints(settings, &AdvertisedUrls::unbound(settings));
+
     // Those of this member come first, then those of the others.
     let served: Vec<_> = text.lines().filter(|url| !url.is_empty()).collect();
     let other = served

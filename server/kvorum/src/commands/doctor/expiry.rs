@@ -33,6 +33,7 @@ pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
     let named = named.into_iter().flatten();
     let named = named.flat_map(|files| [Some(files.cert.clone()), files.trusted_ca.clone()]);
     let named = named.flatten();
+
     // Clients and peers may be served with the same files.
     let all: BTreeSet<PathBuf> = own.chain(named).collect();
     let lines = all.iter().flat_map(|path| {
@@ -42,8 +43,10 @@ pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
             file(path, OPERATOR_ADVICE, now_unix_s, node_lifetime_s)
         }
     });
+
     let public = settings.console_acme.iter();
     let public = public.map(AcmeOptions::certificate_path);
+
     // Only the first in the file: the rest of the chain is the public CA's to renew.
     let public = public.filter(|path| path.exists()).filter_map(|path| {
         file(&path, PUBLIC_ADVICE, now_unix_s, node_lifetime_s)
@@ -94,6 +97,7 @@ fn judge(
     if now_unix_s > validity.not_after_unix {
         return Err(format!("expired {until}: {advice}"));
     }
+
     // A member backdates its own certificate, whose start says nothing about its lifetime.
     let validity = if validity == validity.backdated() {
         validity.last(node_lifetime_s)

@@ -31,6 +31,7 @@ pub(super) fn check(settings: &Config) -> Vec<Finding> {
         finding("disk", disk(&settings.data_dir)),
         finding("clock", clock()),
     ];
+
     match admin_socket::status(&settings.data_dir) {
         Ok(report) => {
             findings.push(finding("cluster", cluster(&report.health)));
@@ -43,6 +44,7 @@ pub(super) fn check(settings: &Config) -> Vec<Finding> {
         }
         Err(error) => findings.push(finding("cluster", Err(error.to_string()))),
     }
+
     findings
 }
 
@@ -54,6 +56,7 @@ fn disk(data_dir: &Path) -> Result<String, String> {
             data_dir.display()
         ));
     }
+
     let path = data_dir.join("doctor.tmp");
     let measured = median_write(&path);
     let removed = fs::remove_file(&path);
@@ -85,6 +88,7 @@ fn median_write(path: &Path) -> io::Result<Duration> {
         file.sync_data()?;
         times.push(started.elapsed());
     }
+
     times.sort_unstable();
     Ok(times.get(WRITES / 2).copied().unwrap_or_default())
 }

@@ -41,6 +41,7 @@ impl Scratch {
     /// Creates a CA and a member certificate in the files `NAME-ca.crt`, `NAME.crt` and `NAME.key`.
     fn certificates(&self, name: &str) {
         use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
         let mut ca = rcgen::CertificateParams::new(Vec::new()).expect("params");
         ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         let ca_key = rcgen::KeyPair::generate().expect("a key");
@@ -48,6 +49,7 @@ impl Scratch {
         let issuer = rcgen::Issuer::new(ca, ca_key);
         let mut leaf = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("params");
         leaf.extended_key_usages = vec![ClientAuth, ServerAuth];
+
         let key = rcgen::KeyPair::generate().expect("a key");
         let leaf = leaf.signed_by(&key, &issuer).expect("a certificate");
         self.write(&format!("{name}-ca.crt"), &ca_cert.pem());
@@ -84,10 +86,12 @@ impl Scratch {
         };
         let lines = check(&subject);
         assert_eq!(lines.len(), 11);
+
         let failed = lines.into_iter().filter_map(|line| {
             let number = line.number;
             line.verdict.err().map(|reason| (number, reason))
         });
+
         // Run as root, the test's directory belongs to root.
         failed
             .filter(|(number, reason)| *number != "1.1.12" || !reason.contains("is root's"))
@@ -129,9 +133,11 @@ fn loose_files_fail_by_name_and_with_what_to_do() {
     scratch.set("kvorum.toml", 0o644);
     scratch.set("data", 0o755);
     scratch.set("own.key", 0o640);
+
     let failed = scratch.failures(&flags);
     let numbers: Vec<_> = failed.iter().map(|(number, _)| *number).collect();
     assert_eq!(numbers, ["1.1.7", "1.1.11", "2.1", "2.2", "2.4", "2.5"]);
+
     for ((_, reason), part) in failed.iter().zip(["chmod 600", "chmod 700", "chmod 600"]) {
         assert!(reason.contains(part), "{reason}");
     }
@@ -148,12 +154,14 @@ fn a_directory_in_the_hands_of_several_users_fails() {
         skip("root", "only root can change the owner of a file");
         return;
     }
+
     let failed = scratch.failures(&flags);
     assert_eq!(failed[0].0, "1.1.12", "{failed:?}");
     assert!(failed[0].1.contains("chown -R"), "{failed:?}");
     assert!(given(&file, 65_534));
     assert_eq!(scratch.failures(&flags), []);
     assert!(given(&scratch.at("kvorum.toml"), 1));
+
     let failed = scratch.failures(&flags);
     assert_eq!(failed[0].0, "1.1.8", "{failed:?}");
 }
@@ -175,6 +183,7 @@ fn plain_listeners_and_anonymous_clients_fail() {
         ],
     );
     assert_eq!(numbers(&plain), ["2.1", "2.2"]);
+
     let anonymous = without(&flags, &["trusted-ca-file"], &[]);
     assert_eq!(numbers(&anonymous), ["2.2", "2.7"]);
     let plain_peers = without(
@@ -186,6 +195,7 @@ fn plain_listeners_and_anonymous_clients_fail() {
         ],
     );
     assert_eq!(numbers(&plain_peers), ["2.4", "2.5"]);
+
     let both = without(&flags, &[], &[("peer-allow-plain", "true")]);
     assert_eq!(numbers(&both), ["2.5"]);
 }
@@ -200,11 +210,13 @@ fn what_is_not_there_does_not_pass() {
     let elsewhere = [("data-dir", scratch.at("nonexistent"))];
     let all = ["1.1.11", "1.1.12", "2.1", "2.2", "2.4", "2.5", "2.7"];
     assert_eq!(numbers(&elsewhere), all);
+
     // The member serves clients at another address than these settings.
     fs::create_dir(scratch.0.join("data/pki")).expect("makes a directory");
     scratch.set("data/pki", 0o700);
     let here = [("data-dir", scratch.at("data"))];
     scratch.write("data/pki/endpoints", "https://10.0.0.1:2379\n");
+
     let failed = scratch.failures(&here);
     let told = |number| failed.iter().find(|(of, _)| *of == number);
     for number in ["2.1", "2.4", "2.5"] {
@@ -221,6 +233,7 @@ fn the_authority_of_kubernetes_is_not_the_stores() {
     let failed = scratch.failures(&flags);
     assert_eq!(failed.len(), 1, "{failed:?}");
     assert_eq!(failed[0].0, "2.7");
+
     assert!(
         failed[0].1.contains("the same certificate authority"),
         "{failed:?}"
@@ -231,10 +244,12 @@ fn the_authority_of_kubernetes_is_not_the_stores() {
 fn a_certificate_in_its_last_sixth_fails_by_its_file() {
     use kvorum_pki::{RootCa, TrustDomain, certificates_to_pem};
     const DAY_S: i64 = 24 * 3600;
+
     let scratch = Scratch::new("ends");
     let flags = scratch.secure();
     let settings = config::read(flags, std::iter::empty()).expect("is accepted");
     fs::create_dir(scratch.0.join("data/pki")).expect("makes a directory");
+
     let domain = TrustDomain::generate().expect("random");
     let begin = crate::commands::output::time::now();
     let life_s = 3653 * DAY_S;
@@ -244,6 +259,7 @@ fn a_certificate_in_its_last_sixth_fails_by_its_file() {
         "data/pki/ca.pem",
         &certificates_to_pem(std::slice::from_ref(&root.certificate)),
     );
+
     let failed_at = |now: i64| {
         let lines = expiry::check(&settings, now);
         assert_eq!(lines.len(), 3, "{lines:?}");
@@ -254,6 +270,7 @@ fn a_certificate_in_its_last_sixth_fails_by_its_file() {
         failed.collect::<Vec<_>>()
     };
     assert_eq!(failed_at(begin), []);
+
     for (now, word) in [
         (begin + life_s * 5 / 6 + DAY_S, "a sixth of its life"),
         (begin + life_s + DAY_S, "expired "),
@@ -296,6 +313,7 @@ fn a_member_on_all_addresses_or_with_a_name_has_the_endpoints_that_its_start_tel
     scratch.set("data/pki", 0o700);
     let told = "https://127.0.0.1:2379\nhttps://node1.example:2379\n";
     scratch.write("data/pki/endpoints", told);
+
     let differs = |more: &[(&'static str, &str)]| {
         let data_dir = [("data-dir", scratch.at("data"))];
         let failed = scratch.failures(&without(&data_dir, &[], more));
@@ -304,6 +322,7 @@ fn a_member_on_all_addresses_or_with_a_name_has_the_endpoints_that_its_start_tel
     };
     assert!(!differs(&[]));
     assert!(!differs(&[("advertise", "node1.example")]));
+
     let all = [
         ("listen-client-urls", "https://0.0.0.0:2379"),
         ("advertise-client-urls", "https://node1.example:2379"),

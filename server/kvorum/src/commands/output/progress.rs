@@ -22,6 +22,7 @@ impl Progress {
         if step.is_empty() || step == self.shown {
             return;
         }
+
         step.clone_into(&mut self.shown);
         if self.is_terminal {
             eprint!("\r\x1b[K{step} …");

@@ -42,6 +42,7 @@ impl Field {
         if self.name == "totalKey" {
             return "TOTAL KEYS".to_owned();
         }
+
         let letters = self.name.chars().map(|letter| {
             if letter.is_uppercase() {
                 format!(" {letter}")
@@ -108,6 +109,7 @@ fn table(fields: &[Field]) -> String {
             format!("| {:>width$} ", field.shown),
         )
     });
+
     let mut rule = String::new();
     let mut head = String::new();
     let mut values = String::new();
@@ -116,15 +118,18 @@ fn table(fields: &[Field]) -> String {
         head += &column.1;
         values += &column.2;
     }
+
     format!("{rule}+\n{head}|\n{rule}+\n{values}|\n{rule}+\n")
 }
 
 /// Formats a size with units of 1000 and at least two digits, like etcdutl.
 fn size(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
+
     if bytes < 10 {
         return format!("{bytes} B");
     }
+
     let power = UNITS.len().min((bytes.ilog10() / 3) as usize + 1) - 1;
     let scaled = bytes as f64 / 1000f64.powi(i32::try_from(power).unwrap_or(0));
     let rounded = (scaled * 10.0 + 0.5).floor() / 10.0;
@@ -178,6 +183,7 @@ mod tests {
             show(&status, OutputFormat::Fields),
             "\"Hash\" : 4261531479\n\"Revision\" : 10\n\"Keys\" : 7\n\"Size\" : 2100000\n\"Version\" : 3.6.0\n"
         );
+
         assert_eq!(
             show(&status, OutputFormat::Table),
             "\

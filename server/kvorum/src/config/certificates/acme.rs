@@ -29,6 +29,7 @@ pub(crate) fn read(
         }
         return Some(None);
     }
+
     let names = reader.read(options::CONSOLE_ACME_NAMES, |text| {
         let names: Vec<String> = split(text).map(str::to_owned).collect();
         acme::check_names(&names).map(|()| names)
@@ -42,6 +43,7 @@ pub(crate) fn read(
             ))
         }
     });
+
     let contacts = if reader.is_set(options::CONSOLE_ACME_EMAIL) {
         reader.read(options::CONSOLE_ACME_EMAIL, |text| {
             split(text).map(contact).collect()
@@ -49,6 +51,7 @@ pub(crate) fn read(
     } else {
         Some(Vec::new())
     };
+
     let directory_ca_pem = if reader.is_set(options::CONSOLE_ACME_CA_FILE) {
         reader
             .read(options::CONSOLE_ACME_CA_FILE, read_ca)
@@ -56,6 +59,7 @@ pub(crate) fn read(
     } else {
         Some(None)
     };
+
     if console.is_none_or(|url| url.scheme != Scheme::Https) {
         reader.add_error(
             options::CONSOLE_ACME_NAMES,
@@ -64,6 +68,7 @@ pub(crate) fn read(
         );
         return None;
     }
+
     Some(Some(AcmeOptions {
         directory_url: directory_url?,
         names: names?,

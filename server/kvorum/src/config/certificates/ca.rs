@@ -50,6 +50,7 @@ pub(crate) fn read(
         // Browsers accept no longer lifetimes.
         console: life(reader, options::CONSOLE_CERT_LIFE, 397 * DAY)?,
     };
+
     let listen = listen?;
     let secure = |url: &ListenUrl| url.scheme == Scheme::Https;
     let settings = CaConfig {
@@ -67,6 +68,7 @@ pub(crate) fn read(
         client_cert_auth,
         lives,
     };
+
     let is_one_of_many =
         cluster.is_some_and(|cluster| cluster.is_initial_cluster() && cluster.initial.len() > 1);
     if is_one_of_many && settings.console && !settings.clients && !settings.peers {
@@ -85,6 +87,7 @@ pub(crate) fn read(
              --client-allow-plain=true and --peer-allow-plain=true",
         );
     }
+
     Some(settings)
 }
 
@@ -99,10 +102,12 @@ fn client_cert_auth(reader: &mut ConfigParser, files: Option<&tls::TlsFilePaths>
             Some(true)
         };
     };
+
     let shown = files.trusted_ca.is_some();
     if reader.etcd.is_some() && reader.is_set(key) {
         return Some(shown || reader.flag(key)?);
     }
+
     if reader.is_set(key) && reader.flag(key)? != shown {
         let reason = if shown {
             "trusted-ca-file means that clients must present a certificate: remove one of the two"
@@ -112,6 +117,7 @@ fn client_cert_auth(reader: &mut ConfigParser, files: Option<&tls::TlsFilePaths>
         reader.add_error(key, reason);
         return None;
     }
+
     Some(shown)
 }
 

@@ -25,6 +25,7 @@ pub(crate) fn find_problems(merged: &MergedConfig) -> Vec<ConfigError> {
         let Some(given) = merged.get(name) else {
             continue;
         };
+
         let checked = match name {
             options::AUTH_TOKEN => check_signing_key(&given.value),
             _ => check(Path::new(&given.value)),
@@ -34,6 +35,7 @@ pub(crate) fn find_problems(merged: &MergedConfig) -> Vec<ConfigError> {
             problems.push(error);
         }
     }
+
     problems
 }
 
@@ -65,6 +67,7 @@ fn check(path: &Path) -> Result<(), String> {
             "belongs to uid {uid}, who can change it, and this process is uid {own}: chown {own} {shown}"
         ));
     }
+
     let mode = found.permissions().mode() & 0o7777;
     match mode & LOOSE {
         0 => Ok(()),

@@ -17,6 +17,7 @@ pub(crate) fn check(
     let (Some(clients_may), Some(console_may)) = (clients_may, console_may) else {
         return;
     };
+
     if !clients_may && clients.iter().any(|url| url.scheme == Scheme::Http) {
         reader.add_error(
             options::LISTEN_CLIENT_URLS,
@@ -24,6 +25,7 @@ pub(crate) fn check(
              on a network that nobody else can reach",
         );
     }
+
     let bare = |url: &ListenUrl| url.scheme == Scheme::Http && !url.address.ip().is_loopback();
     if !clients_may && metrics.iter().any(bare) {
         reader.add_error(
@@ -32,6 +34,7 @@ pub(crate) fn check(
              a network that nobody else can reach",
         );
     }
+
     if !console_may && console.iter().any(|url| url.scheme == Scheme::Http) {
         reader.add_error(
             options::LISTEN_CONSOLE_URL,

@@ -93,6 +93,7 @@ pub(crate) fn read_peers(
     if reader.etcd.is_none() && !all_or_none(reader, &[PEERS.cert, PEERS.key, PEERS.trusted_ca]) {
         return None;
     }
+
     let without_file = match reader.etcd {
         Some(rules) if rules.peer_auto_tls => TrustedCa::Any,
         Some(rules) if !rules.peer_client_cert_auth => TrustedCa::SystemForServers,
@@ -110,6 +111,7 @@ pub(crate) fn read_peers(
             .others
             .extend([cert, key].into_iter().filter_map(|key| reader.path(key)));
     }
+
     if matches!(
         files.trusted_ca,
         TrustedCa::Any | TrustedCa::SystemForServers
@@ -142,6 +144,7 @@ fn all_or_none(reader: &mut ConfigParser, keys: &[&'static str]) -> bool {
             "{missing}: missing: needed with {given}"
         )));
     }
+
     is_consistent
 }
 
@@ -162,6 +165,7 @@ fn read_files(
             );
         }
     }
+
     let required = [keys.cert, keys.key, keys.trusted_ca];
     if !all_or_none(reader, required.split_at(2 + usize::from(has_ca)).0) {
         return None;
@@ -173,6 +177,7 @@ fn read_files(
         trusted_ca: reader.optional_path(keys.trusted_ca),
         others: reader.optional_path(keys.crl).into_iter().collect(),
     };
+
     let files = CertificateFiles {
         certificate_pem: read(reader, keys.cert)?,
         key_pem: read(reader, keys.key)?,
@@ -196,11 +201,13 @@ fn read_files(
         reader.add_error(keys.key, reason);
         return None;
     }
+
     if let TrustedCa::Pem(pem) = &files.trusted_ca
         && let Some(reason) = unsupported_root(pem)
     {
         reader.add_warning(keys.trusted_ca, &reason);
     }
+
     Some((files, paths))
 }
 
@@ -347,5 +354,6 @@ fn check_validity(leaf: &X509Certificate<'_>) -> Result<(), String> {
             "is valid only from {from}: check the clock of this machine"
         ));
     }
+
     Ok(())
 }

@@ -62,6 +62,7 @@ pub(crate) fn read(reader: &mut ConfigParser) -> Option<TlsPolicy> {
             "leaves no suite for TLS 1.2: add one with ECDHE and GCM",
         );
     }
+
     policy.is_usable().then_some(policy)
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
         if word == "--" && words.len() == 0 {
             break;
         }
+
         let flag = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
         let flag = match flag {
             Some(flag) if !flag.is_empty() => flag,
@@ -67,6 +68,7 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
             "version" => return Ok(EtcdCommand::Version),
             _ => {}
         }
+
         let known = flags::find(name);
         let is_bool = known.is_some_and(|flag| flag.format == ValueFormat::Bool);
         let mut value = || match (value.clone(), is_bool) {
@@ -77,6 +79,7 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
                 None => Err(format!("--{name} needs a value")),
             },
         };
+
         match known {
             Some(flag) => {
                 if names
@@ -88,6 +91,7 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
                         "cannot set --experimental-{name} and --{name} at the same time, please use --{name} only"
                     ));
                 }
+
                 // The last value counts.
                 flags.given.retain(|(earlier, _)| earlier.name != flag.name);
                 flags.given.push((flag, value()?));
@@ -99,6 +103,7 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
             None => return Err(format!("no flag --{name}: see `etcd --help`")),
         }
     }
+
     Ok(EtcdCommand::Start(flags))
 }
 

@@ -25,6 +25,7 @@ pub(super) fn read(text: &str) -> Result<Vec<FileValue>, String> {
         None | Some(YamlData::Value(Scalar::Null)) => return Ok(values),
         Some(_) => return Err("line 1: expected settings, as in `name: node1`".to_owned()),
     }
+
     if let Some(root) = documents.first() {
         add_map(root, None, &mut values)?;
     }
@@ -45,6 +46,7 @@ fn add_map(
             add_map(value, Some(name), values)?;
             continue;
         }
+
         let value = text_of(value)
             .ok_or_else(|| format!("line {line}: {name} needs a text, a number or a list"))?;
         values.push(FileValue {

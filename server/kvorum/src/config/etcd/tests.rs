@@ -41,6 +41,7 @@ fn flags_variables_and_a_file_say_the_same() {
         value(&by_flags, "watch-progress-notify-interval").as_deref(),
         Some("5s")
     );
+
     let flags = KUBEADM
         .split_whitespace()
         .filter_map(|flag| flag[2..].split_once('='));
@@ -57,6 +58,7 @@ fn flags_variables_and_a_file_say_the_same() {
         .iter()
         .map(|(name, value)| (name.as_str(), *value))
         .collect();
+
     let by_variables = read_with("", &variables).expect("accepted");
     let lines = flags.map(|(name, value)| match name {
         "watch-progress-notify-interval" => format!("{name}: 5000000000\n"),
@@ -64,6 +66,7 @@ fn flags_variables_and_a_file_say_the_same() {
     });
     let file = std::env::temp_dir().join(format!("kvorum-etcd-{}.yaml", std::process::id()));
     std::fs::write(&file, lines.collect::<String>()).expect("written");
+
     let by_file = read_with(
         "--name ignored",
         &[("ETCD_CONFIG_FILE", &file.to_string_lossy())],
@@ -85,6 +88,7 @@ fn without_flags_it_listens_where_etcd_does() {
         &[("KVORUM_LISTEN_CONSOLE_URL", "https://127.0.0.1:2382")],
     );
     let config = config.expect("accepted");
+
     for (name, expected) in [
         ("name", "default"),
         ("data-dir", "default.etcd/member/kvorum"),
@@ -181,6 +185,7 @@ fn what_cannot_be_done_is_refused_or_warned_about() {
         let refused = read_with(words, &[]).expect_err(words);
         assert!(refused.contains(part), "{words}: {refused}");
     }
+
     let config = read_with(
         "--wal-dir=/fast --max-wals 9 --force-new-cluster=false --enable-pprof=false --pre-vote",
         &[("ETCD_SPEED", "1"), ("ETCD_INITIAL_CLUSTER", "")],
@@ -201,6 +206,7 @@ fn names_in_certificates_are_users_only_if_asked_for() {
     let files = format!(
         "--listen-client-urls=https://127.0.0.1:1 --cert-file={cert} --key-file={key} --trusted-ca-file={cert}"
     );
+
     for (more, expected) in [
         ("", false),
         (" --client-cert-auth=false", false),
@@ -217,6 +223,7 @@ fn a_key_that_others_can_read_keeps_nothing_from_starting() {
     let key = std::env::temp_dir().join(format!("kvorum-etcd-{}.key", std::process::id()));
     std::fs::copy(format!("{keys}/rsa_test_key.pem"), &key).expect("copied");
     std::fs::set_permissions(&key, Permissions::from_mode(0o644)).expect("an own file");
+
     let token = format!(
         "jwt,pub-key={keys}/rsa_test_public.pem,priv-key={},sign-method=RS256",
         key.display()
@@ -229,6 +236,7 @@ fn a_key_that_others_can_read_keeps_nothing_from_starting() {
         warnings.len() == 1 && warnings[0].contains("chmod 600"),
         "{warnings:?}"
     );
+
     let refused = crate::config::describe(&own.expect_err("not as an etcd"));
     assert!(refused.contains("chmod 600"), "{refused}");
 }
@@ -266,6 +274,7 @@ fn maps_of_the_file_are_flags_with_a_prefix() {
         ]
     );
     assert_eq!(file::read("# nothing\n"), Ok(Vec::new()));
+
     for broken in ["- a", "name: {a: [", "a: b: c"] {
         assert!(file::read(broken).is_err(), "{broken}");
     }
@@ -286,12 +295,14 @@ fn manual_text() -> String {
             Effect::Ignored(reason) => format!("**no effect**: {reason}"),
             Effect::Refused(reason) => format!("**refused**: {reason}"),
         };
+
         let name = format!("`{}`", flag.name);
         match others.iter_mut().find(|(known, _)| *known == meaning) {
             Some((_, names)) => names.push(name),
             None => others.push((meaning, vec![name])),
         }
     }
+
     let rows = others
         .iter()
         .map(|(meaning, names)| format!("| {} | {meaning} |\n", names.join(", ")));
@@ -310,6 +321,7 @@ fn the_manual_lists_every_setting() {
     );
     let page = std::fs::read_to_string(page).expect("the page exists");
     let expected = manual_text();
+
     assert!(
         page.replace('\n', " ")
             .contains(&expected.replace('\n', " ")),

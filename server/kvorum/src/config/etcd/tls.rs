@@ -77,6 +77,7 @@ impl Side {
         {
             return None;
         }
+
         // A member without TLS of its own may still connect to others with it.
         let has_pair = self.cert_and_key.iter().all(|key| merged.contains_key(key));
         if self.name == PEERS.name && has_pair {
@@ -111,6 +112,7 @@ impl Side {
             if dir.has_cluster_ca() {
                 return Ok(false);
             }
+
             let names = self
                 .urls(merged)
                 .into_iter()
@@ -126,6 +128,7 @@ impl Side {
             let source = ConfigSource::Flag(self.auto_tls);
             merged.insert(key, RawValue { value, source });
         }
+
         // No CA has signed the certificates of the other members.
         if self.name == PEERS.name {
             let removed = self
@@ -136,6 +139,7 @@ impl Side {
                 removed.map(|key| format!("{key}: no effect with peer-auto-tls, as in etcd")),
             );
         }
+
         Ok(true)
     }
 }

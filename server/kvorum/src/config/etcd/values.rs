@@ -131,6 +131,7 @@ fn urls(value: &str) -> String {
             urls.push(url);
         }
     }
+
     urls.join(",")
 }
 
@@ -177,6 +178,7 @@ fn duration_ns(text: &str) -> Result<i64, String> {
             "h" => 3600.0,
             _ => return Err(invalid()),
         };
+
         let number: f64 = number.parse().map_err(|_| invalid())?;
         sum = sum
             .saturating_add(Duration::try_from_secs_f64(number * unit_s).map_err(|_| invalid())?);

@@ -78,6 +78,7 @@ fn other_machines_reach_a_console_with_tls_and_a_login_only() {
     let login = [("console-login", "required")];
     let flags = secure(&scratch, everywhere, &login);
     assert!(good(&lent(&flags)).listen.console.is_some());
+
     let flags = secure(&scratch, everywhere, &[("console-login", "off")]);
     let lines = problems(with(&lent(&flags), &[]));
     assert!(
@@ -103,6 +104,7 @@ fn a_public_certificate_is_for_names_that_a_public_authority_knows() {
         kvorum_pki::acme::LETS_ENCRYPT_PRODUCTION_DIRECTORY
     );
     assert!(acme.cache_dir.ends_with("acme") && acme.directory_ca_pem.is_none());
+
     let no_pem = scratch.write("no.pem", "nothing");
     for (key, value, part) in [
         ("console-acme-names", "localhost", "is not a DNS name"),

@@ -20,6 +20,7 @@ fn each_value_in_force_has_its_source() {
         ("welcome", "true"),
     ];
     let config = with(&flags, &[("KVORUM_HEARTBEAT_INTERVAL", "50ms")]).expect("is accepted");
+
     let settings = config.in_force();
     assert_eq!(settings.len(), crate::config::KEYS.len());
     let find = |name: &str| -> &SettingReport {
@@ -56,6 +57,7 @@ fn each_value_in_force_has_its_source() {
         );
         assert_eq!(found.is_set, !matches!(source, "default" | "derived"));
     }
+
     assert_eq!(find("cors").value, find("cors").default);
     assert_eq!(find("trusted-ca-file").value, None);
     assert!(find("name").is_own && !find("max-txn-ops").is_own);

@@ -54,11 +54,13 @@ fn members_may_speak_without_tls_only_if_that_is_said() {
         settings.listen.peers[0].to_string(),
         "http://127.0.0.1:2380"
     );
+
     let none = good(&[]);
     assert!(none.listen.peers.is_empty() && none.peers.advertise.is_empty());
     let alone = [("initial-cluster", "a=https://x:1,b=https://y:1")];
     let lines = problems(with(&alone, &[]));
     assert!(lines[0].contains("which must reach this one"), "{lines:?}");
+
     let lines = problems(with(
         &[
             ("listen-peer-urls", "http://0.0.0.0:2380"),
@@ -75,6 +77,7 @@ fn members_may_speak_without_tls_only_if_that_is_said() {
 #[test]
 fn tls_between_members_needs_all_three_files_and_both_usages() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
     let scratch = Scratch::new("peer-tls");
     let member = Pair::of(&scratch, "member", |params| {
         params.extended_key_usages = vec![ClientAuth, ServerAuth];
@@ -84,6 +87,7 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
     });
     let other = Pair::of(&scratch, "other", |_| {});
     let https = ("listen-peer-urls", "https://127.0.0.1:0");
+
     let files = |pair: &Pair| {
         [
             ("peer-cert-file", pair.cert.clone()),
@@ -96,6 +100,7 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
         flags.extend(files.iter().map(|(name, path)| (*name, path.as_str())));
         problems(with(&flags, &[]))[0].clone()
     };
+
     let all = files(&member);
     let flags: Vec<_> = [https]
         .into_iter()
@@ -103,10 +108,12 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
         .collect();
     assert!(good(&flags).peers.tls.is_some());
     assert!(good(&[https]).trust.peers && !good(&flags).trust.peers);
+
     let two = lines(&all[..2]);
     assert!(two.starts_with("peer-trusted-ca-file: missing"), "{two}");
     let usage = lines(&files(&server));
     assert!(usage.contains("lacks clientAuth"), "{usage}");
+
     let mut mixed = files(&member);
     mixed[1].1.clone_from(&other.key);
     let mixed = lines(&mixed);
@@ -114,6 +121,7 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
         mixed.starts_with("peer-key-file") && mixed.contains("does not belong"),
         "{mixed}"
     );
+
     let text = scratch.write("text", "hello\n");
     let mut no_ca = files(&member);
     no_ca[2].1 = text;

@@ -29,6 +29,7 @@ fn plain_listeners_are_refused_where_nobody_allowed_them() {
             (key, url),
         ];
         flags.extend([https, none].into_iter().filter(|(name, _)| *name != key));
+
         let lines = problems(with(&flags, &[]));
         let line = lines.iter().find(|line| line.starts_with(key));
         let line = line.unwrap_or_else(|| panic!("no line about {key} in {lines:?}"));

@@ -11,8 +11,10 @@ fn the_shipped_file_names_every_key_at_its_default() {
         .filter(|(name, _)| !name.starts_with(' '))
         .map(|(name, _)| name)
         .collect();
+
     let known: Vec<&str> = crate::config::KEYS.iter().map(|key| key.name).collect();
     assert_eq!(keys, known);
+
     // Except for file names, addresses and values that depend on the machine, the file contains the defaults.
     let text: String = shipped
         .lines()
@@ -45,6 +47,7 @@ fn the_shipped_file_names_every_key_at_its_default() {
                 .unwrap_or_default()
         })
         .fold(String::new(), |text, line| text + line + "\n");
+
     let scratch = Scratch::new("shipped");
     let shipped = good(&[("config", &scratch.write("kvorum.toml", &text))]);
     let values = |mut config: Config| {

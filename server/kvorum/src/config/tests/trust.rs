@@ -13,6 +13,7 @@ fn what_has_no_files_gets_certificates_of_the_clusters_own() {
     let own = good(&[HTTPS, ("listen-peer-urls", "https://127.0.0.1:0")]);
     assert!(own.trust.clients && own.trust.peers && own.trust.client_cert_auth);
     assert_eq!(own.trust.lives.node, Duration::from_secs(30 * 24 * 3600));
+
     let scratch = Scratch::new("trust");
     let pair = Pair::good(&scratch);
     let files = [
@@ -37,11 +38,13 @@ fn whether_clients_show_a_certificate_must_agree_with_the_files() {
     };
     let missing = refused(&[("client-cert-auth", "true")]);
     assert!(missing.contains("needs trusted-ca-file"), "{missing}");
+
     let both = refused(&[
         ("client-cert-auth", "false"),
         ("trusted-ca-file", &pair.cert),
     ]);
     assert!(both.contains("remove one of the two"), "{both}");
+
     let optional = good(&[HTTPS, ("client-cert-auth", "false")]);
     assert!(!optional.trust.client_cert_auth);
 }
@@ -72,6 +75,7 @@ fn a_console_alone_is_told_apart() {
     ];
     let lines = problems(with(&flags, &[]));
     assert!(lines[0].starts_with("listen-console-url"), "{lines:?}");
+
     let none = [&flags[..], &[("listen-console-url", "none")]].concat();
     assert!(!good(&none).trust.is_enabled());
 }
@@ -95,10 +99,12 @@ fn one_address_of_this_machine_is_enough() {
         .iter()
         .map(|client| (client.address.to_string(), client.tls, client.plain))
         .collect();
+
     let secure = |address: &str| (address.to_owned(), true, false);
     assert_eq!(clients, [secure("10.0.0.1:2379"), secure("127.0.0.1:2379")]);
     assert_eq!(settings.advertise_client_urls, ["https://10.0.0.1:2379"]);
     assert_eq!(settings.peers.advertise, ["https://10.0.0.1:2380"]);
+
     let named = good(&[
         ("advertise", "node1.example"),
         ("listen-client-urls", "https://127.0.0.1:1"),

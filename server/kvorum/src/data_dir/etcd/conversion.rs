@@ -23,12 +23,14 @@ impl EtcdDir {
                 self.root.display()
             ));
         }
+
         let _lock = self.lock()?;
         self.finish_conversion()?;
         self.migrate_earlier_layout()?;
         if self.has_etcd_database()? && !files::exists(&self.data_dir())? {
             return Ok(None);
         }
+
         self.check_unambiguous()?;
         if self.wal_dir.is_none() && !files::exists(&self.wal_placeholder())? {
             return Err(format!(
@@ -74,9 +76,11 @@ impl EtcdDir {
                     files::move_into(&path, &self.snap_dir())?;
                 }
             }
+
             // Until now the placeholder has kept etcd from starting.
             files::move_into(&database, &self.snap_dir())?;
         }
+
         files::remove_dir(&staging)
     }
 }

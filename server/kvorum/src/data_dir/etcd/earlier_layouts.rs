@@ -67,6 +67,7 @@ impl EtcdDir {
         if !self.has_etcd_database()? {
             return Ok(None);
         }
+
         let etcd =
             StoppedEtcd::open(&self.snap_dir(), &self.wal_dir()).map_err(|e| e.to_string())?;
         let revision = snapshot_status(etcd.database())
@@ -112,6 +113,7 @@ impl EtcdDir {
             let target = Path::new("member/kvorum").join(PKI);
             std::os::unix::fs::symlink(target, &pki).map_err(failed("create", &pki))?;
         }
+
         Ok(())
     }
 }

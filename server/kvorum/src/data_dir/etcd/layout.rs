@@ -131,6 +131,7 @@ impl EtcdDir {
         for file in preallocated.filter(|path| path.ends_with("0.tmp") || path.ends_with("1.tmp")) {
             std::fs::remove_file(&file).map_err(failed("remove", &file))?;
         }
+
         Ok(())
     }
 
@@ -156,6 +157,7 @@ impl EtcdDir {
         for file in files::list(&wal_aside)? {
             files::move_into(&file, &self.wal_dir())?;
         }
+
         files::remove_dir(&self.snap_dir())?;
         files::move_into(&aside.join("snap"), &self.member_dir())?;
         files::remove_dir(&aside)

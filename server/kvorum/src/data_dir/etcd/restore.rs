@@ -44,6 +44,7 @@ impl EtcdDir {
             let _ = fs::remove_dir(self.member_dir());
             let _ = is_new.then(|| fs::remove_dir(&self.root));
         }
+
         restored
     }
 
@@ -62,6 +63,7 @@ impl EtcdDir {
                 self.member_dir().display()
             ));
         }
+
         Ok(())
     }
 

@@ -68,6 +68,7 @@ impl EtcdDir {
             files::remove_dir(&staging)?;
             return Err(failed(error));
         }
+
         self.finish_takeover()?;
 
         let members = etcd.members().len();
@@ -77,6 +78,7 @@ impl EtcdDir {
                 "kvorum and etcd members cannot form one cluster; switch all members to kvorum"
             );
         }
+
         Ok(())
     }
 
@@ -91,6 +93,7 @@ impl EtcdDir {
                 &files::unused_path(&self.member_dir(), KVORUM_OLD),
             )?;
         }
+
         files::rename(&self.member_dir().join(TAKING_OVER), &self.data_dir())
     }
 

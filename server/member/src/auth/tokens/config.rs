@@ -83,6 +83,7 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError
             return Err(refused());
         }
     }
+
     let named = method.unwrap_or_default();
     let method =
         SignMethod::named(named).ok_or_else(|| TokenConfigError::Method(named.to_owned()))?;
@@ -92,6 +93,7 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError
     };
     let public = read(public)?;
     let private = read(private)?;
+
     Ok(Jwt::new(
         method,
         public.as_deref(),
@@ -130,6 +132,7 @@ fn duration(text: &str) -> Option<Duration> {
         total = total.checked_add(Duration::from_secs(unit_s).checked_mul(number)?)?;
         rest = after;
     }
+
     (!total.is_zero()).then_some(total)
 }
 
@@ -199,6 +202,7 @@ mod tests {
             TokenProvider::from_setting(&text),
             Ok(TokenProvider::Jwt(_))
         ));
+
         let text = format!(
             "jwt,priv-key={},sign-method=ES256",
             file("rsa_test_key.pem")

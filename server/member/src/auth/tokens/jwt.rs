@@ -143,6 +143,7 @@ impl Jwt {
             "revision": claims.revision,
             "exp": now_unix.saturating_add(ttl_s),
         });
+
         let mut token = encode(&header);
         token.push('.');
         token.push_str(&encode(&body));
@@ -159,6 +160,7 @@ impl Jwt {
         let (signed, signature) = token.rsplit_once('.').ok_or(JwtError::Form)?;
         let (header, body) = signed.split_once('.').ok_or(JwtError::Form)?;
         let header = decode(header)?;
+
         // Critical extensions must be rejected unless they are supported, and none are.
         if header.contains_key("crit") {
             return Err(JwtError::Method);
@@ -166,12 +168,14 @@ impl Jwt {
         if header.get("alg").and_then(Value::as_str) != Some(self.method.name()) {
             return Err(JwtError::Method);
         }
+
         let signature = URL_SAFE_NO_PAD
             .decode(signature)
             .map_err(|_| JwtError::Form)?;
         if !self.verifier.verify(signed.as_bytes(), &signature) {
             return Err(JwtError::Signature);
         }
+
         read(&decode(body)?, now_unix)
     }
 }
@@ -196,6 +200,7 @@ fn read(claims: &Map<String, Value>, now_unix: i64) -> Result<Claims, JwtError> 
     {
         return Err(JwtError::Early);
     }
+
     let user = claims.get("username").and_then(Value::as_str);
     let revision = claims.get("revision").and_then(Value::as_f64);
     let revision = revision.ok_or(JwtError::Revision)?;

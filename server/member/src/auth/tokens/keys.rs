@@ -96,6 +96,7 @@ pub(super) fn load(
         }
         KeyAlgorithm::Public(algorithm) => algorithm,
     };
+
     let signer = private_pem
         .map(|pem| signer(method, pem).ok_or(KeyError::Private))
         .transpose()?;
@@ -188,6 +189,7 @@ fn signer(method: SignMethod, pem: &[u8]) -> Option<Signer> {
         };
         return Some(Signer::Rsa(pair.ok()?, encoding));
     }
+
     if let Some(curve) = method.curve() {
         let random = SystemRandom::new();
         let pair = match &key {
@@ -202,6 +204,7 @@ fn signer(method: SignMethod, pem: &[u8]) -> Option<Signer> {
         };
         return Some(Signer::Ec(pair.ok()?));
     }
+
     match &key {
         PrivateKeyDer::Pkcs8(key) => {
             let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(key.secret_pkcs8_der());
@@ -232,6 +235,7 @@ fn put_der(out: &mut Vec<u8>, tag: u8, content: &[u8]) {
             out.extend_from_slice(long);
         }
     }
+
     out.extend_from_slice(content);
 }
 

@@ -137,6 +137,7 @@ fn settings_that_contradict_each_other_are_refused_in_etcds_words() {
         let refused = text(refused);
         assert!(refused.contains(expected), "{refused}");
     }
+
     let mut two = options("a", A, &[("a", A)], ClusterState::New);
     two.peer_urls.push(B.into());
     let refused = text(bootstrap_new_member(&two, &Told::default()));
@@ -157,6 +158,7 @@ fn a_founder_is_refused_where_the_cluster_knows_better() {
         r.removed.push(gone.id);
     });
     let other = reply(|r| r.cluster_id = 5);
+
     let new = |reply: &PeerMembersResponse| {
         let told = Told {
             replies: vec![(C, reply.clone())],
@@ -165,16 +167,20 @@ fn a_founder_is_refused_where_the_cluster_knows_better() {
         bootstrap_new_member(&options("a", A, THREE, ClusterState::New), &told)
     };
     assert!(new(&fresh).is_ok());
+
     let wiped = text(new(&ran));
     let id = format!("{:x}", founders().member_id.0);
     assert!(wiped.contains("has already been bootstrapped"), "{wiped}");
+
     let command = format!("kvorum member replace {id} --name a --peer-urls {A}");
     assert!(wiped.contains(&command), "{wiped}");
     let gone = new(&removed).expect_err("removed");
     assert!(matches!(gone, BootstrapError::Removed(_)), "{gone}");
+
     let elsewhere = text(new(&other));
     assert!(elsewhere.contains("belongs to cluster 5"), "{elsewhere}");
     assert!(elsewhere.contains("kvorum member add a"), "{elsewhere}");
+
     let mistaken = reply(|r| (r.cluster_id, r.cluster_version) = (5, String::new()));
     let mistaken = text(new(&mistaken));
     assert!(
@@ -220,6 +226,7 @@ fn joining_is_refused_with_etcds_words_or_a_command() {
         let options = options("a", A, THREE, ClusterState::Existing);
         let initial = initial_members(&options, &[A.into()]).expect("well formed");
         let others = others(&initial, &initial[0]);
+
         text(join_once(
             &initial,
             &initial[0],
@@ -270,19 +277,23 @@ fn files_of_another_member_are_refused_with_the_command_to_run() {
     let at =
         |name, url| verify_existing_member(&of_b, &options(name, url, THREE, ClusterState::New));
     assert_eq!(at("b", B), Ok(()));
+
     // The member may change its own name or address.
     assert_eq!(at("renamed", B), Ok(()));
     assert_eq!(at("b", "http://10.0.0.9:2380"), Ok(()));
+
     let namesake = at("a", B).expect_err("a's name").to_string();
     assert!(
         namesake.contains("the name \"a\" belongs to member"),
         "{namesake}"
     );
+
     let swapped = at("a", A).expect_err("a's address").to_string();
     let a = format!("{:x}", founders().member_id.0);
     let command = format!("kvorum member replace {a} --name a --peer-urls {A}");
     assert!(swapped.contains("holds the files of member"), "{swapped}");
     assert!(swapped.contains(&command), "{swapped}");
+
     // Directories of older versions contain no members.
     let old = StoredIdentity {
         members: Vec::new(),

@@ -29,6 +29,7 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
     out.put_u64_le(election.leader.0);
     out.put_u64_le(election.previous.0);
     out.put_u32_le(election.leaderless_ms);
+
     let (code, silent_ms, by) = match &election.cause {
         LeaderChangeCause::Unknown => (0, 0, ""),
         LeaderChangeCause::Started => (1, 0, ""),
@@ -45,6 +46,7 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
         out.put_u8(name.len() as u8);
         out.put_slice(name.as_bytes());
     }
+
     slot
 }
 
@@ -58,6 +60,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
     let leaderless_ms = rest.get_u32_le();
     let code = rest.get_u8();
     let silent_ms = rest.get_u32_le().into();
+
     let mut name = || {
         let (len, after) = rest.split_first()?;
         let (name, after) = after.split_at_checked(usize::from(*len))?;
@@ -67,6 +70,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
     let leader = (leader, name()?);
     let previous = (previous, name()?);
     let by = name()?;
+
     let cause = match code {
         1 => LeaderChangeCause::Started,
         2 => LeaderChangeCause::Silent { silent_ms },
@@ -76,6 +80,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
         6 => LeaderChangeCause::Damaged,
         _ => LeaderChangeCause::Unknown,
     };
+
     (term != 0).then_some(RecordedElection {
         term,
         unix_ms,

@@ -42,6 +42,7 @@ impl IntervalTotals {
         sum.puts += second.puts;
         sum.gets += second.gets;
         sum.written_bytes += second.written_bytes;
+
         for (sum, counts) in [
             (&mut sum.commit, &second.commit),
             (&mut sum.sync, &second.sync),
@@ -97,6 +98,7 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
     let Some(last) = points.last() else {
         return HistoryPoint::default();
     };
+
     let mean = |of: fn(&HistoryPoint) -> f64| {
         shorten(points.iter().map(of).sum::<f64>() / points.len() as f64)
     };
@@ -107,11 +109,13 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
             .iter()
             .map(|latency| latency.p99_ms)
             .reduce(f64::max)?;
+
         Some(LatencyQuantiles {
             p50_ms: shorten(medians / known.len() as f64),
             p99_ms: shorten(highest),
         })
     };
+
     let mut commit_counts: Vec<u32> = Vec::new();
     for counts in points.iter().map(|point| &point.commit_counts) {
         commit_counts.resize(commit_counts.len().max(counts.len()), 0);
@@ -119,6 +123,7 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
             *sum = sum.saturating_add(*count);
         }
     }
+
     HistoryPoint {
         unix_s: last.unix_s.next_multiple_of(step_s),
         puts_per_s: mean(|point| point.puts_per_s),

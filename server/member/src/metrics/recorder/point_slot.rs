@@ -18,6 +18,7 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
     out.put_f32_le(point.gets_per_s as f32);
     out.put_u32_le(point.watchers);
     out.put_i64_le(point.revision);
+
     let stages = &point.stages;
     for latency in [
         point.commit,
@@ -31,9 +32,11 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         out.put_f32_le(latency.map_or(0.0, |latency| latency.p50_ms as f32));
         out.put_f32_le(latency.map_or(0.0, |latency| latency.p99_ms as f32));
     }
+
     for place in 0..DOUBLINGS {
         out.put_u8(encode_count(point.commit_counts.get(place).copied()));
     }
+
     out.put_f32_le(point.written_bytes_per_s as f32);
     // Sizes in KiB: up to 4 TiB.
     for bytes in [
@@ -44,6 +47,7 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
     ] {
         out.put_u32_le(u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX));
     }
+
     slot
 }
 
@@ -65,6 +69,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
     if unix_s == 0 {
         return None;
     }
+
     let is_leader = rest.get_u8() != 0;
     let rest = &mut rest;
     let puts_per_s = rest.get_f32_le().into();
@@ -72,18 +77,21 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
     let watchers = rest.get_u32_le();
     let revision = rest.get_i64_le();
     let commit = latency(rest);
+
     let stages = CommitStages {
         waiting: latency(rest),
         log_sync: latency(rest),
         replication: latency(rest),
         apply: latency(rest),
     };
+
     let sync = latency(rest);
     let counts: Vec<u32> = (0..DOUBLINGS)
         .map(|_| decode_count(rest.get_u8()))
         .collect();
     let written_bytes_per_s = rest.get_f32_le().into();
     let mut bytes = || u64::from(rest.get_u32_le()) * 1024;
+
     Some(HistoryPoint {
         unix_s,
         is_leader,

@@ -52,12 +52,14 @@ fn a_restart_loses_only_the_time_that_it_takes() {
     let end = BEGIN + 9 * 3600;
     record(&mut recorder, BEGIN + 1..off + 1);
     write(&mut recorder, &file.expect("the disk works"));
+
     let (mut recorder, _) = Recorder::open(&disk);
     record(&mut recorder, on + 1..end + 1);
     for span_s in [600, 3600, 6 * 3600, 24 * 3600] {
         let (step_s, points) = recorder.history(end, span_s);
         let step_s = u64::from(step_s);
         assert!(points.len() <= 361, "{span_s} s: {} points", points.len());
+
         let times: Vec<_> = points.iter().map(|point| point.unix_s).collect();
         let gaps = times.windows(2).filter(|two| two[1] - two[0] != step_s);
         let gaps: Vec<u64> = gaps.map(|two| two[1] - two[0]).collect();
@@ -68,9 +70,11 @@ fn a_restart_loses_only_the_time_that_it_takes() {
                 "{gaps:?}"
             ),
         }
+
         let begin = end.saturating_sub(span_s).max(BEGIN);
         assert!(times[0] <= begin + 2 * step_s, "{span_s} s: begins late");
         assert!(times.last().expect("some").abs_diff(end) < step_s);
+
         let mean = points.iter().map(|point| point.puts_per_s).sum::<f64>() / times.len() as f64;
         assert!((45.0..55.0).contains(&mean), "{span_s} s: {mean}");
         let commit = points[1].commit.expect("there were writes");
@@ -84,12 +88,14 @@ fn an_interval_that_a_restart_interrupts_is_recorded_as_far_as_it_is_known() {
     let (mut recorder, file) = Recorder::open(&disk);
     record(&mut recorder, BEGIN + 1..BEGIN + 36);
     write(&mut recorder, &file.expect("the disk works"));
+
     let (mut recorder, _) = Recorder::open(&disk);
     let minute = |recorder: &Recorder| {
         let (step_s, points) = recorder.history(BEGIN + 60, 24 * 3600);
         assert_eq!((step_s, points.len()), (240, 1));
         points[0].puts_per_s
     };
+
     // Means of 1 to 35, and of 1 to 60 without the two seconds that are missing.
     assert!((minute(&recorder) - 18.0).abs() < 2.0);
     record(&mut recorder, BEGIN + 38..BEGIN + 61);
@@ -102,6 +108,7 @@ fn the_time_of_a_revision_is_known_while_the_member_was_on() {
     let (mut recorder, _) = Recorder::open(&disk);
     let end = BEGIN + 5 * 3600;
     record(&mut recorder, BEGIN + 1..end + 1);
+
     let written = |ago_s: u64| i64::try_from(end - BEGIN - ago_s).expect("small") * 10 - 5;
     let time = |recorder: &Recorder, now, revision| recorder.revision_times(now, &[revision])[0];
     for (ago_s, error_s) in [(5, 0), (1000, 10), (4 * 3600, 10)] {
@@ -109,11 +116,13 @@ fn the_time_of_a_revision_is_known_while_the_member_was_on() {
         let late_s = at.expect("recorded") - (end - ago_s);
         assert!(late_s <= error_s, "{ago_s} s ago: {late_s} s late");
     }
+
     assert_eq!(
         time(&recorder, end + 1, i64::MAX - 1),
         Some(end + 1),
         "just written"
     );
+
     let later = end + 7200;
     recorder.push(later, &second(later), &gauges(later));
     assert_eq!(
@@ -151,6 +160,7 @@ fn elections_survive_with_their_reasons() {
         let mut pushed = elections.iter().map(|one| recorder.push_election(one));
         assert!(pushed.all(|added| added == is_new));
     }
+
     write(&mut recorder, &file.expect("the disk works"));
     assert_eq!(Recorder::open(&disk).0.elections(), elections);
 }

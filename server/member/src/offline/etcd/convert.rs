@@ -85,6 +85,7 @@ pub fn convert_to_etcd(data_dir: &Path, to: &Path) -> Result<ConvertedMember, Of
     {
         replay.apply(entry)?;
     }
+
     let members = replay.machine.members().iter().count();
     let revision = replay.store.current();
 
@@ -92,6 +93,7 @@ pub fn convert_to_etcd(data_dir: &Path, to: &Path) -> Result<ConvertedMember, Of
         let uncommitted = entries.collect();
         write_files(&files, replay, uncommitted, to)?.save(&data_dir.join(CONVERTED_AT))?;
     }
+
     Ok(ConvertedMember {
         member_id,
         cluster_id,
@@ -201,6 +203,7 @@ fn write_database(
             _ => None,
         };
     }
+
     let leases = leases
         .into_iter()
         .map(|(id, lease)| Ok((id, without_checkpoint(lease)?)));
@@ -249,6 +252,7 @@ fn translate(replay: &mut Replay, entry: &Entry) -> Result<Vec<WalEntry>, Offlin
              wait until it is healthy, and stop it again",
         ));
     }
+
     Ok(entries)
 }
 

@@ -153,6 +153,7 @@ fn conf_change(data: &[u8]) -> Result<(EntryKind, Bytes), String> {
             peer_urls: member.peer_urls,
             promote: false,
         };
+
         match change.change_type {
             ADD_NODE if is_promotion => member_op::Op::Promote(id),
             ADD_NODE => member_op::Op::Add(new),
@@ -185,6 +186,7 @@ fn request(data: &[u8], lease_ttl_min_s: i64) -> Result<Option<kv::Command>, Str
     let Some(request) = request else {
         return Ok(None);
     };
+
     let op = operation(request, lease_ttl_min_s)?;
 
     // These are the requests whose permissions etcd checks when it applies them.
@@ -275,6 +277,7 @@ fn v2_attributes(request: &V2Request) -> Option<SetMemberAttributes> {
         .strip_prefix("/0/members/")?
         .strip_suffix("/attributes")?;
     let value: serde_json::Value = serde_json::from_slice(&request.value).ok()?;
+
     Some(SetMemberAttributes {
         member_id: u64::from_str_radix(id, 16).ok()?,
         attributes: MemberAttributes {

@@ -34,6 +34,7 @@ impl StoppedEtcd {
     pub fn open(snap_dir: &Path, wal_dir: &Path) -> Result<Self, OfflineError> {
         let mut file = snap_dir.join("db");
         let lock = open(&file)?;
+
         // etcd locks the file for as long as it runs.
         flock(&lock, FlockOperation::NonBlockingLockShared).map_err(|_| {
             refused(format!(
@@ -131,6 +132,7 @@ impl StoppedEtcd {
 
         let logged = wal.entries.iter().find(|entry| entry.index == applied);
         let logged = logged.map(|entry| entry.term);
+
         // etcd applies an entry while it writes it, so beyond the commit index the log may still have another.
         let committed = logged.filter(|_| applied <= wal.hard_state.commit);
         let stored = Some(self.tables.term).filter(|term| *term > 0);
@@ -158,6 +160,7 @@ fn read_wal(dir: &Path, applied: u64) -> Result<EtcdWal, OfflineError> {
     let paths: io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.path())).collect();
     let mut paths = paths.map_err(failed)?;
     paths.retain(|path| path.extension().is_some_and(|kind| kind == "wal"));
+
     // The names begin with a sequence number of fixed width.
     paths.sort_unstable();
 
@@ -170,5 +173,6 @@ fn read_wal(dir: &Path, applied: u64) -> Result<EtcdWal, OfflineError> {
             Some(path) == paths.last(),
         )?;
     }
+
     Ok(reader.finish())
 }

@@ -44,11 +44,13 @@ impl StoppedEtcd {
                 "the member has been permanently removed from the cluster: remove its directory `member`",
             ));
         }
+
         let Some(term) = self.applied_term().filter(|_| !members.is_empty()) else {
             return Err(refused(format!(
                 "its database does not belong to its WAL, or it has never joined its cluster: {RESTART_ETCD}"
             )));
         };
+
         let entries = self.translate_unapplied(lease_ttl_min_s)?;
 
         let mut dir = DataDir::open(data_dir)?;
@@ -98,6 +100,7 @@ impl StoppedEtcd {
             .unapplied()
             .last()
             .map_or(applied, |entry| (entry.index, entry.term));
+
         LogEnd {
             cluster_id: self.wal.cluster_id,
             term: self.wal.hard_state.term.max(last.1),
@@ -182,6 +185,7 @@ impl StoppedEtcd {
                 hard_state,
             }])?;
         }
+
         Ok(log.write_sync_marker()?)
     }
 }

@@ -30,6 +30,7 @@ async fn decoded(bytes: Vec<u8>) -> (Vec<u64>, bool) {
             Err(_) => return (numbers, false),
         }
     }
+
     (numbers, true)
 }
 

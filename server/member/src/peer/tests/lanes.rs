@@ -37,6 +37,7 @@ fn both_lanes_keep_their_order_and_lose_nothing_while_all_is_well() {
         one.send(2, PeerChannel::Control, 1000 + number, 20);
         one.send(2, PeerChannel::Append, (2 << 32) + number, 200);
     }
+
     let mut control = Vec::new();
     let mut append = Vec::new();
     while control.len() + append.len() < 10_000 {
@@ -47,6 +48,7 @@ fn both_lanes_keep_their_order_and_lose_nothing_while_all_is_well() {
             _ => {}
         }
     }
+
     let all: Vec<u64> = (0..5000).collect();
     assert_eq!(control, all);
     assert_eq!(append, all);
@@ -65,6 +67,7 @@ fn nothing_comes_twice_however_often_the_connection_breaks() {
             next += 1;
             one.send(2, PeerChannel::Append, next, 100);
         }
+
         proxy.cut();
         for event in two.told() {
             if let PeerEvent::Message { message, .. } = event {
@@ -85,12 +88,15 @@ fn a_peer_that_takes_nothing_costs_a_bounded_queue() {
     for number in 0..200 {
         one.send(2, PeerChannel::Append, number, 1 << 20);
     }
+
     one.wait_unreachable(2);
     let peers = one.peers.state.peers.read();
     assert!(peers[&MemberId(2)].append.bytes() <= 32 << 20);
+
     drop(peers);
     assert!(one.metric("etcd_network_peer_sent_failures_total") > 0.0);
     proxy.set_frozen(false);
+
     // What was on its way may still come first.
     next = 10_000;
     while one.send_until_heard(&two, PeerChannel::Append, &mut next) <= 10_000 {}
@@ -108,6 +114,7 @@ fn a_damaged_frame_ends_its_connection_and_the_next_one_works() {
         two.metric("etcd_network_peer_received_failures_total") > 0.0
     });
     one.wait_unreachable(2);
+
     for _ in 0..5 {
         let heard = one.send_until_heard(&two, PeerChannel::Append, &mut next);
         assert!(heard > last, "{heard} after {last}");
@@ -135,9 +142,11 @@ fn an_idle_connection_stays() {
     let mut next = 0;
     one.send_until_heard(&two, PeerChannel::Control, &mut next);
     one.told();
+
     // Three times as long as silence is borne.
     std::thread::sleep(one.peers.state.silence_limit() * 3);
     assert!(one.is_connected(2));
+
     let events = one.told();
     assert!(events.is_empty(), "{events:?}");
     let round_trip = &one.peers.state.metrics.round_trip;
@@ -155,6 +164,7 @@ fn all_addresses_of_a_peer_are_tried_and_new_ones_taken_up() {
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let dead = format!("http://{}", nobody.local_addr().expect("bound"));
     drop(nobody);
+
     let member = |urls: Vec<String>| kvorum_proto::etcdserverpb::Member {
         id: 2,
         peer_ur_ls: urls,
@@ -163,6 +173,7 @@ fn all_addresses_of_a_peer_are_tried_and_new_ones_taken_up() {
     let none = std::collections::BTreeSet::new();
     one.peers.set_members(&[member(vec![dead.clone()])], &none);
     assert!(!one.is_connected(2));
+
     one.peers
         .set_members(&[member(vec![dead, two.url()])], &none);
     one.wait_connected(2);
@@ -175,6 +186,7 @@ fn a_member_that_nobody_announced_gets_its_answers() {
     one.knows(&[(1, one.url()), (2, two.url())]);
     two.knows(&[(2, two.url())]);
     two.wait_connected(1);
+
     let mut next = 0;
     two.send_until_heard(&one, PeerChannel::Append, &mut next);
     two.knows(&[(1, one.url()), (2, two.url())]);

@@ -50,6 +50,7 @@ fn each_wrong_handshake_is_rejected_with_its_reason() {
     let two = TestMemberConfig::of(2).live();
     two.knows_and_removed(&[(2, two.url())], &[9]);
     type Change = fn(&mut HandshakeRequest);
+
     let cases: [(Change, Option<Reason>); 8] = [
         (|_| (), None),
         (|h| h.cluster_id = 8, Some(Reason::WrongCluster)),
@@ -88,6 +89,7 @@ fn a_swapped_address_is_noticed() {
     one.knows(&[(2, three.url()), (3, two.url())]);
     std::thread::sleep(Duration::from_millis(300));
     assert!(!one.is_connected(2) && !one.is_connected(3));
+
     one.knows(&[(2, two.url()), (3, three.url())]);
     eventually("both are found", || {
         one.is_connected(2) && one.is_connected(3)
@@ -119,6 +121,7 @@ fn a_starting_member_lets_nobody_in_and_is_found_once_it_knows_itself() {
     let one = TestMemberConfig::of(1).live();
     let url = format!("http://{address}");
     one.knows(&[(2, url.clone())]);
+
     let request = || PeerRequest {
         ask: Some(Ask::Members(PeerMembersRequest {})),
     };
@@ -133,10 +136,12 @@ fn a_starting_member_lets_nobody_in_and_is_found_once_it_knows_itself() {
         }
         other => panic!("{other:?}"),
     }
+
     assert!(!one.is_connected(2));
     drop(starting);
     let _two = TestMemberConfig::of(2).live_at(again);
     one.wait_connected(2);
+
     let asked = one.peers.ask(&[url], request(), Duration::from_secs(10));
     match asked {
         Ok(Told::Members(members)) => assert_eq!(members.member_id, 2),
@@ -157,6 +162,7 @@ fn somebody_without_a_cluster_may_ask_who_the_members_are() {
     let dead = "http://127.0.0.1:1".to_owned();
     let asked = nobody.ask(&[one.url(), dead], request, Duration::from_secs(10));
     assert!(matches!(asked, Ok(Told::Members(m)) if m.cluster_id == cluster));
+
     let none = nobody.ask(&[], PeerRequest::default(), Duration::from_millis(1));
     assert!(matches!(none, Err(AskError::Unreachable(_))));
     nobody.set_members(&[], &BTreeSet::new());
@@ -183,6 +189,7 @@ fn strangers_can_fill_neither_memory_nor_log() {
         asked.expect_err("too large").code(),
         tonic::Code::OutOfRange
     );
+
     let logged = (0..1000).filter(|number| two.peers.should_log(number.to_string()));
     assert_eq!(logged.count(), 64);
 }

@@ -83,6 +83,7 @@ impl TestMemberConfig {
             // A test that has seen enough does not listen any more.
             let _ = tell.lock().expect("not poisoned").send(event);
         });
+
         let answered = PeerMembersResponse {
             cluster_id: self.cluster,
             member_id: self.id,
@@ -104,6 +105,7 @@ impl TestMemberConfig {
                 applied: 7,
             }),
         });
+
         TestMember {
             id: self.id,
             peers: member,
@@ -224,6 +226,7 @@ impl TestMember {
                 Err(error) => panic!("{error}"),
             }
         }
+
         panic!("nothing comes through");
     }
 
@@ -341,6 +344,7 @@ fn carry(faults: &Arc<LinkFaults>, near: &TcpStream, far: &TcpStream) {
     let mut open = faults.open.lock().expect("not poisoned");
     open.extend([clone(near), clone(far)]);
     drop(open);
+
     let mut passed = faults.passed.lock().expect("not poisoned");
     passed.push(Vec::new());
     let index = passed.len() - 1;
@@ -361,25 +365,30 @@ fn pass(faults: &LinkFaults, mut from: TcpStream, mut to: TcpStream, outward: Op
         if read == 0 {
             break;
         }
+
         while faults.frozen.load(Ordering::SeqCst) {
             std::thread::sleep(Duration::from_millis(5));
         }
+
         let damage = faults.damage_at.load(Ordering::SeqCst);
         if outward.is_some() && damage > position && damage <= position + read as u64 {
             let at = usize::try_from(damage - position - 1).expect("within the buffer");
             buffer[at] ^= 0x10;
             faults.damage_at.store(0, Ordering::SeqCst);
         }
+
         position += read as u64;
         // Recorded first, so that a test finds the bytes of every message that has arrived.
         if let Some(index) = outward {
             let mut passed = faults.passed.lock().expect("not poisoned");
             passed[index].extend_from_slice(&buffer[..read]);
         }
+
         if to.write_all(&buffer[..read]).is_err() {
             break;
         }
     }
+
     // Whichever end is left learns that it is over.
     let _ = to.shutdown(Shutdown::Both);
     let _ = from.shutdown(Shutdown::Both);

@@ -105,6 +105,7 @@ impl Scene {
         sender.knows(&[(2, proxy.url())]);
         receiver.knows(&[(1, sender.url())]);
         sender.wait_connected(2);
+
         Self {
             sender,
             receiver,
@@ -173,10 +174,12 @@ fn a_broken_transfer_goes_on_where_it_was() {
         });
         scene.proxy.cut();
     }
+
     let (_, content) = scene.arrived();
     assert!(content == (0..count).map(chunk).collect::<Vec<_>>());
     assert!(sent(&scene.sender));
     assert_eq!(scene.shelf.begun.load(Ordering::SeqCst), 1);
+
     let made = scene.made.load(Ordering::SeqCst);
     // Each cut loses at most the chunks in flight.
     assert!(
@@ -204,6 +207,7 @@ fn a_second_sender_waits_for_the_first() {
     let other = TestMemberConfig::of(3).live();
     other.knows(&[(2, scene.receiver.url())]);
     other.wait_connected(2);
+
     let gate = scene.shelf.gate.lock().expect("not poisoned");
     scene.send(20);
     eventually("the first has begun", || {
@@ -246,6 +250,7 @@ fn entries_pass_while_a_snapshot_is_on_its_way() {
             .sender
             .send_until_heard(&scene.receiver, lane, &mut next);
     }
+
     drop(gate);
     assert_eq!(scene.arrived().1.len(), 50);
 }

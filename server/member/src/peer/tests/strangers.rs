@@ -20,6 +20,7 @@ fn connect(to: SocketAddr) -> TcpStream {
 fn closed_after(to: SocketAddr, bytes: &[u8]) -> (Vec<u8>, Duration) {
     let begin = Instant::now();
     let mut socket = connect(to);
+
     // It may be closed before everything was written.
     let _ = socket.write_all(bytes);
     let mut response = Vec::new();
@@ -28,6 +29,7 @@ fn closed_after(to: SocketAddr, bytes: &[u8]) -> (Vec<u8>, Duration) {
         Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => {}
         Err(error) => panic!("the connection stays open: {error}"),
     }
+
     (response, begin.elapsed())
 }
 
@@ -37,11 +39,13 @@ fn recorded() -> Vec<u8> {
     let two = TestMemberConfig::of(2).live();
     let proxy = FaultyProxy::before(two.address);
     one.knows(&[(2, proxy.url())]);
+
     let mut next = 0;
     one.send_until_heard(&two, PeerChannel::Append, &mut next);
     for number in 100..105 {
         one.send(2, PeerChannel::Append, number, 50);
     }
+
     while two.wait_number() != 104 {}
     let is_append = |bytes: &Vec<u8>| bytes.windows(50).any(|part| part == [7; 50]);
     proxy
@@ -68,6 +72,7 @@ fn anything_but_http_2_is_cut_off_at_once() {
             closed_after(one.address, bytes).1 < limit
         });
     }
+
     assert!(one.told().is_empty());
 }
 
@@ -82,6 +87,7 @@ fn damaged_streams_end_and_bring_nothing_that_was_not_sent() {
             .wrapping_add(1);
         usize::try_from(random >> 33).expect("31 bits") % limit
     };
+
     let mut sockets = Vec::new();
     for round in 0..200 {
         let mut bytes = valid.clone();
@@ -91,16 +97,19 @@ fn damaged_streams_end_and_bring_nothing_that_was_not_sent() {
             2 => drop(bytes.drain(below(valid.len())..).take(below(20)).count()),
             _ => bytes.extend_from_within(below(valid.len())..),
         }
+
         let mut socket = connect(two.address);
         // It may be closed before everything was written.
         let _ = socket.write_all(&bytes);
         sockets.push(socket);
     }
+
     for mut socket in sockets {
         let read = socket.read_to_end(&mut Vec::new());
         let is_open = read.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
         assert!(!is_open, "the connection stays open");
     }
+
     for event in two.told() {
         // Without TLS, a flipped bit may also change the id of the sender.
         if let PeerEvent::Message { message, .. } = event {
@@ -108,6 +117,7 @@ fn damaged_streams_end_and_bring_nothing_that_was_not_sent() {
             assert!(number < 105, "{number}");
         }
     }
+
     let one = TestMemberConfig::of(1).live();
     one.knows(&[(2, two.url())]);
     one.send_until_heard(&two, PeerChannel::Append, &mut 1000);
@@ -119,6 +129,7 @@ fn silence_and_dripping_end_with_the_deadline() {
     let deadline = one.peers.state.handshake_limit();
     let (_, took) = closed_after(one.address, b"");
     assert!(took >= deadline / 2, "{took:?}");
+
     let mut socket = connect(one.address);
     let begin = Instant::now();
     for byte in b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" {
@@ -127,6 +138,7 @@ fn silence_and_dripping_end_with_the_deadline() {
         }
         std::thread::sleep(deadline / 20);
     }
+
     let _ = socket.read_to_end(&mut Vec::new());
     assert!(begin.elapsed() >= deadline / 2);
 }
@@ -147,6 +159,7 @@ fn a_crowd_without_calls_keeps_no_member_out() {
 fn half_a_message_costs_what_came_of_it() {
     let valid = recorded();
     let two = TestMemberConfig::of(2).live();
+
     // A data frame with the beginning of a message of 70 MiB.
     let frame = b"\0\0\x05\0\0\0\0\0\x01\0\x04\x60\0\0";
     let address = two.address;

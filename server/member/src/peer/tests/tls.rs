@@ -77,6 +77,7 @@ fn members_of_one_authority_find_each_other() {
 #[test]
 fn whoever_lacks_the_right_certificate_is_kept_out() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
     let authority = Authority::new();
     let other = Authority::new();
     let good = authority.good();
@@ -84,12 +85,15 @@ fn whoever_lacks_the_right_certificate_is_kept_out() {
     foreign.trusted_ca.clone_from(&good.trusted_ca);
     assert!(is_kept_out(&foreign, &good), "signed by somebody else");
     assert!(is_kept_out(&good, &foreign), "answers with a foreign one");
+
     let server = authority.files("127.0.0.1", "member", &[ServerAuth]);
     assert!(is_kept_out(&server, &good), "not meant for clients");
     let client = authority.files("127.0.0.1", "member", &[ClientAuth]);
     assert!(is_kept_out(&good, &client), "not meant for servers");
+
     let elsewhere = authority.files("elsewhere.example", "member", &[ClientAuth, ServerAuth]);
     assert!(is_kept_out(&good, &elsewhere), "has another name");
+
     // Only the dialled one is named.
     gets_in(&elsewhere, &good);
 }
@@ -97,12 +101,14 @@ fn whoever_lacks_the_right_certificate_is_kept_out() {
 #[test]
 fn allowed_names_keep_out_the_rest_of_the_authority() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
     let authority = Authority::new();
     let client = authority.files("127.0.0.1", "some-client", &[ClientAuth, ServerAuth]);
     let mut strict = authority.good();
     strict.allowed_cns = vec!["member".into()];
     gets_in(&authority.good(), &strict);
     assert!(is_kept_out(&client, &strict));
+
     let mut named = authority.good();
     named.allowed_hostnames = vec!["127.0.0.1".into(), "a.example".into()];
     gets_in(&authority.good(), &named);
@@ -118,6 +124,7 @@ fn an_open_connection_ends_when_its_authority_is_no_longer_trusted() {
     let tls = PeerTls::new(&files).expect("usable files");
     let mut config = TestMemberConfig::of(2);
     config.tls = Some(tls.clone());
+
     let one = member(1, &authority.good());
     let two = config.live();
     one.knows(&[(2, two.url())]);
@@ -141,6 +148,7 @@ impl ClusterCa {
         let issuer = root
             .new_issuing_ca(&domain, Validity::UNLIMITED)
             .expect("an issuer");
+
         Self {
             domain,
             root,
@@ -178,6 +186,7 @@ fn messages_pass_whenever_a_certificate_is_renewed() {
         ca.renew(id, &member);
         member
     });
+
     let [one, two] = [1, 2].map(|id| {
         let mut config = TestMemberConfig::of(id);
         config.tls = Some(tls[id as usize - 1].clone());
@@ -185,6 +194,7 @@ fn messages_pass_whenever_a_certificate_is_renewed() {
     });
     let proxy = FaultyProxy::before(two.address);
     one.knows(&[(2, proxy.url().replace("http", "https"))]);
+
     let mut number = 0;
     for _ in 0..20 {
         // Renewals meet each step of a new connection.
@@ -195,6 +205,7 @@ fn messages_pass_whenever_a_certificate_is_renewed() {
         for channel in [PeerChannel::Control, PeerChannel::Append] {
             one.send_until_heard(&two, channel, &mut number);
         }
+
         proxy.cut();
         one.wait_unreachable(2);
     }
@@ -224,6 +235,7 @@ fn files_that_cannot_be_used_are_named() {
         matches!(error, CertificateFileError::Certificate(_)),
         "{error}"
     );
+
     let error = broken(|o| o.key_pem.clear());
     assert!(matches!(error, CertificateFileError::Key(_)), "{error}");
     let error = broken(|o| o.trusted_ca = kvorum_pki::tls::TrustedCa::Pem(Vec::new()));
@@ -231,6 +243,7 @@ fn files_that_cannot_be_used_are_named() {
         matches!(error, CertificateFileError::TrustedCa(_)),
         "{error}"
     );
+
     let error = broken(|o| o.key_pem = Authority::new().good().key_pem);
     assert!(matches!(error, CertificateFileError::Pair(_)), "{error}");
 }

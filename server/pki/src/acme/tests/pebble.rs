@@ -64,6 +64,7 @@ impl Pebble {
         let key = dir.0.join("ca.key");
         std::fs::write(&cert, own.chain.to_pem()).expect("written");
         std::fs::write(&key, own.key.to_pem().as_bytes()).expect("written");
+
         let config = serde_json::json!({ "pebble": {
             "listenAddress": format!("127.0.0.1:{listen}"),
             "managementListenAddress": format!("127.0.0.1:{manage}"),
@@ -72,6 +73,7 @@ impl Pebble {
             "ocspResponderURL": "", "externalAccountBindingRequired": false,
             "certificateValidityPeriod": life_s,
         }});
+
         let file = dir.0.join("pebble.json");
         std::fs::write(&file, config.to_string()).expect("written");
         let mut names = Command::new("pebble-challtestsrv");
@@ -91,12 +93,14 @@ impl Pebble {
             "-management",
             &format!("127.0.0.1:{dns_manage}"),
         ]);
+
         let mut ca = Command::new("pebble");
         ca.arg("-config")
             .arg(&file)
             .args(["-dnsserver", &format!("127.0.0.1:{dns}")])
             .env("PEBBLE_VA_NOSLEEP", "1")
             .env("PEBBLE_WFE_NONCEREJECT", "0");
+
         let log = dir.0.join("pebble.log");
         let log_file = std::fs::File::create(&log).expect("written");
         let pebble = Self {
@@ -136,6 +140,7 @@ async fn serve(port: u16, resolver: Arc<AcmeResolver>) -> tokio::task::JoinHandl
         &[b"http/1.1", ACME_TLS_ALPN_NAME],
     );
     let tls = TlsAcceptor::from(Arc::new(config.expect("a config")));
+
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {
             let tls = tls.clone();
@@ -170,12 +175,14 @@ async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
     let Some(pebble) = Pebble::start(&dir, 12).await else {
         return;
     };
+
     let port = pebble.tls_port;
     let (own, own_leaf) = own();
     let manager = AcmeManager::new(pebble.options(&dir), own);
     let mut status = manager.status();
     let console = serve(port, manager.resolver()).await;
     assert_eq!(leaf(port, "a.kvorum.test").await, own_leaf);
+
     let task = tokio::spawn(manager.run());
     let first = wait_for(&mut status, |status| status.not_after_unix_s.is_some()).await;
     let first_leaf = leaf(port, "a.kvorum.test").await;
@@ -192,10 +199,12 @@ async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
         |status: &PublicCertificateStatus| status.not_after_unix_s > first.not_after_unix_s;
     wait_for(&mut status, renewed).await;
     assert_ne!(leaf(port, "a.kvorum.test").await, first_leaf);
+
     browser.write_all(b"still here").await.expect("connected");
     let mut echo = [0; 10];
     browser.read_exact(&mut echo).await.expect("connected");
     assert_eq!(&echo, b"still here");
+
     task.abort();
     console.abort();
 
@@ -215,6 +224,7 @@ async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
             std::fs::write(&path, "half a key").expect("written");
         }
     }
+
     names.sort();
     assert_eq!(names, ["account", "certificate", "next"]);
 
@@ -234,14 +244,17 @@ async fn a_name_that_the_ca_cannot_validate_is_reported_with_advice() {
     let Some(pebble) = Pebble::start(&dir, 3600).await else {
         return;
     };
+
     let mut options = pebble.options(&dir);
     options.names.pop();
+
     // Nothing listens at the port of the console.
     let closed = order_error(&options).await;
     assert!(
         closed.contains("port 443 of b.kvorum.test") && closed.contains("DNS"),
         "{closed}"
     );
+
     // The CA explains why it refuses.
     options.cache_dir = dir.0.join("other");
     options.contacts = vec!["mailto:one@example.com, two@example.com".to_owned()];
@@ -258,9 +271,11 @@ async fn fifty_restarts_make_one_order() {
     let Some(pebble) = Pebble::start(&dir, 3600).await else {
         return;
     };
+
     let mut options = pebble.options(&dir);
     options.retry_delay_s = RETRY_DELAY_S;
     let start = || AcmeManager::new(options.clone(), own().0);
+
     // The process is killed during its first order, and soon after each later start.
     let ordered = async {
         while pebble.orders() == 0 {
@@ -271,6 +286,7 @@ async fn fifty_restarts_make_one_order() {
         () = start().run() => unreachable!("it does not end"),
         ordered = tokio::time::timeout(Duration::from_secs(60), ordered) => ordered.expect("an order"),
     }
+
     for _ in 1..50 {
         let manager = start();
         let status = manager.status();
@@ -278,5 +294,6 @@ async fn fifty_restarts_make_one_order() {
         run.await.expect_err("it does not end");
         assert!(!status.borrow().ordering);
     }
+
     assert_eq!(pebble.orders(), 1);
 }

@@ -62,6 +62,7 @@ fn accepts(
     let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));
     let between = dir.file("between", &certificates_to_pem(&chain[1..]));
     let at = NOW.to_string();
+
     openssl(&[
         "verify",
         "-x509_strict",
@@ -83,6 +84,7 @@ fn openssl_accepts_chains_for_their_purpose_only() {
     let Some(dir) = TempDir::new("chains") else {
         return;
     };
+
     let cluster = cluster();
     let console = CertificateSubject::Console {
         names: vec!["a.example".to_owned(), "::1".to_owned()],
@@ -105,6 +107,7 @@ fn openssl_accepts_chains_for_their_purpose_only() {
             assert_eq!(accepted, expected, "{subject:?} as {purpose}: {text}");
         }
     }
+
     let other = super::cluster();
     let (accepted, _) = accepts(
         &dir,
@@ -120,6 +123,7 @@ fn names_and_dates_are_where_others_look_for_them() {
     let Some(dir) = TempDir::new("text") else {
         return;
     };
+
     let cluster = cluster();
     let leaf = dir.file(
         "leaf",
@@ -127,6 +131,7 @@ fn names_and_dates_are_where_others_look_for_them() {
     );
     let (read, text) = openssl(&["x509", "-in", name(&leaf), "-noout", "-text"]);
     assert!(read, "{text}");
+
     let uri = format!("URI:kvorum://{}/node/abc", cluster.domain);
     for part in [
         &uri,
@@ -141,6 +146,7 @@ fn names_and_dates_are_where_others_look_for_them() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
+
     let root = dir.file(
         "root",
         &certificates_to_pem(std::slice::from_ref(&cluster.root.certificate)),
@@ -159,6 +165,7 @@ fn a_cross_signed_chain_is_good_by_the_old_root_and_by_both() {
     let Some(dir) = TempDir::new("cross") else {
         return;
     };
+
     let old = cluster();
     let mut rotated = old.rotated();
     let old_root = old.root.certificate.clone();
@@ -168,6 +175,7 @@ fn a_cross_signed_chain_is_good_by_the_old_root_and_by_both() {
         let (accepted, text) = accepts(&dir, &roots, &chain, "sslserver");
         assert!(accepted, "{text}");
     }
+
     rotated.issuer.cross = None;
     let (accepted, text) = accepts(
         &dir,
@@ -183,6 +191,7 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
     let Some(dir) = TempDir::new("request") else {
         return;
     };
+
     let cluster = cluster();
     for (kind, option) in [
         ("ec", "ec_paramgen_curve:P-256"),
@@ -210,6 +219,7 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
             "subjectAltName=DNS:evil.example",
         ]);
         assert!(made, "{text}");
+
         let request = std::fs::read(&request).expect("written");
         let public = crate::csr::verify(&request).expect("verified");
         let validity = crate::Validity::from_now(NOW, DAY);
@@ -217,6 +227,7 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
             .issuer
             .sign(&public, &client("alice"), &cluster.domain, validity);
         let chain = chain.expect("signed");
+
         let (accepted, text) = accepts(
             &dir,
             std::slice::from_ref(&cluster.root.certificate),
@@ -224,6 +235,7 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
             "sslclient",
         );
         assert!(accepted, "{kind}: {text}");
+
         let leaf = crate::der::parsed(chain.leaf()).expect("a certificate");
         assert_eq!(
             leaf.subject().to_string(),
@@ -238,6 +250,7 @@ fn a_revoked_certificate_is_found_in_the_list() {
     let Some(dir) = TempDir::new("crl") else {
         return;
     };
+
     let cluster = cluster();
     let bad = cluster.chain(&client("bad"));
     let good = cluster.chain(&client("good"));
@@ -247,6 +260,7 @@ fn a_revoked_certificate_is_found_in_the_list() {
         .issuer
         .crl_pem(&[revoked], 1, NOW, NOW + DAY)
         .expect("a list");
+
     let authorities = [
         cluster.root.certificate.clone(),
         cluster.issuer.certificate.clone(),
@@ -255,6 +269,7 @@ fn a_revoked_certificate_is_found_in_the_list() {
         "trusted",
         &format!("{}{list}", certificates_to_pem(&authorities)),
     );
+
     for (chain, expected) in [(&bad, false), (&good, true)] {
         let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));
         let at = (NOW + 1).to_string();

@@ -34,6 +34,7 @@ fn an_authority_is_accepted_exactly_where_another_certificate_would_be() {
         ..CertificateFiles::default()
     };
     let check = files.check().expect("a root");
+
     let accepts = |is_ca, signer, usage: Option<ExtendedKeyUsagePurpose>, year: i64| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "client");
@@ -45,12 +46,14 @@ fn an_authority_is_accepted_exactly_where_another_certificate_would_be() {
             .verify_client(&[client.into()], year * 31_556_952)
             .is_ok()
     };
+
     let usages = [
         None,
         Some(ExtendedKeyUsagePurpose::ClientAuth),
         Some(ExtendedKeyUsagePurpose::ServerAuth),
     ];
     let mut accepted = 0;
+
     for signer in [&trusted, &other] {
         for usage in &usages {
             // They are valid from 1975 to 4096.
@@ -63,5 +66,6 @@ fn an_authority_is_accepted_exactly_where_another_certificate_would_be() {
             }
         }
     }
+
     assert_eq!(accepted, 2, "with and without the usage for clients");
 }

@@ -90,6 +90,7 @@ impl MemDisk {
         if let Some(byte) = file.synced.get_mut(at) {
             *byte ^= 1 << (bit & 7);
         }
+
         Ok(())
     }
 
@@ -109,6 +110,7 @@ impl MemDisk {
         if total == 0 {
             return None;
         }
+
         let mut at = rng.below(total);
         let found = state.names.iter().find(|(_, inode)| {
             let len = synced(**inode);
@@ -120,6 +122,7 @@ impl MemDisk {
         });
         let (name, inode) = found.map(|(name, inode)| (name.clone(), *inode))?;
         let bit = u8::try_from(rng.below(8)).unwrap_or(0);
+
         // After an unsynced truncation the current content may be shorter than the synced one.
         let Inode { now, synced, .. } = &mut state.files[inode];
         for bytes in [now, synced] {
@@ -127,6 +130,7 @@ impl MemDisk {
                 *byte ^= 1 << bit;
             }
         }
+
         Some(FlippedBit {
             name,
             offset: at,
@@ -170,9 +174,11 @@ mod tests {
         file.write_at(1, b"X").expect_err("EIO");
         file.write_at(5, b"E").expect("the one behind");
         disk.fail_read_at(0);
+
         let mut bytes = [0; 6];
         let error = file.read_at(0, &mut bytes).expect_err("EIO");
         assert_eq!(error.raw_os_error(), Some(5));
+
         file.read_at(0, &mut bytes).expect("read");
         assert_eq!(&bytes, b"BeforE");
         assert_eq!(disk.reads(), 2);
@@ -192,6 +198,7 @@ mod tests {
         };
         let one = make();
         let two = make();
+
         let flipped = one.flip_random_bits(7, 40);
         assert_eq!(flipped, two.flip_random_bits(7, 40));
         assert_eq!(one.dump(), two.dump());
@@ -200,6 +207,7 @@ mod tests {
         assert!(flipped.iter().filter(|f| f.name == "b").count() > 20);
         assert!(flipped.iter().all(|f| f.offset < 900));
         assert!(MemDisk::new().flip_random_bits(1, 5).is_empty());
+
         let ones = two.dump().into_iter().flat_map(|f| f.1);
         assert!(ones.map(u8::count_ones).sum::<u32>() > 30);
     }

@@ -55,6 +55,7 @@ fn random_groups(rng: &mut SplitMix64, model: &Model) -> Vec<LogBatch> {
             } else {
                 last + 1
             };
+
             let term = next.entries.last().map_or(1, |e| e.term) + u64::from(overwrite);
             let entries = (0..rng.below(4) + u64::from(overwrite))
                 .map(|i| entry(first + i, term, rng.below(5000) as usize))
@@ -65,12 +66,14 @@ fn random_groups(rng: &mut SplitMix64, model: &Model) -> Vec<LogBatch> {
                 hard_state: None,
             };
             next.apply(std::slice::from_ref(&group));
+
             if rng.below(3) == 0 {
                 let floor = next.hard_state.commit;
                 let commit = floor + rng.below(next.entries.len() as u64 - floor + 1);
                 group.hard_state = Some(state(term, rng.below(4), commit));
                 next.apply(std::slice::from_ref(&group));
             }
+
             group
         })
         .collect()
@@ -138,6 +141,7 @@ fn history(seed: u64) -> usize {
     if rng.below(2) == 0 {
         disk = disk.with_durable_log();
     }
+
     let mut model = Model::default();
     let mut attempted = None;
     let mut seen = 0;
@@ -149,6 +153,7 @@ fn history(seed: u64) -> usize {
         {
             model = attempt;
         }
+
         assert!(
             model.matches(&recovered),
             "{context}: expected {} entries, {:?}, found base {:?}, {} entries, {:?}",
@@ -158,10 +163,12 @@ fn history(seed: u64) -> usize {
             recovered.entries.len(),
             recovered.hard_state,
         );
+
         seen += recovered.entries.len();
         if rng.below(4) > 0 {
             disk.cut_power_at(rng.below(60));
         }
+
         let steps = 5 + rng.below(40);
         attempted = work(&mut log, &mut rng, &mut model, steps);
         disk = if rng.below(4) == 0 {
@@ -170,6 +177,7 @@ fn history(seed: u64) -> usize {
             disk.crash(rng.next())
         };
     }
+
     seen
 }
 

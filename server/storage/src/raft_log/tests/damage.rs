@@ -74,6 +74,7 @@ fn put_frame(disk: &MemDisk, groups: &[LogBatch], sequence: u64, tail: LastEntry
         .expect("open");
     let mut first = [0; 8];
     file.read_at(PAGE, &mut first).expect("read");
+
     let previous = u32::from_le_bytes(first[4..].try_into().expect("four bytes"));
     let mut buffer = AlignedBuffer::new();
     let mut frame = FrameWriter::new(&mut buffer);
@@ -108,6 +109,7 @@ fn no_flipped_bit_ever_shortens_a_settled_log_in_silence() {
             Err(error) => panic!("byte {offset}: {error}"),
         }
     }
+
     // Header block and three frames, without padding.
     assert!(refusals > 64 + 3 * (48 + 21 + 100), "{refusals}");
 }
@@ -154,6 +156,7 @@ fn a_log_that_lost_its_end_is_refused_when_the_state_store_knows_better() {
     let file = &segments(&disk)[0];
     let mut bytes = bytes_of(&disk, file);
     bytes[3 * BLOCK..].fill(0);
+
     let cut = copy_with(&disk.killed(), file, &bytes);
     let reach = |applied| {
         let options = RaftLogOptions {
@@ -163,6 +166,7 @@ fn a_log_that_lost_its_end_is_refused_when_the_state_store_knows_better() {
         RaftLog::open(Arc::new(cut.killed()), options).map(|(_, r)| indices(&r))
     };
     assert_eq!(reach(2).expect("nothing applied is missing"), [1, 2]);
+
     let error = reach(3).expect_err("entry 3 was applied").to_string();
     assert!(error.contains("the log ends at entry 2"), "{error}");
     let empty = RaftLogOptions {
@@ -179,6 +183,7 @@ fn a_log_that_ends_before_its_own_commit_is_refused() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
+
     // Encoded manually, because the log rejects such a batch.
     let lying = LogBatch {
         hard_state: Some(state(1, 1, 9)),
@@ -207,6 +212,7 @@ fn entries_out_of_order_are_refused_even_in_a_valid_frame() {
         ),
         (vec![entry(u64::MAX, 1, 1)], 2, tail, "follows entry 1"),
     ];
+
     for (entries, sequence, tail, expected) in cases {
         let disk = MemDisk::new();
         let (mut log, _) = open(&disk).expect("open");
@@ -227,19 +233,23 @@ fn a_frame_of_absurd_length_is_never_believed() {
     let mut bytes = bytes_of(&disk, file);
     bytes[2 * BLOCK + 16..2 * BLOCK + 20].fill(0xff);
     refused(&copy_with(&disk, file, &bytes));
+
     // The same after the last frame, with a valid header checksum.
     let id = id_of(&disk);
     let mut buffer = AlignedBuffer::new();
     FrameWriter::new(&mut buffer).seal(id, 5, 0, LastEntry { index: 3, term: 1 });
+
     let frame = buffer.as_mut_slice();
     frame[16..20].fill(0xff);
     let mut own = id.file_id.to_le_bytes().to_vec();
     own.extend(id.salt.to_le_bytes());
     own.extend(&frame[8..48]);
+
     let crc = crc32c::crc32c(&own);
     frame[4..8].copy_from_slice(&crc.to_le_bytes());
     bytes = bytes_of(&disk, file);
     bytes[5 * BLOCK..6 * BLOCK].copy_from_slice(frame);
+
     let (_, recovered) = open(&copy_with(&disk, file, &bytes)).expect("nothing follows it");
     assert_eq!(indices(&recovered), [1, 2, 3]);
     assert_eq!(recovered.torn.map(|t| t.offset), Some(5 * PAGE));
@@ -255,6 +265,7 @@ fn a_missing_segment_is_noticed() {
         let error = refused(&copy);
         assert!(error.contains("frames are missing"), "{error}");
     }
+
     let copy = disk.killed();
     copy.remove(&names[0]).expect("remove");
     let options = RaftLogOptions {
@@ -294,6 +305,7 @@ fn a_newer_format_is_rejected_with_advice() {
     let file = &segments(&disk)[0];
     let mut bytes = bytes_of(&disk, file);
     bytes[8..12].copy_from_slice(&(FORMAT + 4).to_le_bytes());
+
     let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &bytes[16..64]);
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
     let error = refused(&copy_with(&disk, file, &bytes));
@@ -320,16 +332,19 @@ fn a_value_that_looks_like_a_frame_is_not_taken_for_one() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
+
     // Attack by a client: a frame that is valid except for the salt, on a block boundary inside a stored value.
     let mut id = id_of(&disk);
     id.salt ^= 1;
     let mut buffer = AlignedBuffer::new();
     FrameWriter::new(&mut buffer).seal(id, 3, 0, LastEntry { index: 2, term: 1 });
+
     let mut value = vec![0; BLOCK - 48 - 21];
     value.extend_from_slice(buffer.as_slice());
     let mut big = entry(2, 1, 0);
     big.data = value.into();
     log.append(&[group(vec![big])]).expect("append");
+
     let copy = disk.killed();
     copy.flip_bit(&segments(&disk)[0], 2 * PAGE + 9, 0)
         .expect("flip");
@@ -351,14 +366,17 @@ fn damage_names_the_first_entry_that_is_lost_with_it() {
         });
         cases.collect()
     };
+
     // A segment contains seven frames with one entry each.
     let expected = |first: u64| (0..names.len() as u64 - 1).map(move |n| Some(first + 7 * n));
     let second = lost(&|copy, name| copy.flip_bit(name, 2 * PAGE + 500, 1).expect("flip"));
     assert_eq!(second, expected(2).collect::<Vec<_>>());
+
     let head = lost(&|copy, name| copy.flip_bit(name, 20, 1).expect("flip"));
     assert_eq!(head, expected(1).collect::<Vec<_>>());
     let copy = disk.killed();
     copy.flip_bit(&names[1], PAGE, 1).expect("flip");
+
     let text = refused(&copy);
     assert!(
         text.contains("so entries from 8 on cannot be read"),

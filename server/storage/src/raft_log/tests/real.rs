@@ -22,13 +22,16 @@ fn a_log_on_disk_survives_being_dropped() {
         };
         let (mut log, recovered) = open();
         assert!(recovered.entries.is_empty());
+
         (1..=40).for_each(|i| append_one(&mut log, i, 3000));
         log.release(20);
         log.preallocate_segment().expect("prepare");
         drop(log);
+
         let (mut log, recovered) = open();
         assert_eq!(recovered.entries.last(), Some(&entry(40, 1, 3000)));
         assert!(recovered.entries[0].index > 10);
+
         (41..=80).for_each(|i| append_one(&mut log, i, 3000));
         drop(log);
         let (_, recovered) = open();

@@ -52,6 +52,7 @@ impl<'a> Chunk<'a> {
         if u32::from_le_bytes(array4(&bytes[4..])) != crc32c::crc32c(&bytes[CRC_FROM..]) {
             return Err("its checksum is wrong");
         }
+
         let kind = ChunkKind::parse(bytes[24]).ok_or("its kind is unknown")?;
         Ok(Self {
             id: u64::from_le_bytes(array8(&bytes[8..])),

@@ -51,6 +51,7 @@ impl SnapshotHeader {
                 known: FORMAT,
             });
         }
+
         let mut rest = || {
             Some(Self {
                 id,

@@ -24,6 +24,7 @@ impl StateStore {
                 "a snapshot is not complete".into(),
             ));
         };
+
         let applied = self.restore()?.applied;
         if head.index < applied {
             let what = format!(
@@ -32,6 +33,7 @@ impl StateStore {
             );
             return Err(StorageError::OutOfOrder(what));
         }
+
         staged.rename()?;
         let opened = OpenDatabase::open(&*self.disk, FILE, self.options)?;
         self.replace_database(opened);

@@ -54,6 +54,7 @@ impl SnapshotReader {
             .map_err(|e| store.failed("open", e.into()))?
             .len()
             .map_err(|e| store.storage_error("read", e))?;
+
         let conf_state = restored.meta.iter().find(|(key, _)| key == META_CONF_STATE);
         let head = SnapshotHeader {
             id,
@@ -66,6 +67,7 @@ impl SnapshotReader {
                 meta: restored.meta.len() as u64,
             },
         };
+
         Ok(Self {
             store,
             txn,
@@ -115,6 +117,7 @@ impl SnapshotReader {
         if self.number == self.made.len() {
             self.made.push(begin);
         }
+
         self.digest = chain(&self.digest, &chunk);
         self.number += 1;
         Ok(Some(chunk))
@@ -126,12 +129,14 @@ impl SnapshotReader {
         if number == self.number() {
             return true;
         }
+
         let made = usize::try_from(number)
             .ok()
             .and_then(|at| self.made.get(at));
         let Some((at, digest)) = made.cloned() else {
             return false;
         };
+
         (self.at, self.digest) = (at, digest);
         self.number = usize::try_from(number).unwrap_or(self.number);
         true
@@ -197,6 +202,7 @@ impl SnapshotReader {
                 return Ok(Some(keep(key.value())));
             }
         }
+
         Ok(None)
     }
 }

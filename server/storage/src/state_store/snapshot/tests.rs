@@ -50,6 +50,7 @@ fn store_with(records: i64, len: usize) -> (MemDisk, Arc<StateStore>) {
         Bytes::from_static(b"voters"),
     ));
     side.push(MetadataWrite::MetaPut("session/7".into(), Bytes::new()));
+
     let records = (2..2 + records).map(|main| record(main, len));
     store.flush(records, &mark(50, side)).expect("flush");
     (disk, store)
@@ -103,11 +104,13 @@ fn everything_arrives_as_it_was_when_the_snapshot_began() {
     let mut source = SnapshotReader::new(sender.clone(), 9).expect("source");
     let expected = content(&sender);
     assert_eq!(source.head().conf_state, Bytes::from_static(b"voters"));
+
     let mut sent = vec![source.next_chunk().expect("read").expect("the head")];
     // Writes and compactions continue.
     let more = (5000..5400).map(|main| record(main, 900));
     let side = vec![MetadataWrite::LeaseDelete(LeaseId(3))];
     sender.flush(more, &mark(60, side)).expect("flush");
+
     let gone: Vec<Revision> = (2..2000).map(|main| record(main, 0).revision).collect();
     sender.remove(&gone).expect("remove");
     sender
@@ -122,11 +125,13 @@ fn everything_arrives_as_it_was_when_the_snapshot_began() {
     receiver
         .flush((2..9).map(|m| record(m, 3)), &mark(7, Vec::new()))
         .expect("flush");
+
     let old = receiver.view().expect("view");
     let restored = receiver.install(stage(&disk, &sent)).expect("install");
     assert_eq!(restored.applied, Index(50));
     assert_eq!(receiver.base().expect("base"), Some((Index(50), Term(3))));
     assert!(same(&content(&receiver), &expected));
+
     // Readers that started before see the old state.
     assert_eq!(old.record_count().expect("count"), 7);
     let ops = disk.ops();
@@ -136,10 +141,12 @@ fn everything_arrives_as_it_was_when_the_snapshot_began() {
         ops,
         "nothing more is written to a file that was replaced"
     );
+
     receiver.clear_base(Index(50)).expect("settle");
     receiver
         .flush([record(9000, 5)].into_iter(), &mark(51, Vec::new()))
         .expect("the store goes on");
+
     let (again, _) = open(&disk.crash(3));
     assert_eq!(content(&again).1.len(), expected.1.len() + 1);
     assert!(incoming(&disk).is_empty());
@@ -166,6 +173,7 @@ fn a_lost_connection_goes_on_at_any_chunk() {
         assert_eq!(source.number(), at as u64);
         assert_eq!(chunks(&mut source), whole[at..], "from {at}");
     }
+
     assert!(!source.resume(whole.len() as u64 + 1));
     let mut again = SnapshotReader::new(sender, 9).expect("source");
     assert!(!again.resume(1), "chunks that were never made");
@@ -180,6 +188,7 @@ fn a_snapshot_that_is_given_up_leaves_nothing() {
     let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");
     sink.write_chunk(&sent[0]).expect("take");
     assert_eq!(incoming(&disk).len(), 1);
+
     drop(sink);
     assert!(incoming(&disk).is_empty());
     let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");

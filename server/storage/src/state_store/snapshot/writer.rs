@@ -84,12 +84,14 @@ impl SnapshotWriter {
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
         }
+
         let _inside = RedbCallGuard::enter();
         let chunk = self.parse(bytes)?;
         let applied = self.apply(chunk);
         if let Err(failed) = &applied {
             self.failed = Some(failed.clone());
         }
+
         applied?;
         self.digest = chain(&self.digest, bytes);
         self.kind = chunk.kind;
@@ -116,6 +118,7 @@ impl SnapshotWriter {
                 .take()
                 .unwrap_or_else(|| SnapshotChunkError::Inconsistent(what.into())));
         };
+
         self.write_marks(&head)?;
         let mut staged = self.staging.finish()?;
         staged.complete(head, self.summary);
@@ -138,6 +141,7 @@ impl SnapshotWriter {
         if self.head.as_ref().is_some_and(|head| head.id != chunk.id) {
             return Err(self.reject("it belongs to another snapshot"));
         }
+
         let follows = match chunk.kind {
             ChunkKind::Head => self.head.is_none(),
             kind => self.head.is_some() && self.kind != ChunkKind::End && kind >= self.kind,
@@ -146,6 +150,7 @@ impl SnapshotWriter {
             let what = format!("{:?} cannot follow {:?}", chunk.kind, self.kind);
             return Err(self.reject(what));
         }
+
         Ok(chunk)
     }
 
@@ -162,6 +167,7 @@ impl SnapshotWriter {
             ChunkKind::Leases => self.leases(chunk.body)?,
             ChunkKind::Meta => self.metas(chunk.body)?,
         }
+
         Ok(self.staging.count_written(chunk.body.len(), COMMIT_BYTES)?)
     }
 
@@ -188,11 +194,13 @@ impl SnapshotWriter {
             .upper_bound_mut(std::ops::Bound::<Revision>::Unbounded)
             .map_err(|e| describe_storage(&path, "read", e))?;
         let mut count = 0;
+
         for row in RowIter(body) {
             let (key, value) = check_row(row)?;
             if key.len() != codec::KEY_LEN || value.len() <= codec::RECORD_HEAD_LEN {
                 return Err(inconsistent("a record is cut short"));
             }
+
             let revision = codec::RevisionKey::from_bytes(key);
             self.summary.revision = self.summary.revision.max(revision.main);
             cursor.insert_before(revision, value).map_err(|e| match e {
@@ -201,6 +209,7 @@ impl SnapshotWriter {
             })?;
             count += 1;
         }
+
         cursor
             .close()
             .map_err(|e| describe_storage(&path, "write", e))?;
@@ -216,11 +225,13 @@ impl SnapshotWriter {
             .open_table(LEASES)
             .map_err(|e| describe(&path, "open", e.into()))?;
         let mut count = 0;
+
         for row in RowIter(body) {
             let (key, value) = check_row(row)?;
             if key.len() != size_of::<i64>() {
                 return Err(inconsistent("a lease is cut short"));
             }
+
             let id = i64::from_be_bytes(array8(key));
             let old = table
                 .insert(id, value)
@@ -228,8 +239,10 @@ impl SnapshotWriter {
             if old.is_some() {
                 return Err(inconsistent("a lease came twice"));
             }
+
             count += 1;
         }
+
         drop(table);
         self.counts.leases += count;
         Ok(())
@@ -242,6 +255,7 @@ impl SnapshotWriter {
             .open_table(META)
             .map_err(|e| describe(&path, "open", e.into()))?;
         let mut count = 0;
+
         for row in RowIter(body) {
             let (key, value) = check_row(row)?;
             let name = str::from_utf8(key);
@@ -251,14 +265,17 @@ impl SnapshotWriter {
                 name,
                 codec::open_row(key, value).unwrap_or_default(),
             );
+
             let old = table
                 .insert(name, value)
                 .map_err(|e| describe_storage(&path, "write", e))?;
             if old.is_some() {
                 return Err(inconsistent("an entry came twice"));
             }
+
             count += 1;
         }
+
         drop(table);
         self.counts.meta += count;
         Ok(())
@@ -273,6 +290,7 @@ impl SnapshotWriter {
             .map_err(|e| describe(&path, "open", e.into()))?;
         let index = head.index.0;
         let term = head.term.0;
+
         let values = [
             (MARK_APPLIED, index),
             (MARK_TERM, term),
@@ -284,6 +302,7 @@ impl SnapshotWriter {
                 .insert(name, codec::seal_mark(name, value).as_slice())
                 .map_err(|e| describe_storage(&path, "write", e))?;
         }
+
         Ok(())
     }
 }

@@ -29,6 +29,7 @@ fn sparse() -> (MemDisk, Arc<StateStore>) {
     store
         .flush((2..4002).map(|m| record(m, 0, 900)), &mark)
         .expect("flush");
+
     let gone: Vec<Revision> = (2..4002)
         .filter(|m| m % 10 != 0)
         .map(Revision::first_of)
@@ -61,6 +62,7 @@ fn the_file_gets_smaller_while_the_store_is_used() {
     let view = store.view().expect("view");
     let mut shrink = Defragmenter::new(store.clone()).expect("begin");
     assert_eq!(shrink.step(20_000).expect("step"), DefragStep::More);
+
     // One record that was copied and one that was not.
     let gone = [Revision::first_of(10), Revision::first_of(4000)];
     store.remove(&gone).expect("remove");
@@ -74,21 +76,25 @@ fn the_file_gets_smaller_while_the_store_is_used() {
             },
         )
         .expect("flush");
+
     let expected = all(&store);
     let DefragStep::Done { before, after } = run(&mut shrink, 20_000).expect("shrink") else {
         panic!("overtaken")
     };
+
     drop(shrink);
     assert!(after * 3 < before, "{before} to {after}");
     assert_eq!(store.file_bytes().expect("length"), after);
     assert_eq!(all(&store), expected);
     assert_eq!(view.record_count().expect("count"), 400);
+
     drop(view);
     store
         .flush([record(5001, 0, 10)].into_iter(), &mark(51))
         .expect("flush");
     store.remove(&[Revision::first_of(20)]).expect("remove");
     drop(store);
+
     let (store, restored) = open(&disk.crash(1)).expect("reopen");
     assert_eq!((restored.applied.0, restored.leases.len()), (51, 1));
     assert_eq!(restored.meta[0].1, Bytes::from_static(b"y"));
@@ -102,19 +108,23 @@ fn a_copy_that_is_given_up_or_overtaken_leaves_nothing() {
     let mut shrink = Defragmenter::new(store.clone()).expect("begin");
     shrink.step(20_000).expect("step");
     assert_eq!(left_overs(&disk).len(), 1);
+
     drop(shrink);
     assert!(left_overs(&disk).is_empty());
     let mut shrink = Defragmenter::new(store.clone()).expect("begin");
     shrink.step(20_000).expect("step");
+
     let mut source = SnapshotReader::new(store.clone(), 1).expect("source");
     let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");
     while let Some(chunk) = source.next_chunk().expect("read") {
         sink.write_chunk(&chunk).expect("take");
     }
+
     store
         .install(sink.finish().expect("finish"))
         .expect("install");
     assert_eq!(shrink.step(20_000).expect("step"), DefragStep::Superseded);
+
     drop(shrink);
     assert_eq!(all(&store).len(), 400);
     assert!(left_overs(&disk).is_empty());
@@ -132,6 +142,7 @@ fn a_disk_that_fails_or_fills_gives_up_the_copy_alone() {
                 1 => disk.fail_sync_at(n),
                 _ => disk.fail_write_at(n),
             }
+
             let done = Defragmenter::new(store.clone()).and_then(|mut s| run(&mut s, 60_000));
             disk.clear_faults();
             let names_failed = matches!(
@@ -141,6 +152,7 @@ fn a_disk_that_fails_or_fills_gives_up_the_copy_alone() {
             failures += u32::from(done.is_err());
             assert_eq!(all(&store).len(), 400, "n {n} fault {fault}");
             assert!(left_overs(&disk).is_empty(), "n {n} fault {fault}");
+
             let more = store.flush([record(5000, 0, 10)].into_iter(), &mark(50));
             if names_failed {
                 retired += 1;
@@ -148,12 +160,14 @@ fn a_disk_that_fails_or_fills_gives_up_the_copy_alone() {
                 assert_eq!(all(&open(&disk.crash(n)).expect("reopen").0).len(), 400);
                 continue;
             }
+
             more.expect("the store goes on");
             drop(store);
             let (store, restored) = open(&disk.crash(n)).expect("reopen");
             assert_eq!((all(&store).len(), restored.applied.0), (401, 50));
         }
     }
+
     assert!(failures > 25 && retired > 0, "{failures}, {retired}");
 }
 
@@ -171,6 +185,7 @@ fn damage_is_never_copied() {
         disk.flip_bit("state.redb", at as u64 + 450, 2)
             .expect("flip");
     }
+
     let (store, _) = open(&disk).expect("open");
     let store = Arc::new(store);
     let mut shrink = Defragmenter::new(store).expect("begin");
@@ -207,12 +222,14 @@ fn history(seed: u64) -> bool {
         .flush((2..200).map(|m| record(m, 0, 300)), &mark(2))
         .expect("flush");
     disk.cut_power_at(rng.below(400));
+
     let mut model = model_of(&store);
     // Possible states after a crash: the last flush, with or without later removals.
     let mut allowed = vec![model.clone()];
     let mut next = 200;
     let mut replaced = false;
     let mut shrink = None;
+
     for turn in 3..80 {
         let mut after = model.clone();
         let (done, durable) = match rng.below(6) {
@@ -241,11 +258,13 @@ fn history(seed: u64) -> bool {
         if !done {
             break;
         }
+
         if durable {
             allowed = vec![after.clone()];
         }
         model = after;
     }
+
     let image = if rng.below(4) == 0 {
         disk.killed()
     } else {
@@ -275,6 +294,7 @@ fn churn_uses_freed_pages_again_and_does_not_grow_the_file() {
         store
             .flush(records, &mark(round as u64 + 1))
             .expect("flush");
+
         // Keep five rounds.
         let old = first - 2500;
         let gone: Vec<Revision> = (old.max(2)..(old + 500).max(2))
@@ -283,6 +303,7 @@ fn churn_uses_freed_pages_again_and_does_not_grow_the_file() {
         store.remove(&gone).expect("remove");
         sizes.push(store.file_bytes().expect("length"));
     }
+
     let settled = sizes[20];
     let last = sizes[59];
     assert!(last <= settled + settled / 8, "{settled} grew to {last}");

@@ -14,6 +14,7 @@ fn a_flush_waits_for_space_while_reads_continue() {
         store
             .flush((2..200).map(|m| record(m, 0, 300)), &mark(1))
             .expect("flush");
+
         // Leaves committed pages in redb's write buffer, which readers must then lock.
         store.remove(&[Revision::first_of(2)]).expect("remove");
         let before = all(&store);
@@ -47,6 +48,7 @@ fn a_flush_waits_for_space_while_reads_continue() {
         let (reopened, recovered) = open(&disk.crash(writes)).expect("open after a power failure");
         assert_eq!((recovered.applied.0, all(&reopened).len()), (2, 397));
     }
+
     assert!(
         interrupted >= 5,
         "only {interrupted} flushes met a full disk"

@@ -96,6 +96,7 @@ fn a_new_cluster_begins_behind_its_first_state_whatever_crashes() {
         log.append(&[group(2, 1, 1, 9, 2)])?;
         Ok(())
     };
+
     let whole = Disks::new();
     begin(&whole).expect("no faults");
     let ops = whole.state.ops().max(whole.log.ops());
@@ -111,12 +112,14 @@ fn a_new_cluster_begins_behind_its_first_state_whatever_crashes() {
                     assert!(!done, "op {op} seed {seed}");
                     begin(&after).expect("the cluster is begun again");
                 }
+
                 let (store, _, recovered) = after
                     .start()
                     .unwrap_or_else(|e| panic!("op {op} seed {seed} log {cut_log}: {e}"));
                 assert_eq!(store.base().expect("base"), None);
                 assert_eq!(recovered.base, (1, 1), "op {op} seed {seed}");
                 assert!(recovered.hard_state.commit >= 1);
+
                 if done {
                     assert_eq!(recovered.hard_state.vote, 9);
                     assert_eq!(recovered.entries.len(), 1);
@@ -135,12 +138,14 @@ fn behind(store: &StateStore, log: &mut RaftLog) -> Result<(), StorageError> {
             log.preallocate_segment()?;
         }
     }
+
     let mark = |applied, term| FlushMetadata {
         applied: Index(applied),
         term: Term(term),
         writes: Vec::new(),
     };
     store.flush((2..10).map(|m| record(m, 0, 50)), &mark(10, 3))?;
+
     let vote = LogBatch {
         number: 0,
         entries: Vec::new(),
@@ -176,6 +181,7 @@ fn a_log_of_another_past_never_survives_behind_an_installed_state() {
         let (store, mut log, _) = prepared.start().expect("start");
         behind(&store, &mut log).expect("no faults");
     }
+
     let whole = prepared.copy();
     {
         let (store, mut log, recovered) = whole.start().expect("start");
@@ -184,6 +190,7 @@ fn a_log_of_another_past_never_survives_behind_an_installed_state() {
         assert_eq!(all(&store).len(), 38);
         begin_anew(&store, &mut log).expect("no faults");
     }
+
     let ops = whole.log.ops().max(whole.state.ops());
     assert!(ops > 8, "{ops}");
     for op in 0..ops {
@@ -196,6 +203,7 @@ fn a_log_of_another_past_never_survives_behind_an_installed_state() {
                     .start()
                     .and_then(|(store, mut log, _)| begin_anew(&store, &mut log))
                     .is_ok();
+
                 let (_, log, recovered) = disks
                     .crash(seed)
                     .start()
@@ -225,6 +233,7 @@ fn a_log_that_contains_the_base_keeps_later_entries() {
         writes: Vec::new(),
     };
     store.flush_base(std::iter::empty(), &mark).expect("flush");
+
     let (store, _, recovered) = disks.copy().start().expect("start");
     assert!(!recovered.was_reset);
     assert_eq!(recovered.entries.len(), 9);
@@ -240,6 +249,7 @@ fn a_log_that_vanished_is_refused_once_it_had_begun() {
         .expect("flush");
     drop(store);
     drop(disks.start().expect("start"));
+
     let without = Disks {
         state: disks.state.killed(),
         log: MemDisk::new(),
@@ -259,6 +269,7 @@ fn a_log_that_committed_something_else_than_the_state_is_refused() {
         writes: Vec::new(),
     };
     store.flush_base(std::iter::empty(), &mark).expect("flush");
+
     let error = disks.copy().start().map(|_| ()).expect_err("refused");
     assert!(error.to_string().contains("another entry 5"), "{error}");
     let hard_state = HardState {
@@ -282,6 +293,7 @@ fn a_log_that_begins_behind_an_older_state_settles_no_newer_one() {
         };
         store.flush_base(std::iter::empty(), &mark).expect("flush");
     }
+
     let hard_state = HardState {
         term: 5,
         vote: 0,
@@ -290,6 +302,7 @@ fn a_log_that_begins_behind_an_older_state_settles_no_newer_one() {
     log.reset(20, 5, hard_state).expect("behind the first");
     store.clear_base(Index(20)).expect("settle");
     assert_eq!(store.base().expect("base"), Some((Index(30), Term(5))));
+
     // The crash came before the log was reset to the second state.
     let after = disks.copy();
     drop((store, log));

@@ -20,6 +20,7 @@ fn filled(disk: &MemDisk) -> BTreeMap<Revision, Record> {
             .flush(records, &mark(number as u64 + 1))
             .expect("flush");
     }
+
     let kept = all(&store);
     kept.into_iter().map(|r| (r.revision, r)).collect()
 }
@@ -74,6 +75,7 @@ fn ask(
             }
             Err(_) => counted.refused += 1,
         }
+
         let to = Revision::last_of(main + rng.below(300) as i64);
         let expected: Vec<Record> = truth.range(at..=to).map(|(_, r)| r.clone()).collect();
         match store.records(at, to, 1000) {
@@ -86,6 +88,7 @@ fn ask(
             Err(_) => counted.refused += 1,
         }
     }
+
     counted
 }
 
@@ -97,11 +100,13 @@ fn no_flipped_bit_in_the_state_file_makes_a_lookup_miss_a_record() {
     let mut rng = SplitMix64(5);
     let mut total = Counted::default();
     let mut not_opened = 0;
+
     for _ in 0..400 {
         let copy = disk.killed();
         let offset = rng.below(len);
         let bit = rng.below(8) as u8;
         copy.flip_bit(FILE, offset, bit).expect("flip");
+
         let context = format!("bit {bit} of byte {offset}");
         let seed = rng.below(u64::MAX);
         let asked = catch_unwind(|| {
@@ -114,6 +119,7 @@ fn no_flipped_bit_in_the_state_file_makes_a_lookup_miss_a_record() {
             Err(panic) => assert!(is_of_redb(&*panic), "{context}"),
         }
     }
+
     assert!(
         total.right > 1000 && total.refused > 100 && total.gaps > 0,
         "{total:?}, {not_opened} not opened"
@@ -135,6 +141,7 @@ fn a_wrong_branch_key_is_detected_by_lookups() {
     let mut total = Counted::default();
     let mut rng = SplitMix64(9);
     let mut astray = 0;
+
     // Replace each encoded revision by another one, in leaves as well as in branches.
     for main in (FIRST..=LAST).step_by(7) {
         let expected = (main.cast_unsigned() ^ (1 << 63)).to_be_bytes();
@@ -158,6 +165,7 @@ fn a_wrong_branch_key_is_detected_by_lookups() {
             }
         }
     }
+
     assert!(
         total.right > 1000 && astray > 50,
         "{total:?}, {astray} led astray"

@@ -52,12 +52,14 @@ fn flipped_bits_are_found_in_each_segment() {
             let copy = log.killed();
             copy.flip_bit(&name, block * 4096 + 20, 1).expect("flip");
             let found = round(&state, &copy, 9000);
+
             // The last segment may have fewer than three frames.
             if found.is_ok() {
                 assert_eq!(Some(&name), segments(&log).last(), "block {block}");
                 assert_eq!(block, 3);
                 continue;
             }
+
             let text = found.expect_err("damage");
             assert!(text.contains("KVORUM") || text.contains(".log"), "{text}");
         }
@@ -100,6 +102,7 @@ fn append(log: &mut RaftLog, index: u64, bytes: usize) {
         kind: EntryKind::Normal,
         data: Bytes::from(vec![2; bytes]),
     };
+
     let batch = LogBatch {
         number: 0,
         entries: vec![entry],
@@ -116,6 +119,7 @@ fn what_is_appended_behind_the_scrubber_is_no_damage() {
         let (store, _) = StateStore::open(Arc::new(state), OPTIONS).expect("open");
         let (mut log, _) = RaftLog::open(Arc::new(disk.clone()), LOG_OPTIONS).expect("open");
         append(&mut log, 1, 100);
+
         // The next segment is listed while it is empty.
         log.preallocate_segment().expect("prepare");
         let mut scrub = Scrubber::new(Arc::new(store), Arc::new(disk));
@@ -126,9 +130,11 @@ fn what_is_appended_behind_the_scrubber_is_no_damage() {
                 "{step:?}"
             );
         }
+
         for index in 2..12 {
             append(&mut log, index, 5000);
         }
+
         loop {
             match scrub.step(1 << 20) {
                 ScrubStep::More => {}
@@ -147,6 +153,7 @@ fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
     let store = Arc::new(store);
     let (mut log, _) = RaftLog::open(Arc::new(log_disk.clone()), LOG_OPTIONS).expect("open");
     let done = AtomicBool::new(false);
+
     std::thread::scope(|scope| {
         let rounds = &store;
         let done = &done;
@@ -163,8 +170,10 @@ fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
                 }
                 count += 1;
             }
+
             count
         });
+
         for index in 1..3000_u64 {
             append(&mut log, index, (index * 37 % 9000) as usize);
             log.release(index.saturating_sub(10));
@@ -176,6 +185,7 @@ fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
                     term: Term(1),
                     writes: Vec::new(),
                 };
+
                 let records = (main..main + 10).map(record);
                 store.flush(records, &mark).expect("flush");
                 let gone: Vec<Revision> =
@@ -183,6 +193,7 @@ fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
                 store.remove(&gone).expect("remove");
             }
         }
+
         done.store(true, Ordering::Relaxed);
         assert!(scrubs.join().expect("scrubs") >= 5);
     });

@@ -104,6 +104,7 @@ pub(super) async fn run<T: Send + 'static, E: Into<Status> + Send + 'static>(
     if bytes < LARGE_BYTES {
         return convert().map_err(Into::into);
     }
+
     let turn = LARGE.acquire().await;
     let convert = move || {
         // If the caller leaves, the conversion goes on.
@@ -127,11 +128,13 @@ pub fn round_trip(path: &[u8], body: &[u8]) -> Result<Vec<Vec<u8>>, Malformed> {
     let (request, _) = messages.ok_or_else(|| Malformed("unknown path".to_owned()))?;
     let mut values = Values::default();
     values.push(body);
+
     let mut written = Vec::new();
     while let Some(json) = values.finish()? {
         let wire = to_wire(&json, &request)?;
         written.push(to_json(&wire, &request)?.into_bytes());
     }
+
     Ok(written)
 }
 

@@ -46,26 +46,31 @@ impl<'a> Reader<'a> {
         if self.depth == MESSAGE_DEPTH_MAX {
             return Err(Malformed::proto("exceeded max recursion depth"));
         }
+
         self.depth += 1;
         self.open(b"{")?;
         let mut out = Vec::new();
         let mut seen = Vec::new();
         let mut chosen = Vec::new();
+
         loop {
             let token = self.token()?;
             let Some(name) = &token.text else {
                 self.depth -= 1;
                 return Ok(out);
             };
+
             let field = shape.get_field_by_json_name(name);
             let Some(field) = field.or_else(|| shape.get_field_by_name(name)) else {
                 self.skip()?;
                 continue;
             };
+
             let raw = String::from_utf8_lossy(token.raw);
             if seen.contains(&field.number()) {
                 return Err(self.fault("", token.at, &format!("duplicate field {raw}")));
             }
+
             seen.push(field.number());
             if self.peek() == Some(b'n') {
                 self.token()?;
@@ -79,6 +84,7 @@ impl<'a> Reader<'a> {
                 }
                 chosen.push(oneof);
             }
+
             if field.is_list() {
                 self.open(b"[")?;
                 while self.peek() != Some(b']') {
@@ -98,6 +104,7 @@ impl<'a> Reader<'a> {
             encoding::bytes::encode(field.number(), &self.message(shape)?, out);
             return Ok(());
         }
+
         let token = self.token()?;
         scalar(field.number(), &kind, &token, out).ok_or_else(|| {
             let kind = match kind {
@@ -162,6 +169,7 @@ impl<'a> Reader<'a> {
             _ => b" \t\r\n,:]}".contains(byte),
         };
         let end = rest.iter().skip(1).position(is_last);
+
         let length = match (first, end) {
             (Some(b'"'), Some(end)) => end + 2,
             (_, Some(end)) => end + 1,
@@ -169,6 +177,7 @@ impl<'a> Reader<'a> {
         };
         let raw = rest.get(..length).unwrap_or_default();
         self.at += length;
+
         let text = match first {
             Some(b'"') => {
                 // An escape may stand for half a character.

@@ -79,12 +79,14 @@ impl Values {
                 let value = self.held.split_to(std::mem::take(&mut self.scanned));
                 return Ok(Some(value.freeze()));
             }
+
             if matches!(self.expect, Expect::Text(_)) {
                 // Most of a large body is what strings hold.
                 let rest = self.held.get(self.scanned..).unwrap_or_default();
                 let is_plain = |byte: &&u8| !matches!(byte, b'"' | b'\\' | ..b' ');
                 self.scanned += rest.iter().take_while(is_plain).count();
             }
+
             match self.held.get(self.scanned) {
                 None => return Ok(None),
                 Some(b' ' | b'\t' | b'\r' | b'\n') if self.scanned == 0 => self.held.advance(1),
@@ -112,6 +114,7 @@ impl Values {
 
     fn step(&mut self, byte: u8) -> Result<(), Malformed> {
         use Expect as E;
+
         self.expect = match (self.expect, byte) {
             (
                 E::Value | E::ElementOrEnd | E::Key | E::KeyOrEnd | E::Colon | E::CommaOrEnd,

@@ -20,6 +20,7 @@ fn values(body: &[u8]) -> Result<Vec<Bytes>, Malformed> {
     while let Some(json) = values.next()? {
         cut.push(json);
     }
+
     while let Some(json) = values.finish()? {
         cut.push(json);
     }
@@ -94,6 +95,7 @@ fn numbers_keep_all_their_64_bits() {
         let read = range(&format!(r#"{{"revision":{text}}}"#)).expect(text);
         assert_eq!(read.revision, number, "{text}");
     }
+
     for text in [
         "9223372036854775808",
         "1.5",
@@ -109,9 +111,11 @@ fn numbers_keep_all_their_64_bits() {
             format!("proto: (line 1:13): invalid value for int64 field revision: {text}");
         assert_eq!(refused, expected);
     }
+
     let status: pb::HashKvResponse =
         read("HashKVResponse", r#"{"hash":4294967295}"#).expect("fits");
     assert_eq!(status.hash, u32::MAX);
+
     let refused = read::<pb::HashKvResponse>("HashKVResponse", r#"{"hash":-1}"#);
     assert_eq!(
         refused.expect_err("below zero"),
@@ -142,6 +146,7 @@ fn a_union_takes_one_member_and_null_is_none() {
     let Some(Request::RequestPut(put)) = op.request else {
         panic!("not a put: {op:?}")
     };
+
     assert_eq!((&put.key[..], &put.value[..]), (&b"a"[..], &b"b"[..]));
     let refused = read::<pb::RequestOp>("RequestOp", r#"{"request_range":{},"request_put":{}}"#);
     assert_eq!(
@@ -149,6 +154,7 @@ fn a_union_takes_one_member_and_null_is_none() {
         "proto: (line 1:21): error parsing \"request_put\", oneof \
          etcdserverpb.RequestOp.request is already set"
     );
+
     let compare: pb::Compare = read("Compare", r#"{"version":"0"}"#).expect("a zero is a choice");
     assert_eq!(compare.target_union, Some(compare::TargetUnion::Version(0)));
 }
@@ -189,6 +195,7 @@ fn what_does_not_fit_is_named_with_line_and_column() {
     ] {
         assert_eq!(range(body).expect_err(body), text, "{body}");
     }
+
     let lists = [
         (
             r#"{"compare":{}}"#,
@@ -203,6 +210,7 @@ fn what_does_not_fit_is_named_with_line_and_column() {
         let refused = read::<pb::TxnRequest>("TxnRequest", body).expect_err(body);
         assert_eq!(refused, text);
     }
+
     let mut values = Values::default();
     values.push(b"{\"\xc3\xa9\":\"\xff\"}");
     let json = values.next().expect("JSON for Go").expect("complete");
@@ -277,6 +285,7 @@ fn values_survive_any_cut() {
     let body = b" {\"a\":[1,-2.5e3,true,null,\"\\\"}\"]}{} \n[]12 \"x\"";
     let whole = values(body).expect("valid");
     assert_eq!(whole.len(), 5);
+
     for size in 1..body.len() {
         let mut values = Values::default();
         let mut cut = Vec::new();
@@ -286,10 +295,12 @@ fn values_survive_any_cut() {
                 cut.push(json);
             }
         }
+
         cut.extend(values.finish().expect("valid"));
         assert_eq!(cut, whole, "pieces of {size}");
         assert_eq!(values.waiting(), 0);
     }
+
     assert_eq!(values(b" \n").expect("nothing"), Vec::<Bytes>::new());
 }
 
@@ -307,11 +318,13 @@ fn depth_is_limited_twice() {
     let nested = |levels: usize| [vec![b'['; levels], vec![b']'; levels]].concat();
     let deepest = values(&nested(10_000)).expect("as deep as Go reads");
     assert_eq!(deepest.len(), 1);
+
     let refused = values(&nested(10_001)).expect_err("too deep");
     assert_eq!(
         refused.to_string(),
         "invalid character '[' exceeded max depth"
     );
+
     let ignored = format!("{{\"x\":{}}}", String::from_utf8_lossy(&nested(9_999)));
     range(&ignored).expect("what is not kept may be deep");
 
@@ -365,6 +378,7 @@ fn messages_are_written_in_declaration_order_without_zeros() {
         json(&pb::DefragmentResponse::default(), "DefragmentResponse"),
         "{}"
     );
+
     let hash = pb::HashKvResponse {
         hash: u32::MAX,
         compact_revision: -1,
@@ -393,6 +407,7 @@ fn the_order_of_declaration_is_that_of_the_numbers() {
 #[test]
 fn large_messages_are_written_like_small_ones() {
     const COUNT: usize = 5_000;
+
     let kv = mvccpb::KeyValue {
         key: "foo".into(),
         value: "bar".into(),
@@ -404,10 +419,12 @@ fn large_messages_are_written_like_small_ones() {
         more: true,
         count: i64::MAX,
     };
+
     let kvs = vec![r#"{"key":"Zm9v","value":"YmFy"}"#; COUNT].join(",");
     let expected =
         format!(r#"{{"header":{{}},"kvs":[{kvs}],"more":true,"count":"9223372036854775807"}}"#);
     assert_eq!(json(&range, "RangeResponse"), expected);
+
     let txn = pb::TxnResponse {
         succeeded: true,
         responses: vec![pb::ResponseOp {
@@ -415,6 +432,7 @@ fn large_messages_are_written_like_small_ones() {
         }],
         ..Default::default()
     };
+
     let expected = format!(r#"{{"succeeded":true,"responses":[{{"response_range":{expected}}}]}}"#);
     assert_eq!(json(&txn, "TxnResponse"), expected);
     let snapshot = pb::SnapshotResponse {
@@ -463,9 +481,11 @@ fn bytes_that_are_no_message_are_refused() {
     ] {
         assert!(to_json(wire, &shape).is_err(), "{wire:?}");
     }
+
     let utf8 = shape_of("StatusResponse");
     let refused = to_json(b"\x12\x01\xff", &utf8);
     assert!(refused.is_err());
+
     let unknown = b"\xf8\x3f\x07\xf9\x3f12345678\xfd\x3f1234\xfa\x3f\x01x";
     assert_eq!(to_json(unknown, &shape).expect("skipped"), "{}");
 }
@@ -514,6 +534,7 @@ fn noise(seed: u64) -> Vec<u8> {
         "\"lease\"",
         "\n",
     ];
+
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut body = Vec::new();
     for _ in 0..40 {
@@ -523,6 +544,7 @@ fn noise(seed: u64) -> Vec<u8> {
         let pick = usize::try_from(state >> 40).expect("24 bits");
         body.extend_from_slice(PIECES[pick % PIECES.len()].as_bytes());
     }
+
     body
 }
 

@@ -45,6 +45,7 @@ impl Serialize for Encoded<'_> {
             let message = decode(self.wire).map_err(S::Error::custom)?;
             return message.serialize_with_options(serializer, &OPTIONS);
         }
+
         let mut records = records(self.wire).map_err(S::Error::custom)?;
         records.sort_by_key(|record| record.number);
         let mut object = serializer.serialize_map(None)?;
@@ -71,6 +72,7 @@ impl Serialize for Encoded<'_> {
                 }
             }
         }
+
         object.end()
     }
 }
@@ -92,16 +94,19 @@ fn records(mut rest: &[u8]) -> Result<Vec<Record<'_>>, DecodeError> {
         let (number, wire_type) = decode_key(&mut rest)?;
         let mut content = rest;
         skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
+
         let (wire, _) = start.split_at(start.len() - rest.len());
         (content, _) = content.split_at(content.len() - rest.len());
         if wire_type == WireType::LengthDelimited {
             decode_varint(&mut content)?;
         }
+
         records.push(Record {
             number,
             wire,
             content,
         });
     }
+
     Ok(records)
 }

@@ -45,6 +45,7 @@ fn fed(bytes: &[u8], size: usize) -> (Vec<u8>, bool) {
             "bounded"
         );
     }
+
     let finished = filter.is_finished;
     filter.finish();
     (filter.out, finished)
@@ -57,6 +58,7 @@ fn a_url_is_replaced() {
         assert_eq!(out, prelude(REPLACED_BY));
         assert!(!finished, "the client may spell it out again");
     }
+
     // Later frames of that client contain an index, or the literal again.
     let index = frame(HEADERS, END, &block(b"\xbf"));
     let (out, _) = fed(
@@ -119,10 +121,12 @@ fn urls_and_lists_are_replaced_and_broken_frames_pass() {
             "{value}"
         );
     }
+
     let named = |value: &[u8]| [b"\x40\x0a:authority", value].concat();
     let several = named(b"\x07a:1,b:2");
     let replaced = named(REPLACEMENT);
     assert_eq!(fed(&prelude(&several), 4096).0, prelude(&replaced));
+
     let wrong = [
         // Too much padding, a missing priority, an empty frame, a frame that is too large.
         frame(HEADERS, PADDED | END, &[200, 1, 2]),
@@ -190,12 +194,14 @@ fn random_bytes_do_no_harm() {
                 payload[at] = random() as u8;
             }
         }
+
         let bytes = [frame(HEADERS, random() as u8, &payload), DATA.to_vec()].concat();
         let size = 1 + random() as usize % 20;
         let (out, finished) = fed(&bytes, size);
         if finished {
             assert_eq!(out, bytes);
         }
+
         assert!(out.ends_with(DATA));
         let noise: Vec<u8> = (0..random() % 64).map(|_| random() as u8).collect();
         fed(&noise, size);

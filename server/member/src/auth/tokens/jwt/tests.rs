@@ -30,6 +30,7 @@ fn pem(der: &[u8]) -> Vec<u8> {
 
 fn private_of(method: SignMethod) -> Vec<u8> {
     use SignMethod::{EdDsa, Es256, Es384, Hs256, Hs384, Hs512};
+
     let random = SystemRandom::new();
     let curve = match method {
         Hs256 | Hs384 | Hs512 => return b"a secret".to_vec(),
@@ -69,6 +70,7 @@ fn a_token_of_each_method_says_what_was_signed() {
             Err(JwtError::Expired),
             "{name}"
         );
+
         let header = token.split('.').next().expect("a first part");
         assert_eq!(decode(header).expect("JSON")["alg"], name);
         let other = match method.name() {
@@ -120,6 +122,7 @@ fn keys_that_cannot_serve_are_refused() {
         load(SignMethod::Es384, Some(EC_PUBLIC), None),
         Some(KeyError::Public)
     );
+
     let other = private_of(es);
     assert_eq!(
         load(es, Some(EC_PUBLIC), Some(&other)),
@@ -162,6 +165,7 @@ fn a_token_without_user_or_revision_is_refused_and_nothing_breaks() {
             "{body}"
         );
     }
+
     // As in etcd, tokens from other issuers need no expiry.
     let endless = token(
         &jwt,
@@ -185,6 +189,7 @@ fn another_method_is_never_taken_from_the_token() {
         let token = token(&jwt, &header, &body);
         assert_eq!(jwt.verify(&token, NOW), Err(JwtError::Method), "{header}");
     }
+
     let unsigned = format!("{}.{}.", encode(&json!({"alg": "HS256"})), encode(&body));
     assert_eq!(jwt.verify(&unsigned, NOW), Err(JwtError::Signature));
 }
@@ -208,6 +213,7 @@ fn no_refusal_repeats_a_word_of_the_token() {
             "{refused}"
         );
     }
+
     assert!(!format!("{jwt:?}").contains("secret"));
 }
 
@@ -228,6 +234,7 @@ fn cve_2025_30204_a_token_of_nothing_but_dots_is_refused() {
     let jwt = Jwt::new(method, None, Some(&private_of(method)), TTL).expect("a secret");
     let token = jwt.sign(&alice(), NOW).expect("signed");
     assert!(jwt.verify(&token, NOW).is_ok());
+
     let dots = ".".repeat(1 << 20);
     for bad in [
         dots.clone(),

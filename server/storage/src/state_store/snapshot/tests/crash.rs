@@ -48,6 +48,7 @@ fn behind() -> (MemDisk, MemDisk) {
             kind: EntryKind::Normal,
             data: Bytes::from(vec![1; 500]),
         };
+
         let group = LogBatch {
             number: 0,
             entries: (first..first + 4).map(entry).collect(),
@@ -55,6 +56,7 @@ fn behind() -> (MemDisk, MemDisk) {
         };
         log.append(&[group]).expect("append");
     }
+
     store
         .flush((2..7).map(|m| record(m, 20)), &mark(8, Vec::new()))
         .expect("flush");
@@ -73,17 +75,20 @@ fn catch_up(
     for chunk in sent {
         sink.write_chunk(chunk)?;
     }
+
     let staged = sink.finish()?;
     let restored = store.install(staged)?;
     log.reset(restored.applied.0, restored.term.0, hard_state(50))?;
     store.clear_base(restored.applied)?;
     log.recycler().run(true)?;
+
     let next = Entry {
         term: 4,
         index: 51,
         kind: EntryKind::Normal,
         data: Bytes::new(),
     };
+
     let group = LogBatch {
         number: 1,
         entries: vec![next],
@@ -104,9 +109,11 @@ fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits
     let before = whole_state.ops();
     let before_log = whole_log.ops();
     catch_up(&whole_state, &store, &mut log, &sent).expect("no faults");
+
     let expected = content(&store).1;
     let ops = (whole_state.ops() - before).max(whole_log.ops() - before_log);
     assert!(ops > 15, "{ops}");
+
     let mut old = 0;
     let mut new = 0;
     for op in 0..ops + 1 {
@@ -118,6 +125,7 @@ fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits
                 let (store, mut log, _) = start(&state, &log_disk).expect("start");
                 let cut = if cut_log { &log_disk } else { &state };
                 cut.cut_power_at(op);
+
                 let done = catch_up(&state, &store, &mut log, &sent).is_ok();
                 let state = state.crash(seed);
                 let log_disk = log_disk.crash(seed + 77);
@@ -125,6 +133,7 @@ fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits
                     start(&state, &log_disk).unwrap_or_else(|e| panic!("{context}: {e}"));
                 assert!(incoming(&state).is_empty(), "{context}");
                 assert_eq!(recovered.hard_state.vote, 2, "{context}");
+
                 let (restored, records) = content(&store);
                 if restored.applied.0 == 8 {
                     old += 1;
@@ -132,6 +141,7 @@ fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits
                     assert_eq!((records.len(), log.last_index()), (5, 60), "{context}");
                     continue;
                 }
+
                 new += 1;
                 assert_eq!(records, expected, "{context}");
                 assert_eq!(recovered.base, (50, 3), "{context}");
@@ -140,6 +150,7 @@ fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits
             }
         }
     }
+
     assert!(old > 20 && new > 20, "{old} old, {new} new");
 }
 
@@ -153,6 +164,7 @@ fn an_incomplete_snapshot_is_removed_by_the_next_start() {
     drop(staged);
     assert_eq!(incoming(&after).len(), 1);
     assert!(after.exists("state.redb").expect("exists"));
+
     start(&after, &log_disk).map(drop).expect("start");
     assert!(incoming(&after).is_empty());
 }

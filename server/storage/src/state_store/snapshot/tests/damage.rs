@@ -31,6 +31,7 @@ fn no_damaged_chunk_is_taken_and_the_right_one_may_follow() {
             other => panic!("{what}: {other:?}"),
         }
     };
+
     for (number, chunk) in sent.iter().enumerate() {
         for at in 0..chunk.len() {
             let mut flipped = chunk.to_vec();
@@ -38,20 +39,25 @@ fn no_damaged_chunk_is_taken_and_the_right_one_may_follow() {
             refused(&mut sink, &flipped, &format!("byte {at} of {number}"));
             refused(&mut sink, &chunk[..at], &format!("{number} cut at {at}"));
         }
+
         for more in [1, 100, 5000] {
             let mut longer = chunk.to_vec();
             longer.resize(chunk.len() + more, 0);
             refused(&mut sink, &longer, "longer");
         }
+
         for (other, chunk) in sent.iter().enumerate() {
             if other != number {
                 refused(&mut sink, chunk, "out of turn");
             }
         }
+
         sink.write_chunk(chunk).expect("the right one");
     }
+
     refused(&mut sink, &sent[0], "behind the end");
     let (receiver, _) = open(&disk);
+
     // Opening removed the staged file, like a start after a crash, so stage it again.
     drop(sink);
     receiver.install(stage(&disk, &sent)).expect("install");
@@ -65,6 +71,7 @@ fn chunks_of_two_snapshots_never_mix() {
     let two = chunks(&mut SnapshotReader::new(sender, 2).expect("source"));
     let mut sink = SnapshotWriter::new(Arc::new(MemDisk::new())).expect("sink");
     sink.write_chunk(&one[0]).expect("take");
+
     let error = sink
         .write_chunk(&two[1])
         .expect_err("another id")
@@ -87,6 +94,7 @@ fn a_snapshot_that_contradicts_itself_is_never_complete() {
             forged[at] ^= 1 << (at % 8);
             seal(&mut forged);
             all[number] = forged.into();
+
             let result = all.iter().try_for_each(|c| sink.write_chunk(c).map(drop));
             taken += u32::from(result.is_ok());
             assert!(result.is_err(), "byte {at} of chunk {number}");
@@ -94,6 +102,7 @@ fn a_snapshot_that_contradicts_itself_is_never_complete() {
             sink.finish().map(drop).expect_err("of no use");
         }
     }
+
     assert_eq!(taken, 0);
 }
 
@@ -115,6 +124,7 @@ fn a_sender_never_ships_a_row_that_rotted() {
     let file = disk.open("state.redb", OpenMode::Existing).expect("open");
     let mut bytes = vec![0; file.len().expect("length") as usize];
     file.read_at(0, &mut bytes).expect("read");
+
     let at = bytes.windows(9000).position(|w| w == [30; 9000]);
     let at = at.expect("the value is in the file") as u64;
     disk.flip_bit("state.redb", at + 4000, 1).expect("flip");
@@ -136,6 +146,7 @@ fn a_disk_that_fails_or_fills_harms_only_the_snapshot() {
     let (receiver, _) = open(&disk);
     let before = content(&receiver);
     let mut failures = 0;
+
     for n in 0..60 {
         for full in [true, false] {
             if full {
@@ -143,6 +154,7 @@ fn a_disk_that_fails_or_fills_harms_only_the_snapshot() {
             } else {
                 disk.fail_sync_at(n);
             }
+
             let staged = SnapshotWriter::new(Arc::new(disk.clone()))
                 .map_err(SnapshotChunkError::from)
                 .and_then(|mut sink| {
@@ -157,6 +169,7 @@ fn a_disk_that_fails_or_fills_harms_only_the_snapshot() {
             assert!(same(&content(&receiver), &before));
         }
     }
+
     assert!(failures > 60, "{failures}");
     receiver.install(stage(&disk, &sent)).expect("install");
 }
