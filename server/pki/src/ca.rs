@@ -25,7 +25,7 @@ const NAME_DIGEST_BYTES: usize = 4;
 /// Root CA: trust anchor of the cluster, signs issuing CAs.
 #[derive(Debug)]
 pub struct RootCa {
-    /// Certificate, signed by itself.
+    /// Self-signed certificate.
     pub certificate: CertificateDer<'static>,
     /// Private key, which must be encrypted before it is stored.
     pub key: KeyPair,
@@ -34,11 +34,11 @@ pub struct RootCa {
 /// Issuing CA: intermediate that signs all other certificates.
 #[derive(Debug)]
 pub struct IssuingCa {
-    /// Certificate from the CA's own root.
+    /// Certificate signed by the current root.
     pub certificate: CertificateDer<'static>,
     /// Private key, which must be encrypted before it is stored.
     pub key: KeyPair,
-    /// Certificate from the previous root, by [`RootCa::cross_sign`]. Part of each new chain.
+    /// Certificate signed by the previous root with [`RootCa::cross_sign`]. Included in each new chain.
     pub cross: Option<CertificateDer<'static>>,
 }
 
@@ -75,8 +75,8 @@ impl RootCa {
         })
     }
 
-    /// Signs an issuing CA again, with the same key and name and without expiry. Certificates that it signed before remain valid for peers
-    /// that know the new certificate.
+    /// Re-signs an issuing CA with the same key and name and without expiry. Certificates that it signed before remain
+    /// valid for peers that know the new certificate.
     pub fn renew_issuing(&self, issuer: &IssuingCa) -> Result<IssuingCa, PkiError> {
         Ok(IssuingCa {
             certificate: self.cross_sign(issuer)?,
@@ -160,8 +160,8 @@ impl IssuingCa {
         params.use_authority_key_identifier_extension = true;
 
         let leaf = params.signed_by(public, &self.signer()?)?.der().clone();
-        let above = self.cross.iter().chain([&self.certificate]).cloned();
-        CertificateChain::new([leaf].into_iter().chain(above).collect())
+        let issuers = self.cross.iter().chain([&self.certificate]).cloned();
+        CertificateChain::new([leaf].into_iter().chain(issuers).collect())
     }
 
     /// Returns a signed list of revoked certificates as PEM, for external software; members use the replicated
@@ -204,12 +204,12 @@ impl IssuingCa {
 }
 
 /// Returns the distinguished name of a CA. A digest of the key makes it unique.
-fn ca_name(what: &str, domain: &TrustDomain, key: &rcgen::KeyPair) -> DistinguishedName {
+fn ca_name(role: &str, domain: &TrustDomain, key: &rcgen::KeyPair) -> DistinguishedName {
     let digest = sha256(&key.subject_public_key_info());
     let digest = HEXLOWER.encode(&digest[..NAME_DIGEST_BYTES]);
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationName, domain.to_string());
-    name.push(DnType::CommonName, format!("kvorum {what} {digest}"));
+    name.push(DnType::CommonName, format!("kvorum {role} {digest}"));
     name
 }
 

@@ -12,16 +12,16 @@ use crate::{Serial, TrustDomain, validity};
 pub enum CertificateError {
     /// The peer presented no certificate.
     #[error(
-        "no certificate was shown: give the client its own with --cert and --key (`kvorum cert client USER` makes one)"
+        "no certificate presented: pass a client certificate with --cert and --key (`kvorum cert client USER` issues one)"
     )]
     NoCertificate,
     /// The certificate cannot be parsed.
-    #[error("the certificate cannot be read: {0}")]
+    #[error("failed to parse certificate: {0}")]
     Unreadable(String),
     /// The certificate belongs to another cluster.
     #[error(
-        "the certificate belongs to another cluster (trust domain {theirs}, here it is {ours}): use files that this \
-             cluster made"
+        "the certificate belongs to another cluster (trust domain {theirs}, expected {ours}): use a certificate issued \
+         by this cluster"
     )]
     WrongTrustDomain {
         /// Trust domain of the certificate.
@@ -31,14 +31,14 @@ pub enum CertificateError {
     },
     /// The certificate was not signed by a trusted root.
     #[error(
-        "the certificate was signed by an authority that this cluster does not trust, or no longer: have a new one \
-             made with `kvorum cert client USER`, or for a member with `kvorum rejoin TOKEN`"
+        "the certificate was signed by a CA that this cluster does not trust, or no longer trusts: issue a new one \
+         with `kvorum cert client USER`, or for a member with `kvorum rejoin TOKEN`"
     )]
     UnknownAuthority,
     /// The certificate has expired.
     #[error(
-        "the certificate expired at {} (now it is {}): renew it, with `kvorum cert renew` if this cluster issued it; \
-             if the date is wrong, set the clock",
+        "the certificate expired at {} (current time {}): renew it, with `kvorum cert renew` if this cluster issued it; \
+         if the current time is wrong, correct the clock",
         date(not_after),
         date(time)
     )]
@@ -50,7 +50,7 @@ pub enum CertificateError {
     },
     /// The certificate is not valid yet.
     #[error(
-        "the certificate holds only from {} (now it is {}): one of the two clocks is wrong, set it with NTP",
+        "the certificate is not valid before {} (current time {}): one of the clocks is wrong; synchronize it with NTP",
         date(not_before),
         date(time)
     )]
@@ -62,7 +62,7 @@ pub enum CertificateError {
     },
     /// The certificate with this serial number was revoked.
     #[error(
-        "the certificate {0} was revoked: if that was a mistake, `kvorum cert unrevoke {0}`, else have a new one made"
+        "the certificate {0} was revoked: undo that with `kvorum cert unrevoke {0}`, or issue a new certificate"
     )]
     Revoked(Serial),
     /// A member issued the certificate with this serial number for itself and was then removed from the cluster.
@@ -73,16 +73,16 @@ pub enum CertificateError {
     IssuerRemoved(Serial),
     /// All certificates of this user were revoked.
     #[error(
-        "every certificate of user {0:?} was revoked: `kvorum cert unrevoke --user NAME` takes that back"
+        "all certificates of user {0:?} were revoked: undo that with `kvorum cert unrevoke --user NAME`"
     )]
     UserRevoked(String),
     /// The certificate belongs to this cluster, but not to a member. Contains its description.
     #[error(
-        "not a member's certificate but {0}: members dial each other with the certificate in pki/node.pem"
+        "expected a member certificate, got {0}: members connect to each other with the certificate in pki/node.pem"
     )]
     NotMember(String),
     /// The key usage does not allow this purpose.
-    #[error("the certificate is not meant for {used_as}: {what}")]
+    #[error("the certificate is not valid for {used_as}: {what}")]
     WrongKeyUsage {
         /// Purpose for which the certificate was presented.
         used_as: &'static str,
@@ -91,14 +91,14 @@ pub enum CertificateError {
     },
     /// The certificate was signed by the cluster CA but contains no valid identity.
     #[error(
-        "the certificate contains no identity: {0}; have a new one made with `kvorum cert client USER`"
+        "the certificate contains no identity: {0}; issue a new one with `kvorum cert client USER`"
     )]
     NoIdentity(&'static str),
     /// The chain is invalid.
-    #[error("the certificate's chain is broken: {0}")]
+    #[error("invalid certificate chain: {0}")]
     BrokenChain(String),
     /// The root certificate does not match the pin of the join token.
-    #[error("the root certificate that it shows is not the one that the token pins")]
+    #[error("the server's root certificate does not match the pin in the join token")]
     PinMismatch,
 }
 
@@ -122,7 +122,7 @@ fn date(time: &UnixTime) -> String {
     validity::date(i64::try_from(time.as_secs()).unwrap_or(i64::MAX))
 }
 
-/// Describes a rejected certificate, from the error that [`CertificateError::into_tls`] or rustls made.
+/// Describes a certificate error from [`CertificateError::into_tls`] or from rustls.
 pub(crate) fn describe(error: &RustlsError) -> String {
     let text = match *error {
         RustlsError::ExpiredContext { time, not_after } => {
@@ -133,18 +133,18 @@ pub(crate) fn describe(error: &RustlsError) -> String {
         }
         RustlsError::UnknownIssuer => return CertificateError::UnknownAuthority.to_string(),
         RustlsError::Revoked => {
-            "the certificate was revoked: `kvorum cert list` shows why, `kvorum cert unrevoke` takes that back where \
-             its member was not removed"
+            "the certificate was revoked: `kvorum cert list` shows the reason, and `kvorum cert unrevoke` undoes it \
+             unless its member was removed"
         }
         RustlsError::BadSignature => {
-            "the certificate's signature does not fit, or its RSA key has less than 2,048 bits: have a new one made"
+            "invalid certificate signature, or an RSA key shorter than 2,048 bits: issue a new certificate"
         }
         RustlsError::UnsupportedSignatureAlgorithmContext { .. } => {
             "unsupported signature algorithm, such as SHA-1: issue the certificate with SHA-256, SHA-384 or SHA-512"
         }
         RustlsError::Other(ref other) => {
             match other.0.downcast_ref().and_then(describe_webpki_error) {
-                Some(remedy) => remedy,
+                Some(description) => description,
                 None => return other.0.to_string(),
             }
         }
@@ -153,15 +153,15 @@ pub(crate) fn describe(error: &RustlsError) -> String {
     text.to_owned()
 }
 
-/// Describes errors of certificates that programs with other TLS libraries accept, such as etcd.
+/// Describes errors for certificates that other TLS libraries, such as etcd's, accept.
 fn describe_webpki_error(error: &webpki::Error) -> Option<&'static str> {
     match error {
         webpki::Error::CaUsedAsEndEntity => Some(
-            "the certificate is that of an authority (CA:TRUE), which may only sign others: have one made for the client",
+            "the certificate is a CA certificate (CA:TRUE), which may only sign others: issue a client certificate",
         ),
         webpki::Error::UnsupportedCertVersion => Some(
-            "the certificate has the old version 1 of X.509: have a new one made with extensions (`openssl x509 -req` \
-             needs -extfile for that)",
+            "X.509 version 1 certificates are not supported: issue a new one with extensions (`openssl x509 -req` \
+             requires -extfile for that)",
         ),
         _ => None,
     }
@@ -179,7 +179,7 @@ mod tests {
     use crate::crypto_provider::provider;
 
     #[test]
-    fn an_authority_that_comes_as_a_client_is_told_what_to_do() {
+    fn describes_ca_certificate_used_as_client() {
         let cluster = cluster();
         let root = &cluster.root.certificate;
         let mut roots = RootCertStore::empty();
@@ -189,8 +189,9 @@ mod tests {
         let verifier = verifier.build().expect("a verifier");
         let now = UnixTime::since_unix_epoch(Duration::from_secs(1_000_000_000));
         let error = verifier.verify_client_cert(root, &[], now);
-        let rustls::Error::InvalidCertificate(error) = error.expect_err("not a client's") else {
-            panic!("not an error of the certificate");
+        let rustls::Error::InvalidCertificate(error) = error.expect_err("not a client certificate")
+        else {
+            panic!("expected a certificate error");
         };
 
         assert!(describe(&error).contains("CA:TRUE"), "{error:?}");

@@ -27,9 +27,9 @@ pub struct CertificateChain {
 impl CertificateChain {
     /// Creates a chain from DER certificates, leaf first. Fails if there is none, or one cannot be parsed.
     pub fn new(certificates: Vec<CertificateDer<'static>>) -> Result<Self, PkiError> {
-        let read = certificates.iter().map(parsed);
-        let read = read.collect::<Result<Vec<_>, _>>()?;
-        let leaf = read.first().ok_or(PkiError::NoCertificate)?;
+        let decoded = certificates.iter().map(parsed);
+        let decoded = decoded.collect::<Result<Vec<_>, _>>()?;
+        let leaf = decoded.first().ok_or(PkiError::NoCertificate)?;
         Ok(Self {
             serial: Serial::from_bytes(leaf.raw_serial()),
             validity: Validity::of(leaf),
@@ -52,7 +52,7 @@ impl CertificateChain {
     #[must_use]
     pub fn leaf(&self) -> &CertificateDer<'static> {
         let leaf = self.certificates.first();
-        leaf.expect("a chain has a leaf, checked when it was made")
+        leaf.expect("the constructor rejects empty chains")
     }
 }
 
@@ -132,9 +132,9 @@ mod tests {
     use crate::{CertificateSubject, Validity};
 
     #[test]
-    fn a_bundle_survives_its_text_and_parts_must_belong_together() {
+    fn key_pair_chain_round_trips_and_rejects_mismatch() {
         let cluster = cluster();
-        let made = |user: &str| {
+        let issue = |user: &str| {
             let subject = CertificateSubject::Client {
                 user: user.to_owned(),
             };
@@ -143,8 +143,8 @@ mod tests {
             let KeyPairChain { key, chain } = issued.expect("signed");
             (key, chain)
         };
-        let (key, chain) = made("one");
-        let (other, _) = made("two");
+        let (key, chain) = issue("one");
+        let (other, _) = issue("two");
         assert!(matches!(
             KeyPairChain::new(other, chain.clone()),
             Err(PkiError::KeyMismatch)
@@ -152,9 +152,9 @@ mod tests {
 
         let key_pair_chain = KeyPairChain::new(key, chain).expect("a pair");
         let text = key_pair_chain.to_pem();
-        let again = KeyPairChain::from_pem(text.as_bytes()).expect("its own text");
-        assert_eq!(again.chain, key_pair_chain.chain);
-        assert_eq!(again.key.pkcs8(), key_pair_chain.key.pkcs8());
+        let decoded = KeyPairChain::from_pem(text.as_bytes()).expect("valid PEM");
+        assert_eq!(decoded.chain, key_pair_chain.chain);
+        assert_eq!(decoded.key.pkcs8(), key_pair_chain.key.pkcs8());
         assert!(!format!("{key_pair_chain:?}").contains("PRIVATE"));
 
         let key_only = key_pair_chain.key.to_pem();

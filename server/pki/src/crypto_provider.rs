@@ -1,7 +1,7 @@
 //! Cryptography for TLS and for the verification of certificates.
 //!
-//! ring does nearly all of it. It lacks the curve P-521, which etcd's self-signed certificates use, and ECDSA with
-//! SHA-512. RustCrypto's curves fill in for those.
+//! ring provides nearly all algorithms. It lacks the P-521 curve, which etcd's self-signed certificates use, and ECDSA
+//! with SHA-512. Those come from RustCrypto.
 
 use std::sync::{Arc, LazyLock};
 
@@ -26,10 +26,10 @@ pub fn provider() -> Arc<CryptoProvider> {
     // Created once, because each verification uses it.
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let ring = rustls::crypto::ring::default_provider();
-        let known = ring.signature_verification_algorithms;
+        let builtin = ring.signature_verification_algorithms;
 
         // In TLS 1.2, a scheme fixes only the hash function, so a P-521 key can sign with any of them.
-        let mut mapping = known.mapping.to_vec();
+        let mut mapping = builtin.mapping.to_vec();
         for (scheme, algorithms) in &mut mapping {
             let p521 = match scheme {
                 SignatureScheme::ECDSA_NISTP384_SHA384 => P521_WITH_SHORTER_HASH[0],
@@ -43,7 +43,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 
         Arc::new(CryptoProvider {
             signature_verification_algorithms: WebPkiSupportedAlgorithms {
-                all: [known.all, WITH_SHA512, P521_WITH_SHORTER_HASH]
+                all: [builtin.all, WITH_SHA512, P521_WITH_SHORTER_HASH]
                     .concat()
                     .leak(),
                 mapping: mapping.leak(),
@@ -129,9 +129,9 @@ impl KeyProvider for KeysWithP521 {
                 PrivateKeyDer::Pkcs8(_) => p521::SecretKey::from_pkcs8_der(der.secret_der()).ok(),
                 _ => p521::SecretKey::from_sec1_der(der.secret_der()).ok(),
             };
-            let supported = "unsupported private key: use RSA with 2048 to 4096 bits, ECDSA with P-256, P-384 or P-521, \
+            let message = "unsupported private key: use RSA with 2048 to 4096 bits, ECDSA with P-256, P-384 or P-521, \
                              or Ed25519";
-            let key = key.ok_or_else(|| rustls::Error::General(supported.into()))?;
+            let key = key.ok_or_else(|| rustls::Error::General(message.into()))?;
             Ok(Arc::new(P521Key(key.into())) as Arc<dyn SigningKey>)
         })
     }

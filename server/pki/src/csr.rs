@@ -9,7 +9,7 @@ use x509_parser::prelude::FromDer;
 use crate::chain::sha256;
 use crate::{KeyPair, PkiError};
 
-/// Maximum size of a request, bytes; above that of any request with a supported key.
+/// Maximum request size, larger than any request with a supported key.
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 
 /// Creates a signing request in DER.
@@ -23,18 +23,18 @@ pub fn create(key: &KeyPair) -> Result<Vec<u8>, PkiError> {
 /// Verifies the signature of a request and returns its public key. Supports P-256, P-384, Ed25519, and RSA with at
 /// least 2048 bits.
 pub fn verify(der: &[u8]) -> Result<SubjectPublicKeyInfo, PkiError> {
-    let error = |why: &str| PkiError::Request(why.to_owned());
+    let error = |reason: &str| PkiError::Request(reason.to_owned());
     let request = match X509CertificationRequest::from_der(der) {
         Ok(([], request)) if der.len() <= REQUEST_BYTES_MAX => request,
-        _ => return Err(error("it is not a PKCS#10 request in DER")),
+        _ => return Err(error("not a PKCS#10 request in DER")),
     };
-    request.verify_signature().map_err(|_| {
-        error("its signature was not made with the key that it asks a certificate for")
-    })?;
+    request
+        .verify_signature()
+        .map_err(|_| error("the signature does not match the public key in the request"))?;
 
     let key = request.certification_request_info.subject_pki.raw;
     SubjectPublicKeyInfo::from_der(key).map_err(|_| {
-        error("its key is of a kind that is not taken: use P-256, P-384, Ed25519, or RSA of 2048 bits")
+        error("unsupported key type: use P-256, P-384, Ed25519, or RSA with 2048 bits")
     })
 }
 
@@ -54,14 +54,14 @@ mod tests {
     }
 
     #[test]
-    fn a_request_gives_the_key_and_nothing_else() {
+    fn verify_returns_public_key() {
         let key = KeyPair::generate().expect("random");
         let request = create(&key).expect("a request");
         assert_eq!(verify(&request).expect("verified"), public(&key));
     }
 
     #[test]
-    fn a_request_that_asks_for_more_still_gives_only_its_key() {
+    fn ignores_requested_extensions() {
         let key = KeyPair::generate().expect("random");
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -73,11 +73,11 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_request_is_refused() {
+    fn rejects_modified_request() {
         let key = KeyPair::generate().expect("random");
         let request = create(&key).expect("a request");
-        let (_, read) = X509CertificationRequest::from_der(&request).expect("a request");
-        let signed = read.certification_request_info.raw.len();
+        let (_, parsed) = X509CertificationRequest::from_der(&request).expect("a request");
+        let signed = parsed.certification_request_info.raw.len();
         for position in 0..request.len() {
             let mut changed = request.clone();
             changed[position] ^= 1;
@@ -89,22 +89,22 @@ mod tests {
         }
 
         for length in 0..request.len() {
-            verify(&request[..length]).expect_err("cut off");
+            verify(&request[..length]).expect_err("truncated");
         }
         let mut longer = request.clone();
         longer.push(0);
-        verify(&longer).expect_err("something follows");
+        verify(&longer).expect_err("trailing data");
         verify(&vec![0x30; REQUEST_BYTES_MAX + 1]).expect_err("too long");
     }
 
     #[test]
-    fn the_key_of_another_cannot_be_asked_for() {
+    fn rejects_signature_of_other_key() {
         let mine = KeyPair::generate().expect("random");
         let other = KeyPair::generate().expect("random");
         let mine = create(&mine).expect("a request");
         let other = create(&other).expect("a request");
 
-        // Signatures of equal length allow to swap the bodies without changing the framing.
+        // With signatures of equal length, the bodies can be swapped without changing the framing.
         if mine.len() == other.len() {
             let cut = mine.len() - 72;
             let mut forged = other[..cut].to_vec();

@@ -1,4 +1,4 @@
-//! Holders of certificates, and the `kvorum://` URI that identifies each.
+//! Certificate identities and their `kvorum://` URIs.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rustls_pki_types::CertificateDer;
@@ -9,7 +9,7 @@ use crate::der::parsed;
 use crate::{CertificateError, PkiError, Serial, TrustDomain};
 
 const SCHEME: &str = "kvorum://";
-/// Maximum length of a user name, bytes. etcd has no limit, but longer names cause problems in many tools.
+/// Maximum length of a user name. etcd has no limit, but longer names cause problems in many tools.
 const USER_BYTES_MAX: usize = 255;
 /// Characters that are escaped in a URI: all except letters, digits and `-._~`.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -18,10 +18,10 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'~');
 
-/// Type of a certificate's holder, with its id or name.
+/// Type of a certificate's holder, with its ID or name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IdentityKind {
-    /// Member, with its id.
+    /// Member, with its ID.
     Member(u64),
     /// Client, with its user name.
     Client(String),
@@ -50,10 +50,10 @@ impl IdentityKind {
     /// Parses the output of [`IdentityKind::uri`]. No other spelling is accepted, so that each holder has one URI.
     fn from_uri(uri: &str) -> Option<(TrustDomain, Self)> {
         let (domain, path) = uri.strip_prefix(SCHEME)?.split_once('/')?;
-        let (kind, who) = path.split_once('/')?;
-        let user = || Some(percent_decode_str(who).decode_utf8().ok()?.into_owned());
+        let (kind, name) = path.split_once('/')?;
+        let user = || Some(percent_decode_str(name).decode_utf8().ok()?.into_owned());
         let kind = match kind {
-            "node" => Self::Member(u64::from_str_radix(who, 16).ok()?),
+            "node" => Self::Member(u64::from_str_radix(name, 16).ok()?),
             "client" => Self::Client(user()?),
             "admin" => Self::Admin(user()?),
             _ => return None,
@@ -65,14 +65,16 @@ impl IdentityKind {
 
 /// Checks that the name of a user or member is valid in a certificate. The error does not contain the name.
 pub fn check_subject_name(name: &str) -> Result<(), PkiError> {
-    Err(PkiError::User(match name {
-        "" => "it is empty: give one",
-        _ if name.len() > USER_BYTES_MAX => "it is longer than 255 bytes: give a shorter one",
-        _ if name.chars().any(char::is_control) => {
-            "it has a control character in it: give one without"
-        }
-        _ => return Ok(()),
-    }))
+    let reason = if name.is_empty() {
+        "must not be empty"
+    } else if name.len() > USER_BYTES_MAX {
+        "must not be longer than 255 bytes"
+    } else if name.chars().any(char::is_control) {
+        "must not contain a control character"
+    } else {
+        return Ok(());
+    };
+    Err(PkiError::User(reason))
 }
 
 /// Identity of a TLS peer, from its verified certificate.
@@ -82,7 +84,7 @@ pub struct CertificateIdentity {
     pub kind: IdentityKind,
     /// Serial number, for revocations.
     pub serial: Serial,
-    /// Expiry time of the certificate, seconds since 1970.
+    /// Expiry time of the certificate, as a Unix timestamp.
     pub not_after_unix: i64,
 }
 
@@ -106,7 +108,7 @@ impl CertificateIdentity {
                 return Err(CertificateError::WrongTrustDomain { theirs, ours });
             }
             [Some((_, kind))] => Ok(kind.clone()),
-            [None] => Err("its kvorum:// URI is not one that kvorum makes"),
+            [None] => Err("its kvorum:// URI is malformed"),
             [] if usages.is_some_and(|usages| usages.value.client_auth) => {
                 Err("it has no kvorum:// URI")
             }
@@ -137,7 +139,7 @@ impl CertificateIdentity {
         matches!(self.kind, IdentityKind::Admin(_))
     }
 
-    /// Returns the member id; `None` for other certificates.
+    /// Returns the member ID; `None` for other certificates.
     #[must_use]
     pub fn member_id(&self) -> Option<u64> {
         match self.kind {
@@ -151,9 +153,9 @@ impl CertificateIdentity {
     pub fn describe(&self) -> String {
         match &self.kind {
             IdentityKind::Member(member_id) => format!("the certificate of member {member_id:x}"),
-            IdentityKind::Client(user) => format!("a certificate of client {user:?}"),
-            IdentityKind::Admin(user) => format!("a certificate of administrator {user:?}"),
-            IdentityKind::Server => "a certificate of the console or of the join listener".into(),
+            IdentityKind::Client(user) => format!("the certificate of client {user:?}"),
+            IdentityKind::Admin(user) => format!("the certificate of administrator {user:?}"),
+            IdentityKind::Server => "a console or join listener certificate".into(),
         }
     }
 }
@@ -175,7 +177,7 @@ mod tests {
     const DOMAIN: TrustDomain = TrustDomain([1; 16]);
 
     #[test]
-    fn a_user_has_one_uri_and_a_uri_one_user() {
+    fn user_uri_encoding_is_bijective() {
         for user in [
             "root",
             "a b",
@@ -201,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn users_that_no_certificate_can_carry_are_refused() {
+    fn rejects_invalid_user_names() {
         for user in [
             String::new(),
             "a\nb".to_owned(),
@@ -209,7 +211,7 @@ mod tests {
             "u".repeat(256),
         ] {
             let client = IdentityKind::Client(user);
-            client.uri(&DOMAIN).expect_err("refused");
+            client.uri(&DOMAIN).expect_err("invalid name");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Join tokens: text that allows one machine to join once, and that identifies the cluster.
+//! Join tokens: one-time secrets that identify a cluster and allow one host to join it.
 //!
 //! Format: `kv1.<id>.<secret>.<pin>.<crc>@host:port,host:port`, in base 32, with about 90 characters before the
 //! addresses. Contains no characters that are special in a shell. IPv6 addresses have no brackets: the port follows
@@ -24,7 +24,7 @@ const TEXT_BYTES_MAX: usize = 4096;
 static BASE32: LazyLock<Encoding> = LazyLock::new(|| {
     let mut digits = Specification::new();
     digits.symbols.push_str("0123456789abcdefghjkmnpqrstvwxyz");
-    digits.encoding().expect("these are 32 different digits")
+    digits.encoding().expect("32 distinct symbols")
 });
 
 /// First 20 bytes of the SHA-256 of the root's public key.
@@ -34,9 +34,9 @@ pub struct RootPin([u8; 20]);
 /// Join token with its secret. Erased from memory on drop.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// Public id, for lists, revocation and the audit log.
+    /// Public ID, for lists, revocation and the audit log.
     pub id: String,
-    /// Secret, for a server that has the pinned root and for nobody else.
+    /// Secret. Must only be sent to a server that presents the pinned root.
     pub secret: Zeroizing<[u8; 16]>,
     /// Pin of the cluster's root CA.
     pub pin: RootPin,
@@ -49,20 +49,20 @@ pub struct JoinToken {
 pub enum JoinTokenParseError {
     /// The text does not look like a join token.
     #[error(
-        "this is not a join token: it should begin with kv1. and end with the addresses after @. Copy the whole line \
-             again, or make a new token with `kvorum token create`"
+        "not a join token: it must start with kv1. and end with the addresses after @. Copy the entire line again, or \
+         create a new token with `kvorum token create`"
     )]
     InvalidFormat,
     /// The token has a newer format version.
     #[error(
-        "this join token is of a kind that this version does not know: it should begin with kv1. If it was not \
-             mistyped, install the same version of kvorum as the cluster has"
+        "unsupported join token version: expected kv1. Unless the token was mistyped, install the same kvorum version \
+         as the cluster"
     )]
     UnsupportedVersion,
     /// A character is wrong or missing.
     #[error(
-        "the join token has a typo: copy the whole line again, addresses included, or make a new token with `kvorum \
-             token create`"
+        "the join token has a typo: copy the entire line again, including the addresses, or create a new token with \
+         `kvorum token create`"
     )]
     Typo,
 }
@@ -77,10 +77,10 @@ impl RootPin {
 }
 
 impl JoinToken {
-    /// Creates a token with a new id and secret.
+    /// Creates a token with a new ID and secret.
     pub fn generate(pin: RootPin, addresses: &[String]) -> Result<Self, PkiError> {
-        if let Some(wrong) = addresses.iter().find(|address| !is_address(address)) {
-            return Err(PkiError::Address(wrong.clone()));
+        if let Some(invalid) = addresses.iter().find(|address| !is_address(address)) {
+            return Err(PkiError::Address(invalid.clone()));
         }
         if addresses.is_empty() {
             return Err(PkiError::Address("none".to_owned()));
@@ -128,9 +128,9 @@ impl JoinToken {
             addresses: addresses.split(',').map(with_brackets).collect(),
         };
 
-        // Includes the checksum.
-        let is_same = *token.to_text() == *joined;
-        if is_same && token.addresses.iter().all(|address| is_address(address)) {
+        // Re-encoding and comparing also verifies the checksum.
+        let is_canonical = *token.to_text() == *joined;
+        if is_canonical && token.addresses.iter().all(|address| is_address(address)) {
             Ok(token)
         } else {
             Err(JoinTokenParseError::Typo)
@@ -141,7 +141,7 @@ impl JoinToken {
     #[must_use]
     pub fn to_text(&self) -> Zeroizing<String> {
         let addresses = format!("@{}", self.addresses.join(",")).replace(['[', ']'], "");
-        // Large enough, so that no copy is left in memory.
+        // Preallocated, so that no reallocation leaves a copy of the secret in memory.
         let mut text = Zeroizing::new(String::with_capacity(TEXT_BYTES_MAX));
         text.extend([VERSION, ".", &self.id]);
         for part in [&self.secret[..], &self.pin.0] {
@@ -197,29 +197,32 @@ mod tests {
     }
 
     #[test]
-    fn a_token_survives_its_text() {
+    fn token_round_trips() {
         let token = token();
         let text = token.to_text();
-        let again = JoinToken::parse(&text).expect("its own text");
-        assert!(again == token);
+        let parsed = JoinToken::parse(&text).expect("valid token");
+        assert!(parsed == token);
         assert_eq!(
-            again.addresses,
+            parsed.addresses,
             [
                 "node-1.example.net:2380",
                 "10.1.2.3:2380",
                 "[2001:db8::1]:2380"
             ]
         );
-        assert_eq!(again.secret, token.secret);
+        assert_eq!(parsed.secret, token.secret);
 
         let (secrets, _) = text.split_once('@').expect("addresses");
         assert_eq!(secrets.len(), 3 + 4 + 16 + 26 + 32 + 7);
-        let harmless = |c: char| c.is_ascii_alphanumeric() || "-._:,@".contains(c);
-        assert!(text.chars().all(harmless), "a shell would touch it");
+        let is_shell_safe = |c: char| c.is_ascii_alphanumeric() || "-._:,@".contains(c);
+        assert!(
+            text.chars().all(is_shell_safe),
+            "contains shell metacharacters"
+        );
     }
 
     #[test]
-    fn white_space_of_a_copied_line_does_not_matter() {
+    fn ignores_whitespace() {
         let token = token();
         let text = token.to_text();
         let (left, right) = text.split_at(60);
@@ -228,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_of_one_character_is_refused() {
+    fn rejects_single_character_substitutions() {
         let text = token().to_text();
         for position in 0..text.len() {
             for other in (b'!'..=b'~').chain([b' ', b'\n']) {
@@ -243,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_lost_doubled_or_swapped_are_refused() {
+    fn rejects_deletions_duplications_and_transpositions() {
         let text = token().to_text();
         for position in 0..text.len() {
             let mut lost = text.to_string();
@@ -268,38 +271,38 @@ mod tests {
     #[test]
     fn errors_are_specific_and_never_contain_the_token() {
         let text = token().to_text();
-        let typo = |text: &str| JoinToken::parse(text).expect_err("refused");
-        assert_eq!(typo(""), JoinTokenParseError::InvalidFormat);
+        let parse_error = |text: &str| JoinToken::parse(text).expect_err("invalid token");
+        assert_eq!(parse_error(""), JoinTokenParseError::InvalidFormat);
         assert_eq!(
-            typo("K10abc::server:def"),
+            parse_error("K10abc::server:def"),
             JoinTokenParseError::InvalidFormat
         );
         assert_eq!(
-            typo(&text.replacen("kv1", "kv2", 1)),
+            parse_error(&text.replacen("kv1", "kv2", 1)),
             JoinTokenParseError::UnsupportedVersion
         );
         assert_eq!(
-            typo(&text.replacen(":2380", ":2381", 1)),
+            parse_error(&text.replacen(":2380", ":2381", 1)),
             JoinTokenParseError::Typo
         );
         assert_eq!(
-            typo(&text.to_uppercase()),
+            parse_error(&text.to_uppercase()),
             JoinTokenParseError::InvalidFormat
         );
         assert_eq!(
-            typo(&"a".repeat(TEXT_BYTES_MAX + 1)),
+            parse_error(&"a".repeat(TEXT_BYTES_MAX + 1)),
             JoinTokenParseError::InvalidFormat
         );
 
         let secret = text.split('.').nth(2).expect("a secret").to_owned();
         let broken = text.replacen(&secret, &secret[1..], 1);
-        assert_eq!(typo(&broken), JoinTokenParseError::Typo);
-        assert!(!typo(&broken).to_string().contains(&secret[1..]));
+        assert_eq!(parse_error(&broken), JoinTokenParseError::Typo);
+        assert!(!parse_error(&broken).to_string().contains(&secret[1..]));
         assert!(!format!("{:?}", token()).contains("secret"));
     }
 
     #[test]
-    fn only_host_and_port_is_an_address() {
+    fn rejects_invalid_addresses() {
         for address in [
             "",
             "host",
@@ -317,8 +320,8 @@ mod tests {
             "host:+1",
             "fe80::1%eth0:1",
         ] {
-            let made = JoinToken::generate(RootPin([0; 20]), &[address.to_owned()]);
-            made.expect_err(address);
+            let result = JoinToken::generate(RootPin([0; 20]), &[address.to_owned()]);
+            result.expect_err(address);
         }
 
         let none = JoinToken::generate(RootPin([0; 20]), &[]);

@@ -27,16 +27,16 @@ impl KeyPair {
         // Hide the library's error, which is technical and could contain parts of the key.
         rcgen::KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ECDSA_P256_SHA256)
             .map(|key| Self(Zeroizing::new(key)))
-            .map_err(|_| PkiError::Key("it is damaged, or not a P-256 key in PKCS#8".to_owned()))
+            .map_err(|_| PkiError::Key("corrupt, or not a P-256 key in PKCS#8 format".to_owned()))
     }
 
     /// Parses the first private key in a PEM text.
     pub fn from_pem(text: &[u8]) -> Result<Self, PkiError> {
         let mut key = PrivateKeyDer::from_pem_slice(text)
-            .map_err(|_| PkiError::Pem("there is no private key in it".to_owned()))?;
-        let read = Self::from_pkcs8(key.secret_der());
+            .map_err(|_| PkiError::Pem("no private key found".to_owned()))?;
+        let result = Self::from_pkcs8(key.secret_der());
         key.zeroize();
-        read
+        result
     }
 
     /// Returns the unencrypted private key as PKCS #8 DER.
@@ -83,32 +83,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_survives_both_of_its_forms() {
+    fn round_trips_through_pkcs8_and_pem() {
         let key = KeyPair::generate().expect("random");
-        let again = KeyPair::from_pkcs8(key.pkcs8()).expect("its own form");
-        assert_eq!(again.pkcs8(), key.pkcs8());
-        let again = KeyPair::from_pem(key.to_pem().as_bytes()).expect("its own text");
-        assert_eq!(again.pkcs8(), key.pkcs8());
+        let decoded = KeyPair::from_pkcs8(key.pkcs8()).expect("valid PKCS#8");
+        assert_eq!(decoded.pkcs8(), key.pkcs8());
+        let decoded = KeyPair::from_pem(key.to_pem().as_bytes()).expect("valid PEM");
+        assert_eq!(decoded.pkcs8(), key.pkcs8());
     }
 
     #[test]
-    fn nothing_shows_a_key() {
+    fn redacts_debug_output_and_rejects_truncated_keys() {
         let key = KeyPair::generate().expect("random");
         assert_eq!(format!("{key:?}"), "KeyPair(…)");
-        let mut damaged = key.pkcs8().to_vec();
-        damaged.pop();
+        let mut truncated = key.pkcs8().to_vec();
+        truncated.pop();
 
-        let error = KeyPair::from_pkcs8(&damaged)
-            .expect_err("cut off")
+        let error = KeyPair::from_pkcs8(&truncated)
+            .expect_err("truncated")
             .to_string();
-        assert!(error.contains("damaged"), "{error}");
+        assert!(error.contains("corrupt"), "{error}");
 
-        KeyPair::from_pem(b"-----BEGIN PRIVATE KEY-----\nAAAA\n").expect_err("cut off");
+        KeyPair::from_pem(b"-----BEGIN PRIVATE KEY-----\nAAAA\n").expect_err("truncated");
         KeyPair::from_pem(b"").expect_err("empty");
     }
 
     #[test]
-    fn a_key_of_another_kind_is_refused() {
+    fn rejects_other_curves() {
         let other = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).expect("random");
         KeyPair::from_pkcs8(other.serialized_der()).expect_err("P-384");
     }

@@ -1,9 +1,10 @@
 //! Cluster CA and TLS: keys, certificates and identities, join tokens, encryption of stored secrets, TLS
-//! configurations of all listeners, and public certificates by ACME.
+//! configurations of all listeners, and public certificates via ACME. Start at [`TrustStore`] for verification and at
+//! [`IssuingCa`] for issuance.
 //!
 //! A cluster has a *trust domain*, which never changes, a *root CA*, whose key is used a few times a year, and an
 //! *issuing CA*, which signs all other certificates. The identity of a certificate's holder is its only `kvorum://`
-//! URI. Of a signing request, only the verified public key is used.
+//! URI. Only the verified public key of a signing request is used.
 //!
 //! The crate accesses neither the replicated state nor the network, except in [`acme`]. The current time is a
 //! parameter, and only [`secret_files`] and [`local_socket`] access files.

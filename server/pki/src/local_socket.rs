@@ -1,5 +1,5 @@
-//! Unix sockets in a data directory. They need no password or certificate: a process that may use them can also read and
-//! replace all files of the member.
+//! Unix sockets in the data directory. They require no password or certificate: a process with access to them can also
+//! read and replace all files of the member.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,7 +14,7 @@ pub const CLIENT_SOCKET: &str = "client.sock";
 /// Longest path in `sun_path`, without its terminator (unix(7)).
 const ADDRESS_BYTES_MAX: usize = 107;
 
-/// Opens a non-blocking socket. One left by a crash is replaced, so the caller must have locked the directory.
+/// Binds a non-blocking socket. Replaces a stale socket left by a crash, so the caller must hold the directory lock.
 pub fn listen(dir: &Path, name: &str) -> io::Result<UnixListener> {
     let path = dir.join(name);
     match fs::remove_file(&path) {

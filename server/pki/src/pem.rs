@@ -11,11 +11,11 @@ static BASE64_LINES: LazyLock<Encoding> = LazyLock::new(|| {
     let mut lines = BASE64.specification();
     lines.wrap.width = 64;
     lines.wrap.separator.push('\n');
-    lines.encoding().expect("a line has whole groups of digits")
+    lines.encoding().expect("the width is a multiple of 4")
 });
 
 pub(crate) fn encode(label: &str, der: &[u8]) -> Zeroizing<String> {
-    // Large enough, so that no copy of a secret is left in memory.
+    // Preallocated, so that no reallocation leaves a copy of a secret in memory.
     let length = BASE64_LINES.encode_len(der.len()) + 2 * (label.len() + 20);
     let mut text = Zeroizing::new(String::with_capacity(length));
     text.extend(["-----BEGIN ", label, "-----\n"]);
@@ -31,13 +31,13 @@ pub fn describe_pem_error(error: &Error) -> String {
         Error::MissingSectionEnd { end_marker } => {
             let marker = String::from_utf8_lossy(end_marker);
             let marker = marker.trim_matches(|c: char| c == '-' || c.is_whitespace());
-            format!("the line that ends it, with {marker:?}, is missing: it was cut off")
+            format!("truncated: the end marker {marker:?} is missing")
         }
         Error::IllegalSectionStart { line } => {
             let line = String::from_utf8_lossy(line);
-            format!("{line:?} is no line that begins something")
+            format!("invalid section start {line:?}")
         }
-        Error::NoItemsFound => "there is none in it".to_owned(),
+        Error::NoItemsFound => "no PEM section found".to_owned(),
         other => other.to_string(),
     }
 }
@@ -49,13 +49,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_length_is_read_back_and_never_outgrows_its_measure() {
+    fn round_trips_without_reallocation() {
         for length in 0..300 {
             let der: Vec<u8> = (0..length)
                 .map(|n| u8::try_from(n % 251).expect("small"))
                 .collect();
             let text = encode("CERTIFICATE", &der);
-            assert!(text.capacity() < text.len() + 16, "it was reallocated");
+            assert!(text.capacity() < text.len() + 16, "reallocated");
             assert!(text.lines().all(|line| line.len() <= 64));
 
             if length > 0 {
@@ -64,19 +64,20 @@ mod tests {
             }
         }
     }
+
     #[test]
     fn truncation_is_described_for_users() {
         let text = encode("CERTIFICATE", &[7; 100]);
-        let cut = &text.as_bytes()[..text.len() / 2];
-        let error = CertificateDer::from_pem_slice(cut).expect_err("cut off");
+        let truncated = &text.as_bytes()[..text.len() / 2];
+        let error = CertificateDer::from_pem_slice(truncated).expect_err("truncated");
         let message = describe_pem_error(&error);
         assert!(
-            message.contains("cut off") && message.contains("CERTIFICATE"),
+            message.contains("truncated") && message.contains("CERTIFICATE"),
             "{message}"
         );
         assert!(!message.contains("67, 69"), "{message}");
 
         let error = CertificateDer::from_pem_slice(b"").expect_err("empty");
-        assert_eq!(describe_pem_error(&error), "there is none in it");
+        assert_eq!(describe_pem_error(&error), "no PEM section found");
     }
 }

@@ -52,14 +52,14 @@ impl SealKey {
         let key = <[u8; 32]>::try_from(&bytes[..]).map(Self::from_bytes);
         key.map_err(|_| {
             PkiError::Key(
-                "a seal key is 64 hex digits on one line: restore pki/seal.key".to_owned(),
+                "a seal key must be 64 hex digits on one line: restore pki/seal.key".to_owned(),
             )
         })
     }
 
     fn cipher(&self) -> LessSafeKey {
         let key = UnboundKey::new(&CHACHA20_POLY1305, &*self.0);
-        LessSafeKey::new(key.expect("the key has the length that the cipher wants"))
+        LessSafeKey::new(key.expect("the key has 32 bytes"))
     }
 }
 
@@ -76,16 +76,16 @@ pub fn seal(key: &SealKey, plain: &[u8], purpose: &[u8]) -> Result<Vec<u8>, PkiE
 
     // Encrypted in place, so that no copy is left.
     let mut text = Zeroizing::new(plain.to_vec());
-    let own = Nonce::assume_unique_for_key(nonce);
+    let unique_nonce = Nonce::assume_unique_for_key(nonce);
     let purpose = Aad::from(purpose);
     let tag = key
         .cipher()
-        .seal_in_place_separate_tag(own, purpose, &mut text);
+        .seal_in_place_separate_tag(unique_nonce, purpose, &mut text);
     let tag = tag.map_err(|_| PkiError::Key("too long to be sealed".to_owned()))?;
     Ok([&[VERSION][..], &nonce, &text, tag.as_ref()].concat())
 }
 
-/// Decrypts a secret. Returns `None` if the data is damaged, or was encrypted with another key or for another purpose.
+/// Decrypts a secret. Returns `None` if the data is corrupt, or was encrypted with another key or for another purpose.
 #[must_use]
 pub fn open(key: &SealKey, sealed: &[u8], purpose: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (nonce, text) = sealed
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_key_and_the_purpose_open_it() {
+    fn open_requires_same_key_and_purpose() {
         let key = SealKey::generate().expect("random");
         for length in [0, 1, 138, 4096] {
             let plain = vec![7; length];
@@ -122,13 +122,13 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_seen() {
+    fn detects_bit_flips_and_truncation() {
         let key = SealKey::from_bytes([9; 32]);
         let sealed = seal(&key, b"secret", b"").expect("sealed");
         assert_ne!(
             sealed,
             seal(&key, b"secret", b"").expect("sealed"),
-            "each has its nonce"
+            "nonces must differ"
         );
 
         for bit in 0..sealed.len() * 8 {
@@ -138,27 +138,27 @@ mod tests {
         }
 
         for length in 0..sealed.len() {
-            assert_eq!(open(&key, &sealed[..length], b""), None, "cut");
+            assert_eq!(open(&key, &sealed[..length], b""), None, "truncated");
         }
     }
 
     #[test]
-    fn a_key_survives_its_text_and_is_never_shown() {
+    fn key_round_trips_and_is_redacted() {
         let key = SealKey::generate().expect("random");
         let text = key.to_text();
         assert_eq!(
             SealKey::from_text(text.as_bytes())
-                .expect("its text")
+                .expect("valid key")
                 .as_bytes(),
             key.as_bytes()
         );
         assert_eq!(format!("{key:?}"), "SealKey(…)");
 
-        for wrong in ["", "zz", &text[2..], &format!("{}00", text.trim())] {
-            let error = SealKey::from_text(wrong.as_bytes())
+        for invalid in ["", "zz", &text[2..], &format!("{}00", text.trim())] {
+            let error = SealKey::from_text(invalid.as_bytes())
                 .expect_err("no key")
                 .to_string();
-            assert!(wrong.is_empty() || !error.contains(wrong.trim()));
+            assert!(invalid.is_empty() || !error.contains(invalid.trim()));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Files with secrets: accessible to the owner only, and written atomically.
 //!
 //! A file is written under a temporary name without following links, synced, renamed, and then the directory is
-//! synced. Before a file is read, its owner and mode are checked; errors contain the command that repairs them.
+//! synced. Before a file is read, its owner and mode are checked; errors contain the command that fixes them.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -28,7 +28,7 @@ pub const ADMIN_CRT: &str = "admin.crt";
 /// File with the administrator's private key, for etcdctl.
 pub const ADMIN_KEY: &str = "admin.key";
 
-/// File with the key of a machine that joins. The token is bound to it, so that a retry must use the same.
+/// File with the key of a joining host. The join token is bound to this key, so a retry must reuse it.
 pub const JOINING_KEY: &str = "joining.key";
 /// File with the CA that a new cluster's first member proposes, until it is in the replicated state.
 pub const PENDING_CA: &str = "founding";
@@ -40,7 +40,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Permission bits of group and others.
 const GROUP_AND_OTHERS: u32 = 0o077;
 
-/// Unusable file or directory. The message contains the command that repairs it.
+/// Unusable file or directory. The message contains the command that fixes it.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
 pub struct SecretFileError {
@@ -49,7 +49,7 @@ pub struct SecretFileError {
     pub is_owner_mismatch: bool,
 }
 
-fn refused(text: String) -> SecretFileError {
+fn unusable(text: String) -> SecretFileError {
     SecretFileError {
         text,
         is_owner_mismatch: false,
@@ -57,18 +57,18 @@ fn refused(text: String) -> SecretFileError {
 }
 
 /// Returns a function that converts an I/O error.
-pub(crate) fn failed<E: Into<std::io::Error>>(path: &Path) -> impl Fn(E) -> SecretFileError {
+pub(crate) fn io_error<E: Into<std::io::Error>>(path: &Path) -> impl Fn(E) -> SecretFileError {
     move |error| {
         let error = error.into();
-        let shown = path.display();
+        let display_path = path.display();
         if error.kind() != ErrorKind::PermissionDenied {
-            return refused(format!("{shown}: {error}"));
+            return unusable(format!("{display_path}: {error}"));
         }
 
         let uid = uid();
         let quoted = quoted(path);
         SecretFileError {
-            text: format!("{shown}: permission denied for user {uid}: chown {uid} {quoted}"),
+            text: format!("{display_path}: permission denied for user {uid}: chown {uid} {quoted}"),
             is_owner_mismatch: true,
         }
     }
@@ -87,28 +87,28 @@ fn quoted(path: &Path) -> String {
 pub fn create_dir(dir: &Path) -> Result<(), SecretFileError> {
     match rustix::fs::mkdir(dir, Mode::from_raw_mode(0o700)) {
         Ok(()) | Err(Errno::EXIST) => check_dir(dir),
-        Err(error) => Err(failed(dir)(error)),
+        Err(error) => Err(io_error(dir)(error)),
     }
 }
 
 /// Checks that the directory exists, is not a link, belongs to this user and is not accessible to others.
-/// The error contains the command that repairs it.
+/// The error contains the command that fixes it.
 pub fn check_dir(dir: &Path) -> Result<(), SecretFileError> {
     check_access(dir, &open_dir(dir)?, 0o700)
 }
 
-/// Checks the directory and all files in it, by reading them. The error contains the command that repairs it.
+/// Checks the directory and all files in it, by reading them. The error contains the command that fixes it.
 pub fn check_all(dir: &Path) -> Result<(), SecretFileError> {
     check_dir(dir)?;
-    for entry in std::fs::read_dir(dir).map_err(failed(dir))? {
-        let name = entry.map_err(failed(dir))?.file_name();
+    for entry in std::fs::read_dir(dir).map_err(io_error(dir))? {
+        let name = entry.map_err(io_error(dir))?.file_name();
         read_secret(dir, &name.to_string_lossy())?;
     }
     Ok(())
 }
 
-/// Takes all access from group and others, for a directory of secrets and its files, as far as this user owns them.
-/// Kubernetes opens a volume to the pod's `fsGroup` at each start. Returns `true` if a mode has changed.
+/// Removes group and other permissions from a directory of secrets and its files, where this user owns them. Kubernetes
+/// grants access to the pod's `fsGroup` at each start. Returns `true` if a mode was changed.
 pub fn restrict_all(dir: &Path) -> bool {
     let restrict = |path: &Path| -> Option<()> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
@@ -118,7 +118,7 @@ pub fn restrict_all(dir: &Path) -> bool {
         rustix::fs::fchmod(&file, Mode::from_raw_mode(stat.st_mode & 0o700)).ok()
     };
 
-    // What remains open is reported, with the remedy, when it is read.
+    // Files that remain accessible are reported when they are read.
     let mut is_changed = restrict(dir).is_some();
     if check_dir(dir).is_ok() {
         for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -135,20 +135,20 @@ pub fn write_secret(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), SecretFi
 }
 
 /// Writes files that belong together, such as a certificate and its key. All files are written and synced before the
-/// first is renamed, so that a concurrent reader sees a mixture only between two renames, and can try again.
+/// first is renamed, so that a concurrent reader sees a mismatched set only between two renames, and can try again.
 /// If that fails, all files are unchanged, unless a rename failed.
 pub fn write_files(dir: &Path, files: &[(&str, &[u8])], mode: u32) -> Result<(), SecretFileError> {
     let handle = open_dir(dir)?;
     let write = || {
         for (name, bytes) in files {
             let path = dir.join(temp_name(name));
-            write_new(&handle, name, bytes, mode).map_err(failed(&path))?;
+            write_new(&handle, name, bytes, mode).map_err(io_error(&path))?;
         }
         for (name, _) in files {
             let renamed = rustix::fs::renameat(&handle, temp_name(name), &handle, *name);
-            renamed.map_err(failed(dir))?;
+            renamed.map_err(io_error(dir))?;
         }
-        handle.sync_all().map_err(failed(dir))
+        handle.sync_all().map_err(io_error(dir))
     };
     let written = write();
     if written.is_err() {
@@ -176,8 +176,8 @@ fn write_new(dir: &File, target: &str, bytes: &[u8], mode: u32) -> std::io::Resu
         Err(error) => return Err(error.into()),
     }
 
-    let new = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = rustix::fs::openat(dir, name, new, Mode::from_raw_mode(mode))?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let file = rustix::fs::openat(dir, name, flags, Mode::from_raw_mode(mode))?;
 
     // The umask of a service would hide a public file from its readers.
     rustix::fs::fchmod(&file, Mode::from_raw_mode(mode))?;
@@ -192,7 +192,7 @@ fn write_new(dir: &File, target: &str, bytes: &[u8], mode: u32) -> std::io::Resu
     file.sync_all()
 }
 
-/// Reads a file if it exists and is not accessible to others. The error contains the command that repairs it.
+/// Reads a file if it exists and is not accessible to others. The error contains the command that fixes it.
 pub fn read_secret(dir: &Path, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>, SecretFileError> {
     let path = &dir.join(name);
     let Some(file) = open(path, FileType::RegularFile, "regular file")? else {
@@ -200,21 +200,21 @@ pub fn read_secret(dir: &Path, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>,
     };
 
     check_access(path, &file, SECRET_MODE)?;
-    let length = file.metadata().map_err(failed(path))?.len();
+    let length = file.metadata().map_err(io_error(path))?.len();
     if length > FILE_BYTES_MAX {
-        let shown = path.display();
+        let display_path = path.display();
         let quoted = quoted(path);
-        return Err(refused(format!(
-            "{shown} is longer than {FILE_BYTES_MAX} bytes, which no key or certificate is: move it away, mv {quoted} \
-             {quoted}.old"
+        return Err(unusable(format!(
+            "{display_path} is larger than {FILE_BYTES_MAX} bytes, too large for a key or certificate; move it aside: mv \
+             {quoted} {quoted}.old"
         )));
     }
 
-    // Large enough, so that no copy of the secret is left in memory.
+    // Preallocated, so that no reallocation leaves a copy of the secret in memory.
     let capacity = usize::try_from(length).unwrap_or_default() + 64;
     let mut bytes = Zeroizing::new(Vec::with_capacity(capacity));
     let read = file.take(FILE_BYTES_MAX).read_to_end(&mut bytes);
-    read.map_err(failed(path))?;
+    read.map_err(io_error(path))?;
     Ok(Some(bytes))
 }
 
@@ -222,12 +222,12 @@ pub fn read_secret(dir: &Path, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>,
 pub fn read_public(dir: &Path, name: &str) -> Result<Vec<u8>, SecretFileError> {
     let path = &dir.join(name);
     let file = open(path, FileType::RegularFile, "regular file")?;
-    let file = file.ok_or_else(|| failed(path)(Errno::NOENT))?;
+    let file = file.ok_or_else(|| io_error(path)(Errno::NOENT))?;
 
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX)
         .read_to_end(&mut bytes)
-        .map_err(failed(path))?;
+        .map_err(io_error(path))?;
     Ok(bytes)
 }
 
@@ -235,59 +235,61 @@ pub fn read_public(dir: &Path, name: &str) -> Result<Vec<u8>, SecretFileError> {
 pub fn remove(dir: &Path, name: &str) -> Result<(), SecretFileError> {
     let handle = open_dir(dir)?;
     match rustix::fs::unlinkat(&handle, name, AtFlags::empty()) {
-        Ok(()) => handle.sync_all().map_err(failed(dir)),
+        Ok(()) => handle.sync_all().map_err(io_error(dir)),
         Err(Errno::NOENT) => Ok(()),
-        Err(error) => Err(failed(&dir.join(name))(error)),
+        Err(error) => Err(io_error(&dir.join(name))(error)),
     }
 }
 
 fn open_dir(dir: &Path) -> Result<File, SecretFileError> {
     let opened = open(dir, FileType::Directory, "directory")?;
     opened.ok_or_else(|| {
-        let shown = dir.display();
+        let display_path = dir.display();
         let quoted = quoted(dir);
-        refused(format!("{shown} does not exist: mkdir -m 700 {quoted}"))
+        unusable(format!(
+            "{display_path} does not exist: mkdir -m 700 {quoted}"
+        ))
     })
 }
 
 /// Opens a file or directory if it exists. Links are not followed, as they could point to any file.
-fn open(path: &Path, kind: FileType, wanted: &str) -> Result<Option<File>, SecretFileError> {
-    let shown = path.display();
+fn open(path: &Path, kind: FileType, expected: &str) -> Result<Option<File>, SecretFileError> {
+    let display_path = path.display();
     let quoted = quoted(path);
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
     let handle = match rustix::fs::open(path, flags, Mode::empty()) {
         Ok(handle) => handle,
         Err(Errno::NOENT) => return Ok(None),
         Err(Errno::LOOP) => {
-            return Err(refused(format!(
-                "{shown} is a symbolic link, which is not followed for a secret: put the file itself there, rm {quoted}"
+            return Err(unusable(format!(
+                "{display_path} is a symbolic link, which is not allowed for secrets; replace it with its target: rm {quoted}"
             )));
         }
-        Err(error) => return Err(failed(path)(error)),
+        Err(error) => return Err(io_error(path)(error)),
     };
-    let stat = rustix::fs::fstat(&handle).map_err(failed(path))?;
+    let stat = rustix::fs::fstat(&handle).map_err(io_error(path))?;
 
     if FileType::from_raw_mode(stat.st_mode) == kind {
         Ok(Some(handle.into()))
     } else {
-        Err(refused(format!(
-            "{shown} is not a {wanted}: move it away, mv {quoted} {quoted}.old"
+        Err(unusable(format!(
+            "{display_path} is not a {expected}; move it aside: mv {quoted} {quoted}.old"
         )))
     }
 }
 
 /// Checks owner and mode. Root may own a secret, because it can read all files anyway, and systemd provides
 /// credentials that way.
-fn check_access(path: &Path, file: &File, wanted: u32) -> Result<(), SecretFileError> {
-    let stat = rustix::fs::fstat(file).map_err(failed(path))?;
+fn check_access(path: &Path, file: &File, expected: u32) -> Result<(), SecretFileError> {
+    let stat = rustix::fs::fstat(file).map_err(io_error(path))?;
     let uid = uid();
-    let shown = path.display();
+    let display_path = path.display();
     let quoted = quoted(path);
     if stat.st_uid != uid && stat.st_uid != 0 {
         let owner = stat.st_uid;
         return Err(SecretFileError {
             text: format!(
-                "{shown} belongs to user {owner}, and kvorum runs as user {uid}: chown {uid} {quoted}"
+                "{display_path} belongs to user {owner}, but kvorum runs as user {uid}: chown {uid} {quoted}"
             ),
             is_owner_mismatch: true,
         });
@@ -295,8 +297,8 @@ fn check_access(path: &Path, file: &File, wanted: u32) -> Result<(), SecretFileE
 
     match stat.st_mode & 0o7777 {
         mode if mode & GROUP_AND_OTHERS == 0 => Ok(()),
-        mode => Err(refused(format!(
-            "{shown} may be read or changed by others (mode {mode:04o}): chmod {wanted:o} {quoted}"
+        mode => Err(unusable(format!(
+            "{display_path} is accessible to other users (mode {mode:04o}): chmod {expected:o} {quoted}"
         ))),
     }
 }

@@ -9,7 +9,7 @@ use rustls_pki_types::CertificateDer;
 use crate::PkiError;
 use crate::der::parsed;
 
-/// Maximum length according to RFC 5280, bytes.
+/// Maximum length according to RFC 5280.
 const BYTES_MAX: usize = 20;
 
 /// Serial number of a certificate: big-endian, without leading zeros.
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_serial_is_read_however_it_is_printed() {
+    fn parses_common_notations() {
         let serial = Serial::from_bytes(&[0, 0x4a, 0x0b]);
         assert_eq!(serial.to_string(), "4a0b");
         for text in ["4a0b", "4A0B", "4A:0B", " 004a0b "] {
@@ -91,13 +91,13 @@ mod tests {
             Serial::from_bytes(&[0x0a, 0x0b])
         );
 
-        for wrong in ["", "0", "xyz", &"ab".repeat(21)] {
-            wrong.parse::<Serial>().expect_err("no serial");
+        for invalid in ["", "0", "xyz", &"ab".repeat(21)] {
+            invalid.parse::<Serial>().expect_err("no serial");
         }
     }
 
     #[test]
-    fn ours_have_one_length() {
+    fn generated_serials_have_fixed_length() {
         for _ in 0..64 {
             assert_eq!(Serial::generate().expect("random").to_string().len(), 32);
         }

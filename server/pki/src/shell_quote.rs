@@ -3,31 +3,31 @@
 /// Quotes a text as one shell argument. Control characters become escapes that bash, ksh and zsh understand.
 #[must_use]
 pub fn shell_quote(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:,=@%+".contains(&byte);
+    let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:,=@%+".contains(&byte);
     // zsh treats brackets as a pattern, and replaces a word with a leading equals sign by the path of a command.
-    if !text.is_empty() && !text.starts_with('=') && text.bytes().all(plain) {
+    if !text.is_empty() && !text.starts_with('=') && text.bytes().all(is_safe) {
         return text.to_owned();
     }
     if !text.chars().any(is_terminal_control) {
         return format!("'{}'", text.replace('\'', r"'\''"));
     }
 
-    let spelled = text.chars().map(|c| match c {
+    let escaped = text.chars().map(|c| match c {
         '\'' | '\\' => format!("\\{c}"),
         c if is_terminal_control(c) => format!("\\u{:04x}", u32::from(c)),
         c => c.to_string(),
     });
-    format!("$'{}'", spelled.collect::<String>())
+    format!("$'{}'", escaped.collect::<String>())
 }
 
 /// Returns `true` for characters that can control a terminal.
 #[must_use]
 pub fn is_terminal_control(c: char) -> bool {
-    let is_unseen = matches!(c, '\u{200b}'..='\u{200f}'
+    let is_invisible = matches!(c, '\u{200b}'..='\u{200f}'
         | '\u{2028}'..='\u{202e}'
         | '\u{2060}'..='\u{2069}'
         | '\u{feff}');
-    is_unseen || c.is_control()
+    is_invisible || c.is_control()
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_stays_one_word_on_one_line() {
+    fn quotes_as_single_argument() {
         assert_eq!(shell_quote("/a/b.key"), "/a/b.key");
         assert_eq!(shell_quote("a b"), "'a b'");
         assert_eq!(shell_quote("it's"), r"'it'\''s'");

@@ -15,7 +15,7 @@ use crate::{IdentityKind, PkiError, TrustDomain};
 pub enum CertificateSubject {
     /// Member: serves clients, and connects to other members.
     Member {
-        /// Member id, which determines the identity.
+        /// Member ID, which determines the identity.
         member_id: u64,
         /// Name of the member, for information only.
         member_name: String,
@@ -27,7 +27,7 @@ pub enum CertificateSubject {
         /// DNS names and IP addresses that browsers use.
         names: Vec<String>,
     },
-    /// Listener for joining machines.
+    /// Listener for joining hosts.
     JoinServer,
     /// Client.
     Client {
@@ -83,25 +83,25 @@ impl CertificateSubject {
     /// Returns `true` if a certificate has exactly the URI and host names of this subject.
     #[must_use]
     pub fn is_named(&self, certificate: &CertificateDer<'_>, domain: &TrustDomain) -> bool {
-        let wanted = self.alternative_names(domain).unwrap_or_default();
-        let wanted = wanted.iter().map(|name| match name {
+        let expected = self.alternative_names(domain).unwrap_or_default();
+        let expected = expected.iter().map(|name| match name {
             SanType::DnsName(text) | SanType::URI(text) => text.as_str().into(),
             SanType::IpAddress(IpAddr::V4(ip)) => ip.octets().to_vec(),
             SanType::IpAddress(IpAddr::V6(ip)) => ip.octets().to_vec(),
             _ => Vec::new(),
         });
 
-        let read = parsed(certificate);
-        let found = read
+        let decoded = parsed(certificate);
+        let actual = decoded
             .iter()
             .filter_map(|c| c.subject_alternative_name().ok()?);
-        let found = found.flat_map(|names| &names.value.general_names);
-        let found = found.map(|name| match name {
+        let actual = actual.flat_map(|names| &names.value.general_names);
+        let actual = actual.map(|name| match name {
             GeneralName::DNSName(text) | GeneralName::URI(text) => text.as_bytes().to_vec(),
             GeneralName::IPAddress(bytes) => bytes.to_vec(),
             _ => Vec::new(),
         });
-        wanted.collect::<BTreeSet<_>>() == found.collect()
+        expected.collect::<BTreeSet<_>>() == actual.collect()
     }
 
     pub(crate) fn usages(&self) -> Vec<Usage> {
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_named_like_its_subject_only() {
+    fn is_named_requires_exact_names() {
         let cluster = crate::ca::tests::cluster();
         let member = |member_id, names: &[&str]| CertificateSubject::Member {
             member_id,
@@ -157,11 +157,11 @@ mod tests {
     }
 
     #[test]
-    fn names_are_dns_names_or_addresses_each_once() {
+    fn host_names_are_validated_and_deduplicated() {
         let names = |names: &[&str]| {
             parse_host_names(&names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>())
         };
-        let made = names(&[
+        let hosts = names(&[
             "a.example",
             "A.example",
             "::1",
@@ -169,9 +169,9 @@ mod tests {
             "10.0.0.1",
             "localhost",
         ]);
-        assert_eq!(made.expect("names").len(), 4);
+        assert_eq!(hosts.expect("names").len(), 4);
 
-        for wrong in [
+        for invalid in [
             "",
             "a b",
             "http://a",
@@ -182,7 +182,7 @@ mod tests {
             "ä.example",
             "10.0.0.1/8",
         ] {
-            names(&[wrong]).expect_err(wrong);
+            names(&[invalid]).expect_err(invalid);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Trust domain: id of the cluster in its certificates.
+//! Trust domain: the ID of a cluster in its certificates.
 
 use std::fmt;
 use std::str::FromStr;
@@ -35,7 +35,7 @@ impl fmt::Display for TrustDomain {
 impl FromStr for TrustDomain {
     type Err = PkiError;
 
-    /// Parses lower-case hexadecimal digits only, so that each domain has exactly one text.
+    /// Parses lower-case hexadecimal digits only, so that each domain has exactly one representation.
     fn from_str(text: &str) -> Result<Self, PkiError> {
         let bytes = HEXLOWER.decode(text.as_bytes()).unwrap_or_default();
         let domain = <[u8; 16]>::try_from(bytes).map(Self);
@@ -51,25 +51,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_domain_has_one_text() {
+    fn parses_only_canonical_form() {
         let domain = TrustDomain([0xab; 16]);
         let text = domain.to_string();
         assert_eq!(text, "ab".repeat(16));
-        assert_eq!(text.parse::<TrustDomain>().expect("its own text"), domain);
+        assert_eq!(text.parse::<TrustDomain>().expect("canonical form"), domain);
 
-        for wrong in [
+        for invalid in [
             "",
             "ab",
             &text.to_uppercase(),
             &format!("{text}ab"),
             &format!(" {text}"),
         ] {
-            wrong.parse::<TrustDomain>().expect_err("not that text");
+            invalid.parse::<TrustDomain>().expect_err("not canonical");
         }
     }
 
     #[test]
-    fn no_two_are_alike() {
+    fn generated_domains_differ() {
         let one = TrustDomain::generate().expect("random");
         let other = TrustDomain::generate().expect("random");
         assert_ne!(one, other);

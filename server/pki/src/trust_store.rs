@@ -43,7 +43,8 @@ pub struct TrustStore {
     pub permanently_revoked_serials: BTreeSet<Serial>,
     /// Users whose certificates are all revoked.
     pub revoked_users: BTreeSet<String>,
-    /// Members whose last reported certificate is revoked. Those that they sign for themselves later are rejected, too.
+    /// Members whose last reported certificate is revoked. Certificates that they issue for themselves later are also
+    /// rejected.
     pub revoked_members: BTreeSet<u64>,
 }
 
@@ -89,15 +90,16 @@ impl TrustStore {
         chain: &[CertificateDer<'_>],
         purpose: CertificatePurpose,
     ) -> Result<CertificateIdentity, CertificateError> {
-        use CertificateError as Wrong;
-
-        let (first, rest) = chain.split_first().ok_or(Wrong::NoCertificate)?;
+        let (first, rest) = chain.split_first().ok_or(CertificateError::NoCertificate)?;
         check_size(chain)?;
-        let leaf = parsed(first).map_err(|error| Wrong::Unreadable(error.to_string()))?;
+        let leaf =
+            parsed(first).map_err(|error| CertificateError::Unreadable(error.to_string()))?;
         let identity = CertificateIdentity::read(&leaf, self.domain);
 
-        // Without an identity, the certificate may be of another CA, which is the better reason.
-        if let Err(Wrong::Unreadable(_) | Wrong::WrongTrustDomain { .. }) = identity {
+        // Defer `NoIdentity`: the certificate may be from a foreign CA, which is the more useful error.
+        if let Err(CertificateError::Unreadable(_) | CertificateError::WrongTrustDomain { .. }) =
+            identity
+        {
             return identity;
         }
 
@@ -107,20 +109,20 @@ impl TrustStore {
         let identity = identity?;
         let serial = &identity.serial;
         if self.permanently_revoked_serials.contains(serial) {
-            return Err(Wrong::IssuerRemoved(serial.clone()));
+            return Err(CertificateError::IssuerRemoved(serial.clone()));
         }
 
         let is_revoked_member = identity
             .member_id()
             .is_some_and(|id| self.revoked_members.contains(&id));
         if self.revoked_serials.contains(serial) || is_revoked_member {
-            return Err(Wrong::Revoked(serial.clone()));
+            return Err(CertificateError::Revoked(serial.clone()));
         }
         if let Some(user) = identity
             .user()
             .filter(|user| self.revoked_users.contains(*user))
         {
-            return Err(Wrong::UserRevoked(user.to_owned()));
+            return Err(CertificateError::UserRevoked(user.to_owned()));
         }
 
         check_purpose(&identity, &leaf, purpose).map(|()| identity)
@@ -134,20 +136,20 @@ impl TrustStore {
         purpose: CertificatePurpose,
         now_unix: i64,
     ) -> Result<(), CertificateError> {
-        let failed = |error| convert_webpki_error(&error, purpose);
+        let convert = |error| convert_webpki_error(&error, purpose);
         let anchors = self.roots.iter().map(|root| anchor_from_trusted_cert(root));
-        let anchors = anchors.collect::<Result<Vec<_>, _>>().map_err(failed)?;
-        let between: Vec<_> = rest.iter().chain(&self.intermediates).cloned().collect();
+        let anchors = anchors.collect::<Result<Vec<_>, _>>().map_err(convert)?;
+        let intermediates: Vec<_> = rest.iter().chain(&self.intermediates).cloned().collect();
         let usage = match purpose {
             CertificatePurpose::Server => KeyUsage::server_auth(),
             CertificatePurpose::Client | CertificatePurpose::Peer => KeyUsage::client_auth(),
         };
 
         let is_revoked = |path: &VerifiedPath<'_>| {
-            let mut authorities = path.intermediate_certificates();
-            if authorities.any(|c| {
+            let mut issuers = path.intermediate_certificates();
+            if issuers.any(|issuer| {
                 self.revoked_serials
-                    .contains(&Serial::from_bytes(c.serial()))
+                    .contains(&Serial::from_bytes(issuer.serial()))
             }) {
                 Err(webpki::Error::CertRevoked)
             } else {
@@ -155,22 +157,22 @@ impl TrustStore {
             }
         };
 
-        let leaf = EndEntityCert::try_from(leaf).map_err(failed)?;
+        let leaf = EndEntityCert::try_from(leaf).map_err(convert)?;
         let path = leaf.verify_for_usage(
             provider().signature_verification_algorithms.all,
             &anchors,
-            &between,
+            &intermediates,
             unix_time(now_unix),
             usage,
             None,
             Some(&is_revoked),
         );
-        path.map(drop).map_err(failed)
+        path.map(drop).map_err(convert)
     }
 }
 
-/// Rejects chains that are expensive to verify: webpki tries certificates with the same name in all orders, which takes it
-/// a fifth of a second for nine, and anybody can present them.
+/// Rejects chains that are expensive to verify. webpki tries all permutations of certificates with the same name, which
+/// takes 200 ms for nine, and unauthenticated clients can present such chains.
 pub(crate) fn check_size(chain: &[CertificateDer<'_>]) -> Result<(), CertificateError> {
     if chain.len() > CHAIN_MAX {
         let text = format!("it has more than {CHAIN_MAX} certificates");
@@ -204,12 +206,12 @@ fn check_purpose(
     leaf: &X509Certificate<'_>,
     purpose: CertificatePurpose,
 ) -> Result<(), CertificateError> {
-    let serves = || {
+    let has_server_auth = || {
         let usages = leaf.extended_key_usage().ok().flatten();
         usages.is_some_and(|usages| usages.value.server_auth)
     };
     match (purpose, &identity.kind) {
-        (CertificatePurpose::Peer, IdentityKind::Member(_)) if serves() => Ok(()),
+        (CertificatePurpose::Peer, IdentityKind::Member(_)) if has_server_auth() => Ok(()),
         (CertificatePurpose::Peer, _) => Err(CertificateError::NotMember(identity.describe())),
         (CertificatePurpose::Client, IdentityKind::Server)
         | (CertificatePurpose::Server, IdentityKind::Client(_) | IdentityKind::Admin(_)) => {
@@ -235,20 +237,20 @@ fn used_as(purpose: CertificatePurpose) -> &'static str {
 }
 
 fn convert_webpki_error(error: &webpki::Error, purpose: CertificatePurpose) -> CertificateError {
-    use webpki::Error as Wrong;
+    use webpki::Error as WebpkiError;
     match error {
-        Wrong::UnknownIssuer | Wrong::InvalidSignatureForPublicKey => {
+        WebpkiError::UnknownIssuer | WebpkiError::InvalidSignatureForPublicKey => {
             CertificateError::UnknownAuthority
         }
-        Wrong::CertRevoked => {
-            CertificateError::BrokenChain("the authority above it was revoked".to_owned())
+        WebpkiError::CertRevoked => {
+            CertificateError::BrokenChain("the issuing CA was revoked".to_owned())
         }
-        Wrong::RequiredEkuNotFoundContext(_) => CertificateError::WrongKeyUsage {
+        WebpkiError::RequiredEkuNotFoundContext(_) => CertificateError::WrongKeyUsage {
             used_as: used_as(purpose),
-            what: "its extended key usage does not say so".to_owned(),
+            what: "its extended key usage does not allow it".to_owned(),
         },
-        Wrong::CaUsedAsEndEntity => {
-            CertificateError::BrokenChain("it is an authority's own".to_owned())
+        WebpkiError::CaUsedAsEndEntity => {
+            CertificateError::BrokenChain("the leaf is a CA certificate".to_owned())
         }
         other => CertificateError::BrokenChain(other.to_string()),
     }

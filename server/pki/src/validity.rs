@@ -8,9 +8,9 @@ use crate::PkiError;
 use crate::der::parsed;
 
 const DAY_S: i64 = 24 * 60 * 60;
-/// Tolerated difference between the clocks of members, seconds.
+/// Tolerated difference between the clocks of members, in seconds.
 const SKEW_S: i64 = 60 * 60;
-/// Lifetime of a member certificate, seconds.
+/// Lifetime of a member certificate, in seconds.
 pub const MEMBER_CERT_LIFETIME_S: i64 = 30 * DAY_S;
 /// Expiry of certificates that do not expire: December 9999, a month short of the maximum, which overflows in some
 /// libraries when they convert it to local time.
@@ -19,27 +19,27 @@ const UNLIMITED_UNIX: i64 = 253_399_622_400;
 /// Validity period, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// First second, since 1970.
+    /// Start of the period, as a Unix timestamp.
     pub not_before_unix: i64,
-    /// Last second, since 1970.
+    /// End of the period, as a Unix timestamp.
     pub not_after_unix: i64,
 }
 
 impl Validity {
-    /// Period that contains whatever a clock shows. Used for the CAs, whose expiry would protect nothing: every member
-    /// can use their keys.
+    /// Period that is valid at any clock reading. Used for the CAs, whose expiry would add no security because every
+    /// member can use their keys.
     pub const UNLIMITED: Self = Self {
         not_before_unix: 0,
         not_after_unix: UNLIMITED_UNIX,
     };
 
-    /// Returns `true` if the period does not end.
+    /// Returns `true` if the period is unlimited.
     #[must_use]
     pub const fn never_expires(&self) -> bool {
         self.not_after_unix >= UNLIMITED_UNIX
     }
 
-    /// Returns this period with its start in 1970, so that it is valid now even if a clock that was ahead has dated it.
+    /// Moves the start to 1970, so that the certificate is valid now even if it was issued while the clock was ahead.
     #[must_use]
     pub const fn backdated(self) -> Self {
         Self {
@@ -48,21 +48,22 @@ impl Validity {
         }
     }
 
-    /// Returns the last `life_s` seconds of this period, from which the renewal time of a backdated one follows.
+    /// Returns the last `lifetime_s` seconds of this period. Used to compute the renewal time of a backdated
+    /// certificate.
     #[must_use]
-    pub fn last(self, life_s: i64) -> Self {
+    pub fn last(self, lifetime_s: i64) -> Self {
         self.intersect(Self::from_now(
-            self.not_after_unix.saturating_sub(life_s),
-            life_s,
+            self.not_after_unix.saturating_sub(lifetime_s),
+            lifetime_s,
         ))
     }
 
-    /// Returns a period from now on. Starts one hour earlier, for members whose clocks are slow.
+    /// Returns a period that starts now, minus one hour to tolerate clock skew.
     #[must_use]
-    pub fn from_now(now_unix: i64, life_s: i64) -> Self {
+    pub fn from_now(now_unix: i64, lifetime_s: i64) -> Self {
         Self {
             not_before_unix: now_unix.saturating_sub(SKEW_S),
-            not_after_unix: now_unix.saturating_add(life_s),
+            not_after_unix: now_unix.saturating_add(lifetime_s),
         }
     }
 
@@ -91,8 +92,8 @@ impl Validity {
     #[must_use]
     pub fn lifetime_s(&self) -> i64 {
         match self.not_after_unix.saturating_sub(self.not_before_unix) {
-            whole if whole > SKEW_S => whole - SKEW_S,
-            whole => whole.max(0),
+            total if total > SKEW_S => total - SKEW_S,
+            total => total.max(0),
         }
     }
 
@@ -115,8 +116,8 @@ impl Validity {
         now_unix >= self.renew_at_unix(jitter)
     }
 
-    /// Returns `true` if less than a sixth of the lifetime is left, so that the operator should be warned: renewal has
-    /// been failing for long.
+    /// Returns `true` if less than a sixth of the lifetime remains, which means that renewal has been failing for a
+    /// long time and the operator should be warned.
     #[must_use]
     pub fn is_renewal_overdue(&self, now_unix: i64) -> bool {
         now_unix >= self.not_after_unix.saturating_sub(self.lifetime_s() / 6)
@@ -165,11 +166,11 @@ mod tests {
     const NOW: i64 = 1_800_000_000;
 
     #[test]
-    fn renewal_comes_at_two_thirds_and_a_little_before_but_never_after() {
-        for life in [90, 3600, MEMBER_CERT_LIFETIME_S, 3653 * DAY_S] {
-            let validity = Validity::from_now(NOW, life);
+    fn renews_by_two_thirds_of_lifetime() {
+        for lifetime in [90, 3600, MEMBER_CERT_LIFETIME_S, 3653 * DAY_S] {
+            let validity = Validity::from_now(NOW, lifetime);
             let measured = validity.lifetime_s();
-            assert_eq!(measured, life);
+            assert_eq!(measured, lifetime);
 
             let latest = validity.renew_at_unix(0);
             let earliest = validity.renew_at_unix(u32::MAX);
@@ -183,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_may_be_an_hour_behind() {
+    fn tolerates_one_hour_of_clock_skew() {
         let validity = Validity::from_now(NOW, MEMBER_CERT_LIFETIME_S);
         assert!(validity.contains(NOW - 59 * 60));
         assert!(!validity.contains(NOW - 61 * 60));
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn absurd_times_are_refused_and_do_not_overflow() {
+    fn rejects_extreme_times_without_overflow() {
         for now in [i64::MIN, i64::MAX, -3_000_000_000_000, 300_000_000_000] {
             let validity = Validity::from_now(now, i64::MAX);
             let _ = (

@@ -283,7 +283,7 @@ fn users_get_tokens_of_the_console_and_certificates_for_them() {
         let nameless = post(&plain, path, &ada, &json!({"role": role, "name": ""}));
         assert_eq!(nameless.status, 422, "{}", nameless.body);
         let told = nameless.body["message"].to_string();
-        assert!(told.contains("it is empty: give one"), "{told}");
+        assert!(told.contains("must not be empty"), "{told}");
 
         let made = post(&plain, path, &ada, &json!({"role": role, "name": user}));
         let token = made.body["token"].as_str().expect("a token");

@@ -142,7 +142,7 @@ fn the_console_gets_a_public_certificate_for_that_name_only() {
     assert_eq!(shown(&console, "localhost").expect("answers"), own_leaf);
     assert_eq!(shown(&console, NAME).expect("answers"), public);
 
-    let line = server.wait_log(|line| line.contains("new public certificate"));
+    let line = server.wait_log(|line| line.contains("obtained public console certificate"));
     assert!(!line.contains("PRIVATE KEY"), "{line}");
 
     let https = Https::new(&console, &own.ca, None);
@@ -216,9 +216,9 @@ fn a_ca_that_is_not_there_keeps_nothing_from_starting() {
     let own_leaf = certificates(&own.cert).remove(0);
     assert_eq!(shown(&address(&server), NAME).expect("answers"), own_leaf);
 
-    let line = server.wait_log(|line| line.contains("could not renew its public certificate"));
+    let line = server.wait_log(|line| line.contains("failed to order public console certificate"));
     assert!(line.contains(&format!("127.0.0.1:{nobody}")), "{line}");
-    server.wait_log(|line| line.contains("has no valid public certificate"));
+    server.wait_log(|line| line.contains("no valid public console certificate"));
 
     // What nobody outside vouches for is not insisted on.
     let head = strict_transport(&address(&server));

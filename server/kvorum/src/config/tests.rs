@@ -531,8 +531,8 @@ fn certificate_files_are_checked_at_the_start() {
     tls_refused(&missing, &good.key, "cert-file: ");
     tls_refused(&missing, &good.key, "(flag --cert-file): No such file");
     tls_refused(&good.cert, &missing, "(flag --key-file): No such file");
-    tls_refused(&text, &good.key, "holds no certificate");
-    tls_refused(&good.cert, &text, "holds no private key");
+    tls_refused(&text, &good.key, "contains no certificate");
+    tls_refused(&good.cert, &text, "contains no private key");
     tls_refused(&good.cert, &other.key, "does not belong to the certificate");
     tls_refused(&nameless.cert, &nameless.key, "no subject alternative name");
     tls_refused(&client.cert, &client.key, "lacks serverAuth");

@@ -1,11 +1,12 @@
-//! Public certificate for the console's names, by ACME (RFC 8555) with TLS-ALPN-01.
+//! Public certificate for the console, obtained via ACME (RFC 8555) with the TLS-ALPN-01 challenge. Start at
+//! [`AcmeManager::run`].
 //!
-//! `rustls-acme` speaks to the CA, and this module decides when it may. The time of the next order is on disk before an
-//! order begins, so that a process that crashes again and again does not use up the CA's limits.
+//! `rustls-acme` implements the protocol; this module schedules the orders. The time of the next order is persisted
+//! before an order starts, so that a crash loop cannot exhaust the CA's rate limits.
 //!
-//! The console works without it: before the first certificate, and whenever none can be had, browsers get the cluster's
-//! own.
+//! While there is no valid public certificate, the console serves one issued by the cluster CA.
 
+mod error;
 mod order;
 mod resolver;
 mod store;
@@ -18,22 +19,23 @@ use kvorum_console_api::PublicCertificateStatus;
 use rustls_pki_types::DnsName;
 use tokio::sync::watch;
 
+pub use error::AcmeNamesError;
 pub use resolver::AcmeResolver;
 pub use rustls_acme::acme::{ACME_TLS_ALPN_NAME, LETS_ENCRYPT_PRODUCTION_DIRECTORY};
 
 use crate::ReloadableTls;
+use error::{AcmeError, NAMES_MAX};
 use store::AcmeStore;
 
 /// Default of [`AcmeOptions::retry_delay_s`]. CAs limit failures per hour.
 pub const RETRY_DELAY_S: i64 = 300;
 const RETRY_DELAY_MAX_S: i64 = 6 * 3600;
-const NAMES_MAX: usize = 100;
-/// Time limit of an order, which checks one name after the other.
-const ORDER_MAX: Duration = Duration::from_secs(600);
-/// Longest sleep, because the clock may be set meanwhile.
+/// Timeout of an order, whose names are validated sequentially.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum sleep between checks, because the wall clock may be adjusted in the meantime.
 const SLEEP_MAX: Duration = Duration::from_secs(600);
 
-/// Settings of the operator, which were checked when they were read.
+/// ACME settings, already validated.
 #[derive(Clone, Debug)]
 pub struct AcmeOptions {
     /// ACME directory of the CA.
@@ -45,20 +47,20 @@ pub struct AcmeOptions {
     /// Directory for the account key, the certificate and the time of the next order. Created with access for the owner
     /// only.
     pub cache_dir: PathBuf,
-    /// Root certificates for the connection to the directory, as PEM; those of the system if `None`.
+    /// Root certificates that verify the directory's endpoint, as PEM. `None` selects the system roots.
     pub directory_ca_pem: Option<Vec<u8>>,
-    /// Delay after the first failed order, seconds. It doubles with each, up to six hours.
+    /// Delay after the first failed order, in seconds. Doubles with each failure, up to six hours.
     pub retry_delay_s: i64,
 }
 
 impl AcmeOptions {
-    /// Returns the file in which the certificate is stored with its key, once there is one.
+    /// Returns the path of the file that stores the certificate and its key.
     #[must_use]
     pub fn certificate_path(&self) -> PathBuf {
         AcmeStore::new(&self.clone().normalized()).certificate_path()
     }
 
-    /// Makes names that differ only in case and order equal, so that they share a certificate.
+    /// Lowercases and sorts the names, so that equivalent lists share a certificate.
     fn normalized(mut self) -> Self {
         for name in &mut self.names {
             name.make_ascii_lowercase();
@@ -78,10 +80,10 @@ pub struct AcmeManager {
 }
 
 impl AcmeManager {
-    /// Loads what an earlier run stored. `own` has the certificate for all other names, and while there is no public
-    /// one. If a file cannot be read, the status contains the error.
+    /// Loads the state of a previous run. `fallback` serves all other names, and these names until a public certificate
+    /// is available. Read errors are reported in the status.
     #[must_use]
-    pub fn new(options: AcmeOptions, own: ReloadableTls) -> Self {
+    pub fn new(options: AcmeOptions, fallback: ReloadableTls) -> Self {
         let mut status = PublicCertificateStatus {
             names: options.names.clone(),
             directory_url: options.directory_url.clone(),
@@ -97,12 +99,13 @@ impl AcmeManager {
         let manager = Self {
             options,
             store,
-            resolver: Arc::new(AcmeResolver::new(own)),
+            resolver: Arc::new(AcmeResolver::new(fallback)),
             status: watch::Sender::new(status),
         };
         if let Err(error) = manager.load_certificate() {
-            tracing::warn!(%error, "the stored public certificate of the console cannot be used");
-            let set_error = |status: &mut PublicCertificateStatus| status.last_error = Some(error);
+            tracing::warn!(%error, "failed to load public console certificate");
+            let set_error =
+                |status: &mut PublicCertificateStatus| status.last_error = Some(error.to_string());
             manager.status.send_modify(set_error);
         }
 
@@ -122,35 +125,33 @@ impl AcmeManager {
         self.status.subscribe()
     }
 
-    /// Orders certificates when they are due, until it is dropped.
+    /// Orders certificates as they become due. Never returns.
     pub async fn run(self) {
         let mut previous_unix = now_unix();
         loop {
-            if std::mem::replace(&mut previous_unix, now_unix()) > previous_unix + RETRY_DELAY_MAX_S
-            {
-                self.plan_again();
+            let now = now_unix();
+            if previous_unix > now + RETRY_DELAY_MAX_S {
+                self.reschedule();
             }
+            previous_unix = now;
 
             let due_unix = self.status.borrow().next_attempt_unix_s;
             match u64::try_from(due_unix.saturating_sub(now_unix())) {
-                Ok(left_s) if left_s > 0 => {
-                    self.warn_without_certificate(left_s);
-                    tokio::time::sleep(Duration::from_secs(left_s).min(SLEEP_MAX)).await;
+                Ok(remaining_s) if remaining_s > 0 => {
+                    self.warn_without_certificate(remaining_s);
+                    tokio::time::sleep(Duration::from_secs(remaining_s).min(SLEEP_MAX)).await;
                 }
                 _ => self.attempt().await,
             }
         }
     }
 
-    /// Discards the time of the next attempt, which was planned while the clock was ahead.
-    fn plan_again(&self) {
+    /// Recomputes the time of the next attempt after the clock has jumped backward.
+    fn reschedule(&self) {
         self.status
             .send_modify(|status| status.next_attempt_unix_s = now_unix());
         if let Err(error) = self.load_certificate() {
-            tracing::warn!(
-                error,
-                "failed to load the public certificate of the console"
-            );
+            tracing::warn!(%error, "failed to load public console certificate");
         }
     }
 
@@ -159,7 +160,7 @@ impl AcmeManager {
         if not_after_unix.is_none_or(|not_after_unix| not_after_unix < now_unix()) {
             tracing::warn!(
                 next_order_in_s,
-                "the console has no valid public certificate: browsers get the cluster's own"
+                "no valid public console certificate; serving the cluster's own certificate"
             );
         }
     }
@@ -172,11 +173,11 @@ impl AcmeManager {
 
         let result = self.order(next_unix, failures.saturating_add(1)).await;
         match &result {
-            Ok(()) => tracing::info!("the console has a new public certificate"),
+            Ok(()) => tracing::info!("obtained public console certificate"),
             Err(error) => tracing::warn!(
-                error,
+                %error,
                 next_attempt_unix = next_unix,
-                "the console could not renew its public certificate, and keeps the old one"
+                "failed to order public console certificate; keeping the current certificate"
             ),
         }
 
@@ -186,47 +187,39 @@ impl AcmeManager {
             if result.is_err() {
                 status.failures = failures.saturating_add(1);
             }
-            status.last_error = result.err();
+            status.last_error = result.err().map(|error| error.to_string());
         });
     }
 
-    /// Orders a certificate and uses it from now on. Returns what to do about an error.
-    async fn order(&self, next_unix: i64, failures: u32) -> Result<(), String> {
-        let written = self.store.write_next_order(next_unix, failures).await;
-        written.map_err(|error| {
-            format!(
-                "nothing is ordered, because the time of the next order cannot be stored: {error}"
-            )
-        })?;
+    /// Orders a certificate and installs it.
+    async fn order(&self, next_unix: i64, failures: u32) -> Result<(), AcmeError> {
+        self.store
+            .write_next_order(next_unix, failures)
+            .await
+            .map_err(AcmeError::StoreNextOrder)?;
 
-        let ordered = order::order(&self.options, &self.store, &self.resolver);
-        match tokio::time::timeout(ORDER_MAX, ordered).await {
-            Ok(ordered) => ordered?,
-            Err(_) => return Err("the CA did not finish within ten minutes".to_owned()),
-        }
-
+        let order = order::order(&self.options, &self.store, &self.resolver);
+        tokio::time::timeout(ORDER_TIMEOUT, order)
+            .await
+            .map_err(|_| AcmeError::Timeout)??;
         self.load_certificate()?;
-        // Otherwise a wrong clock would order one certificate after the other.
+
+        // Without this check, a wrong clock would cause an endless series of orders.
         if self.status.borrow().next_attempt_unix_s <= now_unix() {
-            Err(
-                "the new certificate is due for renewal already: set this machine's clock"
-                    .to_owned(),
-            )
-        } else {
-            Ok(())
+            return Err(AcmeError::AlreadyDue);
         }
+        Ok(())
     }
 
-    /// Uses the stored certificate from now on, if there is one, and plans its renewal.
-    fn load_certificate(&self) -> Result<(), String> {
+    /// Installs the stored certificate, if any, and schedules its renewal.
+    fn load_certificate(&self) -> Result<(), AcmeError> {
         let Some(key_pair_chain) = self.store.read_certificate()? else {
             return Ok(());
         };
 
         let installed = self
             .resolver
-            .install(&self.options.names, &key_pair_chain)
-            .map_err(|error| error.to_string())?;
+            .install(&self.options.names, &key_pair_chain)?;
         self.status.send_modify(|status| {
             status.not_after_unix_s = Some(installed.not_after_unix);
             status.next_attempt_unix_s = status.next_attempt_unix_s.max(installed.renew_at_unix(0));
@@ -238,8 +231,12 @@ impl AcmeManager {
     }
 }
 
-/// Checks the names of a certificate. The error is the reason.
-pub fn check_names(names: &[String]) -> Result<(), String> {
+/// Checks that a public CA can issue one certificate for `names`.
+pub fn check_names(names: &[String]) -> Result<(), AcmeNamesError> {
+    if !(1..=NAMES_MAX).contains(&names.len()) {
+        return Err(AcmeNamesError::Count(names.len()));
+    }
+
     let is_public = |name: &String| {
         DnsName::try_from(name.as_str()).is_ok()
             && name.parse::<std::net::IpAddr>().is_err()
@@ -247,18 +244,12 @@ pub fn check_names(names: &[String]) -> Result<(), String> {
             && !name.ends_with('.')
     };
     match names.iter().find(|name| !is_public(name)) {
-        _ if !(1..=NAMES_MAX).contains(&names.len()) => Err(format!(
-            "a public certificate is for 1 to {NAMES_MAX} names, not {}",
-            names.len()
-        )),
-        Some(name) => Err(format!(
-            "{name:?} is not a DNS name that a public CA could issue for: give full names, no addresses and no wildcards"
-        )),
+        Some(name) => Err(AcmeNamesError::NotPublic(name.clone())),
         None => Ok(()),
     }
 }
 
-/// Returns the delay after `failures` earlier failures and one more.
+/// Returns the exponential backoff for an attempt that follows `failures` failed ones.
 fn retry_delay_s(first_s: i64, failures: u32) -> i64 {
     first_s
         .saturating_mul(1 << failures.min(30))

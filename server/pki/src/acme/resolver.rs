@@ -1,4 +1,4 @@
-//! Certificate of each connection to the console: for the CA's validation, the public one, or the cluster's own.
+//! Selects the certificate for a console connection: ACME challenge, public certificate, or fallback.
 
 use std::sync::Arc;
 
@@ -10,11 +10,11 @@ use tokio::sync::watch;
 use super::now_unix;
 use crate::{KeyPairChain, PkiError, ReloadableTls, Validity};
 
-/// Selects a certificate by the name and the protocol that a client requests.
+/// Selects a certificate by the SNI name and ALPN protocol of a connection.
 #[derive(Debug)]
 pub struct AcmeResolver {
     /// Configuration with the certificate for all other names.
-    own: ReloadableTls,
+    fallback: ReloadableTls,
     public: watch::Sender<Option<PublicCertificate>>,
     /// Responses to the challenges of the current order.
     challenges: watch::Sender<Option<Arc<ResolvesServerCertAcme>>>,
@@ -28,9 +28,9 @@ struct PublicCertificate {
 }
 
 impl AcmeResolver {
-    pub(super) fn new(own: ReloadableTls) -> Self {
+    pub(super) fn new(fallback: ReloadableTls) -> Self {
         Self {
-            own,
+            fallback,
             public: watch::Sender::new(None),
             challenges: watch::Sender::new(None),
         }
@@ -64,15 +64,15 @@ impl ResolvesServerCert for AcmeResolver {
         }
 
         let name = hello.server_name().unwrap_or_default();
-        let is_name = |known: &String| known.eq_ignore_ascii_case(name);
+        let matches_name = |known: &String| known.eq_ignore_ascii_case(name);
         match &*self.public.borrow() {
-            // The cluster's own certificate, which a browser may trust, is of more use than an expired one.
+            // Prefer the cluster's certificate, which a browser may trust, to an expired public one.
             Some(public)
-                if now_unix() <= public.not_after_unix && public.names.iter().any(is_name) =>
+                if now_unix() <= public.not_after_unix && public.names.iter().any(matches_name) =>
             {
                 Some(Arc::clone(&public.certified_key))
             }
-            _ => self.own.borrow().cert_resolver.resolve(hello),
+            _ => self.fallback.borrow().cert_resolver.resolve(hello),
         }
     }
 }

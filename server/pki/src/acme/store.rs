@@ -9,11 +9,12 @@ use rustls_acme::{AccountCache, CertCache};
 use zeroize::Zeroizing;
 
 use super::AcmeOptions;
+use super::error::AcmeError;
+use crate::KeyPairChain;
 use crate::chain::sha256;
 use crate::secret_files::{self, SecretFileError};
-use crate::{KeyPairChain, shell_quote};
 
-/// Bytes of a digest that distinguish accounts and certificates in file names.
+/// Length of the digest that distinguishes accounts and certificates in file names.
 const DIGEST_BYTES: usize = 8;
 
 /// Files of one certificate.
@@ -35,7 +36,7 @@ impl AcmeStore {
 
         Self {
             dir: options.cache_dir.clone(),
-            // Other contacts get another account, because the CA keeps the contacts of an existing one.
+            // Changing the contacts creates a new account, because the CA keeps those of an existing one.
             account: format!("account-{}.der", digest(&options.contacts)),
             certificate: format!("certificate-{names}.pem"),
             next_order: format!("next-{names}"),
@@ -46,14 +47,16 @@ impl AcmeStore {
         self.dir.join(&self.certificate)
     }
 
-    pub(super) fn read_certificate(&self) -> Result<Option<KeyPairChain>, String> {
-        let text = secret_files::read_secret(&self.dir, &self.certificate)
-            .map_err(|error| error.to_string())?;
+    pub(super) fn read_certificate(&self) -> Result<Option<KeyPairChain>, AcmeError> {
+        let text = secret_files::read_secret(&self.dir, &self.certificate)?;
         let parsed = text.map(|text| KeyPairChain::from_pem(&text)).transpose();
-        parsed.map_err(|error| format!("{}: {error}", self.certificate_path().display()))
+        parsed.map_err(|error| AcmeError::InvalidCertificate {
+            path: self.certificate_path(),
+            error,
+        })
     }
 
-    /// Returns the time before which nothing may be ordered, and the number of failed orders.
+    /// Returns the earliest time of the next order, and the number of failed orders.
     pub(super) fn read_next_order(&self) -> Option<(i64, u32)> {
         let text = secret_files::read_secret(&self.dir, &self.next_order).ok()??;
         let (next_unix, failures) = std::str::from_utf8(&text).ok()?.trim().split_once(' ')?;
@@ -69,17 +72,11 @@ impl AcmeStore {
         self.write(&self.next_order, text.as_bytes()).await
     }
 
-    /// Returns the message for an account key that cannot be used. It is not replaced automatically, because the CA's
-    /// limits depend on the account.
-    pub(super) fn describe_damaged_account(&self) -> String {
-        let path = self.dir.join(&self.account).to_string_lossy().into_owned();
-        format!(
-            "the ACME account key in {path} is damaged: restore the file, or get a new account with rm {}",
-            shell_quote(&path)
-        )
+    pub(super) fn account_path(&self) -> PathBuf {
+        self.dir.join(&self.account)
     }
 
-    /// Writes in another thread, because a disk may be slow.
+    /// Writes on a blocking thread, because the disk may be slow.
     async fn write(&self, name: &str, bytes: &[u8]) -> Result<(), SecretFileError> {
         let dir = self.dir.clone();
         let name = name.to_owned();
@@ -89,7 +86,7 @@ impl AcmeStore {
             secret_files::write_secret(&dir, &name, &bytes)
         });
         let written = written.await.map_err(std::io::Error::other);
-        written.map_err(secret_files::failed(&self.dir))?
+        written.map_err(secret_files::io_error(&self.dir))?
     }
 }
 
@@ -97,7 +94,7 @@ impl AcmeStore {
 impl CertCache for AcmeStore {
     type EC = SecretFileError;
 
-    /// Returns nothing, so that the library orders at once: it is asked only when a certificate is due.
+    /// Always misses, so that the library orders immediately. It is only invoked when a certificate is due.
     async fn load_cert(&self, _: &[String], _: &str) -> Result<Option<Vec<u8>>, Self::EC> {
         Ok(None)
     }

@@ -46,30 +46,30 @@ pub(super) fn options(dir: &Path, directory_url: &str, ca_pem: &str) -> AcmeOpti
     }
 }
 
-/// Returns a certificate for these names, and the CA that was made for it.
-pub(super) fn server(names: &[&str], life_s: i64) -> (KeyPairChain, String) {
+/// Returns a certificate for `names` and the PEM of its newly generated root CA.
+pub(super) fn server(names: &[&str], lifetime_s: i64) -> (KeyPairChain, String) {
     let cluster = cluster();
     let names = names.iter().map(|name| (*name).to_owned()).collect();
     let key_pair_chain = cluster.issue(
         &CertificateSubject::Console { names },
-        Validity::from_now(now_unix(), life_s),
+        Validity::from_now(now_unix(), lifetime_s),
     );
     let root = std::slice::from_ref(&cluster.root.certificate);
     (key_pair_chain, crate::certificates_to_pem(root))
 }
 
-pub(super) fn own() -> (ReloadableTls, CertificateDer<'static>) {
-    let (own, _) = server(&["own.kvorum.test"], 3600);
+pub(super) fn fallback() -> (ReloadableTls, CertificateDer<'static>) {
+    let (fallback, _) = server(&["own.kvorum.test"], 3600);
     let config = console_server_config(
         &crate::tls::TlsPolicy::default(),
-        static_resolver(&own).expect("a pair"),
+        static_resolver(&fallback).expect("a pair"),
         None,
         &[],
     );
     let config = config.expect("a config");
     (
         ReloadableTls::new(Arc::new(config)),
-        own.chain.leaf().clone(),
+        fallback.chain.leaf().clone(),
     )
 }
 
@@ -100,11 +100,11 @@ async fn selected(
         &[b"h2", ACME_TLS_ALPN_NAME],
     );
 
-    let (near, far) = tokio::io::duplex(64 * 1024);
+    let (client_io, server_io) = tokio::io::duplex(64 * 1024);
     let name = ServerName::try_from(name.to_owned()).expect("a name");
     let (accepted, connected) = tokio::join!(
-        TlsAcceptor::from(Arc::new(listener.expect("a config"))).accept(far),
-        TlsConnector::from(client_config(protocols)).connect(name, near),
+        TlsAcceptor::from(Arc::new(listener.expect("a config"))).accept(server_io),
+        TlsConnector::from(client_config(protocols)).connect(name, client_io),
     );
     accepted.ok()?;
     let connected = connected.ok()?;
@@ -156,28 +156,28 @@ pub(super) async fn wait_for(
     condition: impl FnMut(&PublicCertificateStatus) -> bool,
 ) -> PublicCertificateStatus {
     let found = tokio::time::timeout(Duration::from_secs(120), status.wait_for(condition)).await;
-    found.expect("in time").expect("it runs").clone()
+    found.expect("in time").expect("manager is running").clone()
 }
 
 /// Runs a manager for one order, which fails, and returns the error.
 pub(super) async fn order_error(options: &AcmeOptions) -> String {
     let mut options = options.clone();
     options.retry_delay_s = RETRY_DELAY_S;
-    let manager = AcmeManager::new(options, own().0);
+    let manager = AcmeManager::new(options, fallback().0);
     let mut status = manager.status();
     let is_finished = |status: &PublicCertificateStatus| status.next_attempt_unix_s > now_unix();
     assert!(!is_finished(&status.borrow()), "an order is due");
 
     let failed = tokio::select! {
-        () = manager.run() => unreachable!("it does not end"),
+        () = manager.run() => unreachable!("run never returns"),
         failed = wait_for(&mut status, is_finished) => failed,
     };
     failed.last_error.expect("an error")
 }
 
 #[test]
-fn names_that_no_public_ca_certifies_are_rejected() {
-    let error = |names: &[String]| check_names(names).expect_err("rejected");
+fn rejects_non_public_names() {
+    let error = |names: &[String]| check_names(names).expect_err("rejected").to_string();
     for name in [
         "10.0.0.1",
         "*.example.net",
@@ -196,16 +196,19 @@ fn names_that_no_public_ca_certifies_are_rejected() {
 }
 
 #[tokio::test]
-async fn each_name_has_its_certificate() {
+async fn selects_certificate_by_server_name() {
     let dir = TempDir::new();
-    let (own, own_leaf) = own();
+    let (fallback, fallback_leaf) = fallback();
     let options = options(&dir.0, "https://ca.example/dir", "");
-    let manager = AcmeManager::new(options, own);
+    let manager = AcmeManager::new(options, fallback);
     let resolver = manager.resolver();
     let names = &manager.options.names;
     let h2: &[&[u8]] = &[b"h2"];
-    let own_leaf = Some(own_leaf);
-    assert_eq!(selected(&resolver, "a.kvorum.test", h2).await, own_leaf);
+    let fallback_leaf = Some(fallback_leaf);
+    assert_eq!(
+        selected(&resolver, "a.kvorum.test", h2).await,
+        fallback_leaf
+    );
 
     let (public, _) = server(&["a.kvorum.test", "b.kvorum.test"], 3600);
     resolver.install(names, &public).expect("a pair");
@@ -215,15 +218,15 @@ async fn each_name_has_its_certificate() {
     for (name, expected) in [
         ("a.kvorum.test", &public_leaf),
         ("B.Kvorum.Test", &public_leaf),
-        ("own.kvorum.test", &own_leaf),
-        ("10.0.0.1", &own_leaf),
+        ("own.kvorum.test", &fallback_leaf),
+        ("10.0.0.1", &fallback_leaf),
     ] {
         assert_eq!(selected(&resolver, name, h2).await, *expected, "{name}");
     }
 
-    // Only a CA that validates a name requests this protocol alone, and there is no order.
-    let alone: &[&[u8]] = &[ACME_TLS_ALPN_NAME];
-    assert_eq!(selected(&resolver, "a.kvorum.test", alone).await, None);
+    // Only a validating CA offers just this protocol, and no order is in progress.
+    let acme_only: &[&[u8]] = &[ACME_TLS_ALPN_NAME];
+    assert_eq!(selected(&resolver, "a.kvorum.test", acme_only).await, None);
 
     let both: &[&[u8]] = &[ACME_TLS_ALPN_NAME, b"h2"];
     assert_eq!(
@@ -233,25 +236,28 @@ async fn each_name_has_its_certificate() {
 
     let (expired, _) = server(&["a.kvorum.test"], -60);
     resolver.install(names, &expired).expect("a pair");
-    assert_eq!(selected(&resolver, "a.kvorum.test", h2).await, own_leaf);
+    assert_eq!(
+        selected(&resolver, "a.kvorum.test", h2).await,
+        fallback_leaf
+    );
 }
 
 #[tokio::test]
-async fn a_restart_uses_the_stored_certificate_and_remembers_failures() {
+async fn restart_restores_certificate_and_failure_count() {
     let dir = TempDir::new();
     let options = options(&dir.0, "https://ca.example/dir", "");
-    let start = || AcmeManager::new(options.clone(), own().0);
+    let start = || AcmeManager::new(options.clone(), fallback().0);
     let status = |manager: &AcmeManager| manager.status().borrow().clone();
     let first = start();
-    let due_at_once = |options: &AcmeOptions| PublicCertificateStatus {
+    let due_now = |options: &AcmeOptions| PublicCertificateStatus {
         names: options.names.clone(),
         directory_url: options.directory_url.clone(),
         ..PublicCertificateStatus::default()
     };
-    assert_eq!(status(&first), due_at_once(&options));
+    assert_eq!(status(&first), due_now(&options));
 
     let store = &first.store;
-    // A clock that was wrong does not delay the next order for years.
+    // A timestamp from a wrong clock must not delay the next order for years.
     let soon = now_unix() + 3000;
     for next_unix in [soon, i64::MAX] {
         store.write_next_order(next_unix, 4).await.expect("stored");
@@ -272,7 +278,7 @@ async fn a_restart_uses_the_stored_certificate_and_remembers_failures() {
     let expected = PublicCertificateStatus {
         not_after_unix_s: Some(validity.not_after_unix),
         next_attempt_unix_s: validity.renew_at_unix(0),
-        ..due_at_once(&options)
+        ..due_now(&options)
     };
     assert_eq!(status(&second), expected);
 
@@ -282,47 +288,47 @@ async fn a_restart_uses_the_stored_certificate_and_remembers_failures() {
     // Other names need another certificate.
     let mut others = options.clone();
     others.names.push("c.kvorum.test".to_owned());
-    let third = AcmeManager::new(others.clone(), own().0);
-    assert_eq!(status(&third), due_at_once(&others));
+    let third = AcmeManager::new(others.clone(), fallback().0);
+    assert_eq!(status(&third), due_now(&others));
 
-    // A damaged one is reported and ordered again.
-    let damaged = rustls_acme::CertCache::store_cert(store, &[], "", b"-----BEGIN").await;
-    damaged.expect("stored");
+    // A corrupt certificate is reported and ordered again.
+    let corrupt = rustls_acme::CertCache::store_cert(store, &[], "", b"-----BEGIN").await;
+    corrupt.expect("stored");
     let error = status(&start()).last_error.expect("an error");
     assert!(error.contains("certificate-"), "{error}");
 }
 
 #[tokio::test]
-async fn an_unreachable_ca_is_asked_again_and_an_unknown_one_is_not_trusted() {
+async fn retries_unreachable_ca_and_rejects_untrusted_ca() {
     let dir = TempDir::new();
-    let (own, own_leaf) = own();
+    let (fallback, fallback_leaf) = fallback();
 
-    // Nobody listens there.
+    // Nothing listens on this port.
     let options_for = |url: &str| options(&dir.0, url, &server(&["x.test"], 60).1);
-    let manager = AcmeManager::new(options_for("https://127.0.0.1:1/dir"), own);
+    let manager = AcmeManager::new(options_for("https://127.0.0.1:1/dir"), fallback);
     let mut status = manager.status();
     let resolver = manager.resolver();
     let task = tokio::spawn(manager.run());
     let failed = wait_for(&mut status, |status| status.failures >= 2).await;
     let error = failed.last_error.expect("an error");
     assert!(
-        error.contains("cannot be reached at https://127.0.0.1:1/dir"),
+        error.contains("failed to connect to the CA at https://127.0.0.1:1/dir"),
         "{error}"
     );
     assert!(failed.next_attempt_unix_s >= now_unix());
 
     let leaf = selected(&resolver, "a.kvorum.test", &[b"h2"]).await;
-    assert_eq!(leaf, Some(own_leaf));
+    assert_eq!(leaf, Some(fallback_leaf));
     task.abort();
 
-    // The certificate of this one was issued by another CA.
+    // This server's certificate is issued by an untrusted CA.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
     let listener = listener.expect("a port");
     let port = listener.local_addr().expect("bound").port();
-    let (theirs, _) = server(&["127.0.0.1"], 3600);
+    let (untrusted, _) = server(&["127.0.0.1"], 3600);
     let tls = console_server_config(
         &crate::tls::TlsPolicy::default(),
-        static_resolver(&theirs).expect("a pair"),
+        static_resolver(&untrusted).expect("a pair"),
         None,
         &[],
     );
@@ -345,13 +351,13 @@ async fn an_unreachable_ca_is_asked_again_and_an_unknown_one_is_not_trusted() {
 }
 
 #[tokio::test]
-async fn nothing_is_ordered_if_the_time_of_the_next_order_cannot_be_stored() {
+async fn skips_order_if_schedule_cannot_be_stored() {
     let dir = TempDir::new();
     let options = options(&dir.0, "https://127.0.0.1:1/dir", "");
     std::fs::write(&options.cache_dir, "in the way").expect("written");
     let error = order_error(&options).await;
     assert!(
-        error.contains("nothing is ordered") && error.contains("not a directory"),
+        error.contains("order skipped") && error.contains("not a directory"),
         "{error}"
     );
 }

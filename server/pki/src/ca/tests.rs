@@ -19,7 +19,7 @@ pub(crate) fn cluster() -> Cluster {
     cluster_valid(Validity::UNLIMITED)
 }
 
-/// Returns a cluster whose CAs have this validity. Those of earlier versions expire.
+/// Returns a cluster whose CAs have the given validity, like the expiring CAs of earlier versions.
 pub(crate) fn cluster_valid(validity: Validity) -> Cluster {
     let domain = TrustDomain::generate().expect("random");
     let root = RootCa::generate(&domain, validity).expect("a root");
@@ -96,38 +96,41 @@ pub(crate) fn admin(user: &str) -> CertificateSubject {
 }
 
 #[test]
-fn a_stored_ca_is_restored_unchanged() {
+fn restores_ca_from_parts() {
     let cluster = cluster();
     let key = |key: &KeyPair| KeyPair::from_pkcs8(key.pkcs8()).expect("its key");
     let root = RootCa::from_parts(cluster.root.certificate.clone(), key(&cluster.root.key));
     let root = root.expect("a pair");
     let stored = cluster.issuer.certificate.clone();
     let issuer = IssuingCa::from_parts(stored, key(&cluster.issuer.key), None).expect("a pair");
-    let again = Cluster {
+    let restored = Cluster {
         domain: cluster.domain,
         root,
         issuer,
     };
-    let chain = again.chain(&client("alice"));
+    let chain = restored.chain(&client("alice"));
     cluster
         .trust_store()
         .verify_chain(&chain, crate::CertificatePurpose::Client)
         .expect("accepted");
-    let renewed = again.root.renew_issuing(&again.issuer).expect("renewed");
-    assert_eq!(renewed.key.pkcs8(), again.issuer.key.pkcs8());
+    let renewed = restored
+        .root
+        .renew_issuing(&restored.issuer)
+        .expect("renewed");
+    assert_eq!(renewed.key.pkcs8(), restored.issuer.key.pkcs8());
 }
 
 #[test]
-fn parts_that_do_not_belong_together_are_refused() {
+fn rejects_mismatched_ca_parts() {
     let one = cluster();
     let other = cluster();
     let key = KeyPair::from_pkcs8(other.root.key.pkcs8()).expect("its key");
-    let wrong = RootCa::from_parts(one.root.certificate.clone(), key).expect_err("another key");
-    assert!(matches!(wrong, PkiError::KeyMismatch), "{wrong}");
+    let error = RootCa::from_parts(one.root.certificate.clone(), key).expect_err("another key");
+    assert!(matches!(error, PkiError::KeyMismatch), "{error}");
     let leaf = one.issue(&client("alice"), Validity::from_now(NOW, DAY));
     let key = KeyPair::from_pkcs8(leaf.key.pkcs8()).expect("its key");
-    let wrong = RootCa::from_parts(leaf.chain.leaf().clone(), key).expect_err("no authority");
-    assert!(matches!(wrong, PkiError::NotCa), "{wrong}");
+    let error = RootCa::from_parts(leaf.chain.leaf().clone(), key).expect_err("not a CA");
+    assert!(matches!(error, PkiError::NotCa), "{error}");
 }
 
 #[test]
@@ -136,25 +139,25 @@ fn server_certificates_never_outlive_the_issuing_ca() {
 
     let cluster = cluster_valid(Validity::from_now(NOW, ISSUING_CA_LIFETIME_S));
     let long = Validity::from_now(NOW, 400 * DAY);
-    let end =
+    let not_after =
         |subject: &CertificateSubject| cluster.issue(subject, long).chain.validity.not_after_unix;
-    assert_eq!(end(&member_subject(1)), NOW + ISSUING_CA_LIFETIME_S);
+    assert_eq!(not_after(&member_subject(1)), NOW + ISSUING_CA_LIFETIME_S);
     assert_eq!(
-        end(&CertificateSubject::Console { names: Vec::new() }),
+        not_after(&CertificateSubject::Console { names: Vec::new() }),
         NOW + ISSUING_CA_LIFETIME_S
     );
-    assert_eq!(end(&client("alice")), NOW + 400 * DAY);
+    assert_eq!(not_after(&client("alice")), NOW + 400 * DAY);
 
     let late = Validity::from_now(NOW + ISSUING_CA_LIFETIME_S + DAY, DAY);
-    let wrong = cluster
+    let error = cluster
         .issuer
         .issue(&member_subject(1), &cluster.domain, late)
-        .expect_err("over");
-    assert!(matches!(wrong, PkiError::InvalidValidity(_)), "{wrong}");
+        .expect_err("issuing CA expired");
+    assert!(matches!(error, PkiError::InvalidValidity(_)), "{error}");
 }
 
 #[test]
-fn a_browser_finds_nothing_to_complain_about() {
+fn console_certificate_meets_browser_requirements() {
     let cluster = cluster();
     let names = ["console.example", "10.0.0.7", "2001:db8::7"]
         .map(str::to_owned)
@@ -165,7 +168,7 @@ fn a_browser_finds_nothing_to_complain_about() {
     assert!(
         leaf.key_usage()
             .expect("readable")
-            .expect("there")
+            .expect("present")
             .value
             .digital_signature()
     );
@@ -173,14 +176,14 @@ fn a_browser_finds_nothing_to_complain_about() {
     let usage = leaf
         .extended_key_usage()
         .expect("readable")
-        .expect("there")
+        .expect("present")
         .value;
     assert!(usage.server_auth && !usage.client_auth && usage.other.is_empty());
 
     let names = leaf
         .subject_alternative_name()
         .expect("readable")
-        .expect("there")
+        .expect("present")
         .value;
     assert_eq!(names.general_names.len(), 3);
 
@@ -190,7 +193,7 @@ fn a_browser_finds_nothing_to_complain_about() {
 }
 
 #[test]
-fn no_two_serials_and_no_two_authorities_are_alike() {
+fn serials_and_ca_names_are_unique() {
     let cluster = cluster();
     let mut seen = std::collections::BTreeSet::new();
     for _ in 0..100 {
@@ -222,7 +225,7 @@ fn no_two_serials_and_no_two_authorities_are_alike() {
 }
 
 #[test]
-fn a_list_of_revoked_certificates_names_them() {
+fn crl_lists_revoked_serials() {
     use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
     let cluster = cluster();
@@ -247,5 +250,5 @@ fn a_list_of_revoked_certificates_names_them() {
     cluster
         .issuer
         .crl_pem(&[], 8, NOW, NOW)
-        .expect_err("the next one is due at once");
+        .expect_err("next update is not in the future");
 }

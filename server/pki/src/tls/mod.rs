@@ -1,4 +1,5 @@
 //! TLS configurations of the client listener, the console, the connections between members and the join listener.
+//! Start at [`client_server_config`] for clients and at [`peer_tls_configs`] for members.
 //!
 //! A configuration is always replaced as a whole: the new one has a new session store and new ticket keys, so that
 //! sessions from before cannot be resumed. After a handshake, [`crate::TrustStore::verify_chain`] returns the identity
@@ -31,12 +32,12 @@ pub type ReloadableTls = watch::Sender<Arc<rustls::ServerConfig>>;
 
 /// ALPN protocols of the client listener, the preferred one first.
 pub const CLIENT_PROTOCOLS: &[&[u8]] = &[b"h2", b"http/1.1"];
-/// ALPN protocol between members. Its number changes when older members could not understand each other.
+/// ALPN protocol between members. The version is incremented for incompatible changes.
 pub const PEER_PROTOCOL: &[u8] = b"kvorum-peer/2";
 /// ALPN protocol of joins, enrollments and renewals, on the peer port and the client port.
 pub const JOIN_PROTOCOL: &[u8] = b"kvorum-join/3";
 
-/// Returns a verifier that accepts every server certificate, for clients that are told to skip the verification.
+/// Returns a verifier that accepts every server certificate, for clients that are configured to skip verification.
 #[must_use]
 pub fn accept_any_server() -> Arc<dyn rustls::client::danger::ServerCertVerifier> {
     Arc::new(verifier::ChainVerifier::new(|_, _| Ok(())))
@@ -51,30 +52,30 @@ pub fn describe_tls_error(error: &rustls::Error) -> String {
         Error::NoCertificatesPresented => return CertificateError::NoCertificate.to_string(),
         Error::InvalidCertificate(error) => return certificate_error::describe(error),
         Error::AlertReceived(Alert::CertificateRequired) => {
-            "the other side demands a certificate and got none"
+            "the peer requires a certificate, but none was presented"
         }
         Error::AlertReceived(Alert::UnknownCA) => {
-            "the other side does not trust the authority of this certificate"
+            "the peer does not trust the CA of this certificate"
         }
         Error::AlertReceived(Alert::CertificateExpired) => {
-            "the other side says that this certificate is not valid now: it expired, or a clock is wrong"
+            "the peer rejected this certificate as expired or not yet valid; check its expiry and both clocks"
         }
         Error::AlertReceived(Alert::CertificateRevoked) => {
-            "the other side says that this certificate was revoked"
+            "the peer reports that this certificate was revoked"
         }
-        // Starts with Go's text, for which administrators of etcd search.
+        // Starts with Go's error text, which etcd administrators search for.
         Error::AlertReceived(Alert::BadCertificate) => {
-            "remote error: tls: bad certificate: the other side does not accept its name or form, and logs why"
+            "remote error: tls: bad certificate: the peer rejected its name or format; see the peer's log"
         }
         Error::AlertReceived(Alert::CertificateUnknown) => {
-            "the other side does not accept this certificate; its log says why"
+            "the peer rejected this certificate; see the peer's log"
         }
         Error::AlertReceived(Alert::NoApplicationProtocol) | Error::NoApplicationProtocol => {
-            "the two sides have no protocol in common: is this the right port, and the right version?"
+            "no common application protocol; check the port and the version"
         }
         Error::InvalidMessage(_) => {
             return format!(
-                "it does not speak TLS ({error}): is one side http:// and the other https://?"
+                "the peer is not using TLS ({error}); check that both sides use https://"
             );
         }
         other => return other.to_string(),

@@ -33,7 +33,7 @@ pub enum CertificateFileError {
     /// The key.
     #[error("private key: {0}")]
     Key(String),
-    /// The CA certificates that the other side is verified with.
+    /// The trusted CA certificates.
     #[error("trusted CA: {0}")]
     TrustedCa(String),
     /// The certificate revocation list.
@@ -44,10 +44,10 @@ pub enum CertificateFileError {
     Pair(#[from] rustls::Error),
 }
 
-/// What the certificate of the other side is verified with.
+/// Trust anchors for verifying the peer's certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum TrustedCa {
-    /// Nothing: any certificate is accepted, and clients need none.
+    /// None: any certificate is accepted, and clients need no certificate.
     #[default]
     Any,
     /// The host's CAs, for servers only. Clients need no certificate.
@@ -58,22 +58,22 @@ pub enum TrustedCa {
     Pem(Vec<u8>),
 }
 
-/// Contents of the certificate files of a listener, and restrictions for the other side.
+/// Contents of the certificate files of a listener, and restrictions for peers.
 #[derive(Clone, Default)]
 pub struct CertificateFiles {
     /// Certificate chain, leaf first.
     pub certificate_pem: Vec<u8>,
     /// Key of the leaf certificate.
     pub key_pem: Vec<u8>,
-    /// Chain and key for outgoing connections, if they are others.
+    /// Chain and key for outgoing connections, if different.
     pub client_pem: Option<(Vec<u8>, Vec<u8>)>,
-    /// CA of the other side.
+    /// CAs that verify peers.
     pub trusted_ca: TrustedCa,
-    /// Revocation lists, PEM or DER. As in etcd, only their serial numbers count.
+    /// Revocation lists, PEM or DER. As in etcd, only the serial numbers are checked.
     pub crl: Option<Vec<u8>>,
-    /// Allowed common names of the other side; empty for all.
+    /// Allowed common names of peers; empty allows all.
     pub allowed_cns: Vec<String>,
-    /// Names of which the other side's certificate must have one; empty for all.
+    /// The peer's certificate must be valid for one of these names; empty allows all.
     pub allowed_hostnames: Vec<String>,
     /// Versions and cipher suites.
     pub policy: TlsPolicy,
@@ -125,11 +125,11 @@ impl CertificateFiles {
         let check = Arc::new(self.check()?);
 
         // Members always present a certificate, even one that is not verified.
-        let own = check.clone();
+        let client_check = check.clone();
         let is_verified = self.requires_client_certificate();
         let verifier = ChainVerifier::new(move |chain, now_unix| {
             if is_verified {
-                own.verify_client(chain, now_unix)
+                client_check.verify_client(chain, now_unix)
             } else {
                 Ok(())
             }
@@ -193,7 +193,7 @@ impl CertificateFiles {
     }
 }
 
-/// Verification of the other side of a connection.
+/// Verifies the peer of a connection against the operator's CA, revocation list and allowed names.
 #[derive(Debug)]
 pub struct PeerCheck {
     /// Certificates of the operator's CA; empty without that file.
@@ -207,7 +207,7 @@ pub struct PeerCheck {
 }
 
 impl PeerCheck {
-    /// Returns `false` if the operator's CA has not signed a chain that was valid at this time, seconds since 1970.
+    /// Returns `true` if the operator's CA, if there is one, still verifies a chain that was presented at `at_unix`.
     #[must_use]
     pub fn still_trusts(&self, chain: &[CertificateDer<'_>], at_unix: i64) -> bool {
         // A member may have a certificate for servers only, and another for clients.
@@ -252,9 +252,9 @@ impl PeerCheck {
 
         let has_hostname = || {
             EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
-                let has = |name| leaf.verify_is_valid_for_subject_name(&name).is_ok();
+                let is_valid_for = |name| leaf.verify_is_valid_for_subject_name(&name).is_ok();
                 let mut names = hostnames.iter().map(|name| ServerName::try_from(&**name));
-                names.any(|name| name.is_ok_and(has))
+                names.any(|name| name.is_ok_and(is_valid_for))
             })
         };
         if (cns.is_empty() || has_cn()) && (hostnames.is_empty() || has_hostname()) {
@@ -276,14 +276,15 @@ impl PeerCheck {
         let verifier = self.clients.as_ref().ok_or_else(unknown_issuer)?;
 
         match verifier.verify_client_cert(leaf, rest, unix_time(now_unix)) {
-            Err(_) if self.is_unusual_client(leaf, now_unix) => Ok(()),
+            Err(_) if self.is_accepted_by_go(leaf, now_unix) => Ok(()),
             verified => verified.map(drop),
         }
     }
 
-    /// Returns `true` for what Go accepts and webpki does not, if a trusted root has signed it: a certificate of X.509
-    /// version 1, or that of an authority. Whoever has an authority's key could sign a certificate for any client.
-    fn is_unusual_client(&self, certificate: &CertificateDer<'_>, now_unix: i64) -> bool {
+    /// Returns `true` for certificates that Go accepts and webpki does not, if signed by a trusted root: X.509 version
+    /// 1 and CA certificates. The latter is safe because the holder of a CA key could issue any client certificate
+    /// anyway.
+    fn is_accepted_by_go(&self, certificate: &CertificateDer<'_>, now_unix: i64) -> bool {
         let Ok(certificate) = parsed(certificate) else {
             return false;
         };
@@ -309,8 +310,8 @@ fn certified_key(
     let chain = certificates_from_pem(certificate_pem);
     let chain = chain.map_err(|error| CertificateFileError::Certificate(error.to_string()))?;
     let key = PrivateKeyDer::from_pem_slice(key_pem);
-    let key =
-        key.map_err(|error| CertificateFileError::Key(format!("holds no private key: {error}")))?;
+    let key = key
+        .map_err(|error| CertificateFileError::Key(format!("contains no private key: {error}")))?;
     let key = provider().key_provider.load_private_key(key);
     let key = key.map_err(|error| match error {
         rustls::Error::General(reason) => CertificateFileError::Key(reason),
@@ -363,7 +364,7 @@ fn has_signed(root: &CertificateDer<'_>, certificate: &X509Certificate<'_>) -> b
     let signature = &certificate.signature_value;
     let algorithms = provider().signature_verification_algorithms.all;
 
-    // A root with name constraints is left to webpki, which knows them.
+    // A root with name constraints is left to webpki, which enforces them.
     root.subject().as_raw() == certificate.issuer().as_raw()
         && matches!(root.name_constraints(), Ok(None))
         && algorithms.iter().any(|algorithm| {

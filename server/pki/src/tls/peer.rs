@@ -1,4 +1,4 @@
-//! TLS configurations of the peer port: connections between members, and joining machines.
+//! TLS configurations of the peer port: connections between members, and joining hosts.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct PeerTlsConfigs {
 pub enum PeerAlpn {
     /// Connection from a member.
     Peer,
-    /// Connection from a joining machine.
+    /// Connection from a joining host.
     Join,
     /// Unknown protocol.
     Other,
@@ -50,8 +50,8 @@ impl PeerAlpn {
 }
 
 impl PeerTlsConfigs {
-    /// Completes the configurations. Sessions are never resumed, because one could outlive the identity with which it was
-    /// created.
+    /// Completes the configurations. Sessions are never resumed, because a session could outlive the identity that
+    /// created it.
     pub(super) fn new(mut server: ServerConfig, mut client: ClientConfig) -> Self {
         never_resume(&mut server);
         server.alpn_protocols = vec![PEER_PROTOCOL.to_vec()];
@@ -100,7 +100,8 @@ pub fn join_server_config(
     Ok(server)
 }
 
-/// All members offer X25519. Strangers could make this side compute with P-384, which takes much longer.
+/// Restricts key exchange to X25519, which all members offer. Otherwise unauthenticated clients could force the much
+/// more expensive P-384.
 pub(super) fn peer_server(
     policy: &TlsPolicy,
 ) -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, rustls::Error> {

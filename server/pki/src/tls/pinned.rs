@@ -1,4 +1,4 @@
-//! TLS verification on the joining machine, which trusts only the root that its join token pins.
+//! TLS verification on the joining host, which trusts only the root that its join token pins.
 
 use std::sync::Arc;
 
@@ -29,9 +29,7 @@ impl RootPin {
         let root = chain.iter().skip(1).find(is_pinned);
         let root = root.ok_or(CertificateError::PinMismatch)?;
         let domain = domain_of_ca(root);
-        let domain = domain.ok_or(CertificateError::NoIdentity(
-            "its root names no trust domain",
-        ))?;
+        let domain = domain.ok_or(CertificateError::NoIdentity("its root has no trust domain"))?;
 
         // Roots that are part of the chain do not affect the verification.
         let trust_store = TrustStore::new(domain, vec![root.clone().into_owned()]);
@@ -44,14 +42,14 @@ impl RootPin {
             Ok(domain)
         } else {
             Err(CertificateError::WrongKeyUsage {
-                used_as: "letting machines join",
+                used_as: "the join listener",
                 what: format!("it does not have the name {}", domain.join_name()),
             })
         }
     }
 }
 
-/// Returns the configuration of a client that renews its certificate `own`, at a cluster with one of these roots.
+/// Returns the configuration of a client that renews its certificate `own` with a cluster that has one of `roots`.
 pub fn renewal_client_config(
     own: &KeyPairChain,
     roots: &[CertificateDer<'_>],

@@ -17,12 +17,12 @@ pub enum TlsVersion {
     V13,
 }
 
-/// Restrictions of TLS. The default has none.
+/// Restrictions on TLS versions and cipher suites. The default has none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsPolicy {
-    /// Oldest accepted version.
+    /// Minimum accepted version.
     pub min_version: TlsVersion,
-    /// Newest accepted version.
+    /// Maximum accepted version.
     pub max_version: TlsVersion,
     /// Accepted suites of TLS 1.2; `None` for all. As in Go, those of TLS 1.3 cannot be restricted.
     pub cipher_suites: Option<Vec<CipherSuite>>,
@@ -48,9 +48,9 @@ impl TlsPolicy {
             .iter()
             .map(rustls::SupportedCipherSuite::suite);
         suites.find(|suite| {
-            // Go also has the names of the ChaCha20 suites without the hash.
-            let own = suite.as_str().unwrap_or_default().replace("TLS13_", "TLS_");
-            own == name || (name.ends_with("POLY1305") && own.starts_with(name))
+            // Go also accepts the ChaCha20 suite names without the hash suffix.
+            let iana_name = suite.as_str().unwrap_or_default().replace("TLS13_", "TLS_");
+            iana_name == name || (name.ends_with("POLY1305") && iana_name.starts_with(name))
         })
     }
 

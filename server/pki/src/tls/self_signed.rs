@@ -6,11 +6,8 @@ use zeroize::Zeroizing;
 
 use crate::{KeyPair, PkiError, certificates_to_pem};
 
-/// Returns a certificate for servers and clients with these names and addresses, and its key, as PEM. It is valid at any
-/// date, so that neither a wrong clock nor years of uptime stop it.
-///
-/// # Errors
-/// Returns an error if a name is invalid, or the system has no random numbers.
+/// Returns a server and client certificate for these names and addresses, and its key, as PEM. It is valid at any date,
+/// so that neither a wrong clock nor years of uptime invalidate it.
 pub fn self_signed(names: Vec<String>) -> Result<(String, Zeroizing<String>), PkiError> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name.remove(DnType::CommonName);

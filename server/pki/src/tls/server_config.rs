@@ -44,14 +44,14 @@ pub fn console_server_config(
         return Ok(finish(builder, certificates, protocols)?);
     };
 
-    let mut named = RootCertStore::empty();
-    let authorities = trust_store.roots.iter().chain(&trust_store.intermediates);
+    let mut hints = RootCertStore::empty();
+    let cas = trust_store.roots.iter().chain(&trust_store.intermediates);
 
     // Unparsable certificates are skipped here; the verification reports them.
-    named.add_parsable_certificates(authorities.cloned());
+    hints.add_parsable_certificates(cas.cloned());
     let mut verifier = ChainVerifier::of_clients(trust_store);
     verifier.is_mandatory = false;
-    verifier.hints = named.subjects();
+    verifier.hints = hints.subjects();
     let builder = versions(policy)?.with_client_cert_verifier(Arc::new(verifier));
     Ok(finish(builder, certificates, protocols)?)
 }

@@ -20,10 +20,10 @@ fn now() -> i64 {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .expect("after 1970");
-    i64::try_from(since.as_secs()).expect("before the sun ends")
+    i64::try_from(since.as_secs()).expect("fits in i64")
 }
 
-fn bundle(cluster: &Cluster, subject: &CertificateSubject) -> KeyPairChain {
+fn issue(cluster: &Cluster, subject: &CertificateSubject) -> KeyPairChain {
     cluster.issue(subject, Validity::from_now(now(), DAY))
 }
 
@@ -48,7 +48,7 @@ fn client_config(cluster: &Cluster, client_cert: Option<&KeyPairChain>) -> Clien
     config
 }
 
-type Ends = (
+type Streams = (
     client::TlsStream<DuplexStream>,
     server::TlsStream<DuplexStream>,
 );
@@ -59,11 +59,11 @@ async fn handshake(
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     name: &str,
-) -> Result<Ends, (String, String)> {
-    let (near, far) = tokio::io::duplex(64 * 1024);
+) -> Result<Streams, (String, String)> {
+    let (client_io, server_io) = tokio::io::duplex(64 * 1024);
     let name = ServerName::try_from(name.to_owned()).expect("a name");
     let accept = async {
-        let mut stream = TlsAcceptor::from(server).accept(far).await?;
+        let mut stream = TlsAcceptor::from(server).accept(server_io).await?;
         stream.write_all(b"s").await?;
         stream.flush().await?;
         stream.read_u8().await?;
@@ -71,7 +71,7 @@ async fn handshake(
     };
 
     let connect = async {
-        let mut stream = TlsConnector::from(client).connect(name, near).await?;
+        let mut stream = TlsConnector::from(client).connect(name, client_io).await?;
         stream.write_all(b"c").await?;
         stream.flush().await?;
         stream.read_u8().await?;
@@ -80,81 +80,86 @@ async fn handshake(
     match tokio::join!(accept, connect) {
         (Ok(server), Ok(client)) => Ok((client, server)),
         (server, client) => {
-            let words = |error: Option<std::io::Error>| {
+            let describe = |error: Option<std::io::Error>| {
                 error
                     .map(|error| describe_io_error(&error))
                     .unwrap_or_default()
             };
-            Err((words(server.err()), words(client.err())))
+            Err((describe(server.err()), describe(client.err())))
         }
     }
 }
 
 fn identity_at_server(
-    ends: &Ends,
+    streams: &Streams,
     trust_store: &TrustStore,
     purpose: CertificatePurpose,
 ) -> IdentityKind {
-    let presented = ends.1.get_ref().1.peer_certificates().unwrap_or_default();
+    let presented = streams
+        .1
+        .get_ref()
+        .1
+        .peer_certificates()
+        .unwrap_or_default();
     trust_store
         .verify_chain(presented, purpose)
-        .expect("it was let in")
+        .expect("accepted")
         .kind
 }
 
 #[tokio::test]
-async fn clients_come_in_as_the_listener_demands() {
+async fn client_cert_auth_is_enforced() {
     let cluster = cluster();
-    let member_cert = bundle(&cluster, &member_subject(1));
+    let member_cert = issue(&cluster, &member_subject(1));
     let trust_store = Arc::new(cluster.trust_store());
-    let alice = bundle(&cluster, &user("alice"));
-    let listen = |certs| {
+    let alice = issue(&cluster, &user("alice"));
+    let listen = |client_cert_auth| {
         Arc::new(
             client_server_config(
                 &crate::tls::TlsPolicy::default(),
                 &member_cert,
                 trust_store.clone(),
-                certs,
+                client_cert_auth,
                 &[b"h2", b"http/1.1"],
             )
             .expect("a config"),
         )
     };
 
-    let with = Arc::new(client_config(&cluster, Some(&alice)));
-    let without = Arc::new(client_config(&cluster, None));
-    for certs in [true, false] {
-        let ends = handshake(listen(certs), with.clone(), "node.example")
+    let with_cert = Arc::new(client_config(&cluster, Some(&alice)));
+    let without_cert = Arc::new(client_config(&cluster, None));
+    for client_cert_auth in [true, false] {
+        let streams = handshake(listen(client_cert_auth), with_cert.clone(), "node.example")
             .await
-            .expect("let in");
+            .expect("accepted");
         assert_eq!(
-            identity_at_server(&ends, &trust_store, CertificatePurpose::Client),
+            identity_at_server(&streams, &trust_store, CertificatePurpose::Client),
             IdentityKind::Client("alice".to_owned())
         );
-        assert_eq!(ends.1.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
+        assert_eq!(streams.1.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
     }
 
-    let ends = handshake(listen(false), without.clone(), "127.0.0.1")
+    let streams = handshake(listen(false), without_cert.clone(), "127.0.0.1")
         .await
-        .expect("let in");
-    assert!(ends.1.get_ref().1.peer_certificates().is_none());
+        .expect("accepted");
+    assert!(streams.1.get_ref().1.peer_certificates().is_none());
 
-    let (server, client) = handshake(listen(true), without.clone(), "::1")
+    let (server, client) = handshake(listen(true), without_cert.clone(), "::1")
         .await
-        .expect_err("refused");
-    assert!(server.contains("no certificate was shown"), "{server}");
-    assert!(client.contains("demands a certificate"), "{client}");
+        .expect_err("rejected");
+    assert!(server.contains("no certificate presented"), "{server}");
+    assert!(client.contains("requires a certificate"), "{client}");
 
-    let (_, client) = handshake(listen(false), without, "other.example")
+    let (_, client) = handshake(listen(false), without_cert, "other.example")
         .await
-        .expect_err("not its name");
+        .expect_err("wrong server name");
     assert!(client.contains("other.example"), "{client}");
 }
 
 #[tokio::test]
-async fn both_versions_of_tls_are_spoken_to_clients() {
+async fn supports_tls12_and_tls13() {
     let cluster = cluster();
-    let member_cert = bundle(&cluster, &member_subject(1));
+    let member_cert = issue(&cluster, &member_subject(1));
     let listener = client_server_config(
         &crate::tls::TlsPolicy::default(),
         &member_cert,
@@ -163,7 +168,7 @@ async fn both_versions_of_tls_are_spoken_to_clients() {
         &[b"h2"],
     );
     let listener = Arc::new(listener.expect("a config"));
-    let alice = bundle(&cluster, &user("alice"));
+    let alice = issue(&cluster, &user("alice"));
 
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
         let mut roots = RootCertStore::empty();
@@ -174,10 +179,13 @@ async fn both_versions_of_tls_are_spoken_to_clients() {
             .with_root_certificates(roots)
             .with_client_auth_cert(alice.chain.certificates.to_vec(), alice.key.private_der())
             .expect("a pair");
-        let ends = handshake(listener.clone(), Arc::new(client), "node.example")
+        let streams = handshake(listener.clone(), Arc::new(client), "node.example")
             .await
-            .expect("let in");
-        assert_eq!(ends.0.get_ref().1.protocol_version(), Some(version.version));
+            .expect("accepted");
+        assert_eq!(
+            streams.0.get_ref().1.protocol_version(),
+            Some(version.version)
+        );
     }
 }
 
@@ -185,9 +193,9 @@ async fn both_versions_of_tls_are_spoken_to_clients() {
 async fn rejected_clients_cause_messages_on_both_sides() {
     let ours = cluster();
     let theirs = cluster();
-    let member_cert = bundle(&ours, &member_subject(1));
-    let alice = bundle(&ours, &user("alice"));
-    let refused = async |trust_store: TrustStore, presented: &KeyPairChain| {
+    let member_cert = issue(&ours, &member_subject(1));
+    let alice = issue(&ours, &user("alice"));
+    let rejected = async |trust_store: TrustStore, presented: &KeyPairChain| {
         let listener = client_server_config(
             &crate::tls::TlsPolicy::default(),
             &member_cert,
@@ -203,7 +211,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
             "node.example",
         )
         .await
-        .expect_err("refused")
+        .expect_err("rejected")
     };
 
     let mut trust_store = ours.trust_store();
@@ -211,7 +219,7 @@ async fn rejected_clients_cause_messages_on_both_sides() {
         .revoked_serials
         .insert(alice.chain.serial.clone());
 
-    let (server, client) = refused(trust_store, &alice).await;
+    let (server, client) = rejected(trust_store, &alice).await;
     assert!(
         server.contains("was revoked") && client.contains("was revoked"),
         "{server} / {client}"
@@ -219,38 +227,38 @@ async fn rejected_clients_cause_messages_on_both_sides() {
 
     let mut trust_store = ours.trust_store();
     trust_store.revoked_users.insert("alice".to_owned());
-    let (server, _) = refused(trust_store, &alice).await;
+    let (server, _) = rejected(trust_store, &alice).await;
     assert!(
-        server.contains("every certificate of user \"alice\" was revoked"),
+        server.contains("all certificates of user \"alice\" were revoked"),
         "{server}"
     );
 
-    let (server, _) = refused(ours.trust_store(), &bundle(&theirs, &user("alice"))).await;
+    let (server, _) = rejected(ours.trust_store(), &issue(&theirs, &user("alice"))).await;
     assert!(server.contains("another cluster"), "{server}");
-    let over = ours.issue(&user("alice"), Validity::from_now(now() - DAY, DAY / 2));
-    let (server, client) = refused(ours.trust_store(), &over).await;
+    let expired = ours.issue(&user("alice"), Validity::from_now(now() - DAY, DAY / 2));
+    let (server, client) = rejected(ours.trust_store(), &expired).await;
     assert!(
         server.contains("expired at") && server.contains("kvorum cert renew"),
         "{server}"
     );
     assert!(client.contains("expired"), "{client}");
 
-    let stranger = Cluster {
+    let impostor = Cluster {
         domain: ours.domain,
         root: theirs.root,
         issuer: theirs.issuer,
     };
-    let (server, client) = refused(ours.trust_store(), &bundle(&stranger, &user("alice"))).await;
+    let (server, client) = rejected(ours.trust_store(), &issue(&impostor, &user("alice"))).await;
     assert!(server.contains("does not trust"), "{server}");
-    assert!(client.contains("does not trust the authority"), "{client}");
+    assert!(client.contains("does not trust the CA"), "{client}");
 }
 
 #[tokio::test]
-async fn a_session_resumes_until_the_configuration_is_swapped() {
+async fn reload_invalidates_sessions() {
     let cluster = cluster();
-    let own = bundle(&cluster, &member_subject(1));
-    let alice = bundle(&cluster, &user("alice"));
-    let make = |trust_store| {
+    let own = issue(&cluster, &member_subject(1));
+    let alice = issue(&cluster, &user("alice"));
+    let new_config = |trust_store| {
         client_server_config(
             &crate::tls::TlsPolicy::default(),
             &own,
@@ -260,12 +268,13 @@ async fn a_session_resumes_until_the_configuration_is_swapped() {
         )
         .expect("a config")
     };
-    let live = ReloadableTls::new(Arc::new(make(cluster.trust_store())));
+    let reloadable = ReloadableTls::new(Arc::new(new_config(cluster.trust_store())));
 
     let client = Arc::new(client_config(&cluster, Some(&alice)));
     let kind = async || {
-        let ends = handshake(live.borrow().clone(), client.clone(), "node.example").await?;
-        let presented = ends
+        let streams =
+            handshake(reloadable.borrow().clone(), client.clone(), "node.example").await?;
+        let presented = streams
             .1
             .get_ref()
             .1
@@ -275,90 +284,91 @@ async fn a_session_resumes_until_the_configuration_is_swapped() {
             Serial::from_certificate(&presented[0]).expect("a serial"),
             alice.chain.serial
         );
-        Ok::<_, (String, String)>(ends.1.get_ref().1.handshake_kind())
+        Ok::<_, (String, String)>(streams.1.get_ref().1.handshake_kind())
     };
     assert_eq!(kind().await, Ok(Some(HandshakeKind::Full)));
     assert_eq!(
         kind().await,
         Ok(Some(HandshakeKind::Resumed)),
-        "else the rest proves nothing"
+        "resumption must work for this test to be meaningful"
     );
 
-    live.send_replace(Arc::new(make(cluster.trust_store())));
+    reloadable.send_replace(Arc::new(new_config(cluster.trust_store())));
     assert_eq!(
         kind().await,
         Ok(Some(HandshakeKind::Full)),
-        "what came before the swap is not taken"
+        "sessions from before the reload are not resumed"
     );
     assert_eq!(kind().await, Ok(Some(HandshakeKind::Resumed)));
 
-    let mut denying = cluster.trust_store();
-    denying.revoked_serials.insert(alice.chain.serial.clone());
-    live.send_replace(Arc::new(make(denying)));
+    let mut revoking = cluster.trust_store();
+    revoking.revoked_serials.insert(alice.chain.serial.clone());
+    reloadable.send_replace(Arc::new(new_config(revoking)));
     let (server, _) = kind()
         .await
-        .expect_err("revoked, and a session is no way round it");
+        .expect_err("resumption must not bypass revocation");
     assert!(server.contains("was revoked"), "{server}");
 }
 
 #[tokio::test]
-async fn members_meet_members_only_and_never_resume() {
+async fn peers_require_member_certificates_and_never_resume() {
     let cluster = cluster();
     let trust_store = Arc::new(cluster.trust_store());
-    let one = bundle(&cluster, &member_subject(1));
-    let two = bundle(&cluster, &member_subject(2));
-    let at = |own: &KeyPairChain| peer_tls_configs(own, trust_store.clone()).expect("configs");
-    let one = at(&one);
-    let two = at(&two);
+    let one = issue(&cluster, &member_subject(1));
+    let two = issue(&cluster, &member_subject(2));
+    let configs = |own: &KeyPairChain| peer_tls_configs(own, trust_store.clone()).expect("configs");
+    let one = configs(&one);
+    let two = configs(&two);
     for _ in 0..2 {
-        let ends = handshake(one.server.clone(), two.client.clone(), "any.name")
+        let streams = handshake(one.server.clone(), two.client.clone(), "any.name")
             .await
             .expect("members");
         assert_eq!(
-            identity_at_server(&ends, &trust_store, CertificatePurpose::Peer),
+            identity_at_server(&streams, &trust_store, CertificatePurpose::Peer),
             IdentityKind::Member(2)
         );
 
-        let presented = ends
+        let presented = streams
             .0
             .get_ref()
             .1
             .peer_certificates()
-            .expect("both show one");
+            .expect("mutual TLS");
         let server = trust_store
             .verify_chain(presented, CertificatePurpose::Peer)
             .expect("a member");
         assert_eq!(server.member_id(), Some(1));
         assert_eq!(
-            ends.1.get_ref().1.handshake_kind(),
+            streams.1.get_ref().1.handshake_kind(),
             Some(HandshakeKind::Full)
         );
         assert_eq!(
-            ends.1.get_ref().1.protocol_version(),
+            streams.1.get_ref().1.protocol_version(),
             Some(rustls::ProtocolVersion::TLSv1_3)
         );
-        assert_eq!(ends.1.get_ref().1.alpn_protocol(), Some(PEER_PROTOCOL));
+        assert_eq!(streams.1.get_ref().1.alpn_protocol(), Some(PEER_PROTOCOL));
     }
 
     for subject in [user("alice"), admin("root"), CertificateSubject::JoinServer] {
-        let stranger = at(&bundle(&cluster, &subject));
-        let (server, _) = handshake(one.server.clone(), stranger.client, "any.name")
+        let impostor = configs(&issue(&cluster, &subject));
+        let (server, _) = handshake(one.server.clone(), impostor.client, "any.name")
             .await
-            .expect_err("no member");
+            .expect_err("not a member");
         assert!(server.contains("member"), "{server}");
 
-        let (_, client) = handshake(stranger.server, one.client.clone(), "any.name")
+        let (_, client) = handshake(impostor.server, one.client.clone(), "any.name")
             .await
-            .expect_err("no member");
+            .expect_err("not a member");
         assert!(
-            client.contains("not a member's") || client.contains("not meant for members"),
+            client.contains("expected a member certificate")
+                || client.contains("not valid for members"),
             "{client}"
         );
     }
 
     let other = crate::ca::tests::cluster();
     let other = peer_tls_configs(
-        &bundle(&other, &member_subject(2)),
+        &issue(&other, &member_subject(2)),
         Arc::new(other.trust_store()),
     )
     .expect("configs");
@@ -372,10 +382,10 @@ async fn members_meet_members_only_and_never_resume() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_no_member_does_not_reach_members_by_any_protocol() {
+async fn peer_port_rejects_non_members() {
     let cluster = cluster();
     let own = peer_tls_configs(
-        &bundle(&cluster, &member_subject(1)),
+        &issue(&cluster, &member_subject(1)),
         Arc::new(cluster.trust_store()),
     )
     .expect("configs");
@@ -391,18 +401,21 @@ async fn a_client_that_is_no_member_does_not_reach_members_by_any_protocol() {
     let (server, client) = handshake(own.server, Arc::new(client), "node.example")
         .await
         .expect_err("another protocol");
-    assert!(server.contains("no protocol in common") && client.contains("no protocol in common"));
+    assert!(
+        server.contains("no common application protocol")
+            && client.contains("no common application protocol")
+    );
 }
 
 #[tokio::test]
-async fn a_joining_machine_accepts_only_the_pinned_cluster() {
+async fn joining_host_accepts_only_pinned_cluster() {
     let ours = cluster();
     let theirs = cluster();
-    let door =
+    let join_listener =
         |cluster: &Cluster, subject: &CertificateSubject, roots: &[CertificateDer<'static>]| {
             Arc::new(
                 join_server_config(
-                    &bundle(cluster, subject),
+                    &issue(cluster, subject),
                     Arc::new(TrustStore::new(cluster.domain, roots.to_vec())),
                 )
                 .expect("a config"),
@@ -412,14 +425,14 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
     let pinned = RootPin::from_certificate(&ours.root.certificate).expect("a root");
     let client = Arc::new(pinned.client_config().expect("a config"));
     let roots = [ours.root.certificate.clone()];
-    let ends = handshake(
-        door(&ours, &CertificateSubject::JoinServer, &roots),
+    let streams = handshake(
+        join_listener(&ours, &CertificateSubject::JoinServer, &roots),
         client.clone(),
         "10.0.0.1",
     )
     .await
     .expect("pinned");
-    let presented = ends.0.get_ref().1.peer_certificates().expect("a chain");
+    let presented = streams.0.get_ref().1.peer_certificates().expect("a chain");
     assert_eq!(pinned.verify(presented), Ok(ours.domain));
 
     // A man in the middle with a CA of its own, first alone and then with our public root certificate added to its
@@ -430,29 +443,29 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
         ours.root.certificate.clone(),
     ];
 
-    let (_, words) = handshake(
-        door(&theirs, &CertificateSubject::JoinServer, &their_root),
+    let (_, error) = handshake(
+        join_listener(&theirs, &CertificateSubject::JoinServer, &their_root),
         client.clone(),
         "a.b",
     )
     .await
     .expect_err("not pinned");
-    assert!(words.contains("not the one that the token pins"), "{words}");
+    assert!(error.contains("does not match the pin"), "{error}");
 
     handshake(
-        door(&theirs, &CertificateSubject::JoinServer, &both),
+        join_listener(&theirs, &CertificateSubject::JoinServer, &both),
         client.clone(),
         "a.b",
     )
     .await
-    .expect_err("not signed by it");
+    .expect_err("not signed by the pinned root");
     handshake(
-        door(&ours, &CertificateSubject::JoinServer, &[]),
+        join_listener(&ours, &CertificateSubject::JoinServer, &[]),
         client.clone(),
         "a.b",
     )
     .await
-    .expect_err("no root to see");
+    .expect_err("no root in the chain");
 
     // A client or member of the cluster that impersonates the join listener.
     for subject in [
@@ -462,17 +475,21 @@ async fn a_joining_machine_accepts_only_the_pinned_cluster() {
             names: vec!["a.b".to_owned()],
         },
     ] {
-        handshake(door(&ours, &subject, &roots), client.clone(), "a.b")
-            .await
-            .expect_err("no join listener");
+        handshake(
+            join_listener(&ours, &subject, &roots),
+            client.clone(),
+            "a.b",
+        )
+        .await
+        .expect_err("no join listener");
     }
 }
 
 #[tokio::test]
-async fn the_console_asks_no_browser_for_a_certificate() {
+async fn console_requests_no_client_certificate() {
     let cluster = cluster();
     let names = vec!["console.example".to_owned(), "10.0.0.7".to_owned()];
-    let own = bundle(&cluster, &CertificateSubject::Console { names });
+    let own = issue(&cluster, &CertificateSubject::Console { names });
     let listener = console_server_config(
         &crate::tls::TlsPolicy::default(),
         static_resolver(&own).expect("a pair"),
@@ -481,27 +498,27 @@ async fn the_console_asks_no_browser_for_a_certificate() {
     )
     .expect("a config");
     let listener = Arc::new(listener);
-    let admin = bundle(&cluster, &admin("root"));
+    let admin = issue(&cluster, &admin("root"));
     for (name, own) in [("console.example", None), ("10.0.0.7", Some(&admin))] {
-        let ends = handshake(
+        let streams = handshake(
             listener.clone(),
             Arc::new(client_config(&cluster, own)),
             name,
         )
         .await
-        .expect("let in");
-        assert!(ends.1.get_ref().1.peer_certificates().is_none());
+        .expect("accepted");
+        assert!(streams.1.get_ref().1.peer_certificates().is_none());
     }
 }
 
 #[test]
-fn the_peer_port_knows_members_from_machines_that_join() {
-    let of = |names: &[&'static [u8]]| PeerAlpn::from_client_hello(Some(names.iter().copied()));
-    assert_eq!(of(&[PEER_PROTOCOL]), PeerAlpn::Peer);
-    assert_eq!(of(&[JOIN_PROTOCOL]), PeerAlpn::Join);
-    assert_eq!(of(&[b"h2", JOIN_PROTOCOL]), PeerAlpn::Join);
-    assert_eq!(of(&[b"h2"]), PeerAlpn::Other);
-    assert_eq!(of(&[]), PeerAlpn::Other);
+fn classifies_alpn_offers() {
+    let alpn = |names: &[&'static [u8]]| PeerAlpn::from_client_hello(Some(names.iter().copied()));
+    assert_eq!(alpn(&[PEER_PROTOCOL]), PeerAlpn::Peer);
+    assert_eq!(alpn(&[JOIN_PROTOCOL]), PeerAlpn::Join);
+    assert_eq!(alpn(&[b"h2", JOIN_PROTOCOL]), PeerAlpn::Join);
+    assert_eq!(alpn(&[b"h2"]), PeerAlpn::Other);
+    assert_eq!(alpn(&[]), PeerAlpn::Other);
 
     assert_eq!(
         PeerAlpn::from_client_hello(None::<std::iter::Empty<&[u8]>>),

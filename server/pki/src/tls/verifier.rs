@@ -18,7 +18,7 @@ use crate::{CertificateError, CertificatePurpose, TrustStore};
 
 type Check = dyn Fn(&[CertificateDer<'_>], i64) -> Result<(), Error> + Send + Sync;
 
-/// Certificate verifier based on a function that checks a chain at a time in seconds since 1970.
+/// Certificate verifier that delegates to a function of the chain and the current Unix time.
 pub(super) struct ChainVerifier {
     check: Box<Check>,
     /// Clients must present a certificate.
@@ -89,8 +89,8 @@ fn verify_version1_signature(
     let algorithms = schemes.filter(|(scheme, _)| *scheme == signed.scheme);
     let mut algorithms = algorithms.flat_map(|(_, algorithms)| *algorithms);
 
-    let is_valid = algorithms.any(|it| {
-        key.verify_signature(*it, message, signed.signature())
+    let is_valid = algorithms.any(|algorithm| {
+        key.verify_signature(*algorithm, message, signed.signature())
             .is_ok()
     });
     let valid = is_valid.then(HandshakeSignatureValid::assertion);

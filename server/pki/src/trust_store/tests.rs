@@ -8,46 +8,46 @@ use super::*;
 use crate::ca::tests::{Cluster, DAY, NOW, admin, client, cluster, cluster_valid, member_subject};
 use crate::{CertificateSubject, KeyPair, RootCa, parse_identity};
 
-fn refused(
+fn rejection(
     trust_store: &TrustStore,
     chain: &[CertificateDer<'_>],
     purpose: CertificatePurpose,
 ) -> CertificateError {
     trust_store
         .verify_chain(chain, purpose)
-        .expect_err("refused")
+        .expect_err("rejected")
 }
 
 #[test]
-fn the_uri_determines_the_identity() {
+fn uri_determines_identity() {
     let cluster = cluster();
     let trust_store = cluster.trust_store();
-    let who = |subject: &CertificateSubject, purpose| {
+    let identify = |subject: &CertificateSubject, purpose| {
         trust_store
             .verify_chain(&cluster.chain(subject), purpose)
             .expect("accepted")
     };
-    let member = who(&member_subject(0xfeed), CertificatePurpose::Peer);
+    let member = identify(&member_subject(0xfeed), CertificatePurpose::Peer);
     assert_eq!(member.kind, IdentityKind::Member(0xfeed));
     assert_eq!(
         (member.user(), member.member_id(), member.is_admin()),
         (None, Some(0xfeed), false)
     );
 
-    who(&member_subject(1), CertificatePurpose::Client);
-    who(&member_subject(1), CertificatePurpose::Server);
-    let alice = who(&client("alice & co/ü"), CertificatePurpose::Client);
+    identify(&member_subject(1), CertificatePurpose::Client);
+    identify(&member_subject(1), CertificatePurpose::Server);
+    let alice = identify(&client("alice & co/ü"), CertificatePurpose::Client);
     assert_eq!(alice.kind, IdentityKind::Client("alice & co/ü".to_owned()));
     assert_eq!(
         (alice.user(), alice.is_admin()),
         (Some("alice & co/ü"), false)
     );
 
-    let root = who(&admin("root"), CertificatePurpose::Client);
+    let root = identify(&admin("root"), CertificatePurpose::Client);
     assert_eq!((root.user(), root.is_admin()), (Some("root"), true));
     assert_eq!(root.not_after_unix, NOW + DAY);
 
-    let console = who(
+    let console = identify(
         &CertificateSubject::Console {
             names: vec!["10.0.0.1".to_owned()],
         },
@@ -59,13 +59,13 @@ fn the_uri_determines_the_identity() {
     );
 
     assert_eq!(
-        who(&CertificateSubject::JoinServer, CertificatePurpose::Server).kind,
+        identify(&CertificateSubject::JoinServer, CertificatePurpose::Server).kind,
         IdentityKind::Server
     );
 }
 
 #[test]
-fn a_member_called_like_a_user_is_not_that_user() {
+fn member_name_is_not_user_name() {
     let cluster = cluster();
     let subject = CertificateSubject::Member {
         member_id: 1,
@@ -85,51 +85,51 @@ fn only_members_are_peers() {
     let cluster = cluster();
     let trust_store = cluster.trust_store();
     for subject in [client("alice"), admin("root")] {
-        let wrong = refused(
+        let error = rejection(
             &trust_store,
             &cluster.chain(&subject),
             CertificatePurpose::Peer,
         );
-        assert!(matches!(wrong, CertificateError::NotMember(_)), "{wrong}");
+        assert!(matches!(error, CertificateError::NotMember(_)), "{error}");
     }
 
     let console = CertificateSubject::Console {
         names: vec!["a.example".to_owned()],
     };
-    let wrong = refused(
+    let error = rejection(
         &trust_store,
         &cluster.chain(&console),
         CertificatePurpose::Peer,
     );
     assert!(
-        matches!(wrong, CertificateError::WrongKeyUsage { .. }),
-        "{wrong}"
+        matches!(error, CertificateError::WrongKeyUsage { .. }),
+        "{error}"
     );
 }
 
 #[test]
-fn clients_do_not_serve_and_listeners_are_no_clients() {
+fn enforces_key_usage() {
     let cluster = cluster();
     let trust_store = cluster.trust_store();
     for subject in [client("alice"), admin("root")] {
-        let wrong = refused(
+        let error = rejection(
             &trust_store,
             &cluster.chain(&subject),
             CertificatePurpose::Server,
         );
         assert!(
             matches!(
-                wrong,
+                error,
                 CertificateError::WrongKeyUsage {
                     used_as: "servers",
                     ..
                 }
             ),
-            "{wrong}"
+            "{error}"
         );
     }
 
-    let wrong = refused(
+    let error = rejection(
         &trust_store,
         &cluster.chain(&CertificateSubject::JoinServer),
         CertificatePurpose::Client,
@@ -137,13 +137,13 @@ fn clients_do_not_serve_and_listeners_are_no_clients() {
 
     assert!(
         matches!(
-            wrong,
+            error,
             CertificateError::WrongKeyUsage {
                 used_as: "clients",
                 ..
             }
         ),
-        "{wrong}"
+        "{error}"
     );
 }
 
@@ -152,13 +152,13 @@ fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
     let ours = cluster();
     let theirs = cluster();
     let trust_store = ours.trust_store();
-    let wrong = refused(
+    let error = rejection(
         &trust_store,
         &theirs.chain(&member_subject(1)),
         CertificatePurpose::Peer,
     );
     assert_eq!(
-        wrong,
+        error,
         CertificateError::WrongTrustDomain {
             theirs: theirs.domain,
             ours: ours.domain
@@ -181,7 +181,7 @@ fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
         (admin("root"), CertificatePurpose::Client),
     ] {
         assert_eq!(
-            refused(&trust_store, &forged.chain(&subject), purpose),
+            rejection(&trust_store, &forged.chain(&subject), purpose),
             CertificateError::UnknownAuthority
         );
     }
@@ -192,15 +192,15 @@ fn wrong_trust_domain_and_unknown_root_are_distinct_errors() {
         .issuer
         .issue(&member_subject(1), &theirs.domain, validity);
     let chain = issued.expect("signed").chain.certificates.to_vec();
-    let wrong = refused(&trust_store, &chain, CertificatePurpose::Peer);
+    let error = rejection(&trust_store, &chain, CertificatePurpose::Peer);
     assert!(
-        matches!(wrong, CertificateError::WrongTrustDomain { .. }),
-        "{wrong}"
+        matches!(error, CertificateError::WrongTrustDomain { .. }),
+        "{error}"
     );
 }
 
 #[test]
-fn only_the_expiry_of_a_client_certificate_depends_on_the_time() {
+fn only_client_expiry_depends_on_time() {
     let cluster = cluster_valid(Validity::from_now(NOW, 90 * DAY));
     let trust_store = cluster.trust_store();
     let chain = cluster
@@ -224,12 +224,12 @@ fn only_the_expiry_of_a_client_certificate_depends_on_the_time() {
 }
 
 #[test]
-fn a_revoked_member_is_rejected_with_any_certificate() {
+fn rejects_revoked_member_with_any_certificate() {
     let cluster = cluster();
     let mut trust_store = cluster.trust_store();
     trust_store.revoked_members.insert(1);
 
-    let error = refused(
+    let error = rejection(
         &trust_store,
         &cluster.chain(&member_subject(1)),
         CertificatePurpose::Peer,
@@ -250,7 +250,7 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
     let serial = Serial::from_certificate(&chain[0]).expect("a serial");
     trust_store.revoked_serials.insert(serial.clone());
     assert_eq!(
-        refused(&trust_store, &chain, CertificatePurpose::Client),
+        rejection(&trust_store, &chain, CertificatePurpose::Client),
         CertificateError::Revoked(serial.clone())
     );
 
@@ -258,28 +258,28 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
         .permanently_revoked_serials
         .insert(serial.clone());
     assert_eq!(
-        refused(&trust_store, &chain, CertificatePurpose::Client),
+        rejection(&trust_store, &chain, CertificatePurpose::Client),
         CertificateError::IssuerRemoved(serial),
-        "not told that it can be taken back"
+        "must not suggest unrevoke"
     );
 
     trust_store
         .verify_chain(&cluster.chain(&client("alice")), CertificatePurpose::Client)
-        .expect("another of hers");
+        .expect("another certificate of the same user");
     trust_store.permanently_revoked_serials.clear();
 
-    let above = Serial::from_certificate(&cluster.issuer.certificate).expect("a serial");
-    trust_store.revoked_serials = BTreeSet::from([above]);
-    let wrong = refused(&trust_store, &chain, CertificatePurpose::Client);
+    let issuer_serial = Serial::from_certificate(&cluster.issuer.certificate).expect("a serial");
+    trust_store.revoked_serials = BTreeSet::from([issuer_serial]);
+    let error = rejection(&trust_store, &chain, CertificatePurpose::Client);
     assert!(
-        wrong.to_string().contains("authority above it was revoked"),
-        "{wrong}"
+        error.to_string().contains("issuing CA was revoked"),
+        "{error}"
     );
 
     trust_store.revoked_serials.clear();
     trust_store.revoked_users.insert("alice".to_owned());
-    let wrong = refused(&trust_store, &chain, CertificatePurpose::Client);
-    assert_eq!(wrong, CertificateError::UserRevoked("alice".to_owned()));
+    let error = rejection(&trust_store, &chain, CertificatePurpose::Client);
+    assert_eq!(error, CertificateError::UserRevoked("alice".to_owned()));
 
     trust_store
         .verify_chain(&cluster.chain(&client("bob")), CertificatePurpose::Client)
@@ -287,58 +287,58 @@ fn revoked_certificates_are_rejected_anywhere_in_the_chain() {
 }
 
 #[test]
-fn each_rejection_has_a_specific_message() {
+fn rejection_messages_are_distinct() {
     let cluster = cluster();
     let mut trust_store = cluster.trust_store();
     let chain = cluster.chain(&client("alice"));
-    let mut words = BTreeSet::new();
-    let mut note =
-        |wrong: CertificateError| assert!(words.insert(wrong.to_string()), "{wrong} twice");
-    note(refused(&trust_store, &[], CertificatePurpose::Client));
-    note(refused(
+    let mut messages = BTreeSet::new();
+    let mut assert_unique =
+        |error: CertificateError| assert!(messages.insert(error.to_string()), "{error} twice");
+    assert_unique(rejection(&trust_store, &[], CertificatePurpose::Client));
+    assert_unique(rejection(
         &trust_store,
         &[CertificateDer::from(vec![1, 2, 3])],
         CertificatePurpose::Client,
     ));
-    note(refused(
+    assert_unique(rejection(
         &trust_store,
         &super::tests::cluster().chain(&client("alice")),
         CertificatePurpose::Client,
     ));
-    note(refused(&trust_store, &chain, CertificatePurpose::Peer));
-    note(refused(&trust_store, &chain, CertificatePurpose::Server));
-    note(
+    assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Peer));
+    assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Server));
+    assert_unique(
         trust_store
             .verify_client(&chain, NOW + 2 * DAY)
-            .expect_err("over"),
+            .expect_err("expired"),
     );
-    note(refused(
+    assert_unique(rejection(
         &trust_store,
         &vec![chain[0].clone(); CHAIN_MAX + 1],
         CertificatePurpose::Client,
     ));
-    note(refused(
+    assert_unique(rejection(
         &trust_store,
         &vec![chain[0].clone(); SAME_NAME_MAX + 1],
         CertificatePurpose::Client,
     ));
-    note(refused(
+    assert_unique(rejection(
         &trust_store,
         &chain[1..],
         CertificatePurpose::Client,
     ));
     trust_store.revoked_users.insert("alice".to_owned());
-    note(refused(&trust_store, &chain, CertificatePurpose::Client));
+    assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Client));
     trust_store
         .revoked_serials
         .insert(Serial::from_certificate(&chain[0]).expect("a serial"));
-    note(refused(&trust_store, &chain, CertificatePurpose::Client));
+    assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Client));
     trust_store.roots.clear();
-    note(refused(&trust_store, &chain, CertificatePurpose::Client));
+    assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Client));
 }
 
 #[test]
-fn certificates_of_our_own_that_we_would_not_make_are_refused() {
+fn rejects_malformed_identities_from_own_ca() {
     let cluster = cluster();
     let trust_store = cluster.trust_store();
     let domain = cluster.domain;
@@ -362,14 +362,14 @@ fn certificates_of_our_own_that_we_would_not_make_are_refused() {
 
     let for_clients = [ExtendedKeyUsagePurpose::ClientAuth];
     let node = format!("kvorum://{domain}/node/1");
-    let wrong = refused(
+    let error = rejection(
         &trust_store,
         &signed(std::slice::from_ref(&node), &for_clients),
         CertificatePurpose::Peer,
     );
     assert!(
-        matches!(wrong, CertificateError::NotMember(_)),
-        "both usages are wanted: {wrong}"
+        matches!(error, CertificateError::NotMember(_)),
+        "both usages are required: {error}"
     );
 
     let two = [node, format!("kvorum://{domain}/admin/root")];
@@ -386,14 +386,14 @@ fn certificates_of_our_own_that_we_would_not_make_are_refused() {
         &[format!("kvorum://{domain}")],
         &["kvorum://".to_owned()],
     ] {
-        let wrong = refused(
+        let error = rejection(
             &trust_store,
             &signed(uris, &for_clients),
             CertificatePurpose::Client,
         );
         assert!(
-            matches!(wrong, CertificateError::NoIdentity(_)),
-            "{uris:?}: {wrong}"
+            matches!(error, CertificateError::NoIdentity(_)),
+            "{uris:?}: {error}"
         );
     }
 }
@@ -405,7 +405,7 @@ fn ca_and_client_certificates_are_not_interchangeable() {
     let issuing = [cluster.issuer.certificate.clone()];
     trust_store
         .verify_chain(&issuing, CertificatePurpose::Client)
-        .expect_err("an authority's own");
+        .expect_err("CA certificate");
     trust_store
         .verify_chain(
             std::slice::from_ref(&cluster.root.certificate),
@@ -433,7 +433,7 @@ fn ca_and_client_certificates_are_not_interchangeable() {
 }
 
 #[test]
-fn a_chain_serves_both_roots_while_they_change() {
+fn chain_verifies_with_both_roots_during_rotation() {
     let old = cluster();
     let rotated = old.rotated();
     let chain = rotated.chain(&member_subject(7));
@@ -450,12 +450,12 @@ fn a_chain_serves_both_roots_while_they_change() {
     both.verify_chain(&chain, CertificatePurpose::Peer)
         .expect("accepted by both");
     both.verify_chain(&old.chain(&member_subject(7)), CertificatePurpose::Peer)
-        .expect("the old one's are still good");
+        .expect("old certificates remain valid");
 
-    let gone = rotated.trust_store();
+    let new_root_only = rotated.trust_store();
     assert_eq!(
-        refused(
-            &gone,
+        rejection(
+            &new_root_only,
             &old.chain(&member_subject(7)),
             CertificatePurpose::Peer
         ),
@@ -464,7 +464,7 @@ fn a_chain_serves_both_roots_while_they_change() {
 }
 
 #[test]
-fn damaged_chains_are_refused_and_nothing_panics() {
+fn rejects_corrupt_chains_without_panic() {
     let cluster = cluster();
     let trust_store = cluster.trust_store();
     let chain = cluster.chain(&client("alice"));
@@ -478,8 +478,8 @@ fn damaged_chains_are_refused_and_nothing_panics() {
 
     for _ in 0..4000 {
         let mut changed = chain.clone();
-        let which = random() % changed.len();
-        let mut der = changed[which].to_vec();
+        let index = random() % changed.len();
+        let mut der = changed[index].to_vec();
         match random() % 3 {
             0 => der.truncate(random() % der.len()),
             1 => der.extend_from_slice(&[0]),
@@ -489,7 +489,7 @@ fn damaged_chains_are_refused_and_nothing_panics() {
             }
         }
 
-        changed[which] = CertificateDer::from(der);
+        changed[index] = CertificateDer::from(der);
         trust_store
             .verify_chain(&changed, CertificatePurpose::Client)
             .expect_err("changed");

@@ -32,7 +32,8 @@ pub(crate) fn read(
 
     let names = reader.read(options::CONSOLE_ACME_NAMES, |text| {
         let names: Vec<String> = split(text).map(str::to_owned).collect();
-        acme::check_names(&names).map(|()| names)
+        acme::check_names(&names).map_err(|error| error.to_string())?;
+        Ok(names)
     });
     let directory_url = reader.read(options::CONSOLE_ACME_DIRECTORY, |text| {
         if text.starts_with("https://") {

@@ -127,7 +127,7 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
     no_ca[2].1 = text;
     let no_ca = lines(&no_ca);
     assert!(
-        no_ca.starts_with("peer-trusted-ca-file") && no_ca.contains("holds no certificate"),
+        no_ca.starts_with("peer-trusted-ca-file") && no_ca.contains("contains no certificate"),
         "{no_ca}"
     );
 }

@@ -1,4 +1,4 @@
-//! Tests with pebble, a CA for tests: orders, challenges, renewals and restarts. Skipped if pebble is not installed.
+//! Tests against the Pebble ACME server: orders, challenges, renewals and restarts. Skipped if it is not installed.
 
 use std::process::{Child, Command, Stdio};
 
@@ -11,7 +11,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
-use super::{TempDir, client_config, options, order_error, own, server, wait_for};
+use super::{TempDir, client_config, fallback, options, order_error, server, wait_for};
 use crate::secret_files;
 use crate::tls::console_server_config;
 
@@ -41,7 +41,7 @@ async fn wait_for_listener(port: u16) {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    panic!("nobody listens on port {port} after 30 s");
+    panic!("no listener on port {port} after 30 s");
 }
 
 fn start(command: &mut Command, log: Stdio) -> Child {
@@ -50,20 +50,20 @@ fn start(command: &mut Command, log: Stdio) -> Child {
         .stdout(log)
         .stderr(Stdio::null())
         .spawn()
-        .expect("it is installed")
+        .expect("installed")
 }
 
 impl Pebble {
-    /// Starts a CA whose certificates are valid for `life_s` seconds.
-    async fn start(dir: &TempDir, life_s: u32) -> Option<Self> {
+    /// Starts a CA whose certificates are valid for `lifetime_s` seconds.
+    async fn start(dir: &TempDir, lifetime_s: u32) -> Option<Self> {
         program_or_skip("pebble")?;
 
         let [listen, manage, tls_port, dns, dns_manage] = free_ports();
-        let (own, ca_pem) = server(&["localhost", "127.0.0.1"], 3600);
+        let (fallback, ca_pem) = server(&["localhost", "127.0.0.1"], 3600);
         let cert = dir.0.join("ca.crt");
         let key = dir.0.join("ca.key");
-        std::fs::write(&cert, own.chain.to_pem()).expect("written");
-        std::fs::write(&key, own.key.to_pem().as_bytes()).expect("written");
+        std::fs::write(&cert, fallback.chain.to_pem()).expect("written");
+        std::fs::write(&key, fallback.key.to_pem().as_bytes()).expect("written");
 
         let config = serde_json::json!({ "pebble": {
             "listenAddress": format!("127.0.0.1:{listen}"),
@@ -71,13 +71,13 @@ impl Pebble {
             "certificate": cert, "privateKey": key,
             "tlsPort": tls_port,
             "ocspResponderURL": "", "externalAccountBindingRequired": false,
-            "certificateValidityPeriod": life_s,
+            "certificateValidityPeriod": lifetime_s,
         }});
 
         let file = dir.0.join("pebble.json");
         std::fs::write(&file, config.to_string()).expect("written");
-        let mut names = Command::new("pebble-challtestsrv");
-        names.args([
+        let mut dns_server = Command::new("pebble-challtestsrv");
+        dns_server.args([
             "-defaultIPv4",
             "127.0.0.1",
             "-defaultIPv6",
@@ -105,7 +105,7 @@ impl Pebble {
         let log_file = std::fs::File::create(&log).expect("written");
         let pebble = Self {
             children: vec![
-                start(&mut names, Stdio::null()),
+                start(&mut dns_server, Stdio::null()),
                 start(&mut ca, log_file.into()),
             ],
             directory_url: format!("https://127.0.0.1:{listen}/dir"),
@@ -129,7 +129,7 @@ impl Pebble {
     }
 }
 
-/// Starts a console that returns what it receives.
+/// Starts an echo server in place of the console.
 async fn serve(port: u16, resolver: Arc<AcmeResolver>) -> tokio::task::JoinHandle<()> {
     let listener = TcpListener::bind(("127.0.0.1", port)).await;
     let listener = listener.expect("a free port");
@@ -170,18 +170,18 @@ async fn leaf(port: u16, name: &str) -> CertificateDer<'static> {
 }
 
 #[tokio::test]
-async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
+async fn renewal_keeps_connections_open() {
     let dir = TempDir::new();
     let Some(pebble) = Pebble::start(&dir, 12).await else {
         return;
     };
 
     let port = pebble.tls_port;
-    let (own, own_leaf) = own();
-    let manager = AcmeManager::new(pebble.options(&dir), own);
+    let (fallback, fallback_leaf) = fallback();
+    let manager = AcmeManager::new(pebble.options(&dir), fallback);
     let mut status = manager.status();
     let console = serve(port, manager.resolver()).await;
-    assert_eq!(leaf(port, "a.kvorum.test").await, own_leaf);
+    assert_eq!(leaf(port, "a.kvorum.test").await, fallback_leaf);
 
     let task = tokio::spawn(manager.run());
     let first = wait_for(&mut status, |status| status.not_after_unix_s.is_some()).await;
@@ -192,7 +192,7 @@ async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
         .to_string();
     assert!(issuer.contains("Pebble"), "{issuer}");
     assert_eq!(leaf(port, "b.kvorum.test").await, first_leaf);
-    assert_eq!(leaf(port, "own.kvorum.test").await, own_leaf);
+    assert_eq!(leaf(port, "own.kvorum.test").await, fallback_leaf);
 
     let mut browser = connect(port, "a.kvorum.test").await;
     let renewed =
@@ -208,7 +208,7 @@ async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
     task.abort();
     console.abort();
 
-    // One file of each kind: the account is used again.
+    // One file of each kind: the account was reused.
     secret_files::check_all(&dir.0.join("acme")).expect("for the owner only");
     let files = std::fs::read_dir(dir.0.join("acme")).expect("a directory");
     let mut names = Vec::new();
@@ -228,7 +228,7 @@ async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
     names.sort();
     assert_eq!(names, ["account", "certificate", "next"]);
 
-    // A damaged account key is not replaced.
+    // A corrupt account key is not replaced.
     let mut others = pebble.options(&dir);
     others.names.pop();
     let error = order_error(&others).await;
@@ -239,7 +239,7 @@ async fn certificates_are_ordered_and_renewed_without_breaking_connections() {
 }
 
 #[tokio::test]
-async fn a_name_that_the_ca_cannot_validate_is_reported_with_advice() {
+async fn validation_failure_includes_advice() {
     let dir = TempDir::new();
     let Some(pebble) = Pebble::start(&dir, 3600).await else {
         return;
@@ -248,25 +248,25 @@ async fn a_name_that_the_ca_cannot_validate_is_reported_with_advice() {
     let mut options = pebble.options(&dir);
     options.names.pop();
 
-    // Nothing listens at the port of the console.
+    // Nothing listens on the console's port.
     let closed = order_error(&options).await;
     assert!(
         closed.contains("port 443 of b.kvorum.test") && closed.contains("DNS"),
         "{closed}"
     );
 
-    // The CA explains why it refuses.
+    // The CA's reason for a rejection is passed on.
     options.cache_dir = dir.0.join("other");
     options.contacts = vec!["mailto:one@example.com, two@example.com".to_owned()];
-    let refused = order_error(&options).await;
+    let rejected = order_error(&options).await;
     assert!(
-        refused.starts_with("the CA refused: ") && !refused.contains('{'),
-        "{refused}"
+        rejected.starts_with("the CA rejected the order: ") && !rejected.contains('{'),
+        "{rejected}"
     );
 }
 
 #[tokio::test]
-async fn fifty_restarts_make_one_order() {
+async fn crash_loop_orders_only_once() {
     let dir = TempDir::new();
     let Some(pebble) = Pebble::start(&dir, 3600).await else {
         return;
@@ -274,7 +274,7 @@ async fn fifty_restarts_make_one_order() {
 
     let mut options = pebble.options(&dir);
     options.retry_delay_s = RETRY_DELAY_S;
-    let start = || AcmeManager::new(options.clone(), own().0);
+    let start = || AcmeManager::new(options.clone(), fallback().0);
 
     // The process is killed during its first order, and soon after each later start.
     let ordered = async {
@@ -283,7 +283,7 @@ async fn fifty_restarts_make_one_order() {
         }
     };
     tokio::select! {
-        () = start().run() => unreachable!("it does not end"),
+        () = start().run() => unreachable!("run never returns"),
         ordered = tokio::time::timeout(Duration::from_secs(60), ordered) => ordered.expect("an order"),
     }
 
@@ -291,7 +291,7 @@ async fn fifty_restarts_make_one_order() {
         let manager = start();
         let status = manager.status();
         let run = tokio::time::timeout(Duration::from_millis(10), manager.run());
-        run.await.expect_err("it does not end");
+        run.await.expect_err("run never returns");
         assert!(!status.borrow().ordering);
     }
 

@@ -39,7 +39,7 @@ fn openssl(arguments: &[&str]) -> (bool, String) {
     let output = Command::new("openssl")
         .args(arguments)
         .output()
-        .expect("it is installed");
+        .expect("installed");
     let text = [output.stdout, output.stderr].concat();
     (
         output.status.success(),
@@ -48,7 +48,7 @@ fn openssl(arguments: &[&str]) -> (bool, String) {
 }
 
 fn name(path: &Path) -> &str {
-    path.to_str().expect("a plain name")
+    path.to_str().expect("UTF-8 path")
 }
 
 /// Returns `true` if openssl accepts the chain for this purpose.
@@ -60,7 +60,7 @@ fn accepts(
 ) -> (bool, String) {
     let root = dir.file("root", &certificates_to_pem(roots));
     let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));
-    let between = dir.file("between", &certificates_to_pem(&chain[1..]));
+    let intermediates = dir.file("intermediates", &certificates_to_pem(&chain[1..]));
     let at = NOW.to_string();
 
     openssl(&[
@@ -74,7 +74,7 @@ fn accepts(
         name(&root),
         "-no-CApath",
         "-untrusted",
-        name(&between),
+        name(&intermediates),
         name(&leaf),
     ])
 }
@@ -89,7 +89,7 @@ fn openssl_accepts_chains_for_their_purpose_only() {
     let console = CertificateSubject::Console {
         names: vec!["a.example".to_owned(), "::1".to_owned()],
     };
-    for (subject, serves, dials) in [
+    for (subject, is_server, is_client) in [
         (member_subject(1), true, true),
         (console, true, false),
         (CertificateSubject::JoinServer, true, false),
@@ -97,7 +97,7 @@ fn openssl_accepts_chains_for_their_purpose_only() {
         (admin("root"), false, true),
     ] {
         let chain = cluster.chain(&subject);
-        for (purpose, expected) in [("sslserver", serves), ("sslclient", dials)] {
+        for (purpose, expected) in [("sslserver", is_server), ("sslclient", is_client)] {
             let (accepted, text) = accepts(
                 &dir,
                 std::slice::from_ref(&cluster.root.certificate),
@@ -119,7 +119,7 @@ fn openssl_accepts_chains_for_their_purpose_only() {
 }
 
 #[test]
-fn names_and_dates_are_where_others_look_for_them() {
+fn openssl_shows_expected_fields() {
     let Some(dir) = TempDir::new("text") else {
         return;
     };
@@ -158,10 +158,10 @@ fn names_and_dates_are_where_others_look_for_them() {
     );
 }
 
-/// openssl uses the first issuer that fits, so clients that trust only the new root must wait until the cross-signed
-/// certificate is gone. Clients that trust only the old root exist before a root rotation and must work throughout.
+/// openssl uses the first matching issuer, so clients that trust only the new root must wait until the cross-signed
+/// certificate is dropped. Clients that trust only the old root predate the rotation and must work throughout.
 #[test]
-fn a_cross_signed_chain_is_good_by_the_old_root_and_by_both() {
+fn cross_signed_chain_verifies_with_old_root_or_both() {
     let Some(dir) = TempDir::new("cross") else {
         return;
     };
@@ -187,7 +187,7 @@ fn a_cross_signed_chain_is_good_by_the_old_root_and_by_both() {
 }
 
 #[test]
-fn a_request_made_by_openssl_is_verified_and_signed() {
+fn signs_openssl_csr() {
     let Some(dir) = TempDir::new("request") else {
         return;
     };
@@ -199,7 +199,7 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
     ] {
         let key = dir.0.join("key");
         let request = dir.0.join("request");
-        let (made, text) = openssl(&[
+        let (created, text) = openssl(&[
             "req",
             "-new",
             "-newkey",
@@ -218,7 +218,7 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
             "-addext",
             "subjectAltName=DNS:evil.example",
         ]);
-        assert!(made, "{text}");
+        assert!(created, "{text}");
 
         let request = std::fs::read(&request).expect("written");
         let public = crate::csr::verify(&request).expect("verified");
@@ -246,7 +246,7 @@ fn a_request_made_by_openssl_is_verified_and_signed() {
 }
 
 #[test]
-fn a_revoked_certificate_is_found_in_the_list() {
+fn openssl_honors_crl() {
     let Some(dir) = TempDir::new("crl") else {
         return;
     };
@@ -261,14 +261,11 @@ fn a_revoked_certificate_is_found_in_the_list() {
         .crl_pem(&[revoked], 1, NOW, NOW + DAY)
         .expect("a list");
 
-    let authorities = [
+    let cas = [
         cluster.root.certificate.clone(),
         cluster.issuer.certificate.clone(),
     ];
-    let trusted = dir.file(
-        "trusted",
-        &format!("{}{list}", certificates_to_pem(&authorities)),
-    );
+    let trusted = dir.file("trusted", &format!("{}{list}", certificates_to_pem(&cas)));
 
     for (chain, expected) in [(&bad, false), (&good, true)] {
         let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));

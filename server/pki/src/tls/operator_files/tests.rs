@@ -16,17 +16,17 @@ fn root() -> CertifiedIssuer<'static, KeyPair> {
 }
 
 #[test]
-fn files_without_pem_are_named() {
-    let cut_off = b"-----BEGIN CERTIFICATE-----\n!!\n";
-    for certificate in [&b""[..], cut_off] {
-        let refused = certified_key(certificate, b"").expect_err("unusable");
-        let is_named = matches!(refused, CertificateFileError::Certificate(_));
-        assert!(is_named, "{refused}");
+fn invalid_pem_is_reported_as_certificate_error() {
+    let truncated = b"-----BEGIN CERTIFICATE-----\n!!\n";
+    for certificate in [&b""[..], truncated] {
+        let error = certified_key(certificate, b"").expect_err("unusable");
+        let is_certificate_error = matches!(error, CertificateFileError::Certificate(_));
+        assert!(is_certificate_error, "{error}");
     }
 }
 
 #[test]
-fn an_authority_is_accepted_exactly_where_another_certificate_would_be() {
+fn ca_certificate_is_verified_like_leaf() {
     let trusted = root();
     let other = root();
     let files = CertificateFiles {
@@ -56,16 +56,16 @@ fn an_authority_is_accepted_exactly_where_another_certificate_would_be() {
 
     for signer in [&trusted, &other] {
         for usage in &usages {
-            // They are valid from 1975 to 4096.
+            // The certificates are valid from 1975 to 4096.
             for year in [0, 50, 3000] {
-                let authority = IsCa::Ca(BasicConstraints::Unconstrained);
+                let ca = IsCa::Ca(BasicConstraints::Unconstrained);
                 let expected = accepts(IsCa::NoCa, signer, usage.clone(), year);
-                let found = accepts(authority, signer, usage.clone(), year);
+                let found = accepts(ca, signer, usage.clone(), year);
                 assert_eq!(found, expected, "{usage:?}, year {year}");
                 accepted += usize::from(found);
             }
         }
     }
 
-    assert_eq!(accepted, 2, "with and without the usage for clients");
+    assert_eq!(accepted, 2, "with and without clientAuth");
 }
