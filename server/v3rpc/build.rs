@@ -1,4 +1,4 @@
-//! Generates the server traits of etcd's services and our own. Their messages are those of `kvorum-proto`.
+//! Generates the server traits of etcd's services and our own. The message types come from `kvorum-proto`.
 
 const FILES: [&str; 6] = [
     "rpc.proto",
@@ -18,21 +18,21 @@ const MESSAGES: [(&str, &str); 6] = [
     ("v3lockpb", "v3lockpb"),
 ];
 /// Service whose messages are encoded directly into the response; see `kv.rs`.
-const BY_HAND: &str = "KV";
+const HANDWRITTEN_SERVICE: &str = "KV";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=../proto/proto");
     let mut descriptors = protox::compile(FILES, ["../proto/proto"])?;
     for file in &mut descriptors.file {
-        // Comments are found by the numbers of the methods, which change here.
+        // Comments are keyed by method index, which the filtering below changes.
         file.source_code_info = None;
         for service in &mut file.service {
-            // `server_streaming.rs` serves these: they end with the rights of their caller.
+            // `server_streaming.rs` serves these, because they must end when their caller is revoked.
             service.method.retain(|method| !method.server_streaming());
         }
         file.service
-            .retain(|service| !service.method.is_empty() && service.name() != BY_HAND);
+            .retain(|service| !service.method.is_empty() && service.name() != HANDWRITTEN_SERVICE);
     }
 
     let mut builder = tonic_prost_build::configure()

@@ -71,14 +71,19 @@ async fn nobody_without_an_administrators_certificate_asks_about_trust() {
     let cluster = Cluster::start().await;
     let nobody = cluster.rpc(None).await;
     let none = MetadataMap::new();
-    all_refused(&nobody, &none, "shows no certificate").await;
+    all_refused(&nobody, &none, "no client certificate").await;
 
     // While authentication is off, tokens say nothing.
     let token = with("token", "root");
-    all_refused(&nobody, &token, "shows no certificate").await;
+    all_refused(&nobody, &token, "no client certificate").await;
     let client = cluster.client("root").await;
     let client = cluster.rpc(Some(&client)).await;
-    all_refused(&client, &none, "\"root\" is not an administrator's").await;
+    all_refused(
+        &client,
+        &none,
+        "\"root\" is not an administrator certificate",
+    )
+    .await;
 
     let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
@@ -136,13 +141,13 @@ async fn with_users_the_role_root_is_as_good_and_a_token_decides() {
     let root = log_in(&nobody, "root").await;
     let ann = log_in(&nobody, "ann").await;
     all_pass(&nobody, &root).await;
-    all_refused(&nobody, &ann, "\"ann\" has not the role root").await;
+    all_refused(&nobody, &ann, "\"ann\" has neither the root role").await;
 
     // There is no user of this name, and none is needed.
     all_pass(&admin, &none).await;
 
     // Whoever forwards others' calls does not lend them its own rights.
-    all_refused(&admin, &ann, "\"ann\" has not the role root").await;
+    all_refused(&admin, &ann, "\"ann\" has neither the root role").await;
     let bad = with("token", "aaaaaaaaaaaaaaaa.1");
     for method in calls() {
         let answer: Result<Raw, _> = admin.first(method, Raw::default(), bad.clone()).await;

@@ -23,7 +23,7 @@ use crate::services::detached_tasks::DetachedTasks;
 use crate::services::dispatch::Services;
 use crate::shutdown::ShutdownSignal;
 
-/// Time after the start for which a call waits for the first leader before it is rejected.
+/// Time after startup during which a call waits for the first leader instead of being rejected.
 const STARTUP_GRACE: Duration = Duration::from_secs(5);
 
 /// State shared by all I/O threads.
@@ -32,9 +32,9 @@ pub(crate) struct SharedState {
     pub(crate) options: Arc<ServerOptions>,
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) limiters: Arc<LimiterClasses>,
-    /// Memory for large JSON answers. Apart from what the calls inside take for the same answers: these wait for their
-    /// readers, which are here, so one must not wait for the other.
-    pub(crate) gateway_answers: Arc<MemoryBudget>,
+    /// Memory for large JSON responses. Separate from the reply budget, because a call holds its share of that budget
+    /// while it waits for this one.
+    pub(crate) gateway_budget: Arc<MemoryBudget>,
     /// For calls that must end when the listener stops.
     pub(crate) stop: ShutdownSignal,
 }
@@ -45,7 +45,7 @@ pub(crate) struct IoContext {
     pub(crate) options: Arc<ServerOptions>,
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) limiters: Arc<LimiterClasses>,
-    pub(crate) gateway_answers: Arc<MemoryBudget>,
+    pub(crate) gateway_budget: Arc<MemoryBudget>,
     pub(crate) stop: ShutdownSignal,
     pub(crate) message_limits: MessageLimits,
     pub(crate) routes: Routes,
@@ -56,7 +56,7 @@ pub(crate) struct IoContext {
     versions: ClientVersions,
     /// Start time of the listener.
     started_at: Instant,
-    /// Copy of `MemberHandle::is_ready`, which never changes back.
+    /// Cached `MemberHandle::is_ready`, which never reverts to `false`.
     is_ready: Cell<bool>,
 }
 
@@ -66,7 +66,7 @@ impl IoContext {
             options,
             metrics,
             limiters,
-            gateway_answers,
+            gateway_budget,
             stop,
         } = shared;
         let detached_tasks = DetachedTasks::new(stop.clone());
@@ -88,14 +88,14 @@ impl IoContext {
             options,
             metrics,
             limiters,
-            gateway_answers,
+            gateway_budget,
             stop,
             detached_tasks,
         }
     }
 
-    /// Checks that this member serves the call. Until it has caught up with a leader, it serves only administration,
-    /// and reads on the Unix socket.
+    /// Checks that this member can serve the call. Until it has caught up with a leader, it serves only administrative
+    /// calls, and reads on the Unix socket.
     pub(crate) async fn check_ready(&self, route: &Route, is_local: bool) -> Result<(), Status> {
         if self.is_ready.get() {
             return Ok(());
@@ -107,7 +107,7 @@ impl IoContext {
         }
 
         let deadline = self.started_at + STARTUP_GRACE;
-        // Boxed, as few calls come here, and all would have room for it.
+        // Boxed, so that this rare path does not enlarge the future of every call.
         let waited = Box::pin(tokio::time::timeout_at(
             deadline.into(),
             self.handle.ready(),
@@ -125,7 +125,7 @@ impl IoContext {
         Err(error.into())
     }
 
-    /// Checks that every call must pass, in etcd's order: metadata, leader. Counts the call by client version.
+    /// Runs the checks common to all calls, in etcd's order: metadata, then leader. Counts the call by client version.
     pub(crate) fn check_call<'a>(
         &self,
         headers: &'a HeaderMap,

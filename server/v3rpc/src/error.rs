@@ -36,9 +36,9 @@ pub(crate) const CODE_NAMES: [&str; 17] = [
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Status {
-    /// The code.
+    /// gRPC status code.
     pub code: Code,
-    /// The text, without percent-encoding.
+    /// Error text, without percent-encoding.
     pub message: Cow<'static, str>,
 }
 
@@ -144,7 +144,8 @@ impl From<Error> for Status {
             Error::Timeout => (Unavailable, "etcdserver: request timed out"),
             Error::LeaderChanged => (Unavailable, "etcdserver: leader changed"),
             Error::NoLeader => (Unavailable, "etcdserver: no leader"),
-            // clientv3 repeats a write after this code, but not after `Unavailable`. etcd uses it in the same situation.
+            // clientv3 retries a write after this code, but not after `Unavailable`. etcd uses it in the same
+            // situation.
             Error::NotExecuted => (Code::DeadlineExceeded, "kvorum: no leader; the request was not executed"),
             Error::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
             Error::Stopped => (Unavailable, "etcdserver: server stopped"),
@@ -180,7 +181,7 @@ impl From<Error> for Status {
             Error::NoPasswordUser => (Unknown, "auth: authentication failed, password was given for no password user"),
             Error::PermissionDenied => (PermissionDenied, "etcdserver: permission denied"),
             Error::TransferTimeout => (Unknown, "etcdserver: request timed out, leader transfer took too long"),
-            Error::Ca(refused) => return refused.into(),
+            Error::Ca(error) => return error.into(),
         };
         Self::from_static(code, text)
     }
@@ -190,7 +191,7 @@ impl From<Error> for Status {
 impl From<SnapshotError> for Status {
     fn from(error: SnapshotError) -> Self {
         let code = match error {
-            SnapshotError::Refused(refused) => return refused.into(),
+            SnapshotError::Refused(error) => return error.into(),
             SnapshotError::TooMany | SnapshotError::DiskFull { .. } => Code::ResourceExhausted,
             SnapshotError::FlushTimeout => Code::Unavailable,
             SnapshotError::Storage(_) => Code::Internal,
@@ -203,7 +204,7 @@ impl From<SnapshotError> for Status {
 impl From<MembershipError> for Status {
     fn from(error: MembershipError) -> Self {
         match error {
-            MembershipError::Refused(refused) => refused.into(),
+            MembershipError::Refused(error) => error.into(),
             MembershipError::Url { .. } => {
                 Self::new(Code::InvalidArgument, format!("kvorum: {error}"))
             }
@@ -211,8 +212,8 @@ impl From<MembershipError> for Status {
     }
 }
 
-const MEMORY_LIMIT_TEXT: &str = "kvorum: too many large requests at once: try again, or read in pages with a limit \
-                         (an operator can raise large-request-memory)";
+const MEMORY_LIMIT_TEXT: &str = "kvorum: too many concurrent large requests: retry, or paginate with a limit \
+                                 (an operator can raise large-request-memory)";
 
 #[cfg(test)]
 mod tests;

@@ -10,14 +10,14 @@ use crate::grpc::framing::MessageDecoder;
 use crate::grpc::metadata::Metadata;
 use crate::listener::authority_filter::AuthorityFilter;
 
-/// Decodes the messages of a request body that arrives in the given pieces. Also returns the code of the error, if
+/// Decodes the messages of a request body that arrives in the given chunks. Also returns the code of the error, if
 /// there is one.
 #[must_use]
-pub fn messages(pieces: &[&[u8]], message_bytes_max: usize) -> (Vec<Bytes>, Option<Code>) {
+pub fn messages(chunks: &[&[u8]], message_bytes_max: usize) -> (Vec<Bytes>, Option<Code>) {
     let mut frames = MessageDecoder::new(message_bytes_max, Encoding::Identity);
     let mut messages = Vec::new();
-    for piece in pieces {
-        frames.push(Bytes::copy_from_slice(piece));
+    for chunk in chunks {
+        frames.push(Bytes::copy_from_slice(chunk));
         loop {
             match frames.take() {
                 Ok(Some(message)) => messages.push(message),
@@ -43,12 +43,12 @@ pub fn metadata(pairs: &[(&[u8], &[u8])]) -> Option<Code> {
     Metadata::read(&headers).err().map(|status| status.code)
 }
 
-/// Returns the bytes that h2 reads if the bytes after the preface arrive in the given pieces.
+/// Returns the bytes that h2 reads if the bytes after the preface arrive in the given chunks.
 #[must_use]
-pub fn filter_authority(pieces: &[&[u8]]) -> Vec<u8> {
+pub fn filter_authority(chunks: &[&[u8]]) -> Vec<u8> {
     let mut filter = AuthorityFilter::default();
-    for piece in pieces {
-        filter.feed(piece);
+    for chunk in chunks {
+        filter.feed(chunk);
     }
     filter.finish();
     filter.out

@@ -3,7 +3,7 @@
     unreachable_pub,
     clippy::all,
     clippy::pedantic,
-    reason = "it is generated"
+    reason = "generated code"
 )]
 
 pub(crate) mod etcdserverpb {

@@ -1,4 +1,4 @@
-//! HTTP endpoints besides gRPC: health, version, metrics and variables, in etcd's formats.
+//! HTTP endpoints for health, version, metrics and debug variables, in etcd's formats. Start reading at [`respond`].
 
 mod health;
 mod scrape;
@@ -17,10 +17,10 @@ const PLAIN_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=ut
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const NO_SNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
-/// Answers one request. Its body is not looked at. Keeps `permit` until the work is done.
+/// Handles one request, ignoring its body. Holds `permit` until the work is done.
 ///
-/// What is not listed here does not exist. Everybody may see it, except for the variables. There is nothing to debug
-/// with, such as a profile of the memory, which would show passwords.
+/// All endpoints are public, except for `/debug/vars`. There are deliberately no profiling endpoints: a heap profile
+/// would expose passwords.
 pub(crate) async fn respond(
     cx: &IoContext,
     info: &ConnectionInfo,
@@ -30,11 +30,11 @@ pub(crate) async fn respond(
     let path = request.uri().path();
     let query = request.uri().query().unwrap_or_default();
     let probe = health::select(path, query);
-    let is_for_probes = info.scope == ListenerScope::Metrics;
+    let is_metrics_listener = info.scope == ListenerScope::Metrics;
     let exists = match path {
         "/metrics" | "/health" => true,
-        "/version" => !is_for_probes,
-        "/debug/vars" => !is_for_probes || info.is_loopback,
+        "/version" => !is_metrics_listener,
+        "/debug/vars" => !is_metrics_listener || info.is_loopback,
         _ => probe.is_some(),
     };
     if !exists {
@@ -42,7 +42,7 @@ pub(crate) async fn respond(
     }
 
     if path == "/metrics" {
-        // As Prometheus' library does it: with any method.
+        // Any method is allowed, as in the Prometheus client library.
         return scrape::scrape(cx, request.headers(), permit).await;
     }
     if request.method() != Method::GET {
@@ -72,7 +72,7 @@ fn version(cx: &IoContext) -> Response<Bytes> {
     text(StatusCode::OK, JSON, body)
 }
 
-/// The names and values of a query, decoded.
+/// Returns the decoded parameters of a query string.
 fn params(query: &str) -> form_urlencoded::Parse<'_> {
     form_urlencoded::parse(query.as_bytes())
 }
@@ -93,11 +93,11 @@ pub(crate) fn go_error(status: StatusCode, message: &str) -> Response<Bytes> {
     response
 }
 
-/// Escapes JSON as Go does, for pages that contain it.
+/// Escapes JSON for embedding in HTML, as Go does.
 pub(crate) fn escape_html(mut json: String) -> String {
-    for letter in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
-        if json.contains(letter) {
-            json = json.replace(letter, &format!("\\u{:04x}", u32::from(letter)));
+    for c in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
+        if json.contains(c) {
+            json = json.replace(c, &format!("\\u{:04x}", u32::from(c)));
         }
     }
     json
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn strings_are_gos_json() {
+    fn escapes_strings_like_go() {
         assert_eq!(quoted("a\"b\\c\n\x01<"), r#""a\"b\\c\n\u0001\u003c""#);
         assert_eq!(
             escape_html("\"<&>\u{2028}\u{2029}\u{20ac}\"".to_owned()),

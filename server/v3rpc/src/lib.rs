@@ -1,9 +1,12 @@
-//! Listeners: etcd's gRPC services and HTTP endpoints on one port, and the console's on another.
+//! Client-facing listeners: etcd's gRPC services and HTTP endpoints on one port, and the console on another.
 //!
-//! [`ClientServer::start`] runs one I/O thread per [`kvorum_member::MemberHandle`]. hyper speaks HTTP; a call is decoded,
-//! passed to the `MemberHandle` and answered inside the task of its connection, and each poll of a connection ends in one
-//! write. [`serve_router`] serves the console's connections with the same limits. The member validates the requests; this
-//! crate only translates. `error` is the only module with gRPC codes and etcd's texts, `route` has the only table of RPCs.
+//! Start reading at [`ClientServer::start`], which runs one I/O thread per [`kvorum_member::MemberHandle`]. HTTP is
+//! served by hyper. A call is decoded, passed to the `MemberHandle` and responded to within the task of its connection,
+//! and each poll of a connection ends in one write. [`serve_router`] serves the console's connections with the same
+//! limits.
+//!
+//! The member validates requests; this crate only translates them. `error` maps errors to gRPC codes and etcd's texts,
+//! and `route` has the table of RPCs.
 
 mod access;
 mod context;

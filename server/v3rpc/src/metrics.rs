@@ -49,75 +49,85 @@ pub(crate) struct ServerMetrics {
 
 impl ServerMetrics {
     /// Registers all metrics. Must be called once per registry.
-    pub(crate) fn new(r: &Registry, extensive: bool) -> Self {
+    pub(crate) fn new(registry: &Registry, extensive: bool) -> Self {
         let version = gauges(
-            r,
+            registry,
             "etcd_server_version",
-            "1 for the release of etcd that this server behaves like.",
+            "The etcd version that this server is compatible with. 1 for the 'server_version' label.",
             &["server_version"],
         );
         version.with_label_values(&[SERVER_VERSION]).set(1.0);
-        r.register(Box::new(ProcessCollector))
-            .expect("once for a registry");
+        registry
+            .register(Box::new(ProcessCollector))
+            .expect("registered only once");
 
-        let calls = |name: &str, help: &str| PerThread::new(r, name, help, &METHOD_LABELS);
+        let calls = |name: &str, help: &str| PerThread::new(registry, name, help, &METHOD_LABELS);
         Self {
-            started: calls("grpc_server_started_total", "Calls that began."),
+            started: calls(
+                "grpc_server_started_total",
+                "Total number of RPCs started on the server.",
+            ),
             handled: PerThread::new(
-                r,
+                registry,
                 "grpc_server_handled_total",
-                "Calls that ended, by how they did.",
+                "Total number of RPCs completed on the server, by status code.",
                 &["grpc_code", "grpc_method", "grpc_service", "grpc_type"],
             ),
-            received: calls("grpc_server_msg_received_total", "Messages of clients."),
-            sent: calls("grpc_server_msg_sent_total", "Messages to clients."),
+            received: calls(
+                "grpc_server_msg_received_total",
+                "Total number of gRPC messages received by the server.",
+            ),
+            sent: calls(
+                "grpc_server_msg_sent_total",
+                "Total number of gRPC messages sent by the server.",
+            ),
             handling_seconds: extensive.then(|| {
                 histograms(
-                    r,
+                    registry,
                     "grpc_server_handling_seconds",
-                    "How long calls took.",
+                    "Latency of RPCs handled by the server, in seconds.",
                     DEFAULT_BUCKETS.to_vec(),
                     &METHOD_LABELS,
                 )
             }),
             request_seconds: histograms(
-                r,
+                registry,
                 "etcd_server_request_duration_seconds",
                 "Latency of reads and of requests that go through the Raft log.",
                 (0..14).map(|power| 0.001 * f64::from(1 << power)).collect(),
                 &["type", "success"],
             ),
             client_requests: PerThread::new(
-                r,
+                registry,
                 "etcd_server_client_requests_total",
-                "Calls by what clients say of themselves.",
+                "Total number of client requests, by client API version.",
                 &["type", "client_api_version"],
             ),
             received_bytes: PerThread::new(
-                r,
+                registry,
                 "etcd_network_client_grpc_received_bytes_total",
-                "Bytes of messages of clients.",
+                "Total number of bytes received from gRPC clients.",
                 &[],
             ),
             sent_bytes: PerThread::new(
-                r,
+                registry,
                 "etcd_network_client_grpc_sent_bytes_total",
-                "Bytes of messages to clients.",
+                "Total number of bytes sent to gRPC clients.",
                 &[],
             ),
             stream_failures: counters(
-                r,
+                registry,
                 "etcd_network_server_stream_failures_total",
-                "Streams of clients that broke.",
+                "Total number of failed client streams.",
                 &["Type", "API"],
             ),
-            health: HealthMetrics::new(r),
-            scrapes: ScrapeMetrics::new(r),
+            health: HealthMetrics::new(registry),
+            scrapes: ScrapeMetrics::new(registry),
         }
     }
 
     /// Counts a client stream that failed because of an invalid message.
-    pub(crate) fn record_broken_stream(&self, api: &str) {
+    pub(crate) fn record_stream_failure(&self, api: &str) {
         self.stream_failures
             .with_label_values(&["receive", api])
             .inc();
@@ -135,7 +145,7 @@ pub(crate) struct MethodMetrics {
     handling_seconds: Option<HistogramVec>,
     /// `None` for methods that etcd does not measure.
     pub(crate) duration: Option<RequestDuration>,
-    /// For transactions without writes, which etcd counts apart.
+    /// For transactions without writes, which etcd counts separately.
     pub(crate) read_only_duration: RequestDuration,
     /// Values of [`METHOD_LABELS`].
     labels: [&'static str; 3],
@@ -157,8 +167,8 @@ impl MethodMetrics {
             labels,
         };
         if !matches!(service, "v3lockpb.Lock" | "v3electionpb.Election") {
-            let of_calls = [&metrics.started, &metrics.received, &metrics.sent];
-            for counter in of_calls.into_iter().chain(&metrics.handled) {
+            let call_counters = [&metrics.started, &metrics.received, &metrics.sent];
+            for counter in call_counters.into_iter().chain(&metrics.handled) {
                 counter.increment(0);
             }
             if let Some(histograms) = &metrics.handling_seconds {
@@ -213,7 +223,7 @@ fn request_type(method: &Method) -> Option<String> {
     }
 }
 
-/// Records the end of a call when it is dropped, as canceled unless it has ended otherwise.
+/// Records the end of a call when dropped. The code is `Cancelled` unless it was set.
 pub(crate) struct CallRecord {
     metrics: Rc<MethodMetrics>,
     /// `None` unless durations are measured.
@@ -222,7 +232,7 @@ pub(crate) struct CallRecord {
 }
 
 impl CallRecord {
-    /// Counts a call that begins.
+    /// Counts the start of a call.
     pub(crate) fn new(metrics: &Rc<MethodMetrics>) -> Self {
         metrics.started.increment(1);
         Self {
@@ -281,28 +291,28 @@ pub(crate) struct HealthMetrics {
 }
 
 impl HealthMetrics {
-    fn new(r: &Registry) -> Self {
+    fn new(registry: &Registry) -> Self {
         Self {
             successes: counter(
-                r,
+                registry,
                 "etcd_server_health_success",
-                "Requests of /health that found the member healthy.",
+                "Total number of successful /health checks.",
             ),
             failures: counter(
-                r,
+                registry,
                 "etcd_server_health_failures",
-                "Requests of /health that did not.",
+                "Total number of failed /health checks.",
             ),
             checks: counters(
-                r,
+                registry,
                 "etcd_server_healthchecks_total",
-                "Checks of /livez and /readyz by their outcome.",
+                "Total number of /livez and /readyz checks, by result.",
                 &["type", "name", "status"],
             ),
             last: gauges(
-                r,
+                registry,
                 "etcd_server_healthcheck",
-                "1 if the last check of this kind succeeded.",
+                "Result of the last /livez or /readyz check: 1 for success, 0 for failure.",
                 &["type", "name"],
             ),
         }
@@ -323,11 +333,11 @@ pub(crate) struct ScrapeMetrics {
 }
 
 impl ScrapeMetrics {
-    fn new(r: &Registry) -> Self {
+    fn new(registry: &Registry) -> Self {
         let done = counters(
-            r,
+            registry,
             "promhttp_metric_handler_requests_total",
-            "Scrapes by the status of their answer.",
+            "Total number of scrapes, by HTTP status code.",
             &["code"],
         );
         for code in ["200", "500", "503"] {
@@ -335,9 +345,9 @@ impl ScrapeMetrics {
         }
 
         let in_flight = gauge(
-            r,
+            registry,
             "promhttp_metric_handler_requests_in_flight",
-            "Scrapes under way.",
+            "Current number of scrapes being served.",
         );
         Self { done, in_flight }
     }
@@ -375,12 +385,13 @@ impl ClientVersions {
     pub(crate) fn count(&self, version: &str, stream: bool) {
         let mut known = self.known.borrow_mut();
         let version = if version.len() > 64 { "other" } else { version };
-        let at = match known.iter().position(|entry| entry.version == version) {
-            Some(at) => at,
+        let index = match known.iter().position(|entry| entry.version == version) {
+            Some(index) => index,
             None => self.add(&mut known, version),
         };
-        if let Some(entry) = known.get(at) {
-            if stream { &entry.stream } else { &entry.unary }.increment(1);
+        if let Some(entry) = known.get(index) {
+            let counter = if stream { &entry.stream } else { &entry.unary };
+            counter.increment(1);
         }
     }
 
@@ -390,18 +401,18 @@ impl ClientVersions {
         } else {
             "other"
         };
-        if let Some(at) = known.iter().position(|entry| entry.version == version) {
-            return at;
+        if let Some(index) = known.iter().position(|entry| entry.version == version) {
+            return index;
         }
 
-        let of = |kind| {
+        let counter = |kind| {
             let labels = [Cow::Borrowed(kind), Cow::Owned(version.to_owned())];
             self.family.counter(labels)
         };
         let entry = ClientVersion {
             version: version.to_owned(),
-            unary: of("unary"),
-            stream: of("stream"),
+            unary: counter("unary"),
+            stream: counter("stream"),
         };
         known.push(entry);
         known.len() - 1
@@ -421,7 +432,7 @@ mod tests {
             .expect("listed")
     }
 
-    fn has(text: &str, line: &str) -> bool {
+    fn has_line(text: &str, line: &str) -> bool {
         text.lines().any(|found| found == line)
     }
 
@@ -431,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn series_read_like_etcds() {
+    fn series_match_etcd() {
         let registry = Registry::new();
         let server = ServerMetrics::new(&registry, true);
         let watch = MethodMetrics::new(&server, method("etcdserverpb.Watch", "Watch"));
@@ -452,12 +463,12 @@ mod tests {
             "etcd_network_client_grpc_sent_bytes_total 7",
             "etcd_network_client_grpc_received_bytes_total 0",
         ] {
-            assert!(has(&text, line), "{line}\nnot in\n{text}");
+            assert!(has_line(&text, line), "{line}\nnot in\n{text}");
         }
     }
 
     #[test]
-    fn services_beside_etcds_own_begin_with_their_first_call() {
+    fn lock_series_are_created_on_first_call() {
         let registry = Registry::new();
         let server = ServerMetrics::new(&registry, false);
         let lock = MethodMetrics::new(&server, method("v3lockpb.Lock", "Lock"));

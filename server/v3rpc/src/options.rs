@@ -6,7 +6,7 @@ use kvorum_member::ca::ClientCertAuthenticator;
 use rustls::ServerConfig;
 use tokio::sync::watch;
 
-/// Size that a message may have beyond the largest request, bytes. Requests in this range are rejected with etcd's
+/// Number of bytes by which a message may exceed the request limit. Requests in this range are rejected with etcd's
 /// error text, larger ones with gRPC's.
 const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1024;
 
@@ -17,8 +17,8 @@ pub struct ServerOptions {
     pub max_request_bytes: usize,
     /// Open calls per connection (`--max-concurrent-streams`).
     pub max_concurrent_streams: u32,
-    /// Concurrent calls of one client, by certificate or address (`--max-client-calls`). Eight times as many may be
-    /// queued. Streams and blocking calls count only while they do something.
+    /// Concurrent calls of one client, by certificate or address (`--max-client-calls`). 64 times as many may be
+    /// queued. Streams and blocking calls count only while they are active.
     pub client_calls_max: usize,
     /// Open streams and blocking calls of one client, over all its connections (`--max-client-streams`).
     pub client_streams_max: usize,
@@ -27,7 +27,7 @@ pub struct ServerOptions {
     pub connections_max: usize,
     /// Time from accepting a connection to the end of the TLS handshake.
     pub handshake_timeout: Duration,
-    /// Time from there to the first bytes of the protocol, and for the headers of an HTTP/1 request.
+    /// Time from the handshake to the first protocol bytes, and for receiving the headers of an HTTP/1 request.
     pub header_timeout: Duration,
     /// Time for receiving a request message, plus one second per 16 KiB of its length.
     pub body_timeout: Duration,
@@ -144,9 +144,9 @@ pub(crate) const ANY: &str = "*";
 pub struct Access {
     /// Serve `/v3/` (`--enable-grpc-gateway`).
     pub gateway: bool,
-    /// Origins whose pages may read answers (`--cors`); `*` or nothing for all.
+    /// Allowed CORS origins (`--cors`); `*` or empty allows all.
     pub origins: Vec<String>,
-    /// Names by which this member may be called without TLS (`--host-whitelist`); `*` or nothing for all.
+    /// Allowed host names on connections without TLS (`--host-whitelist`); `*` or empty allows all.
     pub hosts: Vec<String>,
 }
 

@@ -1,8 +1,8 @@
-//! One row for each RPC of the surface ([`rows`]): what answers it, and who may call it.
+//! Routing of RPCs. [`table`] has one entry per RPC, with its handler and access rule.
 //!
-//! A path without a row is answered as gRPC demands.
+//! Unknown paths fail with `Unimplemented`, as gRPC requires.
 
-mod rows;
+mod table;
 
 use std::{collections::HashMap, rc::Rc};
 
@@ -13,18 +13,18 @@ use kvorum_proto::{METHODS, Method};
 use crate::access::rule::AccessRule;
 use crate::error::Status;
 use crate::metrics::{MethodMetrics, ServerMetrics};
-use rows::ROWS;
+use table::RPCS;
 
 /// Kind of an RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rpc {
-    /// One message in, one out.
+    /// One request, one response.
     Unary(Unary),
-    /// A stream of messages out.
+    /// A stream of responses.
     Stream(Stream),
 }
 
-/// RPCs with one message each way.
+/// Unary RPCs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unary {
     Range,
@@ -36,26 +36,26 @@ pub(crate) enum Unary {
     Service,
     /// A method of [`crate::services::dispatch`] that learners serve, too.
     Status,
-    /// A method of [`crate::services::dispatch`] that waits for other callers, for as long as they like.
-    Waiting,
+    /// A method of [`crate::services::dispatch`] that waits indefinitely for other clients.
+    Blocking,
 }
 
 impl Unary {
     /// Returns `true` for the calls of the KV service.
     pub(crate) const fn is_kv(self) -> bool {
-        !matches!(self, Self::Service | Self::Status | Self::Waiting)
+        !matches!(self, Self::Service | Self::Status | Self::Blocking)
     }
 
-    /// Returns `true` if it waits for other callers, for as long as they like.
-    pub(crate) const fn waits(self) -> bool {
-        matches!(self, Self::Waiting)
+    /// Returns `true` if the call waits indefinitely for other clients.
+    pub(crate) const fn is_blocking(self) -> bool {
+        matches!(self, Self::Blocking)
     }
 }
 
-/// RPCs that answer with a stream.
+/// RPCs with a response stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stream {
-    RangePieces,
+    Range,
     Watch,
     LeaseKeepAlive,
     Observe,
@@ -63,14 +63,7 @@ pub(crate) enum Stream {
     Snapshot,
 }
 
-impl Route {
-    /// Returns `false` for the RPCs of applications: keys, watches, leases, locks and elections.
-    pub(crate) fn is_administration(&self) -> bool {
-        !rows::APPLICATION_SERVICES.contains(&self.service)
-    }
-}
-
-/// One RPC as a connection uses it.
+/// Resolved RPC with its per-thread metrics.
 pub(crate) struct Route {
     pub(crate) rpc: Rpc,
     pub(crate) rule: AccessRule,
@@ -82,12 +75,17 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// A refusal of whoever calls. What lies behind locks and elections is told without its code, as in etcd, whose own
-    /// client passes it on.
-    pub(crate) fn refusal(&self, refused: Error) -> Status {
+    /// Returns `false` for the RPCs of applications: keys, watches, leases, locks and elections.
+    pub(crate) fn is_administration(&self) -> bool {
+        !table::APPLICATION_SERVICES.contains(&self.service)
+    }
+
+    /// Converts an authentication error. The lock and election services drop its code, because etcd implements them
+    /// with an internal client that does so.
+    pub(crate) fn error_status(&self, error: Error) -> Status {
         match self.service {
-            rows::LOCK | rows::ELECTION => Status::without_code(refused),
-            _ => refused.into(),
+            table::LOCK | table::ELECTION => Status::without_code(error),
+            _ => error.into(),
         }
     }
 }
@@ -102,25 +100,25 @@ impl Routes {
         Self(routes.collect())
     }
 
-    /// The RPC at `path`, or why there is none.
+    /// Returns the RPC at `path`.
     pub(crate) fn find(&self, path: &str) -> Result<&Rc<Route>, Status> {
         self.0.get(path).ok_or_else(|| unknown(path))
     }
 }
 
-/// Returns the RPC behind a path of the JSON gateway.
-pub(crate) fn behind_json_path(path: &str) -> Option<&'static Method> {
-    let (service, name, ..) = ROWS.iter().find(|row| row.2 == path && !path.is_empty())?;
-    let mut methods = METHODS.iter();
-    methods.find(|method| method.service == *service && method.name == *name)
+/// Returns the RPC for a path of the JSON gateway.
+pub(crate) fn find_by_json_path(path: &str) -> Option<&'static Method> {
+    let entry = RPCS
+        .iter()
+        .find(|entry| entry.json_path == path && !path.is_empty())?;
+    METHODS.iter().find(|method| entry.is_for(method))
 }
 
 fn route(metrics: &ServerMetrics, method: &Method) -> Option<(String, Rc<Route>)> {
-    let mut rows = ROWS.iter();
-    let (.., rpc, rule) = rows.find(|row| row.0 == method.service && row.1 == method.name)?;
+    let entry = RPCS.iter().find(|entry| entry.is_for(method))?;
     let route = Route {
-        rpc: *rpc,
-        rule: *rule,
+        rpc: entry.rpc,
+        rule: entry.rule,
         service: method.service,
         name: method.name,
         uri: method.path().try_into().ok()?,
@@ -129,7 +127,7 @@ fn route(metrics: &ServerMetrics, method: &Method) -> Option<(String, Rc<Route>)
     Some((method.path(), Rc::new(route)))
 }
 
-/// grpc-go's texts, which etcd's clients show.
+/// Returns the error for an unknown path, with grpc-go's texts.
 fn unknown(path: &str) -> Status {
     let Some((service, method)) = path
         .strip_prefix('/')
@@ -154,25 +152,36 @@ mod tests {
     }
 
     #[test]
-    fn every_rpc_has_exactly_one_row() {
-        let mut rows: Vec<_> = ROWS.iter().map(|row| (row.0, row.1)).collect();
+    fn every_rpc_has_one_entry() {
+        let mut entries: Vec<_> = RPCS
+            .iter()
+            .map(|entry| (entry.service, entry.name))
+            .collect();
         let mut methods: Vec<_> = METHODS
             .iter()
             .map(|method| (method.service, method.name))
             .collect();
-        rows.sort_unstable();
+        entries.sort_unstable();
         methods.sort_unstable();
-        assert_eq!(rows, methods);
+        assert_eq!(entries, methods);
         assert_eq!(routes().0.len(), METHODS.len());
     }
 
     #[test]
-    fn rows_and_methods_agree_on_what_streams() {
-        for (service, name, path, rpc, _) in ROWS {
-            let mut methods = METHODS.iter();
-            let method = methods.find(|it| it.service == *service && it.name == *name);
+    fn entries_match_streaming_flags() {
+        for entry in RPCS {
+            let table::Entry {
+                name,
+                json_path: path,
+                rpc,
+                ..
+            } = entry;
+            let method = METHODS.iter().find(|method| entry.is_for(method));
             let method = method.expect("compared above");
-            assert!(path.is_empty() || behind_json_path(path).is_some_and(|it| it.name == *name));
+            assert!(
+                path.is_empty()
+                    || find_by_json_path(path).is_some_and(|method| method.name == *name)
+            );
             let streams = method.client_streaming || method.server_streaming;
             match rpc {
                 Rpc::Unary(_) => assert!(!streams, "{name}"),
@@ -182,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_paths_are_named() {
+    fn reports_unknown_paths() {
         let routes = routes();
         let text = |path| match routes.find(path) {
             Ok(_) => "found".to_owned(),
@@ -198,16 +207,16 @@ mod tests {
         assert_eq!(text("/"), "malformed method name: \"/\"");
     }
 
-    /// A rule that is looked up by one spelling of a path, while another one is served, guards nothing. Here the rule
-    /// and what answers are the same row.
+    /// If the access rule were looked up by one spelling of a path and the handler by another, the rule could be
+    /// bypassed. Here both come from the same entry.
     #[test]
-    fn cve_2026_33186_a_path_without_its_slash_leads_nowhere() {
+    fn cve_2026_33186_rejects_noncanonical_paths() {
         let routes = routes();
         for method in METHODS {
             let path = method.path();
             assert!(routes.find(&path).is_ok());
-            for odd in [path[1..].to_owned(), format!("/{path}"), format!("{path}/")] {
-                assert!(routes.find(&odd).is_err(), "{odd}");
+            for variant in [path[1..].to_owned(), format!("/{path}"), format!("{path}/")] {
+                assert!(routes.find(&variant).is_err(), "{variant}");
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Listeners and the threads that serve them, their start and shutdown.
 //!
 //! Each I/O thread runs a current-thread runtime with its own [`MemberHandle`]. The first thread also accepts
-//! connections and distributes them to all threads in turn. The console's connections are served in the same way, but on
+//! connections and distributes them round-robin. The console's connections are served in the same way, but on
 //! the thread of the caller, so that its requests cannot delay clients.
 
 use std::{io, rc::Rc, sync::Arc, thread, time::Duration};
@@ -26,8 +26,8 @@ use crate::metrics::ServerMetrics;
 use crate::options::{Listener, ListenerConfig, ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
 
-/// Maximum time that a large JSON answer waits for memory.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum time that a large JSON response waits for memory.
+const GATEWAY_MEMORY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Additional time for connections to end after the drain timeout.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
@@ -45,7 +45,7 @@ impl ClientServer {
     ///
     /// # Errors
     ///
-    /// Returns an error if `handles` is empty or the operating system refuses a thread or a runtime.
+    /// Returns an error if `handles` is empty or a thread or runtime cannot be created.
     pub fn start(
         mut listeners: Vec<Listener>,
         handles: Vec<MemberHandle>,
@@ -66,10 +66,10 @@ impl ClientServer {
             )),
             options: Arc::new(options),
             limiters: Arc::new(LimiterClasses::new(limits)),
-            gateway_answers: MemoryBudget::new(
+            gateway_budget: MemoryBudget::new(
                 receiving_bytes * 2,
                 REPLY_FREE_BYTES,
-                ANSWER_TIMEOUT,
+                GATEWAY_MEMORY_TIMEOUT,
             ),
             stop,
         };
@@ -98,7 +98,7 @@ impl ClientServer {
     }
 
     /// Stops accepting connections, sends GOAWAY to clients and finishes running calls within the drain timeout.
-    /// Returns at once; [`ClientServer::join`] waits.
+    /// Returns immediately; [`ClientServer::join`] waits.
     pub fn stop(&self) {
         self.stop.send_replace(true);
     }
@@ -107,7 +107,7 @@ impl ClientServer {
     pub fn join(self) {
         for thread in self.threads {
             if thread.join().is_err() {
-                tracing::error!("an I/O thread ended with a panic");
+                tracing::error!("I/O thread panicked");
             }
         }
     }
@@ -158,7 +158,7 @@ impl IoThread {
             })?;
         ready
             .recv()
-            .unwrap_or_else(|_| Err(io::Error::other("an I/O thread did not start")))?;
+            .unwrap_or_else(|_| Err(io::Error::other("failed to start I/O thread")))?;
         Ok(thread)
     }
 
@@ -180,7 +180,9 @@ impl IoThread {
             .await
             .is_err()
         {
-            tracing::warn!("callers who left a queue may have left their key behind");
+            tracing::warn!(
+                "timed out waiting for canceled calls; their lock keys may remain until the leases expire"
+            );
         }
 
         delivery.abort();
@@ -259,7 +261,7 @@ async fn serve_connections(
                         drop(accepted.permit);
                     });
                 }
-                Err(error) => tracing::warn!(%error, "cannot take over a connection"),
+                Err(error) => tracing::warn!(%error, "failed to register connection"),
             },
         }
     }
@@ -268,7 +270,10 @@ async fn serve_connections(
     let ended = async { while connections.join_next().await.is_some() {} };
     let deadline = context.options.drain_timeout + STOP_GRACE;
     if timeout(deadline, ended).await.is_err() {
-        tracing::warn!(open = connections.len(), "connections were cut off");
+        tracing::warn!(
+            open = connections.len(),
+            "drain timed out; closing remaining connections"
+        );
     }
 
     connections.shutdown().await;
@@ -309,7 +314,7 @@ fn start_acceptors(
         let accepting = accept(listener.socket, config, dispatcher, stop.clone());
         acceptors.spawn_local(async {
             if let Err(error) = accepting.await {
-                tracing::error!(%error, "a listener has failed");
+                tracing::error!(%error, "listener failed");
             }
         });
     }

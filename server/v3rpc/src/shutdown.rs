@@ -7,10 +7,10 @@ use tokio::sync::watch;
 pub(crate) struct ShutdownSignal(pub(crate) watch::Receiver<bool>);
 
 impl ShutdownSignal {
-    /// Creates the signal and the sender that raises it.
+    /// Creates the signal and the sender that triggers it.
     pub(crate) fn new() -> (watch::Sender<bool>, Self) {
-        let (raise, wait) = watch::channel(false);
-        (raise, Self(wait))
+        let (sender, receiver) = watch::channel(false);
+        (sender, Self(receiver))
     }
 
     /// Returns once the listener stops or the sender has been dropped.

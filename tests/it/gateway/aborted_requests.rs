@@ -80,7 +80,7 @@ fn large_answers_take_turns() {
         let list = || loop {
             let all = r#"{"key":"AA==","range_end":"AA=="}"#;
             let answer = Curl::post(&asked.server, "/v3/kv/range", all);
-            if answer.status != 503 || !answer.body.contains("too many large requests") {
+            if answer.status != 503 || !answer.body.contains("too many concurrent large requests") {
                 return answer;
             }
         };

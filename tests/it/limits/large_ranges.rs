@@ -95,7 +95,9 @@ async fn list_stubbornly(rpc: Rpc, request: pb::RangeRequest) -> (usize, usize) 
             Err(status) => {
                 assert_eq!(status.code(), Code::Unavailable, "{status:?}");
                 assert!(
-                    status.message().contains("too many large requests"),
+                    status
+                        .message()
+                        .contains("too many concurrent large requests"),
                     "{status:?}"
                 );
                 refused += 1;

@@ -142,7 +142,7 @@ async fn more_snapshots_than_the_disk_should_bear_are_refused() {
     }
 
     // One client leaves one for others.
-    let own = "kvorum: 3 snapshots are being sent to this client already: wait for one to end";
+    let own = "kvorum: too many snapshot downloads by this client (3): wait for one to finish";
     refused(save(&rpc).await.map(|_| ()), Code::ResourceExhausted, own);
     let somebody_else = || async {
         let to = member.address().parse().expect("an address");

@@ -1,4 +1,4 @@
-//! Who makes a call. tonic's services find that in the extensions of their requests.
+//! The caller of an RPC, passed to the tonic services in the request extensions.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -10,10 +10,10 @@ use crate::error::Status;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::services::internal_client::InternalClient;
 
-/// Result of a service's method.
+/// Result of a service method.
 pub(crate) type Reply<M> = Result<Response<M>, tonic::Status>;
 
-/// User, credentials and client of a call. The access rule has admitted it already.
+/// User, credentials and origin of a call that has passed its access rule.
 #[derive(Clone)]
 pub(crate) struct Caller {
     pub(crate) auth_info: AuthInfo,
@@ -25,9 +25,9 @@ pub(crate) struct Caller {
     pub(crate) from: Option<IpAddr>,
     /// User from the certificate of the connection. `None` for calls of the KV service.
     pub(crate) cert_user: Option<Arc<str>>,
-    /// The call has arrived on the Unix socket.
+    /// Whether the call arrived on the Unix socket.
     pub(crate) is_local: bool,
-    /// Counts a blocking call.
+    /// Counts a blocking call against the client's stream limit.
     pub(crate) stream_guard: Option<Arc<OpenStreamGuard<Arc<ClientLimiter>>>>,
 }
 
@@ -45,19 +45,19 @@ impl Caller {
 }
 
 /// Returns the caller and the message of a request.
-pub(crate) fn open<M>(mut request: Request<M>) -> Result<(Caller, M), tonic::Status> {
+pub(crate) fn unpack<M>(mut request: Request<M>) -> Result<(Caller, M), tonic::Status> {
     let caller = request.extensions_mut().remove();
-    // `Services::call` has put it there.
-    let caller = caller.ok_or_else(|| tonic::Status::internal("kvorum: nobody has called"))?;
+    // Inserted by `Services::call`.
+    let caller = caller.ok_or_else(|| tonic::Status::internal("kvorum: request has no caller"))?;
     Ok((caller, request.into_inner()))
 }
 
-/// Passes on the member's answer.
-pub(crate) fn answer<M>(answer: Result<M, impl Into<Status>>) -> Reply<M> {
-    answer.map(Response::new).map_err(refusal)
+/// Converts a result of the member to a service reply.
+pub(crate) fn to_reply<M>(result: Result<M, impl Into<Status>>) -> Reply<M> {
+    result.map(Response::new).map_err(to_status)
 }
 
 /// Converts an error of the member, for `map_err`.
-pub(crate) fn refusal(error: impl Into<Status>) -> tonic::Status {
+pub(crate) fn to_status(error: impl Into<Status>) -> tonic::Status {
     error.into().into()
 }

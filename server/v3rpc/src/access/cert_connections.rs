@@ -6,6 +6,7 @@
 
 use std::{
     cell::RefCell,
+    error::Error,
     rc::{Rc, Weak},
     sync::Arc,
     time::Duration,
@@ -27,7 +28,7 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct CertConnections {
     /// `None` if an external CA signs client certificates, or clients need none.
     authenticator: Option<ClientCertAuthenticator>,
-    /// Replicated CA state. Its change flag tells if there are revocations to check.
+    /// Replicated CA state. Its change flag indicates whether there are revocations to check.
     ca_state: RefCell<watch::Receiver<Arc<CaState>>>,
     certificates: RefCell<Vec<Weak<ClientCertificate>>>,
 }
@@ -47,11 +48,10 @@ impl CertConnections {
     }
 
     /// Identifies the client of a TLS handshake. Certificates of resumed sessions are verified again.
-    /// The error is the reason.
     pub(crate) fn identify(
         &self,
         verified: Option<&[CertificateDer<'static>]>,
-    ) -> Result<ClientIdentity, String> {
+    ) -> Result<ClientIdentity, Box<dyn Error + Send + Sync>> {
         let (Some(authenticator), Some(chain @ [_, ..])) = (&self.authenticator, verified) else {
             return Ok(ClientIdentity::from_chain(verified));
         };
@@ -59,13 +59,13 @@ impl CertConnections {
         let client = authenticator.identify(chain)?;
         self.close_revoked();
         if let Some(reason) = client.denied(&self.ca_state.borrow().borrow()) {
-            return Err(reason.to_string());
+            return Err(reason.into());
         }
 
         let certificate = Rc::new(ClientCertificate::from_cluster_ca(client));
         let mut certificates = self.certificates.borrow_mut();
         certificates.push(Rc::downgrade(&certificate));
-        Ok(ClientIdentity::Certified(certificate))
+        Ok(ClientIdentity::Certificate(certificate))
     }
 
     /// Checks that the client of an open connection is still accepted.
@@ -105,23 +105,25 @@ impl CertConnections {
         };
 
         let mut ca_state = self.ca_state.borrow().clone();
-        let mut clock = interval(EXPIRY_CHECK_INTERVAL);
+        let mut expiry_timer = interval(EXPIRY_CHECK_INTERVAL);
         loop {
             tokio::select! {
                 changed = ca_state.changed() => match changed {
                     Ok(()) => self.close_revoked(),
                     Err(_) => return,
                 },
-                changed = authenticator.changed() => match changed {
-                    true => self.reverify_all(&authenticator).await,
-                    false => return,
-                },
-                _ = clock.tick() => self.close_expired(&authenticator),
+                changed = authenticator.changed() => {
+                    if !changed {
+                        return;
+                    }
+                    self.reverify_all(&authenticator).await;
+                }
+                _ = expiry_timer.tick() => self.close_expired(&authenticator),
             }
         }
     }
 
-    /// Verifies all certificate chains again. That takes time, so other tasks may run after each.
+    /// Re-verifies all certificate chains. Yields after each, because verification is expensive.
     async fn reverify_all(&self, authenticator: &ClientCertAuthenticator) {
         for certificate in self.open_certificates() {
             certificate.revoke_if(|client| authenticator.check(client).err());

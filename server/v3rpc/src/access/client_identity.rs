@@ -1,4 +1,4 @@
-//! Identity of a client, as far as its connection proves it.
+//! Client identity as established by the connection.
 
 use std::{future::pending, rc::Rc, sync::Arc};
 
@@ -17,9 +17,9 @@ pub(crate) enum ClientIdentity {
     #[default]
     Anonymous,
     /// Certificate that the listener has verified.
-    Certified(Rc<ClientCertificate>),
-    /// Client of the JSON gateway, with the certificate of its connection. The certificate names nobody here, as calls
-    /// through the gateway authenticate by their tokens only; but none is served once it is revoked.
+    Certificate(Rc<ClientCertificate>),
+    /// Client of the JSON gateway, with the certificate of its connection. Gateway calls authenticate by token only, so
+    /// the certificate identifies no user, but its revocation still applies.
     Gateway(Option<Rc<ClientCertificate>>),
 }
 
@@ -28,8 +28,8 @@ pub(crate) enum ClientIdentity {
 pub(crate) struct ClientCertificate {
     user: Option<Arc<str>>,
     /// Set if the cluster CA has signed the certificate.
-    of_cluster: Option<VerifiedClient>,
-    /// Stands for the administrator on the Unix socket, who needs no certificate.
+    cluster_client: Option<VerifiedClient>,
+    /// Represents the administrator on the Unix socket, who needs no certificate.
     is_local: bool,
     /// Set once the certificate is no longer accepted, with the reason.
     revoked: SetOnce<Arc<str>>,
@@ -40,23 +40,23 @@ impl ClientCertificate {
     pub(crate) fn from_cluster_ca(client: VerifiedClient) -> Self {
         Self {
             user: client.user().map(Arc::from),
-            of_cluster: Some(client),
+            cluster_client: Some(client),
             ..Self::default()
         }
     }
 
-    /// Ends the connection if its certificate is of the cluster CA and there is a reason to reject it.
+    /// Closes the connection if the cluster CA issued its certificate and `reason` returns a reason to reject it.
     pub(crate) fn revoke_if<R: ToString>(&self, reason: impl FnOnce(&VerifiedClient) -> Option<R>) {
-        if let Some(reason) = self.of_cluster.as_ref().and_then(reason) {
+        if let Some(reason) = self.cluster_client.as_ref().and_then(reason) {
             self.revoke(&reason.to_string());
         }
     }
 
-    /// Marks the certificate as no longer accepted. This ends its connection.
+    /// Marks the certificate as no longer accepted. This closes its connection.
     pub(crate) fn revoke(&self, reason: &str) {
         if self.revoked.set(reason.into()).is_ok() {
             let user = self.user.as_deref().unwrap_or_default();
-            tracing::info!(user, reason, "a client's connection is ended");
+            tracing::info!(user, reason, "closing client connection");
         }
     }
 }
@@ -68,7 +68,7 @@ impl ClientIdentity {
         let Some([leaf, ..]) = verified else {
             return Self::Anonymous;
         };
-        Self::Certified(Rc::new(ClientCertificate {
+        Self::Certificate(Rc::new(ClientCertificate {
             user: common_name(leaf),
             ..ClientCertificate::default()
         }))
@@ -76,7 +76,7 @@ impl ClientIdentity {
 
     /// Returns the identity of a client of the Unix socket: that of the member's administrator certificate.
     pub(crate) fn local_admin() -> Self {
-        Self::Certified(Rc::new(ClientCertificate {
+        Self::Certificate(Rc::new(ClientCertificate {
             user: Some(ROOT_USER.into()),
             is_local: true,
             ..ClientCertificate::default()
@@ -85,7 +85,7 @@ impl ClientIdentity {
 
     /// Returns `true` for a client of the Unix socket.
     pub(crate) fn is_local(&self) -> bool {
-        matches!(self, Self::Certified(certificate) if certificate.is_local)
+        matches!(self, Self::Certificate(certificate) if certificate.is_local)
     }
 
     /// Returns the identity of this client's calls through the JSON gateway.
@@ -96,7 +96,7 @@ impl ClientIdentity {
     /// Returns the certificate of the connection.
     pub(crate) const fn certificate(&self) -> Option<&Rc<ClientCertificate>> {
         match self {
-            Self::Certified(certificate) | Self::Gateway(Some(certificate)) => Some(certificate),
+            Self::Certificate(certificate) | Self::Gateway(Some(certificate)) => Some(certificate),
             Self::Anonymous | Self::Gateway(None) => None,
         }
     }
@@ -105,19 +105,19 @@ impl ClientIdentity {
     /// into the certificate.
     pub(crate) fn user(&self) -> Option<&Arc<str>> {
         match self {
-            Self::Certified(certificate) => certificate.user.as_ref(),
+            Self::Certificate(certificate) => certificate.user.as_ref(),
             Self::Anonymous | Self::Gateway(_) => None,
         }
     }
 
-    /// Returns the administrator whose certificate the cluster CA has signed.
+    /// Returns the administrator identity of a local client or of an administrator certificate from the cluster CA.
     pub(crate) fn administrator(&self) -> Option<AdminIdentity> {
         match self {
-            Self::Certified(certificate) if certificate.is_local => Some(AdminIdentity {
+            Self::Certificate(certificate) if certificate.is_local => Some(AdminIdentity {
                 user: ROOT_USER.to_owned(),
                 serial: String::new(),
             }),
-            Self::Certified(certificate) => certificate.of_cluster.as_ref()?.administrator(),
+            Self::Certificate(certificate) => certificate.cluster_client.as_ref()?.administrator(),
             Self::Anonymous | Self::Gateway(_) => None,
         }
     }
@@ -167,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn the_leaf_names_the_user() {
+    fn user_is_leaf_common_name() {
         let chain = [certificate(&["alice"]), certificate(&["the CA"])];
         let identity = ClientIdentity::from_chain(Some(&chain));
         assert_eq!(identity.user().map(|name| &**name), Some("alice"));
     }
 
     #[test]
-    fn without_a_name_there_is_no_user() {
+    fn no_user_without_common_name() {
         assert_eq!(ClientIdentity::from_chain(None).user(), None);
         assert_eq!(ClientIdentity::from_chain(Some(&[])).user(), None);
         assert_eq!(
@@ -192,18 +192,18 @@ mod tests {
 
     /// Advisory class: CVE-2018-16886.
     #[test]
-    fn through_the_gateway_a_certificate_names_nobody_but_is_revoked_as_well() {
+    fn gateway_ignores_common_name_but_honors_revocation() {
         let identity = ClientIdentity::from_chain(Some(&[certificate(&["alice"])]));
         let forwarded = identity.through_gateway();
         assert_eq!(forwarded.user(), None);
         assert_eq!(forwarded.revocation_error(), None);
-        identity.certificate().expect("certified").revoke("gone");
-        let refused = forwarded.revocation_error().expect("revoked");
-        assert_eq!(refused.message, "kvorum: gone");
+        identity.certificate().expect("certified").revoke("revoked");
+        let error = forwarded.revocation_error().expect("revoked");
+        assert_eq!(error.message, "kvorum: revoked");
     }
 
     #[tokio::test]
-    async fn all_who_wait_hear_that_a_certificate_is_not_accepted_any_more() {
+    async fn revocation_wakes_all_waiters() {
         let identity = ClientIdentity::from_chain(Some(&[certificate(&["alice"])]));
         let certificate = identity.certificate().expect("certified");
         assert_eq!(identity.revocation_error(), None);
@@ -214,10 +214,10 @@ mod tests {
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
 
-        certificate.revoke("gone");
-        certificate.revoke("gone again");
-        assert_eq!(first.await.message, "kvorum: gone");
-        assert_eq!(second.await.message, "kvorum: gone");
-        assert_eq!(identity.wait_revoked().await.message, "kvorum: gone");
+        certificate.revoke("revoked");
+        certificate.revoke("revoked again");
+        assert_eq!(first.await.message, "kvorum: revoked");
+        assert_eq!(second.await.message, "kvorum: revoked");
+        assert_eq!(identity.wait_revoked().await.message, "kvorum: revoked");
     }
 }

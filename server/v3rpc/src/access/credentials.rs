@@ -14,17 +14,17 @@ const TOKEN_KEYS: [&str; 2] = ["token", "authorization"];
 /// Optional prefix of a token.
 const BEARER: &str = "Bearer ";
 /// Header that marks calls forwarded by a JSON gateway.
-const GATEWAY_MARK: &str = "grpcgateway-accept";
+const GATEWAY_HEADER: &str = "grpcgateway-accept";
 
 /// Returns `true` if the call carries a token.
 pub(crate) fn has_token(headers: &HeaderMap) -> bool {
     TOKEN_KEYS.iter().any(|key| headers.contains_key(*key))
 }
 
-/// Returns `true` if this or any other JSON gateway has forwarded the call. The connection's certificate is the
-/// gateway's then.
-pub(crate) fn came_through_gateway(headers: &HeaderMap) -> bool {
-    headers.contains_key(GATEWAY_MARK)
+/// Returns `true` if a JSON gateway, ours or an external one, forwarded the call. The connection's certificate then
+/// belongs to the gateway.
+pub(crate) fn is_from_gateway(headers: &HeaderMap) -> bool {
+    headers.contains_key(GATEWAY_HEADER)
 }
 
 /// Credentials of a call. Streams and blocking calls keep them, to check the user again with each step.
@@ -43,16 +43,16 @@ impl Credentials {
         headers: &HeaderMap,
     ) -> Self {
         let token = TOKEN_KEYS.iter().find_map(|key| headers.get(*key)).cloned();
-        let counts =
-            (options.certificate_users || identity.is_local()) && !came_through_gateway(headers);
-        let cert_user = identity.user().filter(|_| counts).cloned();
+        let use_certificate =
+            (options.certificate_users || identity.is_local()) && !is_from_gateway(headers);
+        let cert_user = identity.user().filter(|_| use_certificate).cloned();
         Self { token, cert_user }
     }
 
     /// Authenticates the user. A token takes precedence over the certificate, even if it is invalid.
     ///
-    /// While authentication is disabled, tokens are worth nothing, but the user of a certificate is known: a watch goes
-    /// on when authentication is enabled, if that user may read its keys.
+    /// While authentication is disabled, tokens are ignored, but the certificate's user is still returned, so that a
+    /// watch can continue after authentication is enabled if that user may read its keys.
     pub(crate) async fn auth_info(&self, handle: &MemberHandle) -> Result<AuthInfo, Error> {
         let is_enabled = handle.is_auth_enabled();
         if let Some(token) = &self.token {
@@ -88,8 +88,8 @@ impl Credentials {
         // An error means that the member has stopped.
         while changes.changed().await.is_ok() {
             // Other errors, such as an expired token, do not end a call.
-            if let Err(refused @ Error::Ca(_)) = self.auth_info(handle).await {
-                return refused;
+            if let Err(error @ Error::Ca(_)) = self.auth_info(handle).await {
+                return error;
             }
         }
 

@@ -1,4 +1,4 @@
-//! RPCs that a learner serves. Its data may be old, so these are only RPCs that allow that or do not depend on it; see
+//! RPCs that a learner serves. Its data may be stale, so these are only RPCs that tolerate stale data; see
 //! `isRPCSupportedForLearner` in etcd's `api/v3rpc/util.go`.
 
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! Identity of a caller, and the rules for who may make a call.
+//! Caller identity and access rules.
 //!
 //! Start reading at [`rule`].
 

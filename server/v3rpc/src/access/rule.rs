@@ -23,8 +23,8 @@ pub(crate) enum AccessRule {
     AuthenticatedWithLeaseKeys,
     /// The role `root`.
     Root,
-    /// The role `root`. Users with that role may also manage the cluster CA. So while authentication is disabled, only
-    /// CA administrators may make these calls, if the listener verifies cluster certificates.
+    /// The role `root`. That role may also manage the cluster CA, so while authentication is disabled and the listener
+    /// verifies cluster certificates, only CA administrators may make these calls.
     RootOrCaAdmin,
     /// The role `root`, except for reading, which any authenticated user may do.
     RootExceptGet,
@@ -35,7 +35,7 @@ pub(crate) enum AccessRule {
     SelfOrRoot,
     /// The role that the request names, or the role `root`. Checked by the member.
     RoleHolderOrRoot,
-    /// An administrator of the cluster CA, also while authentication is disabled; see `ca_admin`.
+    /// An administrator of the cluster CA, even while authentication is disabled; see `ca_admin`.
     CaAdmin,
 }
 

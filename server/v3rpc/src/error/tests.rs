@@ -1,5 +1,5 @@
-//! All errors that etcd defines, with their codes on the wire. As its clients find them by their texts, this server sends
-//! no others under etcd's name.
+//! All errors that etcd defines, with their wire codes. Clients match them by text, so this server must send no others
+//! with etcd's prefix.
 
 use kvorum_core::Error;
 
@@ -77,9 +77,9 @@ const UNDEFINED: [&str; 2] = [
 ];
 
 #[test]
-fn every_error_is_one_of_etcds_or_our_own() {
+fn errors_match_etcd_or_use_own_prefix() {
     assert_eq!(ETCD.lines().count(), 63);
-    // Unknown numbers stand for a timeout.
+    // Unknown codes map to a timeout.
     let errors = (0..1000).map(|code| Status::from(Error::from_code(code)));
     let raised = [
         Status::WATCH_CANCELED,

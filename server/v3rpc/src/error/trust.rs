@@ -5,8 +5,8 @@ use kvorum_core::ca::CaError;
 use super::{Code, Status};
 
 impl From<CaError> for Status {
-    fn from(refused: CaError) -> Self {
-        let code = match refused {
+    fn from(error: CaError) -> Self {
+        let code = match error {
             CaError::Malformed => Code::InvalidArgument,
             CaError::VersionMismatch => Code::Aborted,
             CaError::TokenUnknown | CaError::NotRevoked => Code::NotFound,
@@ -22,6 +22,6 @@ impl From<CaError> for Status {
             | CaError::NoRotation
             | CaError::RotationNotReady => Code::FailedPrecondition,
         };
-        Self::new(code, format!("kvorum: {refused}"))
+        Self::new(code, format!("kvorum: {error}"))
     }
 }

@@ -1,4 +1,4 @@
-//! Which browsers may come: the rules on `Host` and `Origin`, as etcd has them.
+//! etcd's `Host` and `Origin` checks: DNS rebinding protection and CORS.
 
 use http::{
     HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, uri::Authority,
@@ -8,9 +8,8 @@ use super::reply::{self, ReplyBody};
 use crate::options::{ANY, Access};
 
 impl Access {
-    /// The refusal of a request that calls this member by a name that is not its own: a page of someone else's, whose
-    /// name was made to point here.
-    pub(super) fn refuse_host(&self, request: &Request<()>) -> Option<Response<ReplyBody>> {
+    /// Returns a rejection if the request's host is not on the whitelist, which indicates a DNS rebinding attack.
+    pub(super) fn reject_host(&self, request: &Request<()>) -> Option<Response<ReplyBody>> {
         let host = host_name(request);
         if allows(&self.hosts, &host) {
             return None;
@@ -24,11 +23,11 @@ impl Access {
         Some(reply::text(StatusCode::MISDIRECTED_REQUEST, &text))
     }
 
-    /// Returns the CORS headers that allow the page behind the request to read the response.
+    /// Returns the CORS headers for the request's origin, if it is allowed.
     pub(super) fn cors(&self, headers: &HeaderMap) -> Option<[(HeaderName, HeaderValue); 3]> {
         let is_allowed = |origin: &&HeaderValue| {
-            let named = origin.to_str();
-            named.is_ok_and(|named| allows(&self.origins, named))
+            let origin = origin.to_str();
+            origin.is_ok_and(|origin| allows(&self.origins, origin))
         };
         let origin = if allows(&self.origins, ANY) {
             HeaderValue::from_static(ANY)
@@ -46,17 +45,17 @@ impl Access {
     }
 }
 
-/// The refusal of a caller whose certificate names a user: over HTTP a name counts for nothing. The text is etcd's.
-pub(super) fn refuse_common_name() -> Response<ReplyBody> {
+/// Rejects a client whose certificate has a user name, which the gateway would ignore. The text is etcd's.
+pub(super) fn reject_common_name() -> Response<ReplyBody> {
     let text = "CommonName of client sending a request against gateway will be ignored and not used as expected";
     reply::text(StatusCode::BAD_REQUEST, text)
 }
 
-fn allows(list: &[String], wanted: &str) -> bool {
-    list.is_empty() || list.iter().any(|known| known == ANY || known == wanted)
+fn allows(list: &[String], value: &str) -> bool {
+    list.is_empty() || list.iter().any(|known| known == ANY || known == value)
 }
 
-/// The name in `Host`, without its port.
+/// Returns the request's host without the port.
 fn host_name(request: &Request<()>) -> String {
     let header = request.headers().get(header::HOST);
     let header = header.and_then(|host| Authority::try_from(host.as_bytes()).ok());
@@ -81,7 +80,7 @@ mod tests {
     use super::*;
 
     fn access(origins: &[&str], hosts: &[&str]) -> Access {
-        let owned = |list: &[&str]| list.iter().map(|one| (*one).to_owned()).collect();
+        let owned = |list: &[&str]| list.iter().map(|item| (*item).to_owned()).collect();
         Access {
             gateway: true,
             origins: owned(origins),
@@ -95,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_names_without_ports() {
+    fn host_name_strips_port() {
         for (host, name) in [
             ("localhost:2379", "localhost"),
             ("localhost", "localhost"),
@@ -110,35 +109,38 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_is_not_listed_is_misdirected() {
+    fn rejects_unlisted_host() {
         let access = access(&["*"], &["localhost"]);
-        assert!(access.refuse_host(&request("localhost:9")).is_none());
-        let refusal = access
-            .refuse_host(&request("evil.example:9"))
-            .expect("refused");
-        assert_eq!(refusal.status(), 421);
+        assert!(access.reject_host(&request("localhost:9")).is_none());
+        let rejection = access
+            .reject_host(&request("evil.example:9"))
+            .expect("rejected");
+        assert_eq!(rejection.status(), 421);
         assert!(
             self::access(&[], &[])
-                .refuse_host(&request("any"))
+                .reject_host(&request("any"))
                 .is_none()
         );
-        assert!(Access::default().refuse_host(&request("any")).is_none());
+        assert!(Access::default().reject_host(&request("any")).is_none());
     }
 
     #[test]
-    fn an_origin_is_told_only_what_concerns_it() {
+    fn cors_allows_only_listed_origins() {
         let mut headers = HeaderMap::new();
         let origin = |access: &Access, headers: &HeaderMap| {
             access.cors(headers).map(|cors| cors[1].1.clone())
         };
         assert_eq!(origin(&Access::default(), &headers).expect("all"), "*");
 
-        let one = access(&["https://a.example"], &["*"]);
-        assert_eq!(origin(&one, &headers), None);
+        let item = access(&["https://a.example"], &["*"]);
+        assert_eq!(origin(&item, &headers), None);
         headers.insert("origin", HeaderValue::from_static("https://a.example"));
-        assert_eq!(origin(&one, &headers).expect("listed"), "https://a.example");
+        assert_eq!(
+            origin(&item, &headers).expect("listed"),
+            "https://a.example"
+        );
 
         headers.insert("origin", HeaderValue::from_static("https://b.example"));
-        assert_eq!(origin(&one, &headers), None);
+        assert_eq!(origin(&item, &headers), None);
     }
 }

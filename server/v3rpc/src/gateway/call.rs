@@ -1,4 +1,4 @@
-//! One call through the gateway: the RPC behind its path, its requests, and its metadata from the HTTP headers.
+//! A single gateway call: resolves the path to an RPC and converts the HTTP body and headers to requests and metadata.
 
 use std::{rc::Rc, sync::Arc, time::Duration};
 
@@ -8,9 +8,9 @@ use kvorum_core::Error;
 use prost_reflect::MessageDescriptor;
 use tokio::time::timeout;
 
-use super::incoming::{Incoming, Refusal};
+use super::json_body::{BodyError, JsonBody};
 use super::reply::ReplyBody;
-use super::{HttpBody, responses, transcode, unary};
+use super::{HttpBody, streaming, transcode, unary};
 use crate::context::IoContext;
 use crate::error::{Code, Status};
 use crate::grpc::message_stream::RequestBody;
@@ -19,22 +19,22 @@ use crate::listener::connection_info::ConnectionInfo;
 use crate::route::{self, Route, Rpc};
 
 /// Prefix of HTTP headers that are passed on as metadata.
-const METADATA: &str = "grpc-metadata-";
-const TIMEOUT: &str = "grpc-timeout";
+const METADATA_PREFIX: &str = "grpc-metadata-";
+const TIMEOUT_HEADER: &str = "grpc-timeout";
 /// Resolution of the runtime's timers.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// Call through the gateway.
 pub(super) struct Call {
-    /// Connection of the client, marked as the gateway's: only its token speaks for it.
+    /// Client connection with a gateway identity, so that only the token authenticates the call.
     pub(super) info: Rc<ConnectionInfo>,
     pub(super) route: Rc<Route>,
     pub(super) metadata: HeaderMap,
     pub(super) response: MessageDescriptor,
 }
 
-/// Makes the call that a path stands for, and answers with what it says.
-pub(super) async fn answer(
+/// Executes the RPC for `path` and returns its response as JSON.
+pub(super) async fn handle(
     cx: &Rc<IoContext>,
     info: &Rc<ConnectionInfo>,
     method: &Method,
@@ -43,30 +43,30 @@ pub(super) async fn answer(
     body: HttpBody,
 ) -> Result<Response<ReplyBody>, Status> {
     let not_found = || Status::new(Code::NotFound, "Not Found");
-    let rpc = route::behind_json_path(path).ok_or_else(not_found)?;
+    let rpc = route::find_by_json_path(path).ok_or_else(not_found)?;
     if method != Method::POST {
         return Err(Status::unimplemented("Method Not Allowed"));
     }
 
     let (request, response) = transcode::messages(rpc).ok_or_else(not_found)?;
-    let time = headers.get(TIMEOUT).map(parse_timeout).transpose()?;
-    let time = time.filter(|time| !time.is_zero());
+    let call_timeout = headers.get(TIMEOUT_HEADER).map(parse_timeout).transpose()?;
+    let call_timeout = call_timeout.filter(|call_timeout| !call_timeout.is_zero());
     let call = Call {
         info: Rc::clone(info),
         route: Rc::clone(cx.routes.find(&rpc.path())?),
-        metadata: metadata(headers, time.is_some()),
+        metadata: metadata(headers, call_timeout.is_some()),
         response,
     };
 
-    let mut incoming = Incoming::new(body, &cx.message_limits, &info.limiter);
-    let answering = async {
+    let mut json_body = JsonBody::new(body, &cx.message_limits, &info.limiter);
+    let handling = async {
         let requests = if rpc.client_streaming {
-            requests(request, incoming)
+            requests(request, json_body)
         } else {
-            let (json, memory) = incoming.only().await?;
+            let (json, memory) = json_body.single().await?;
             let bytes = json.len();
-            let read = move || transcode::to_wire(&json, &request);
-            let message = transcode::run(bytes, read).await?;
+            let convert = move || transcode::to_wire(&json, &request);
+            let message = transcode::run(bytes, convert).await?;
             drop(memory);
             let message = framing::with_prefix(&message)?;
             RequestBody::Gateway(stream::iter([Ok(message)]).boxed_local())
@@ -77,49 +77,52 @@ pub(super) async fn answer(
         let permit = permit.map_err(|_| Error::Stopped)?;
         match call.route.rpc {
             Rpc::Unary(rpc) => unary::serve(cx, &call, rpc, requests).await,
-            Rpc::Stream(rpc) => responses::serve(cx, call, rpc, requests, permit).await,
+            Rpc::Stream(rpc) => streaming::serve(cx, call, rpc, requests, permit).await,
         }
     };
 
-    match time {
-        None => answering.await,
-        Some(time) if time < TIMEOUT_MIN => Err(Status::deadline_exceeded()),
-        Some(time) => {
-            let answered = timeout(time, answering).await;
-            answered.unwrap_or_else(|_| Err(Status::deadline_exceeded()))
+    match call_timeout {
+        None => handling.await,
+        Some(call_timeout) if call_timeout < TIMEOUT_MIN => Err(Status::deadline_exceeded()),
+        Some(call_timeout) => {
+            let result = timeout(call_timeout, handling).await;
+            result.unwrap_or_else(|_| Err(Status::deadline_exceeded()))
         }
     }
 }
 
-/// Requests of a call for which the body may go on as long as the caller likes.
-fn requests(shape: MessageDescriptor, incoming: Incoming) -> RequestBody {
-    let messages = stream::unfold(Some((shape, incoming)), |open| async {
-        let (shape, mut incoming) = open?;
-        let message = incoming.next().await.and_then(|json| {
-            let message = json.map(|json| transcode::to_wire(&json, &shape));
+/// Returns the request messages of a client-streaming call, whose body has no length limit.
+fn requests(descriptor: MessageDescriptor, json_body: JsonBody) -> RequestBody {
+    let messages = stream::unfold(Some((descriptor, json_body)), |state| async {
+        let (descriptor, mut json_body) = state?;
+        let message = json_body.next().await.and_then(|json| {
+            let message = json.map(|json| transcode::to_wire(&json, &descriptor));
             Ok(message.transpose()?)
         });
         match message {
-            Ok(Some(message)) => Some((framing::with_prefix(&message), Some((shape, incoming)))),
-            Err(Refusal::Limit(status)) => Some((Err(status), None)),
-            // Nobody is there any more who could take an answer.
-            Err(Refusal::Broken) => Some((Err(Status::canceled()), None)),
-            // What cannot be read ends the requests as their end does; what was asked before is still answered.
-            Ok(None) | Err(Refusal::Malformed(_)) => None,
+            Ok(Some(message)) => Some((
+                framing::with_prefix(&message),
+                Some((descriptor, json_body)),
+            )),
+            Err(BodyError::Limit(status)) => Some((Err(status), None)),
+            // The client has disconnected.
+            Err(BodyError::Transport) => Some((Err(Status::canceled()), None)),
+            // Malformed input ends the request stream like EOF. Earlier requests still get their responses.
+            Ok(None) | Err(BodyError::Malformed(_)) => None,
         }
     });
     RequestBody::Gateway(messages.boxed_local())
 }
 
-/// Returns the token, the user agent and the headers with the metadata prefix, as far as gRPC takes them.
+/// Converts HTTP headers to gRPC metadata: the token, the user agent and headers with the metadata prefix.
 fn metadata(headers: &HeaderMap, has_timeout: bool) -> HeaderMap {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {
         let name = match name.as_str() {
             "authorization" | "user-agent" => Some(name.clone()),
-            TIMEOUT if has_timeout => Some(name.clone()),
+            TIMEOUT_HEADER if has_timeout => Some(name.clone()),
             name => name
-                .strip_prefix(METADATA)
+                .strip_prefix(METADATA_PREFIX)
                 .filter(|key| !key.starts_with("grpc-"))
                 .and_then(|key| key.parse().ok()),
         };
@@ -130,9 +133,9 @@ fn metadata(headers: &HeaderMap, has_timeout: bool) -> HeaderMap {
         }
     }
 
-    // Tells that the call came this way: no client certificate speaks for it.
-    let mark = HeaderName::from_static("grpcgateway-accept");
-    metadata.insert(mark, HeaderValue::from_static("*/*"));
+    // Marks the call as forwarded, so that the client certificate does not authenticate it.
+    let marker = HeaderName::from_static("grpcgateway-accept");
+    metadata.insert(marker, HeaderValue::from_static("*/*"));
     metadata
 }
 
@@ -149,8 +152,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_token_and_marked_headers_go_along_and_nothing_else() {
-        let read = |name: &'static str, value: &'static str| {
+    fn forwards_only_token_and_prefixed_headers() {
+        let convert = |name: &'static str, value: &'static str| {
             let headers = HeaderMap::from_iter([(
                 HeaderName::from_static(name),
                 HeaderValue::from_static(value),
@@ -158,10 +161,13 @@ mod tests {
             metadata(&headers, false)
         };
         assert_eq!(
-            read("authorization", "Bearer t")["authorization"],
+            convert("authorization", "Bearer t")["authorization"],
             "Bearer t"
         );
-        assert_eq!(read("grpc-metadata-hasleader", "true")["hasleader"], "true");
+        assert_eq!(
+            convert("grpc-metadata-hasleader", "true")["hasleader"],
+            "true"
+        );
 
         for name in [
             "cookie",
@@ -169,14 +175,14 @@ mod tests {
             "grpc-metadata-grpc-encoding",
             "range",
         ] {
-            let metadata = read(name, "x");
+            let metadata = convert(name, "x");
             assert_eq!(metadata.len(), 1, "{name}");
             assert!(metadata.contains_key("grpcgateway-accept"));
         }
     }
 
     #[test]
-    fn a_timeout_is_a_number_and_a_unit() {
+    fn parses_timeout_header() {
         let parse = |text| parse_timeout(&HeaderValue::from_static(text));
         assert_eq!(parse("3S"), Ok(Duration::from_secs(3)));
         for bad in ["S", "1", "x", "1x", "1.5S"] {

@@ -1,14 +1,14 @@
-//! The JSON gateway: etcd's RPCs for whoever speaks HTTP and JSON.
+//! JSON gateway: etcd's RPCs over HTTP and JSON. Start reading at `respond`.
 //!
-//! A request is turned into a message and passed to the same functions as a gRPC call, so that it passes the same checks
-//! and counters. All calls of one client through the gateway count as one connection against `max-concurrent-streams`,
-//! and each against its client's limits, like any other.
+//! A request is converted to a protobuf message and handled by the same functions as a gRPC call, so the same checks,
+//! metrics and client limits apply. All gateway calls of one client count as one connection against
+//! `max-concurrent-streams`.
 
 mod access;
 mod call;
-mod incoming;
+mod json_body;
 mod reply;
-mod responses;
+mod streaming;
 pub mod transcode;
 mod unary;
 mod websocket;
@@ -22,7 +22,7 @@ use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use tokio::time::timeout;
 
-pub(crate) use incoming::HttpBody;
+pub(crate) use json_body::HttpBody;
 pub(crate) use reply::ReplyBody;
 
 use crate::access::client_identity::ClientIdentity;
@@ -32,17 +32,17 @@ use crate::limits::client::{ClientKey, QueuedMessage};
 use crate::listener::connection_info::ConnectionInfo;
 use crate::options::ListenerScope;
 
-/// The path that a name and a password are sent to.
+/// Path of the `Authenticate` RPC.
 const AUTHENTICATE: &str = "/v3/auth/authenticate";
 
-const CROWDED: &str =
-    "kvorum: too many requests from this address wait for this page already: ask less often";
+const TOO_MANY_REQUESTS_TEXT: &str =
+    "kvorum: too many pending requests from this address: reduce the request rate";
 
 /// Maximum number of bytes read from a rejected request.
 const DRAINED_BYTES_MAX: usize = 1024 * 1024;
-const DRAIN_TIME: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Answers any HTTP request that is not gRPC: checks where it comes from, then the gateway or the plain endpoints.
+/// Handles a non-gRPC HTTP request: checks its origin, then dispatches it to the gateway or the HTTP endpoints.
 pub(crate) async fn respond(
     cx: &Rc<IoContext>,
     info: &ConnectionInfo,
@@ -50,45 +50,47 @@ pub(crate) async fn respond(
     body: HttpBody,
 ) -> Response<ReplyBody> {
     if info.scope == ListenerScope::Metrics {
-        return plain(cx, info, &request).await;
+        return serve_endpoint(cx, info, &request).await;
     }
-    if let Err(refused) = cx.cert_connections.check(&info.identity) {
-        return reply::error(&refused);
+    if let Err(error) = cx.cert_connections.check(&info.identity) {
+        return reply::error(&error);
     }
 
     let access = &cx.options.access;
-    if let (false, Some(refusal)) = (info.is_tls, access.refuse_host(&request)) {
-        return refusal;
+    if !info.is_tls
+        && let Some(rejection) = access.reject_host(&request)
+    {
+        return rejection;
     }
 
     let path = gateway_path(request.uri().path()).filter(|_| access.gateway);
     if path
         .as_ref()
-        .is_some_and(|path| is_mistaken(cx, info, &request, path))
+        .is_some_and(|path| relies_on_common_name(cx, info, &request, path))
     {
         drain(body).await;
-        return access::refuse_common_name();
+        return access::reject_common_name();
     }
 
     let cors = access.cors(request.headers());
     let mut response = match path {
-        _ if request.method() == Method::OPTIONS => Response::new(ReplyBody::whole(Bytes::new())),
+        _ if request.method() == Method::OPTIONS => Response::new(ReplyBody::full(Bytes::new())),
         None if access.gateway && request.uri().path() == "/v3" => Redirect::temporary("/v3/")
             .into_response()
-            .map(|_| ReplyBody::whole(Bytes::new())),
-        None => plain(cx, info, &request).await,
+            .map(|_| ReplyBody::full(Bytes::new())),
+        None => serve_endpoint(cx, info, &request).await,
         Some(path) => {
             let info = Rc::new(ConnectionInfo {
                 identity: info.identity.through_gateway(),
                 ..info.clone()
             });
-            if websocket::is_wanted(request.headers()) {
+            if websocket::is_upgrade_request(request.headers()) {
                 websocket::upgrade(cx, &info, path, request).await
             } else {
                 let method = request.method();
                 let headers = request.headers();
-                let answer = call::answer(cx, &info, method, &path, headers, body).await;
-                answer.unwrap_or_else(|status| reply::error(&status))
+                let result = call::handle(cx, &info, method, &path, headers, body).await;
+                result.unwrap_or_else(|status| reply::error(&status))
             }
         }
     };
@@ -96,10 +98,15 @@ pub(crate) async fn respond(
     response
 }
 
-/// A client whose certificate names a user may think that it is known by that here. (etcd: accessController in
-/// server/embed/serve.go) Whoever shows a token, or is about to say a password, does not: the certificate only opens the
-/// connection then, as certificates of the cluster's own all name somebody.
-fn is_mistaken(cx: &IoContext, info: &ConnectionInfo, request: &Request<()>, path: &str) -> bool {
+/// Returns `true` if the client appears to expect its certificate to authenticate it, which the gateway does not
+/// support (etcd: `accessController` in server/embed/serve.go). Clients that send a token or request one are exempt:
+/// all client certificates of the cluster CA contain a user name, and they need one to connect.
+fn relies_on_common_name(
+    cx: &IoContext,
+    info: &ConnectionInfo,
+    request: &Request<()>,
+    path: &str,
+) -> bool {
     cx.options.certificate_users
         && info.identity.user().is_some()
         && !request.headers().contains_key(header::AUTHORIZATION)
@@ -107,18 +114,18 @@ fn is_mistaken(cx: &IoContext, info: &ConnectionInfo, request: &Request<()>, pat
         && cx.handle.is_auth_enabled()
 }
 
-/// Reads what belongs to a request that is refused: over HTTP/2 a caller who still sends it may otherwise hear of a broken
-/// stream, and not why.
+/// Reads and discards the body of a rejected request. Otherwise an HTTP/2 client that is still sending could see a
+/// stream reset instead of the response.
 async fn drain(body: HttpBody) {
-    let pieces = Limited::new(body, DRAINED_BYTES_MAX).into_data_stream();
-    let reading = pieces.take_while(|piece| ready(piece.is_ok()));
-    // Who goes on for longer has heard enough.
-    let _ = timeout(DRAIN_TIME, reading.for_each(|_| ready(()))).await;
+    let chunks = Limited::new(body, DRAINED_BYTES_MAX).into_data_stream();
+    let reading = chunks.take_while(|chunk| ready(chunk.is_ok()));
+    // Draining is best effort.
+    let _ = timeout(DRAIN_TIMEOUT, reading.for_each(|_| ready(()))).await;
 }
 
-/// Answers what is no call, each address in its turn: what these pages cost is not nothing, and who looks at them is not
-/// known.
-async fn plain(
+/// Serves the health, version and metrics endpoints. They are unauthenticated and not free to compute, so concurrency
+/// is limited per address.
+async fn serve_endpoint(
     cx: &IoContext,
     info: &ConnectionInfo,
     request: &Request<()>,
@@ -136,14 +143,14 @@ async fn plain(
     };
     match limiter.acquire_detached(without_message).await {
         Ok(permit) => {
-            let answer = endpoints::respond(cx, info, request, permit).await;
-            answer.map(ReplyBody::whole)
+            let response = endpoints::respond(cx, info, request, permit).await;
+            response.map(ReplyBody::full)
         }
-        Err(_) => reply::text(StatusCode::TOO_MANY_REQUESTS, CROWDED),
+        Err(_) => reply::text(StatusCode::TOO_MANY_REQUESTS, TOO_MANY_REQUESTS_TEXT),
     }
 }
 
-/// Returns the path of a call by its present name.
+/// Returns the canonical form of a gateway path, resolving legacy aliases.
 fn gateway_path(path: &str) -> Option<String> {
     let rest = path
         .strip_prefix("/v3/")
@@ -160,25 +167,25 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_body_that_is_not_wanted_is_read_for_a_while_only() {
+    async fn drain_is_bounded() {
         use http_body_util::{Full, StreamBody};
         use hyper::body::Frame;
 
-        let whole = Full::new(Bytes::from_static(b"{}"));
-        drain(Box::pin(whole.map_err(|never| match never {}))).await;
-        let piece = || Ok(Frame::data(Bytes::from_static(&[b' '; 4096])));
-        let endless = futures_util::stream::repeat_with(piece);
+        let complete = Full::new(Bytes::from_static(b"{}"));
+        drain(Box::pin(complete.map_err(|never| match never {}))).await;
+        let chunk = || Ok(Frame::data(Bytes::from_static(&[b' '; 4096])));
+        let endless = futures_util::stream::repeat_with(chunk);
         drain(Box::pin(StreamBody::new(endless))).await;
 
-        let silent = futures_util::stream::pending();
-        let begin = tokio::time::Instant::now();
-        drain(Box::pin(StreamBody::new(silent))).await;
-        assert!(begin.elapsed() >= DRAIN_TIME);
+        let stalled = futures_util::stream::pending();
+        let start = tokio::time::Instant::now();
+        drain(Box::pin(StreamBody::new(stalled))).await;
+        assert!(start.elapsed() >= DRAIN_TIMEOUT);
     }
 
     #[test]
-    fn the_old_name_of_a_path_still_leads_there() {
-        for (path, present) in [
+    fn resolves_legacy_paths() {
+        for (path, expected) in [
             ("/v3/kv/range", Some("/v3/kv/range")),
             ("/v3beta/kv/range", Some("/v3/kv/range")),
             ("/v3/kv/lease/revoke", Some("/v3/lease/revoke")),
@@ -188,7 +195,7 @@ mod tests {
             ("/v3alpha/kv/range", None),
             ("/health", None),
         ] {
-            assert_eq!(gateway_path(path).as_deref(), present, "{path}");
+            assert_eq!(gateway_path(path).as_deref(), expected, "{path}");
         }
     }
 }

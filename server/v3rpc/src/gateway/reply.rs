@@ -1,4 +1,4 @@
-//! Answers in HTTP: bodies, the status of each gRPC code, errors as JSON.
+//! HTTP responses of the gateway: bodies, status codes and JSON errors.
 
 use std::{
     convert::Infallible,
@@ -24,10 +24,10 @@ use crate::{
     http::{escape_html, go_error},
 };
 
-/// Size of the pieces in which hyper gets a large response, bytes.
-const PIECE_BYTES: usize = 64 * 1024;
+/// Size of the chunks in which a large response is passed to hyper.
+const CHUNK_BYTES: usize = 64 * 1024;
 
-/// The body of an answer. To drop it is to cancel the call behind it.
+/// Response body. Dropping it cancels the call.
 pub(crate) struct ReplyBody {
     content: Pin<Box<dyn Body<Data = Bytes, Error = Infallible>>>,
     /// Protocol upgrade: a future that runs on the connection after the HTTP response.
@@ -42,21 +42,21 @@ impl ReplyBody {
         }
     }
 
-    pub(crate) fn whole(bytes: impl Into<Bytes>) -> Self {
+    pub(crate) fn full(bytes: impl Into<Bytes>) -> Self {
         Self::new(Full::new(bytes.into()))
     }
 
-    pub(crate) fn pieces(pieces: impl Stream<Item = Bytes> + 'static) -> Self {
-        Self::new(StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))))
+    pub(crate) fn streaming(chunks: impl Stream<Item = Bytes> + 'static) -> Self {
+        Self::new(StreamBody::new(chunks.map(|chunk| Ok(Frame::data(chunk)))))
     }
 
     pub(crate) fn upgrade(run: impl Future<Output = ()> + 'static) -> Self {
-        let mut body = Self::whole(Bytes::new());
+        let mut body = Self::full(Bytes::new());
         body.upgrade = Some(Box::pin(run));
         body
     }
 
-    /// Takes out what is to be run after HTTP.
+    /// Takes the future to run after the protocol upgrade.
     pub(crate) fn take_upgrade(&mut self) -> Option<LocalBoxFuture<'static, ()>> {
         self.upgrade.take()
     }
@@ -82,11 +82,11 @@ impl Body for ReplyBody {
     }
 }
 
-/// The HTTP status of a gRPC code.
+/// Returns the HTTP status for a gRPC code.
 pub(super) fn http_status(code: Code) -> StatusCode {
     let number = match code {
         Code::Ok => 200,
-        // Nobody is there to read it; logs name it so.
+        // "Client Closed Request"; only ever seen in logs.
         Code::Cancelled => 499,
         Code::InvalidArgument | Code::OutOfRange | Code::FailedPrecondition => 400,
         Code::Unauthenticated => 401,
@@ -102,23 +102,24 @@ pub(super) fn http_status(code: Code) -> StatusCode {
     StatusCode::from_u16(number).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// The answer of a call with one message. What a large one holds is given back as it leaves.
-pub(super) fn message(json: Bytes, hold: MemoryReservation) -> Response<ReplyBody> {
-    if !hold.is_large() {
-        return answer(StatusCode::OK, ReplyBody::whole(json));
+/// Returns the response of a unary call. A large one holds its memory reservation until it has been sent.
+pub(super) fn message(json: Bytes, reservation: MemoryReservation) -> Response<ReplyBody> {
+    if !reservation.is_large() {
+        return json_response(StatusCode::OK, ReplyBody::full(json));
     }
-    let pieces = stream::unfold((json, hold), |(mut json, hold)| async {
-        // A copy, as a slice would keep all of it in memory.
-        let piece = Bytes::copy_from_slice(&json.split_to(json.len().min(PIECE_BYTES)));
-        (!piece.is_empty()).then_some((piece, (json, hold)))
+
+    let chunks = stream::unfold((json, reservation), |(mut json, reservation)| async {
+        // Copied, because a slice would keep the entire buffer alive.
+        let chunk = Bytes::copy_from_slice(&json.split_to(json.len().min(CHUNK_BYTES)));
+        (!chunk.is_empty()).then_some((chunk, (json, reservation)))
     });
-    answer(StatusCode::OK, ReplyBody::pieces(pieces))
+    json_response(StatusCode::OK, ReplyBody::streaming(chunks))
 }
 
-/// The answer of a call that failed.
+/// Returns the response of a failed call.
 pub(super) fn error(status: &Status) -> Response<ReplyBody> {
-    let body = ReplyBody::whole(error_json(status));
-    let mut response = answer(http_status(status.code), body);
+    let body = ReplyBody::full(error_json(status));
+    let mut response = json_response(http_status(status.code), body);
     if status.code == Code::Unauthenticated
         && let Ok(text) = HeaderValue::from_str(&status.message)
     {
@@ -128,8 +129,8 @@ pub(super) fn error(status: &Status) -> Response<ReplyBody> {
     response
 }
 
-/// An answer in JSON. One that has worked has a header that the gateway derives from gRPC metadata.
-pub(super) fn answer(status: StatusCode, body: ReplyBody) -> Response<ReplyBody> {
+/// Returns a JSON response. A successful one has the header that grpc-gateway derives from gRPC metadata.
+pub(super) fn json_response(status: StatusCode, body: ReplyBody) -> Response<ReplyBody> {
     let json = [(header::CONTENT_TYPE, "application/json")];
     let grpc = [("grpc-metadata-content-type", "application/grpc")];
     let response = match status {
@@ -139,12 +140,12 @@ pub(super) fn answer(status: StatusCode, body: ReplyBody) -> Response<ReplyBody>
     response.map(|_| body)
 }
 
-/// The answer to what is no call, as Go's `http.Error` sends it.
+/// Returns a plain-text error, formatted like Go's `http.Error`.
 pub(super) fn text(status: StatusCode, text: &str) -> Response<ReplyBody> {
-    go_error(status, text).map(ReplyBody::whole)
+    go_error(status, text).map(ReplyBody::full)
 }
 
-/// A refusal as JSON.
+/// Encodes an error as JSON.
 pub(super) fn error_json(status: &Status) -> String {
     let code = status.code as u8;
     let json = match &*status.message {
@@ -154,7 +155,7 @@ pub(super) fn error_json(status: &Status) -> String {
     json.to_string()
 }
 
-/// One line of a stream: `{"result":…}` or `{"error":…}`.
+/// Encodes one line of a stream: `{"result":…}` or `{"error":…}`.
 pub(super) fn line(name: &str, json: &str) -> Bytes {
     escape_html(format!("{{\"{name}\":{json}}}\n")).into()
 }
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_have_etcds_http_statuses() {
+    fn http_statuses_match_etcd() {
         let statuses: Vec<u16> = (0..17)
             .map(|code| http_status(Code::from_i32(code)).as_u16())
             .collect();
@@ -190,9 +191,9 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_known_is_told_how_to_be() {
-        let response = error(&Status::new(Code::Unauthenticated, "who"));
+    fn unauthenticated_sets_www_authenticate() {
+        let response = error(&Status::new(Code::Unauthenticated, "invalid token"));
         assert_eq!(response.status(), 401);
-        assert_eq!(response.headers()["www-authenticate"], "who");
+        assert_eq!(response.headers()["www-authenticate"], "invalid token");
     }
 }

@@ -1,4 +1,4 @@
-//! Answers of calls with one message each way.
+//! Unary calls through the gateway.
 
 use std::{pin::pin, rc::Rc};
 
@@ -13,15 +13,15 @@ use super::transcode;
 use crate::context::IoContext;
 use crate::error::Status;
 use crate::grpc::message_stream::RequestBody;
-use crate::grpc::response_writer::STALL;
+use crate::grpc::response_writer::STALL_TIMEOUT;
 use crate::grpc::unary;
 use crate::limits::limit_error::ClientLimitError;
 use crate::route::Unary;
 
 /// Memory for a large response, per byte of its message: the message itself, and the JSON while its buffer grows.
-const ANSWER_SHARE: usize = 4;
+const RESPONSE_MEMORY_FACTOR: usize = 4;
 
-/// Answers one call.
+/// Serves a unary call.
 pub(super) async fn serve(
     cx: &Rc<IoContext>,
     call: &Call,
@@ -30,20 +30,20 @@ pub(super) async fn serve(
 ) -> Result<Response<ReplyBody>, Status> {
     let unread = call.info.limiter.unread_responses();
     if unread.is_full() {
-        // Nothing else bounds small answers that a client does not read.
+        // No other limit covers small responses that a client does not read.
         return Err(ClientLimitError::UnreadBytes(unread.bytes_max()).into());
     }
 
-    let answering = unary::answer(cx, &call.info, &call.route, rpc, &call.metadata, requests);
-    let (response, _) = Box::pin(answering).await?;
-    let mut hold = cx.gateway_answers.reserve();
+    let handling = unary::handle(cx, &call.info, &call.route, rpc, &call.metadata, requests);
+    let (response, _) = Box::pin(handling).await?;
+    let mut reservation = cx.gateway_budget.reserve();
     let bytes = response.message_bytes();
     if bytes > REPLY_FREE_BYTES {
-        let mut turn = pin!(hold.grow(bytes.saturating_mul(ANSWER_SHARE)));
+        let mut grow = pin!(reservation.grow(bytes.saturating_mul(RESPONSE_MEMORY_FACTOR)));
         loop {
-            match timeout(STALL, &mut turn).await {
+            match timeout(STALL_TIMEOUT, &mut grow).await {
                 Ok(granted) => break granted?,
-                // Others wait for the memory of the response, which is not JSON yet.
+                // Give up: other calls are waiting for the memory that the protobuf response holds.
                 Err(_) if response.blocks_others() => return Err(Error::MemoryLimit.into()),
                 Err(_) => {}
             }
@@ -51,16 +51,16 @@ pub(super) async fn serve(
     }
 
     let message = response.into_message();
-    let shape = call.response.clone();
-    let write = move || transcode::response_json(&message, &shape);
+    let descriptor = call.response.clone();
+    let write = move || transcode::response_json(&message, &descriptor);
     let json = transcode::run(bytes, write).await?;
-    hold.shrink(hold.bytes().saturating_sub(json.len()));
+    reservation.shrink(reservation.bytes().saturating_sub(json.len()));
 
-    // What has happened is answered in any case.
-    let json = if hold.is_large() {
+    // The call has taken effect, so the response is sent even if it exceeds the limit.
+    let json = if reservation.is_large() {
         json.into()
     } else {
         unread.charge_unchecked(json.len()).attach_to(json.into())
     };
-    Ok(reply::message(json, hold))
+    Ok(reply::message(json, reservation))
 }

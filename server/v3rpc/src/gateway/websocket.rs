@@ -1,5 +1,5 @@
-//! Websockets on the paths of the gateway: each message is one JSON message, in both directions, and the method is
-//! taken for POST.
+//! WebSockets on the gateway's paths. Each WebSocket message carries one JSON message, and the method is treated as
+//! POST.
 
 use std::rc::Rc;
 
@@ -21,20 +21,20 @@ use hyper::body::Frame;
 use tokio::sync::{mpsc, oneshot};
 
 use super::reply::{self, ReplyBody};
-use super::{call, incoming};
+use super::{call, json_body};
 use crate::context::IoContext;
 use crate::listener::connection_info::ConnectionInfo;
 
 /// Entry before the token in `Sec-WebSocket-Protocol`, the only header that scripts in a browser can set.
 const BEARER: &str = "Bearer";
 
-/// The caller wants to change to the websocket protocol.
-pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+/// Returns `true` if the request asks for a WebSocket upgrade.
+pub(super) fn is_upgrade_request(headers: &HeaderMap) -> bool {
     let protocol = headers.get(header::UPGRADE).map(HeaderValue::as_bytes);
     protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"))
 }
 
-/// Agrees to it, or says why not.
+/// Accepts the upgrade, or returns an error response.
 pub(super) async fn upgrade(
     cx: &Rc<IoContext>,
     info: &Rc<ConnectionInfo>,
@@ -44,8 +44,8 @@ pub(super) async fn upgrade(
     let (mut head, ()) = request.into_parts();
     let upgrade = match WebSocketUpgrade::from_request_parts(&mut head, &()).await {
         Ok(upgrade) => upgrade,
-        Err(refusal) => {
-            let status = refusal.into_response().status();
+        Err(rejection) => {
+            let status = rejection.into_response().status();
             let text = status.canonical_reason().unwrap_or_default();
             let mut response = reply::text(status, text);
             let version = HeaderValue::from_static("13");
@@ -55,7 +55,7 @@ pub(super) async fn upgrade(
         }
     };
 
-    let message_bytes_max = incoming::value_bytes_max(&cx.message_limits);
+    let message_bytes_max = json_body::value_bytes_max(&cx.message_limits);
     // The call runs with the connection, not in the task that axum starts.
     let (sender, socket) = oneshot::channel();
     let response = upgrade
@@ -63,7 +63,7 @@ pub(super) async fn upgrade(
         .max_message_size(message_bytes_max)
         .max_frame_size(message_bytes_max)
         .on_upgrade(async move |socket| {
-            // The connection may be gone already.
+            // The connection may already be closed.
             let _ = sender.send(socket);
         });
 
@@ -73,7 +73,7 @@ pub(super) async fn upgrade(
     response.map(|_| {
         ReplyBody::upgrade(async move {
             if let Ok(socket) = socket.await {
-                converse(&cx, &info, &path, token.into_iter().collect(), socket).await;
+                serve_socket(&cx, &info, &path, token.into_iter().collect(), socket).await;
             }
         })
     })
@@ -94,8 +94,8 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
     HeaderValue::try_from(format!("Bearer {}", cookie.or(listed)?)).ok()
 }
 
-/// Runs the call for as long as both sides like.
-async fn converse(
+/// Runs the call until either side closes it.
+async fn serve_socket(
     cx: &Rc<IoContext>,
     info: &Rc<ConnectionInfo>,
     path: &str,
@@ -103,31 +103,31 @@ async fn converse(
     socket: WebSocket,
 ) {
     let (mut sink, mut source) = socket.split();
-    let (said, mut hear) = mpsc::channel(1);
-    let hearing = async {
+    let (body_sender, mut body_receiver) = mpsc::channel(1);
+    let receiving = async {
         while let Some(Ok(message)) = source.next().await {
             let text = match message {
                 Message::Close(_) => break,
                 Message::Ping(_) | Message::Pong(_) => continue,
                 text => text.into_data(),
             };
-            for piece in [text, Bytes::from_static(b"\n")] {
-                // Once the call takes nothing more, what is said goes nowhere; that it ends is still of interest.
-                let _ = said.send(Ok(Frame::data(piece))).await;
+            for chunk in [text, Bytes::from_static(b"\n")] {
+                // If the call no longer reads, discard the input but keep reading to detect the close.
+                let _ = body_sender.send(Ok(Frame::data(chunk))).await;
             }
         }
     };
 
-    let answering = async {
-        let pieces = stream::poll_fn(move |task| hear.poll_recv(task));
-        let body = Box::pin(StreamBody::new(pieces));
-        let answer = call::answer(cx, info, &Method::POST, path, &headers, body).await;
-        let answer = answer.unwrap_or_else(|status| reply::error(&status));
-        let mut pieces = answer.into_body().into_data_stream();
-        while let Some(Ok(piece)) = pieces.next().await {
-            // Each piece is whole lines, in UTF-8.
-            for line in piece.split(|byte| *byte == b'\n') {
-                let Ok(text) = Utf8Bytes::try_from(piece.slice_ref(line)) else {
+    let responding = async {
+        let chunks = stream::poll_fn(move |task| body_receiver.poll_recv(task));
+        let body = Box::pin(StreamBody::new(chunks));
+        let result = call::handle(cx, info, &Method::POST, path, &headers, body).await;
+        let response = result.unwrap_or_else(|status| reply::error(&status));
+        let mut chunks = response.into_body().into_data_stream();
+        while let Some(Ok(chunk)) = chunks.next().await {
+            // Each chunk consists of complete UTF-8 lines.
+            for line in chunk.split(|byte| *byte == b'\n') {
+                let Ok(text) = Utf8Bytes::try_from(chunk.slice_ref(line)) else {
                     return;
                 };
                 if !line.is_empty() && sink.send(Message::Text(text)).await.is_err() {
@@ -137,11 +137,11 @@ async fn converse(
         }
     };
     tokio::select! {
-        () = hearing => {}
-        () = answering => {}
+        () = receiving => {}
+        () = responding => {}
     }
 
-    // The caller may be gone already.
+    // The client may already have disconnected.
     let _ = sink.close().await;
 }
 
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_in_a_cookie_or_as_a_protocol() {
+    fn reads_token_from_cookie_or_protocol() {
         let listed = ("sec-websocket-protocol", "Bearer, abc");
         let cookie = ("cookie", "a=b; token=xyz");
         assert_eq!(token(&headers(&[listed])).expect("listed"), "Bearer abc");

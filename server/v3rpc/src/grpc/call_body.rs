@@ -1,4 +1,4 @@
-//! Body of a response over HTTP/2. Names the h2 crate, because hyper takes the code of a reset from its errors only.
+//! HTTP/2 response body. Uses `h2::Error`, because hyper derives the code of a stream reset only from that type.
 
 use std::{
     mem,
@@ -19,7 +19,7 @@ use crate::grpc::server_streaming::ResponseEvents;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::listener::calls::OpenCall;
 
-/// Waits until a message may be sent; see [`crate::grpc::response_writer::wait_charge`].
+/// Future that resolves when a message may be sent; see [`crate::grpc::response_writer::wait_charge`].
 type WaitingMessage = Pin<Box<dyn Future<Output = Option<FrameBuf>>>>;
 
 /// Body of a response.
@@ -28,20 +28,20 @@ pub(crate) struct CallBody {
 }
 
 enum Content {
-    /// Nothing is left; the response may have had headers only.
+    /// Nothing remains; the response may have consisted of headers only.
     Empty,
     /// Message of a successful unary call.
     Message(FrameBuf),
     /// Message that waits until the client has read earlier ones. The stream is reset if it does not.
     Waiting(WaitingMessage),
     Large(LocalBoxStream<'static, FrameBuf>),
-    /// The trailers of a successful call are left.
+    /// Only the trailers of a successful call remain.
     Trailers,
     Stream(Box<ResponseEvents>),
-    /// Response of a service that streams by itself.
+    /// Streaming response of a tonic service.
     Service {
         body: tonic::body::Body,
-        /// Counts the stream as open until the client has all of it.
+        /// Counts the stream as open until the response has been sent.
         _open: OpenStreamGuard<Arc<ClientLimiter>>,
     },
     /// Response that is not gRPC.
@@ -82,7 +82,7 @@ impl CallBody {
         Self::new(Content::Stream(Box::new(events)))
     }
 
-    /// Response of a service that streams by itself.
+    /// Streaming response of a tonic service.
     pub(crate) const fn service(
         body: tonic::body::Body,
         open: OpenStreamGuard<Arc<ClientLimiter>>,
@@ -129,11 +129,13 @@ impl Body for CallBody {
                     return Poll::Ready(Some(Err(h2::Reason::ENHANCE_YOUR_CALM.into())));
                 }
             },
-            Content::Large(pieces) => ready!(pieces.as_mut().poll_next(task)),
+            Content::Large(chunks) => ready!(chunks.as_mut().poll_next(task)),
             Content::Stream(events) => match ready!(events.poll_next(task)) {
                 Some(payload) => Some(payload),
                 None => {
-                    let trailers = events.take_error().map(|it| framing::error_trailers(&it));
+                    let trailers = events
+                        .take_error()
+                        .map(|status| framing::error_trailers(&status));
                     return this.end(trailers.unwrap_or_else(framing::ok_trailers));
                 }
             },
@@ -147,11 +149,11 @@ impl Body for CallBody {
             }
             Content::Http { body, open } => {
                 let frame = ready!(Pin::new(body).poll_frame(task));
-                // The call is open until the last byte has been sent, not only taken from here.
+                // The call stays open until the last byte has been written, not just polled from this body.
                 let _held = Rc::clone(open);
-                let last = |message| FrameBuf::Holding { message, _held };
+                let hold_open = |message| FrameBuf::Holding { message, _held };
                 let frame = frame.map(|frame| match frame {
-                    Ok(frame) => Ok(frame.map_data(last)),
+                    Ok(frame) => Ok(frame.map_data(hold_open)),
                     Err(never) => match never {},
                 });
                 return Poll::Ready(frame);

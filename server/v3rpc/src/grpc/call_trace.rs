@@ -1,4 +1,4 @@
-//! Traces of unary calls, for an OpenTelemetry collector.
+//! OpenTelemetry traces of unary calls.
 
 use std::time::SystemTime;
 
@@ -9,10 +9,10 @@ use opentelemetry::{
     trace::{Span as _, SpanBuilder, SpanKind, Status as SpanStatus},
 };
 
-use crate::grpc::slow_request::AnsweredCall;
+use crate::grpc::slow_request::CompletedCall;
 use crate::route::Route;
 
-/// Headers of a request, which may name the trace that the call belongs to. (W3C Trace Context)
+/// Extracts the W3C Trace Context from request headers.
 struct TraceHeaders<'a>(&'a HeaderMap);
 
 impl Extractor for TraceHeaders<'_> {
@@ -25,16 +25,16 @@ impl Extractor for TraceHeaders<'_> {
     }
 }
 
-/// Records an answered call. Whether it is sent depends on the trace that it belongs to, or else on chance.
-pub(crate) fn record(route: &Route, call: &AnsweredCall<'_>) {
+/// Records a completed call. It is exported if its parent trace is sampled or, without a parent, by random sampling.
+pub(crate) fn record(route: &Route, call: &CompletedCall<'_>) {
     let headers = TraceHeaders(call.headers);
     let parent = global::get_text_map_propagator(|propagator| propagator.extract(&headers));
-    let begin = SystemTime::now() - call.arrived.elapsed();
-    let end = begin + call.answered.duration_since(call.arrived);
+    let start = SystemTime::now() - call.arrived.elapsed();
+    let end = start + call.completed.duration_since(call.arrived);
     let code = call.error.map_or(0, |status| status.code as i64);
     let mut span = SpanBuilder::from_name(format!("{}/{}", route.service, route.name))
         .with_kind(SpanKind::Server)
-        .with_start_time(begin)
+        .with_start_time(start)
         .with_attributes([
             KeyValue::new("rpc.system", "grpc"),
             KeyValue::new("rpc.service", route.service),

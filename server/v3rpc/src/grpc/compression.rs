@@ -46,16 +46,16 @@ impl Encoding {
             ));
         }
 
-        let mut opened = Vec::new();
+        let mut decompressed = Vec::new();
         let limit = (message_bytes_max as u64).saturating_add(1);
         MultiGzDecoder::new(message)
             .take(limit)
-            .read_to_end(&mut opened)
+            .read_to_end(&mut decompressed)
             .map_err(|error| {
                 Status::internal(format!("grpc: failed to decompress the message: {error}"))
             })?;
 
-        if opened.len() > message_bytes_max {
+        if decompressed.len() > message_bytes_max {
             return Err(Status::new(
                 Code::ResourceExhausted,
                 format!(
@@ -64,7 +64,7 @@ impl Encoding {
             ));
         }
 
-        Ok(opened.into())
+        Ok(decompressed.into())
     }
 }
 
@@ -76,59 +76,59 @@ mod tests {
 
     use super::*;
 
-    fn packed(bytes: &[u8]) -> Vec<u8> {
+    fn gzip(bytes: &[u8]) -> Vec<u8> {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         encoder.write_all(bytes).expect("memory");
         encoder.finish().expect("memory")
     }
 
     #[test]
-    fn gzip_is_opened_up_to_the_limit() {
-        let opened = Encoding::Gzip.decompress(&packed(b"hello"), 5);
-        assert_eq!(opened, Ok(Bytes::from_static(b"hello")));
-        let bomb = packed(&vec![0; 10_000_000]);
+    fn decompresses_gzip_up_to_limit() {
+        let decompressed = Encoding::Gzip.decompress(&gzip(b"hello"), 5);
+        assert_eq!(decompressed, Ok(Bytes::from_static(b"hello")));
+        let bomb = gzip(&vec![0; 10_000_000]);
         assert!(bomb.len() < 20_000);
 
-        let refused = Encoding::Gzip
+        let error = Encoding::Gzip
             .decompress(&bomb, 1000)
             .expect_err("too large");
         assert_eq!(
-            (refused.code, &*refused.message),
+            (error.code, &*error.message),
             (
                 Code::ResourceExhausted,
                 "grpc: received message after decompression larger than max 1000"
             )
         );
 
-        let broken = Encoding::Gzip
+        let invalid = Encoding::Gzip
             .decompress(b"no gzip", 1000)
-            .expect_err("broken");
-        assert_eq!(broken.code, Code::Internal);
+            .expect_err("malformed");
+        assert_eq!(invalid.code, Code::Internal);
 
-        let cut = packed(b"hello");
-        let broken = Encoding::Gzip.decompress(&cut[..cut.len() - 1], 1000);
-        assert_eq!(broken.expect_err("cut").code, Code::Internal);
+        let compressed = gzip(b"hello");
+        let invalid = Encoding::Gzip.decompress(&compressed[..compressed.len() - 1], 1000);
+        assert_eq!(invalid.expect_err("truncated").code, Code::Internal);
     }
 
     #[test]
-    fn encodings_are_known_or_named() {
-        let of = |value: &'static str| Encoding::parse(Some(&HeaderValue::from_static(value)));
+    fn parses_encoding_header() {
+        let parse = |value: &'static str| Encoding::parse(Some(&HeaderValue::from_static(value)));
         assert_eq!(Encoding::parse(None), Ok(Encoding::Identity));
-        assert_eq!(of("identity"), Ok(Encoding::Identity));
-        assert_eq!(of("gzip"), Ok(Encoding::Gzip));
+        assert_eq!(parse("identity"), Ok(Encoding::Identity));
+        assert_eq!(parse("gzip"), Ok(Encoding::Gzip));
 
-        let refused = of("snappy").expect_err("unknown");
+        let error = parse("snappy").expect_err("unknown");
         assert_eq!(
-            (refused.code, &*refused.message),
+            (error.code, &*error.message),
             (
                 Code::Unimplemented,
                 "grpc: Decompressor is not installed for grpc-encoding \"snappy\""
             )
         );
 
-        let marked = Encoding::Identity
+        let flagged = Encoding::Identity
             .decompress(b"", 10)
             .expect_err("not compressed");
-        assert_eq!(marked.code, Code::Internal);
+        assert_eq!(flagged.code, Code::Internal);
     }
 }

@@ -78,8 +78,8 @@ pub(crate) fn decode_streamed<M: Message + Default>(message: Bytes) -> Result<M,
     })
 }
 
-/// Describes a decoding error, in Go's words where these do not depend on the message. prost tells its errors apart only
-/// by their texts.
+/// Describes a decoding error, with Go's text where that does not depend on the message. prost's errors can be
+/// distinguished only by their text.
 fn describe_decode_error(error: &prost::DecodeError) -> String {
     let text = error.to_string();
     if text.ends_with("buffer underflow") || text.ends_with("invalid varint") {
@@ -105,7 +105,7 @@ pub(crate) enum FrameBuf {
         /// Released together with the message.
         _open: OpenCall,
     },
-    /// Part of a response that holds something until it has been sent.
+    /// Part of a response that keeps a guard alive until it has been sent.
     Holding {
         /// Bytes to send.
         message: Bytes,
@@ -117,18 +117,18 @@ pub(crate) enum FrameBuf {
 impl Buf for FrameBuf {
     fn remaining(&self) -> usize {
         match self {
-            Self::One(only)
-            | Self::Charged { message: only, .. }
-            | Self::Holding { message: only, .. } => only.len(),
+            Self::One(bytes)
+            | Self::Charged { message: bytes, .. }
+            | Self::Holding { message: bytes, .. } => bytes.len(),
             Self::Two(head, body) => head.len() + body.len(),
         }
     }
 
     fn chunk(&self) -> &[u8] {
         match self {
-            Self::One(only)
-            | Self::Charged { message: only, .. }
-            | Self::Holding { message: only, .. } => only,
+            Self::One(bytes)
+            | Self::Charged { message: bytes, .. }
+            | Self::Holding { message: bytes, .. } => bytes,
             Self::Two(head, body) if head.is_empty() => body,
             Self::Two(head, _) => head,
         }
@@ -136,10 +136,10 @@ impl Buf for FrameBuf {
 
     fn advance(&mut self, count: usize) {
         match self {
-            Self::One(only)
-            | Self::Charged { message: only, .. }
-            | Self::Holding { message: only, .. } => {
-                only.advance(count);
+            Self::One(bytes)
+            | Self::Charged { message: bytes, .. }
+            | Self::Holding { message: bytes, .. } => {
+                bytes.advance(count);
             }
             Self::Two(head, body) => {
                 let from_head = count.min(head.len());
@@ -150,10 +150,10 @@ impl Buf for FrameBuf {
     }
 }
 
-/// Splits received bytes into messages. A message that arrived in one piece is a slice of it, not a copy.
+/// Splits received bytes into messages. A message that arrived in a single chunk is not copied.
 pub(crate) struct MessageDecoder {
     chunk: Bytes,
-    /// Buffer for a message that is spread over several pieces.
+    /// Buffer for a message that is spread over several chunks.
     buffer: BytesMut,
     message_bytes_max: usize,
     encoding: Encoding,
@@ -204,11 +204,11 @@ impl MessageDecoder {
         }
 
         if self.buffer.is_empty() {
-            let whole = self
+            let frame_bytes = self
                 .incomplete_bytes()
                 .map_or(0, |bytes| PREFIX_BYTES + bytes);
-            let come = self.chunk.len() + chunk.len();
-            self.buffer.reserve(whole.max(come));
+            let received_bytes = self.chunk.len() + chunk.len();
+            self.buffer.reserve(frame_bytes.max(received_bytes));
             self.buffer
                 .extend_from_slice(&std::mem::take(&mut self.chunk));
         }
@@ -269,7 +269,7 @@ fn parse_prefix(
 }
 
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
-/// Escaped characters of an error text, besides those outside of ASCII.
+/// ASCII characters that are percent-encoded in an error text. Non-ASCII characters always are.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_in_one_piece_is_not_copied() {
+    fn contiguous_message_is_not_copied() {
         let sent = framed(b"hello");
         let mut frames = MessageDecoder::new(10, Encoding::Identity);
         frames.push(sent.clone());
@@ -333,27 +333,27 @@ mod tests {
     }
 
     #[test]
-    fn messages_survive_any_cut() {
+    fn reassembles_split_messages() {
         let mut wire = framed(b"one").to_vec();
         wire.extend_from_slice(&framed(b""));
         wire.extend_from_slice(&framed(b"three"));
         for size in 1..=wire.len() {
             let mut frames = MessageDecoder::new(10, Encoding::Identity);
             let mut seen = Vec::new();
-            for piece in wire.chunks(size) {
-                frames.push(Bytes::copy_from_slice(piece));
+            for chunk in wire.chunks(size) {
+                frames.push(Bytes::copy_from_slice(chunk));
                 while let Some(message) = frames.take().expect("valid") {
                     seen.push(message);
                 }
             }
 
-            assert_eq!(seen, [&b"one"[..], b"", b"three"], "pieces of {size}");
+            assert_eq!(seen, [&b"one"[..], b"", b"three"], "chunks of {size}");
             assert!(frames.is_empty());
         }
     }
 
     #[test]
-    fn a_large_message_is_refused_by_its_prefix_alone() {
+    fn rejects_oversized_message_by_prefix() {
         let mut frames = MessageDecoder::new(4, Encoding::Identity);
         frames.push(Bytes::from_static(b"\0\0\0\0\x05"));
         let status = frames.take().expect_err("too large");
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_one_response_with_code_and_text() {
+    fn error_response_has_code_and_message() {
         let response = error_response(&Status::new(Code::NotFound, "no\tsuch thing"));
         assert_eq!(response.headers()["grpc-status"], "5");
         assert_eq!(response.headers()["grpc-message"], "no%09such thing");

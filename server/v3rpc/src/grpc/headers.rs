@@ -7,6 +7,33 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header
 
 use crate::error::{Code, Status};
 use crate::grpc::framing::error_response;
+/// Malformed request header. The texts are grpc-go's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HeaderError {
+    #[error("malformed grpc-timeout: {0}")]
+    Timeout(#[from] TimeoutError),
+    #[error(
+        "malformed binary metadata {value:?} in header {name:?}: illegal base64 data at input byte {position}"
+    )]
+    Binary {
+        name: String,
+        value: String,
+        position: usize,
+    },
+}
+
+/// Invalid value of `grpc-timeout`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TimeoutError {
+    #[error("transport: timeout string is too short: {0:?}")]
+    TooShort(String),
+    #[error("transport: timeout string is too long: {0:?}")]
+    TooLong(String),
+    #[error("transport: timeout unit is not recognized: {0:?}")]
+    UnknownUnit(String),
+    #[error("strconv.ParseUint: parsing {0:?}: invalid syntax")]
+    InvalidNumber(String),
+}
 
 /// Returns `true` if the content type is `application/grpc`, with or without a suffix.
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
@@ -33,17 +60,17 @@ pub(crate) fn reject_response<B>(request: &Request<B>) -> Option<Response<()>> {
         ));
     }
 
-    let broken = headers
+    let malformed = headers
         .iter()
         .find_map(|(name, value)| match name.as_str() {
             "grpc-timeout" => timeout(value).err(),
             name if name.ends_with("-bin") => check_binary(name, value).err(),
             _ => None,
         });
-    if let Some(text) = broken {
+    if let Some(error) = malformed {
         return Some(with_http_status(
             StatusCode::BAD_REQUEST,
-            &Status::internal(text),
+            &Status::internal(error.to_string()),
         ));
     }
 
@@ -68,21 +95,21 @@ fn with_http_status(http: StatusCode, status: &Status) -> Response<()> {
 }
 
 /// Parses `grpc-timeout`: up to eight digits and a unit.
-pub(crate) fn timeout(value: &HeaderValue) -> Result<Duration, String> {
+pub(crate) fn timeout(value: &HeaderValue) -> Result<Duration, HeaderError> {
     let text = String::from_utf8_lossy(value.as_bytes());
-    parse_timeout(&text).map_err(|problem| format!("malformed grpc-timeout: {problem}"))
+    Ok(parse_timeout(&text)?)
 }
 
-fn parse_timeout(text: &str) -> Result<Duration, String> {
+fn parse_timeout(text: &str) -> Result<Duration, TimeoutError> {
     match text.len() {
-        0 | 1 => return Err(format!("transport: timeout string is too short: {text:?}")),
+        0 | 1 => return Err(TimeoutError::TooShort(text.to_owned())),
         2..=9 => {}
-        _ => return Err(format!("transport: timeout string is too long: {text:?}")),
+        _ => return Err(TimeoutError::TooLong(text.to_owned())),
     }
 
-    let unrecognized = || format!("transport: timeout unit is not recognized: {text:?}");
+    let unrecognized = || TimeoutError::UnknownUnit(text.to_owned());
     let unit = text.chars().last().ok_or_else(unrecognized)?;
-    let unit_of: fn(u64) -> Duration = match unit {
+    let to_duration: fn(u64) -> Duration = match unit {
         'H' => |count| Duration::from_secs(count * 3600),
         'M' => |count| Duration::from_secs(count * 60),
         'S' => Duration::from_secs,
@@ -93,22 +120,23 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
     };
 
     let digits = text.strip_suffix(unit).unwrap_or_default();
-    let plain = digits.bytes().all(|digit| digit.is_ascii_digit());
-    let count = plain.then(|| digits.parse().ok()).flatten();
+    let is_numeric = digits.bytes().all(|digit| digit.is_ascii_digit());
+    let count = is_numeric.then(|| digits.parse().ok()).flatten();
     count
-        .map(unit_of)
-        .ok_or_else(|| format!("strconv.ParseUint: parsing {digits:?}: invalid syntax"))
+        .map(to_duration)
+        .ok_or_else(|| TimeoutError::InvalidNumber(digits.to_owned()))
 }
 
 /// Checks that binary metadata is valid base64. The server does not use it.
-fn check_binary(name: &str, value: &HeaderValue) -> Result<(), String> {
-    let Some(at) = invalid_base64_position(value.as_bytes()) else {
+fn check_binary(name: &str, value: &HeaderValue) -> Result<(), HeaderError> {
+    let Some(position) = invalid_base64_position(value.as_bytes()) else {
         return Ok(());
     };
-    let text = String::from_utf8_lossy(value.as_bytes());
-    Err(format!(
-        "malformed binary metadata {text:?} in header {name:?}: illegal base64 data at input byte {at}"
-    ))
+    Err(HeaderError::Binary {
+        name: name.to_owned(),
+        value: String::from_utf8_lossy(value.as_bytes()).into_owned(),
+        position,
+    })
 }
 
 /// Returns the position of the first invalid base64 character. Padding is required if the length is a multiple of
@@ -117,7 +145,7 @@ fn invalid_base64_position(value: &[u8]) -> Option<usize> {
     let padded = value.len().is_multiple_of(4);
     let digits = match value {
         [digits @ .., b'=', b'='] | [digits @ .., b'='] if padded => digits,
-        whole => whole,
+        unpadded => unpadded,
     };
     let digit = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
     let bad = digits.iter().position(|byte| !digit(byte));
@@ -148,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn only_grpcs_content_type_is_grpc() {
+    fn requires_grpc_content_type_and_post() {
         for kind in [
             "application/grpc",
             "application/grpc+proto",
@@ -184,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_have_a_unit() {
+    fn parses_timeouts() {
         for (text, expected) in [
             ("1H", Duration::from_secs(3600)),
             ("2M", Duration::from_secs(120)),
@@ -207,12 +235,12 @@ mod tests {
             ("-1S", "strconv.ParseUint: parsing \"-1\": invalid syntax"),
             ("1 S", "strconv.ParseUint: parsing \"1 \": invalid syntax"),
         ] {
-            assert_eq!(parse_timeout(text), Err(problem.to_owned()));
+            assert_eq!(parse_timeout(text).expect_err(text).to_string(), problem);
         }
     }
 
     #[test]
-    fn binary_metadata_is_base64_with_or_without_padding() {
+    fn validates_binary_metadata() {
         for (value, bad) in [
             ("", None),
             ("AAE", None),

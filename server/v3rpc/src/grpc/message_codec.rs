@@ -1,4 +1,4 @@
-//! Codec of tonic's services: protobuf, with grpc-go's texts for messages that cannot be decoded.
+//! Protobuf codec for the tonic services, with grpc-go's texts for decoding errors.
 
 use std::marker::PhantomData;
 

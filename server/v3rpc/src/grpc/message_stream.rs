@@ -46,7 +46,7 @@ impl RequestBody {
             match ready!(Pin::new(&mut *body).poll_frame(task)) {
                 None => return Poll::Ready(None),
                 Some(Err(_)) => return Poll::Ready(Some(Err(Status::canceled()))),
-                // Trailers of a request mean nothing in gRPC.
+                // gRPC ignores request trailers.
                 Some(Ok(frame)) => {
                     if let Ok(bytes) = frame.into_data() {
                         return Poll::Ready(Some(Ok(bytes)));
@@ -187,7 +187,7 @@ impl MessageStream {
         if let ReservationState::Waiting(reserving) = &mut self.reservation {
             let reserved = ready!(reserving.as_mut().poll(task))?;
             self.reservation = ReservationState::Held(Box::new(reserved));
-            // The client could not send the message before.
+            // Restart the timeout: the client could not send while the reservation was pending.
             self.timer = None;
         }
 
@@ -213,7 +213,7 @@ impl MessageStream {
         Poll::Ready(Err(Status::new(
             Code::DeadlineExceeded,
             format!(
-                "kvorum: the request's message did not come in time: {received}{expected} bytes came"
+                "kvorum: timed out receiving the request message: {received}{expected} bytes received"
             ),
         )))
     }

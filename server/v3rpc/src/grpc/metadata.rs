@@ -45,7 +45,7 @@ impl<'a> Metadata<'a> {
         let timeout = timeout
             .map(headers::timeout)
             .transpose()
-            .map_err(Status::internal)?;
+            .map_err(|error| Status::internal(error.to_string()))?;
         if timeout == Some(Duration::ZERO) {
             return Err(Status::deadline_exceeded());
         }
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_read() {
+    fn parses_metadata() {
         let headers = headers(&[
             ("hasleader", b"true"),
             ("client-api-version", b"3.6.1"),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compression_is_refused_by_name() {
+    fn rejects_unknown_compression() {
         for name in [&b""[..], b"identity"] {
             assert!(Metadata::read(&headers(&[("grpc-encoding", name)])).is_ok());
         }
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_version_that_is_not_utf8_is_refused() {
+    fn rejects_non_utf8_client_version() {
         let headers = headers(&[("client-api-version", b"\xff\xfe")]);
         let status = Metadata::read(&headers).expect_err("not UTF-8");
         assert_eq!(status.code, Code::InvalidArgument);

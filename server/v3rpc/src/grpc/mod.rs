@@ -1,4 +1,4 @@
-//! gRPC protocol: framing, headers, compression, and the course of unary and streaming calls.
+//! gRPC protocol: framing, headers, compression, and the handling of unary and streaming calls.
 //!
 //! Start reading at [`unary`].
 

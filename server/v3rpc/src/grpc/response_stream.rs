@@ -13,7 +13,7 @@ use crate::listener::connection_info::ConnectionInfo;
 use crate::metrics::ByteMetrics;
 use crate::route::Route;
 
-/// Stream of responses to the client. The next one is taken once the client's window has room for a part of the last.
+/// Sink for the responses of a call. The next payload is taken once the client's flow-control window has capacity.
 pub(crate) struct ResponseStream {
     pub(crate) next: Rc<RefCell<Option<FrameBuf>>>,
     pub(crate) route: Rc<Route>,
@@ -28,24 +28,24 @@ impl ResponseStream {
         let content_bytes = payload.remaining().saturating_sub(messages * PREFIX_BYTES);
         self.count_sent(messages, content_bytes);
         self.next.replace(Some(payload));
-        // The call goes on once the client can take more, so it holds nothing while it waits for that.
+        // Return only when the client can take more, so that the call holds no resources while it waits.
         self.wait_for_capacity().await;
     }
 
-    /// Sends one message as fast as the client reads it and releases its memory reservation along the way. Drops `held` once
-    /// all of it has been sent.
+    /// Sends one message as fast as the client reads it, releasing its memory reservation incrementally. Drops `held`
+    /// once the entire message has been sent.
     pub(crate) async fn send_response(&mut self, response: EncodedResponse, held: Rc<dyn Any>) {
         self.count_sent(1, response.message_bytes());
         let mut message = response.into_large(&self.info, LargeCall::Stream(held));
-        while let Some(piece) = message.next().await {
+        while let Some(chunk) = message.next().await {
             self.wait_for_capacity().await;
-            self.next.replace(Some(piece));
+            self.next.replace(Some(chunk));
         }
     }
 
     /// Waits until the previous payload has been taken.
     pub(crate) async fn wait_for_capacity(&self) {
-        // Whoever takes the payload polls the call again.
+        // No waker is needed: the consumer that takes the payload polls the call again.
         poll_fn(|_| {
             if self.next.borrow().is_none() {
                 Poll::Ready(())

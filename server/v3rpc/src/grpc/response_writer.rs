@@ -28,15 +28,16 @@ use crate::listener::calls::{OpenCall, Watchdog};
 use crate::listener::connection_info::ConnectionInfo;
 use crate::services::kv::{RangeResponseParts, range_frame};
 
-/// Time after which a response is given up if the client reads nothing. Large ones only if others wait for the memory.
-pub(crate) const STALL: Duration = Duration::from_secs(5);
-/// The same on a connection on which a response was given up lately.
-const STUCK: Duration = Duration::from_millis(200);
-/// Maximum size of the pieces in which hyper gets a large response. It holds several of them per stream while the client
-/// does not read.
-const PIECE_BYTES: usize = 64 * 1024;
+/// Time without read progress after which a response is abandoned. Large responses are abandoned only if other calls
+/// are waiting for their memory.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Stall timeout on a connection that recently had a response abandoned.
+const REPEATED_STALL_TIMEOUT: Duration = Duration::from_millis(200);
+/// Maximum size of the chunks in which a large response is passed to hyper, which buffers several per stream while the
+/// client does not read.
+const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Encoded response with its prefix, in one or more pieces, and its memory reservation.
+/// Encoded response with its prefix, in one or more chunks, and its memory reservation.
 pub(crate) struct EncodedResponse {
     first: Bytes,
     rest: Vec<Bytes>,
@@ -44,9 +45,9 @@ pub(crate) struct EncodedResponse {
 }
 
 impl From<Bytes> for EncodedResponse {
-    fn from(whole: Bytes) -> Self {
+    fn from(message: Bytes) -> Self {
         Self {
-            first: whole,
+            first: message,
             rest: Vec::new(),
             reservation: None,
         }
@@ -54,12 +55,12 @@ impl From<Bytes> for EncodedResponse {
 }
 
 impl EncodedResponse {
-    /// Creates a response of one piece and shrinks the reservation to its size.
-    pub(crate) fn with_reservation(whole: Bytes, mut reservation: MemoryReservation) -> Self {
-        reservation.shrink(reservation.bytes().saturating_sub(whole.len()));
+    /// Creates a contiguous response and shrinks the reservation to its size.
+    pub(crate) fn with_reservation(message: Bytes, mut reservation: MemoryReservation) -> Self {
+        reservation.shrink(reservation.bytes().saturating_sub(message.len()));
         Self {
             reservation: Some(reservation),
-            ..Self::from(whole)
+            ..Self::from(message)
         }
     }
 
@@ -69,7 +70,7 @@ impl EncodedResponse {
         bytes.saturating_sub(PREFIX_BYTES)
     }
 
-    /// Returns the whole response if it is small enough to be passed to hyper at once.
+    /// Returns the response if it is small enough to be passed to hyper in a single buffer.
     pub(crate) fn into_small(self) -> Result<Bytes, Self> {
         if self.rest.is_empty() && self.message_bytes() <= REPLY_FREE_BYTES {
             Ok(self.first)
@@ -78,12 +79,12 @@ impl EncodedResponse {
         }
     }
 
-    /// Prepares a large response for sending. The stream of the call that is being polled is reset if its client does
-    /// not read while others wait for the memory.
+    /// Prepares a large response for sending. The current call's stream is reset if its client stops reading while
+    /// other calls are waiting for the memory.
     pub(crate) fn into_large(self, info: &Rc<ConnectionInfo>, call: LargeCall) -> LargeMessage {
         let memory = Rc::new(SendMemory {
             reservation: RefCell::new(self.reservation),
-            sent_pieces: Cell::new(0),
+            sent_chunks: Cell::new(0),
         });
         let connection = Arc::clone(&info.unread_responses);
         let stalled = wait_stalled(Rc::downgrade(&memory), connection);
@@ -99,25 +100,25 @@ impl EncodedResponse {
         }
     }
 
-    /// Returns `true` if others wait for the memory of this response.
+    /// Returns `true` if other calls are waiting for the memory of this response.
     pub(crate) fn blocks_others(&self) -> bool {
         let reservation = self.reservation.as_ref();
         reservation.is_some_and(MemoryReservation::blocks_others)
     }
 
-    /// Returns the message without its prefix, in one piece.
+    /// Returns the message without its prefix, as a contiguous buffer.
     pub(crate) fn into_message(self) -> Bytes {
         if self.rest.is_empty() {
             return self.first.slice(PREFIX_BYTES..);
         }
-        let mut whole = BytesMut::with_capacity(self.message_bytes());
-        whole.put(self.first.slice(PREFIX_BYTES..));
-        self.rest.into_iter().for_each(|piece| whole.put(piece));
-        whole.freeze()
+        let mut message = BytesMut::with_capacity(self.message_bytes());
+        message.put(self.first.slice(PREFIX_BYTES..));
+        self.rest.into_iter().for_each(|chunk| message.put(chunk));
+        message.freeze()
     }
 }
 
-/// Call of a large message, with what is held until the last piece has been sent.
+/// Guard that a large message holds until its last chunk has been sent.
 pub(crate) enum LargeCall {
     Unary(OpenCall),
     Stream(Rc<dyn Any>),
@@ -136,15 +137,15 @@ pub(crate) struct LargeMessage {
 
 struct SendMemory {
     reservation: RefCell<Option<MemoryReservation>>,
-    sent_pieces: Cell<u64>,
+    sent_chunks: Cell<u64>,
 }
 
 impl LargeMessage {
-    /// Returns the next piece, or `None` after the last one. Pieces are copies: a slice would keep all of its part in memory
-    /// for as long as the client likes.
+    /// Returns the next chunk, or `None` after the last one. Chunks are copied, because a slice would keep its entire
+    /// part in memory until the client reads it.
     ///
-    /// Each piece of a unary response counts as unread until it has been sent, and waits while the client has too much of
-    /// that. Those of streams do not: a client may pause one while it reads another.
+    /// Each chunk of a unary response counts as unread until it has been sent, and waits while the client is over its
+    /// limit. Chunks of streams do not, because a client may pause one stream while it reads another.
     pub(crate) async fn next(&mut self) -> Option<FrameBuf> {
         let rest_bytes = self.part.len() - self.sent;
         if rest_bytes == 0 {
@@ -153,23 +154,24 @@ impl LargeMessage {
 
         let _held: Rc<dyn Any> = match &self.call {
             LargeCall::Unary(open) => {
-                let charge = self.wait_charge(rest_bytes.min(PIECE_BYTES));
+                let charge = self.wait_charge(rest_bytes.min(CHUNK_BYTES));
                 Rc::new((charge.await, open.clone()))
             }
             LargeCall::Stream(held) => Rc::clone(held),
         };
 
         let rest = self.part.get(self.sent..).unwrap_or_default();
-        let message = Bytes::copy_from_slice(rest.get(..PIECE_BYTES).unwrap_or(rest));
+        let message = Bytes::copy_from_slice(rest.get(..CHUNK_BYTES).unwrap_or(rest));
         self.sent += message.len();
-        let sent_pieces = &self.memory.sent_pieces;
-        sent_pieces.set(sent_pieces.get() + 1);
+        let sent_chunks = &self.memory.sent_chunks;
+        sent_chunks.set(sent_chunks.get() + 1);
 
         while self.sent == self.part.len() && !self.part.is_empty() {
             if let Some(reservation) = &mut *self.memory.reservation.borrow_mut() {
                 reservation.shrink(self.sent);
             }
-            (self.part, self.sent) = (self.rest.next().unwrap_or_default(), 0);
+            self.part = self.rest.next().unwrap_or_default();
+            self.sent = 0;
         }
 
         Some(FrameBuf::Holding { message, _held })
@@ -178,8 +180,8 @@ impl LargeMessage {
     async fn wait_charge(&self, bytes: usize) -> UnreadCharge {
         let client = self.info.limiter.unread_responses();
         loop {
-            let charge = client.wait_charge(&self.info.unread_responses, bytes, STALL);
-            // A client may pause. If others wait for the memory, the watchdog ends the call.
+            let charge = client.wait_charge(&self.info.unread_responses, bytes, STALL_TIMEOUT);
+            // A client may pause. If other calls are waiting for the memory, the watchdog ends the call.
             if let Some(charge) = charge.await {
                 return charge;
             }
@@ -187,25 +189,29 @@ impl LargeMessage {
     }
 }
 
-/// Ready once the client has read nothing for too long while others wait for the memory. Once a response was given up on a
-/// connection, the next ones must not take as long.
+/// Resolves when the client has stopped reading while other calls are waiting for the memory. After one response on a
+/// connection has been abandoned, a shorter timeout applies to the following ones.
 async fn wait_stalled(memory: Weak<SendMemory>, connection: Arc<UnreadResponses>) {
     let mut sent_before = 0;
     loop {
-        let limit = if connection.is_stuck() { STUCK } else { STALL };
+        let limit = if connection.is_stuck() {
+            REPEATED_STALL_TIMEOUT
+        } else {
+            STALL_TIMEOUT
+        };
         tokio::time::sleep(limit).await;
         let Some(memory) = memory.upgrade() else {
             return std::future::pending().await;
         };
 
-        let sent = memory.sent_pieces.get();
+        let sent = memory.sent_chunks.get();
         let reservation = memory.reservation.borrow();
         let blocks_others = reservation
             .as_ref()
             .is_some_and(MemoryReservation::blocks_others);
         if sent == sent_before && blocks_others {
-            tracing::debug!("a large response was given up: its client does not read");
-            connection.record_given_up();
+            tracing::debug!("client is not reading; abandoning large response");
+            connection.record_abandoned();
             return;
         }
 
@@ -213,8 +219,8 @@ async fn wait_stalled(memory: Weak<SendMemory>, connection: Arc<UnreadResponses>
     }
 }
 
-/// Counts a small response as unread, and its call as open, until it has been sent. Returns both unchanged if the client
-/// has too many.
+/// Counts a small response as unread, and its call as open, until it has been sent. Returns both unchanged if the
+/// client is over its limit.
 pub(crate) fn charge(
     info: &ConnectionInfo,
     message: Bytes,
@@ -234,10 +240,11 @@ pub(crate) fn charge(
 /// Waits until the client has read earlier responses. Returns `None` if it reads nothing for too long.
 pub(crate) async fn wait_charge(
     info: Rc<ConnectionInfo>,
-    (message, open): (Bytes, OpenCall),
+    message: Bytes,
+    open: OpenCall,
 ) -> Option<FrameBuf> {
     let client = info.limiter.unread_responses();
-    let charge = client.wait_charge(&info.unread_responses, message.len(), STALL);
+    let charge = client.wait_charge(&info.unread_responses, message.len(), STALL_TIMEOUT);
     Some(FrameBuf::Charged {
         _charge: charge.await?,
         message,
@@ -245,7 +252,7 @@ pub(crate) async fn wait_charge(
     })
 }
 
-/// Reads a range, which may be larger than what is encoded in one piece.
+/// Reads a range of any size.
 pub(crate) async fn range(
     handle: &MemberHandle,
     auth_info: &AuthInfo,
@@ -301,9 +308,9 @@ fn encode_with_reservation(
     response: impl Message,
     reservation: MemoryReservation,
 ) -> Result<EncodedResponse, Status> {
-    let whole = encode_message(&response)?;
+    let message = encode_message(&response)?;
     drop(response);
-    Ok(EncodedResponse::with_reservation(whole, reservation))
+    Ok(EncodedResponse::with_reservation(message, reservation))
 }
 
 /// Creates a `RangeResponse` from key-value pairs that are already encoded.
@@ -327,8 +334,8 @@ fn encode_large_range(
         + header_bytes
         + pairs_bytes
         + tail.len();
-    let small = message_bytes <= REPLY_FREE_BYTES;
-    let mut head = BytesMut::with_capacity(if small {
+    let is_small = message_bytes <= REPLY_FREE_BYTES;
+    let mut head = BytesMut::with_capacity(if is_small {
         message_bytes + PREFIX_BYTES
     } else {
         128
@@ -339,8 +346,8 @@ fn encode_large_range(
     header.encode_raw(&mut head);
 
     let mut pieces = range.pieces;
-    if small {
-        pieces.drain(..).for_each(|piece| head.put_slice(&piece));
+    if is_small {
+        pieces.drain(..).for_each(|chunk| head.put_slice(&chunk));
         head.put_slice(&tail);
         return Ok(head.freeze().into());
     }
@@ -370,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_in_pieces_is_the_message_prost_would_write() {
+    fn large_range_encoding_matches_prost() {
         for (value_bytes, more, count) in [(10, false, 0), (200_000, true, 1 << 40)] {
             let pair = KeyValue {
                 key: Bytes::from_static(b"key"),

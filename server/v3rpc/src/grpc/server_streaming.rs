@@ -1,4 +1,4 @@
-//! Streaming calls: their checks, responses that leave as fast as the client reads, and the events that end a stream.
+//! Streaming calls: access checks, flow-controlled responses, and the events that terminate a stream.
 
 use std::{
     cell::{Cell, RefCell},
@@ -36,14 +36,14 @@ use crate::services::{health, lease, lock, range_stream, snapshot, watch};
 /// Number of consecutive checks without a leader, one per election timeout, after which a stream that requires one
 /// ends.
 const LEADERLESS_CHECKS: u32 = 3;
-/// Time in which a stream must end by itself after its deadline, the revocation of its user or the loss of the leader. One
-/// whose client does not read is reset then.
+/// Time that a stream has to finish after its deadline, the revocation of its user or the loss of the leader. After
+/// that it is reset, because its client is not reading.
 const END_GRACE: Duration = Duration::from_secs(1);
 
 /// Running call.
 type Handler = Pin<Box<dyn Future<Output = Result<(), Status>>>>;
 
-/// Responses of one call, made as they are asked for.
+/// Responses of one call, produced on demand.
 pub(crate) struct ResponseEvents {
     /// `None` once the call has ended.
     handler: Option<Handler>,
@@ -79,7 +79,8 @@ pub(crate) async fn start(
     info: &Rc<ConnectionInfo>,
     route: &Rc<Route>,
     rpc: Stream,
-    (headers, body): (HeaderMap, RequestBody),
+    headers: HeaderMap,
+    body: RequestBody,
 ) -> Result<ResponseEvents, Status> {
     let mut record = CallRecord::new(&route.metrics);
     let credentials = Credentials::read(&cx.options, &info.identity, &headers);
@@ -97,13 +98,13 @@ pub(crate) async fn start(
         }
     };
 
-    let end = CallEnd {
+    let termination = Termination {
         identity: info.identity.clone(),
         credentials: credentials.clone(),
         timeout: metadata.timeout,
         require_leader: metadata.require_leader,
     };
-    let ended = ended(cx, info, end);
+    let terminated = terminated(cx, info, termination);
     let next = Rc::default();
 
     let call = StreamCall {
@@ -121,17 +122,17 @@ pub(crate) async fn start(
 
     let cx = Rc::clone(cx);
     let handler = async move {
-        // All of it, as it counts the end of the call when it is dropped.
+        // Move the entire record into the future: it counts the end of the call when dropped.
         let mut record = record;
         let outcome = tokio::select! {
             biased;
-            status = ended => Err(status),
+            status = terminated => Err(status),
             outcome = call.handle(&cx, rpc) => outcome,
         };
         record.code = outcome
             .as_ref()
             .map_or_else(|status| status.code, |()| Code::Ok);
-        record_if_broken(&cx, rpc, record.code);
+        record_stream_failure(&cx, rpc, record.code);
         outcome
     };
 
@@ -142,22 +143,23 @@ pub(crate) async fn start(
     })
 }
 
-/// Waits until the call that is being polled should end. Its stream is reset if it does not end by itself then.
-fn ended(
+/// Returns a future that resolves when the current call must terminate. Its stream is reset if the call does not finish
+/// within the grace period.
+fn terminated(
     cx: &Rc<IoContext>,
     info: &ConnectionInfo,
-    end: CallEnd,
+    termination: Termination,
 ) -> Pin<Box<dyn Future<Output = Status>>> {
     let cx = Rc::clone(cx);
     if !info.calls.has_watchdogs() {
-        return Box::pin(async move { end.wait(&cx).await });
+        return Box::pin(async move { termination.wait(&cx).await });
     }
 
-    // Only the watchdog looks for reasons, as a call is polled several times for each event.
+    // Only the watchdog polls the termination events, because a call is polled several times for each response.
     let reason = Rc::new(Cell::new(None));
-    let found = Rc::clone(&reason);
+    let watchdog_reason = Rc::clone(&reason);
     info.calls.reset_after(Watchdog::Call, async move {
-        found.set(Some(end.wait(&cx).await));
+        watchdog_reason.set(Some(termination.wait(&cx).await));
         // Wakes the call, which takes the reason.
         tokio::task::yield_now().await;
         tokio::time::sleep(END_GRACE).await;
@@ -168,14 +170,14 @@ fn ended(
 }
 
 /// Counts a stream that has ended because of an invalid message. Only then does the server end it with these codes.
-fn record_if_broken(cx: &IoContext, rpc: Stream, code: Code) {
+fn record_stream_failure(cx: &IoContext, rpc: Stream, code: Code) {
     let name = match rpc {
         Stream::Watch => "watch",
         Stream::LeaseKeepAlive => "lease-keepalive",
         _ => return,
     };
     if matches!(code, Code::Internal | Code::ResourceExhausted) {
-        cx.metrics.record_broken_stream(name);
+        cx.metrics.record_stream_failure(name);
     }
 }
 
@@ -193,7 +195,7 @@ async fn check_access<'a>(
         return Err(Error::NotForLearner.into());
     }
 
-    // Rules for single requests of a stream are checked with each request.
+    // Rules that apply to the individual requests of a stream are checked with each request.
     if !matches!(route.rule, AccessRule::Public | AccessRule::KeyPermissions) {
         let auth_info = credentials.auth_info(&cx.handle).await?;
         route.rule.check(&cx.handle, &auth_info, &Bytes::new())?;
@@ -202,16 +204,16 @@ async fn check_access<'a>(
     Ok(metadata)
 }
 
-/// Events that end a call from outside.
-struct CallEnd {
+/// External events that terminate a call.
+struct Termination {
     identity: ClientIdentity,
     credentials: Credentials,
     timeout: Option<Duration>,
     require_leader: bool,
 }
 
-impl CallEnd {
-    /// Waits until the call should end, and returns the reason.
+impl Termination {
+    /// Waits until the call must terminate, and returns the reason.
     async fn wait(&self, cx: &IoContext) -> Status {
         let timeout = async {
             match self.timeout {
@@ -254,9 +256,9 @@ impl StreamCall {
         match rpc {
             Stream::Watch => watch::watch(cx, &credentials, origin, messages, out).await,
             Stream::LeaseKeepAlive => {
-                lease::keep_alive(handle, limiter, (&credentials, origin), messages, out).await
+                lease::keep_alive(handle, limiter, &credentials, origin, messages, out).await
             }
-            Stream::RangePieces => {
+            Stream::Range => {
                 range_stream::range_stream(cx, limiter, &credentials, messages, out).await
             }
             Stream::Observe => {
@@ -282,7 +284,7 @@ pub(crate) async fn wait_revoked(
 ) -> Status {
     tokio::select! {
         status = identity.wait_revoked() => status,
-        refused = credentials.wait_revoked(&cx.handle) => refused.into(),
+        error = credentials.wait_revoked(&cx.handle) => error.into(),
     }
 }
 

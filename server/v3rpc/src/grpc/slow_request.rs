@@ -1,4 +1,4 @@
-//! What slow unary calls were about, for the console.
+//! Records slow unary calls for the console.
 
 use std::time::Instant;
 
@@ -14,21 +14,21 @@ use crate::error::Status;
 use crate::listener::connection_info::ConnectionInfo;
 use crate::route::{Route, Unary};
 
-/// Call that is answered.
-pub(crate) struct AnsweredCall<'a> {
+/// Completed unary call.
+pub(crate) struct CompletedCall<'a> {
     pub(crate) rpc: Unary,
     pub(crate) connection: &'a ConnectionInfo,
     pub(crate) headers: &'a HeaderMap,
     pub(crate) auth_info: &'a AuthInfo,
     pub(crate) message: Bytes,
     pub(crate) arrived: Instant,
-    pub(crate) answered: Instant,
+    pub(crate) completed: Instant,
     pub(crate) error: Option<&'a Status>,
 }
 
-/// Records a call if it took long.
-pub(crate) fn record(cx: &IoContext, route: &Route, call: AnsweredCall<'_>) {
-    if call.answered.duration_since(call.arrived) < SLOW_REQUEST {
+/// Records the call if it was slow.
+pub(crate) fn record(cx: &IoContext, route: &Route, call: CompletedCall<'_>) {
+    if call.completed.duration_since(call.arrived) < SLOW_REQUEST {
         return;
     }
 
@@ -64,7 +64,7 @@ fn operation(rpc: Unary, message: Bytes) -> Option<Operation> {
     }
 }
 
-/// Returns the first key and the end of the range that a request names; `None` if it names none.
+/// Returns the first key range of a request, if it has one.
 fn range_of(operation: Operation) -> Option<(Bytes, Bytes)> {
     match operation {
         Operation::RequestRange(request) => Some((request.key, request.range_end)),
@@ -73,7 +73,7 @@ fn range_of(operation: Operation) -> Option<(Bytes, Bytes)> {
         Operation::RequestTxn(request) => {
             let compared = request.compare.into_iter().next();
             let compared = compared.map(|compare| (compare.key, compare.range_end));
-            let mut operations = request.success.into_iter().filter_map(|it| it.request);
+            let mut operations = request.success.into_iter().filter_map(|op| op.request);
             compared.or_else(|| operations.find_map(range_of))
         }
     }

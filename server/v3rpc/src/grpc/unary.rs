@@ -25,7 +25,7 @@ use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::response_writer::{self, EncodedResponse};
-use crate::grpc::slow_request::{self, AnsweredCall};
+use crate::grpc::slow_request::{self, CompletedCall};
 use crate::grpc::{call_trace, server_streaming};
 use crate::limits::client::{ClientLimiter, OpenStreamGuard, QueuedMessage};
 use crate::listener::connection_info::ConnectionInfo;
@@ -34,21 +34,21 @@ use crate::route::{Route, Unary};
 use crate::services::kv;
 
 /// Response with the call permit, which is released once the response can be sent.
-pub(crate) type Answered<'a> = (EncodedResponse, Option<SemaphorePermit<'a>>);
+pub(crate) type UnaryResponse<'a> = (EncodedResponse, Option<SemaphorePermit<'a>>);
 
-/// Answers one call and records its metrics.
-pub(crate) async fn answer<'a>(
+/// Handles one call and records its metrics.
+pub(crate) async fn handle<'a>(
     cx: &IoContext,
     info: &'a ConnectionInfo,
     route: &Route,
     rpc: Unary,
     headers: &'a HeaderMap,
     body: RequestBody,
-) -> Result<Answered<'a>, Status> {
+) -> Result<UnaryResponse<'a>, Status> {
     let mut record = CallRecord::new(&route.metrics);
     let started_at = Instant::now();
     let ready = cx.check_ready(route, info.identity.is_local()).await;
-    let call_head = match ready.and_then(|()| begin(cx, info, rpc, headers)) {
+    let call_head = match ready.and_then(|()| check_head(cx, info, rpc, headers)) {
         Ok(call_head) => call_head,
         Err(status) => {
             record.code = status.code;
@@ -56,14 +56,14 @@ pub(crate) async fn answer<'a>(
         }
     };
 
-    // Pinned here: passed by value, it would take twice its memory in every call.
+    // Pinned here, because passing it by value would double its size in every call's future.
     let response = pin!(handle_call(cx, route, rpc, &call_head, body));
     let outcome = with_deadline(call_head.timeout, response).await;
 
     // The duration of blocking calls depends on other clients.
-    if !rpc.waits() {
-        let answered = call_head.answered.get().unwrap_or_else(Instant::now);
-        warn_if_slow(cx, route, answered.duration_since(started_at));
+    if !rpc.is_blocking() {
+        let completed = call_head.completed.get().unwrap_or_else(Instant::now);
+        warn_if_slow(cx, route, completed.duration_since(started_at));
     }
 
     match &outcome {
@@ -79,15 +79,15 @@ pub(crate) async fn answer<'a>(
 }
 
 /// Checks the headers of a call.
-fn begin<'a>(
+fn check_head<'a>(
     cx: &IoContext,
     connection: &'a ConnectionInfo,
     rpc: Unary,
     headers: &'a HeaderMap,
 ) -> Result<CallHead<'a>, Status> {
     // A blocking call counts as an open stream, as it may take arbitrarily long.
-    let opened = rpc.waits().then(|| connection.limiter.open_stream());
-    let stream_guard = Cell::new(opened.transpose()?);
+    let guard = rpc.is_blocking().then(|| connection.limiter.open_stream());
+    let stream_guard = Cell::new(guard.transpose()?);
     let metadata = cx.check_call(headers, false)?;
 
     Ok(CallHead {
@@ -96,7 +96,7 @@ fn begin<'a>(
         encoding: metadata.encoding,
         timeout: metadata.timeout,
         stream_guard,
-        answered: Cell::new(None),
+        completed: Cell::new(None),
     })
 }
 
@@ -123,7 +123,7 @@ async fn identify(
     let authenticates = rule != AccessRule::Public && cx.handle.is_auth_enabled();
 
     // Authentication may be enabled while a blocking call waits.
-    if authenticates || rpc.waits() {
+    if authenticates || rpc.is_blocking() {
         let credentials = Credentials::read(&cx.options, identity, call_head.headers);
         if authenticates {
             caller.auth_info = credentials.auth_info(&cx.handle).await?;
@@ -141,8 +141,8 @@ struct CallHead<'a> {
     encoding: Encoding,
     timeout: Option<Duration>,
     stream_guard: Cell<Option<OpenStreamGuard<&'a ClientLimiter>>>,
-    /// Time of the answer, so that the clock is read only once.
-    answered: Cell<Option<Instant>>,
+    /// Completion time, cached so that the clock is read only once.
+    completed: Cell<Option<Instant>>,
 }
 
 /// Receives the message, checks access and handles the call.
@@ -152,7 +152,7 @@ async fn handle_call<'a>(
     rpc: Unary,
     call_head: &CallHead<'a>,
     body: RequestBody,
-) -> Result<Answered<'a>, Status> {
+) -> Result<UnaryResponse<'a>, Status> {
     let limiter = &call_head.connection.limiter;
     let (message, reservation) = {
         let encoding = call_head.encoding;
@@ -176,20 +176,20 @@ async fn handle_call<'a>(
     let permit = limiter.acquire_call(queued).await?;
 
     // Blocking calls acquire a permit for each step instead.
-    let permit = (!rpc.waits()).then_some(permit);
+    let permit = (!rpc.is_blocking()).then_some(permit);
 
     // The client may have been revoked while the message arrived.
     cx.cert_connections.check(&call_head.connection.identity)?;
     let caller = identify(cx, route.rule, rpc, call_head).await;
-    let mut caller = caller.map_err(|refused| route.refusal(refused))?;
+    let mut caller = caller.map_err(|error| route.error_status(error))?;
     check_access(cx, route, call_head, &mut caller, &message)?;
 
-    if rpc.waits() {
+    if rpc.is_blocking() {
         let open = call_head.stream_guard.take();
         caller.stream_guard = open.map(|open| Arc::new(open.into_owned(limiter)));
         let identity = &call_head.connection.identity;
-        let waited = Box::pin(wait_for_others(cx, identity, caller, route, &message)).await;
-        return waited.map(|response| (response, None));
+        let result = Box::pin(handle_blocking(cx, identity, caller, route, &message)).await;
+        return result.map(|response| (response, None));
     }
 
     let is_read_only_txn = Cell::new(false);
@@ -198,7 +198,8 @@ async fn handle_call<'a>(
         limiter,
         &caller,
         route,
-        (rpc, &is_read_only_txn),
+        rpc,
+        &is_read_only_txn,
         message.clone(),
     )
     .await;
@@ -213,22 +214,22 @@ async fn handle_call<'a>(
         duration.observe(result.is_ok(), now.duration_since(arrived));
     }
 
-    call_head.answered.set(Some(now));
-    let answered = AnsweredCall {
+    call_head.completed.set(Some(now));
+    let completed = CompletedCall {
         rpc,
         connection: call_head.connection,
         headers: call_head.headers,
         auth_info: &caller.auth_info,
         message,
         arrived,
-        answered: now,
+        completed: now,
         error: result.as_ref().err(),
     };
     if cx.options.sends_traces {
-        call_trace::record(route, &answered);
+        call_trace::record(route, &completed);
     }
 
-    slow_request::record(cx, route, answered);
+    slow_request::record(cx, route, completed);
     result.map(|response| (response, permit))
 }
 
@@ -258,8 +259,8 @@ fn check_access(
     Ok(())
 }
 
-/// Handles a blocking call until the client is revoked.
-async fn wait_for_others(
+/// Handles a blocking call, aborting it if the client is revoked.
+async fn handle_blocking(
     cx: &IoContext,
     identity: &ClientIdentity,
     caller: Caller,
@@ -276,13 +277,14 @@ async fn wait_for_others(
 
 /// Handles one call. Only Range, DeleteRange and Txn can have large responses; these come with a memory reservation.
 ///
-/// Each method has a box of its own, so that no call takes as much memory as the largest.
+/// Each method's future is boxed separately, so that small calls do not pay for the size of the largest.
 async fn call(
     cx: &IoContext,
     limiter: &ClientLimiter,
     caller: &Caller,
     route: &Route,
-    (rpc, is_read_only_txn): (Unary, &Cell<bool>),
+    rpc: Unary,
+    is_read_only_txn: &Cell<bool>,
     message: Bytes,
 ) -> Result<EncodedResponse, Status> {
     let handle = &cx.handle;
@@ -309,9 +311,9 @@ async fn call(
         }
         Unary::Put => Box::pin(kv::put(handle, auth_info, message)).await,
         Unary::Compact => Box::pin(kv::compact(handle, auth_info, message)).await,
-        Unary::Service | Unary::Status | Unary::Waiting => {
-            let called = cx.services.call(&route.uri, caller.clone(), &message);
-            Box::pin(called).await
+        Unary::Service | Unary::Status | Unary::Blocking => {
+            let response = cx.services.call(&route.uri, caller.clone(), &message);
+            Box::pin(response).await
         }
     };
     response.map(EncodedResponse::from)
@@ -337,12 +339,12 @@ fn with_deadline<T>(
     })
 }
 
-fn warn_if_slow(cx: &IoContext, route: &Route, took: Duration) {
-    if took >= cx.options.slow_request {
+fn warn_if_slow(cx: &IoContext, route: &Route, duration: Duration) {
+    if duration >= cx.options.slow_request {
         tracing::warn!(
             service = route.service,
             method = route.name,
-            took_ms = took.as_millis(),
+            took_ms = duration.as_millis(),
             expected_ms = cx.options.slow_request.as_millis(),
             "request took too long"
         );

@@ -1,4 +1,4 @@
-//! Probes: `/health` as etcd has always had it, and `/livez` and `/readyz` of the Kubernetes kind.
+//! Health probes: etcd's `/health` and the Kubernetes-style `/livez` and `/readyz`.
 
 use bytes::Bytes;
 use http::{Response, StatusCode, header};
@@ -8,16 +8,35 @@ use kvorum_proto::etcdserverpb::{AlarmMember, AlarmType, RangeRequest};
 use super::{NO_SNIFF, PLAIN_TEXT, go_error, params, quoted, text};
 use crate::{context::IoContext, error::Status};
 
-/// Probe of the Kubernetes kind: its name and the checks it runs.
-type Probe = (&'static str, Vec<&'static str>);
+/// Kubernetes-style probe.
+pub(super) struct Probe {
+    name: &'static str,
+    checks: Vec<&'static str>,
+}
+
+/// Reason for a failed check. The texts are etcd's.
+#[derive(Debug, thiserror::Error)]
+enum HealthError {
+    #[error("alarm activated: CORRUPT")]
+    Corrupt,
+    #[error("not supported for learner")]
+    Learner,
+    #[error(transparent)]
+    Read(#[from] Status),
+    #[error("ALARM {0}")]
+    Alarm(&'static str),
+    #[error("RAFT NO LEADER")]
+    NoLeader,
+    #[error("RANGE ERROR:{0}")]
+    Range(Status),
+}
 
 const DATA_CORRUPTION: &str = "data_corruption";
 const SERIALIZABLE_READ: &str = "serializable_read";
 const LINEARIZABLE_READ: &str = "linearizable_read";
 const NON_LEARNER: &str = "non_learner";
 
-/// Returns the probe that `path` names with the checks that it asks for: all but the excluded ones, or one by its own
-/// path.
+/// Returns the probe for `path` with the requested checks: all but the excluded ones, or the single one in the path.
 pub(super) fn select(path: &str, query: &str) -> Option<Probe> {
     let mut names = path.strip_prefix('/')?.splitn(2, '/');
     let (name, mut checks) = match names.next()? {
@@ -37,26 +56,35 @@ pub(super) fn select(path: &str, query: &str) -> Option<Probe> {
     match names.next() {
         Some(only) => {
             checks.retain(|check| *check == only);
-            (!checks.is_empty()).then_some((name, checks))
+            (!checks.is_empty()).then_some(Probe { name, checks })
         }
         None => {
-            checks.retain(|check| !params(query).any(|it| it.0 == "exclude" && it.1 == *check));
-            Some((name, checks))
+            checks.retain(|check| !is_excluded(query, check));
+            Some(Probe { name, checks })
         }
     }
+}
+
+/// Returns `true` if the query string has `exclude=<name>`.
+fn is_excluded(query: &str, name: &str) -> bool {
+    params(query).any(|(key, value)| key == "exclude" && value == name)
 }
 
 /// Runs the checks of a probe.
 pub(super) async fn probe(
     cx: &IoContext,
-    (probe, mut checks): Probe,
+    Probe {
+        name: probe,
+        mut checks,
+    }: Probe,
     query: &str,
 ) -> Response<Bytes> {
     let mut details = String::new();
     let mut healthy = true;
 
-    // etcd knows no such check, so it shows only when it fails; a check that is asked for alone stands alone.
-    // What waits for that disk is not asked for then: a probe must learn the reason before it gives up.
+    // etcd has no disk check, so it is listed only when it fails, and not when a single check is requested. The
+    // linearizable read would block on the stalled disk and is skipped, so that the prober gets the reason before it
+    // times out.
     if probe == "readyz"
         && checks.len() > 1
         && let Some(reason) = cx.handle.disk_stall()
@@ -101,20 +129,20 @@ pub(super) async fn probe(
     response
 }
 
-async fn check(handle: &MemberHandle, name: &str) -> Result<(), String> {
+async fn check(handle: &MemberHandle, name: &str) -> Result<(), HealthError> {
     let is_corrupt = |alarm: &AlarmMember| alarm.alarm() == AlarmType::Corrupt;
     match name {
         DATA_CORRUPTION if handle.status().alarms.iter().any(is_corrupt) => {
-            Err("alarm activated: CORRUPT".to_owned())
+            Err(HealthError::Corrupt)
         }
-        NON_LEARNER if handle.is_learner() => Err("not supported for learner".to_owned()),
-        SERIALIZABLE_READ | LINEARIZABLE_READ => read(handle, name == SERIALIZABLE_READ).await,
+        NON_LEARNER if handle.is_learner() => Err(HealthError::Learner),
+        SERIALIZABLE_READ | LINEARIZABLE_READ => Ok(read(handle, name == SERIALIZABLE_READ).await?),
         _ => Ok(()),
     }
 }
 
-/// Looks for one key; that there is none does not matter.
-async fn read(handle: &MemberHandle, serializable: bool) -> Result<(), String> {
+/// Reads one key, which need not exist.
+async fn read(handle: &MemberHandle, serializable: bool) -> Result<(), Status> {
     let request = RangeRequest {
         key: Bytes::from_static(&[0]),
         limit: 1,
@@ -122,9 +150,8 @@ async fn read(handle: &MemberHandle, serializable: bool) -> Result<(), String> {
         serializable,
         ..Default::default()
     };
-    let read = handle.range(&AuthInfo::internal(), request).await;
-    let error_text = |error| Status::from(error).message.into_owned();
-    read.map(drop).map_err(error_text)
+    handle.range(&AuthInfo::internal(), request).await?;
+    Ok(())
 }
 
 pub(super) async fn health(cx: &IoContext, query: &str) -> Response<Bytes> {
@@ -134,37 +161,34 @@ pub(super) async fn health(cx: &IoContext, query: &str) -> Response<Bytes> {
             metrics.successes.inc();
             text(StatusCode::OK, PLAIN_TEXT, health_json(true, ""))
         }
-        Err(reason) => {
+        Err(error) => {
+            let reason = error.to_string();
             metrics.failures.inc();
-            tracing::warn!(reason, "/health is false");
+            tracing::warn!(reason, "/health check failed");
             let json = health_json(false, &reason);
             go_error(StatusCode::SERVICE_UNAVAILABLE, &json)
         }
     }
 }
 
-async fn check_health(handle: &MemberHandle, query: &str) -> Result<(), String> {
+async fn check_health(handle: &MemberHandle, query: &str) -> Result<(), HealthError> {
     let status = handle.status();
-    let is_excluded = |alarm: &AlarmMember| {
-        let name = alarm.alarm().as_str_name();
-        params(query).any(|pair| pair.0 == "exclude" && pair.1 == name)
-    };
-    if let Some(alarm) = status.alarms.iter().find(|alarm| !is_excluded(alarm)) {
-        return Err(match alarm.alarm() {
-            AlarmType::None => "ALARM UNKNOWN".to_owned(),
-            raised => format!("ALARM {}", raised.as_str_name()),
-        });
+    let mut alarms = status.alarms.iter().map(AlarmMember::alarm);
+    if let Some(alarm) = alarms.find(|alarm| !is_excluded(query, alarm.as_str_name())) {
+        return Err(HealthError::Alarm(match alarm {
+            AlarmType::None => "UNKNOWN",
+            raised => raised.as_str_name(),
+        }));
     }
 
-    // The first of several counts.
-    let serializable = params(query).find(|pair| pair.0 == "serializable");
-    let serializable = serializable.is_some_and(|pair| pair.1 == "true");
+    // If the parameter is repeated, the first value applies.
+    let serializable = params(query).find(|(key, _)| key == "serializable");
+    let serializable = serializable.is_some_and(|(_, value)| value == "true");
     if !serializable && status.leader == 0 {
-        return Err("RAFT NO LEADER".to_owned());
+        return Err(HealthError::NoLeader);
     }
 
-    let read = read(handle, serializable).await;
-    read.map_err(|error| format!("RANGE ERROR:{error}"))
+    read(handle, serializable).await.map_err(HealthError::Range)
 }
 
 fn health_json(healthy: bool, reason: &str) -> String {
@@ -178,12 +202,11 @@ mod tests {
 
     fn checks(target: &'static str) -> Option<Vec<&'static str>> {
         let uri = http::Uri::from_static(target);
-        let (_, checks) = select(uri.path(), uri.query().unwrap_or_default())?;
-        Some(checks)
+        Some(select(uri.path(), uri.query().unwrap_or_default())?.checks)
     }
 
     #[test]
-    fn probes_run_what_the_path_and_query_ask() {
+    fn selects_checks_by_path_and_query() {
         let all = [
             "data_corruption",
             "serializable_read",
@@ -210,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn health_is_etcds_json() {
+    fn health_json_matches_etcd() {
         assert_eq!(health_json(true, ""), r#"{"health":"true","reason":""}"#);
         assert_eq!(
             health_json(false, "RANGE ERROR:\"x\"\n"),

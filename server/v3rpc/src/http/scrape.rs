@@ -1,4 +1,4 @@
-//! `/metrics`: Prometheus text, compressed if the scraper takes that.
+//! `/metrics` in the Prometheus text format, compressed if the scraper accepts gzip.
 
 use std::{
     io::{self, Write},
@@ -18,7 +18,7 @@ use crate::limits::client::DetachedPermit;
 const PROMETHEUS_TEXT: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8; escaping=underscores");
 
-/// Some thousand lines: made on a thread of their own, so that no client waits for them.
+/// Renders the metrics on a blocking thread, so that encoding thousands of lines does not delay clients.
 pub(super) async fn scrape(
     cx: &IoContext,
     headers: &HeaderMap,
@@ -27,8 +27,8 @@ pub(super) async fn scrape(
     let handle = cx.handle.clone();
     let metrics = Arc::clone(&cx.metrics);
     let gzip = accepts_gzip(headers);
-    let made = tokio::task::spawn_blocking(move || {
-        // The work goes on when its scraper is gone.
+    let rendering = tokio::task::spawn_blocking(move || {
+        // The work continues if the scraper disconnects, so it owns the permit.
         let _permit = permit;
         metrics.scrapes.in_flight.inc();
         let body = body(&handle, gzip);
@@ -36,8 +36,8 @@ pub(super) async fn scrape(
         body
     });
 
-    // The first error means that the runtime ends, and takes its threads with it.
-    match made.await.map_err(io::Error::other).flatten() {
+    // A join error means that the runtime is shutting down.
+    match rendering.await.map_err(io::Error::other).flatten() {
         Ok(body) => {
             cx.metrics.scrapes.done("200");
             let mut response = text(StatusCode::OK, PROMETHEUS_TEXT, body);
@@ -69,7 +69,7 @@ fn body(handle: &MemberHandle, gzip: bool) -> io::Result<Bytes> {
     Ok(encoder.finish()?.into())
 }
 
-/// True if `Accept-Encoding` names gzip without a quality of 0.
+/// Returns `true` if `Accept-Encoding` lists gzip with a nonzero quality.
 fn accepts_gzip(headers: &HeaderMap) -> bool {
     let lists = headers.get_all(header::ACCEPT_ENCODING).iter();
     lists.filter_map(|list| list.to_str().ok()).any(|list| {
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gzip_is_sent_to_those_who_take_it() {
+    fn parses_accept_encoding() {
         let accepts = |list: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static(list));

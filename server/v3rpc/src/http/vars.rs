@@ -1,4 +1,4 @@
-//! `/debug/vars`: what Go programs show of themselves, as far as it has a meaning here.
+//! `/debug/vars`: the subset of Go's expvar output that applies to this server.
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
@@ -10,23 +10,23 @@ use crate::metrics::process;
 use crate::options::ListenerScope;
 
 const JSON_TEXT: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
-const REFUSED: &str = "kvorum: only administrators see this: show pki/admin.crt and pki/admin.key of a member, or ask its \
-                       metrics listener (--listen-metrics-urls) on loopback";
+const FORBIDDEN_TEXT: &str = "kvorum: only administrators may access this endpoint: present a member's pki/admin.crt and \
+                              pki/admin.key, or use its metrics listener (--listen-metrics-urls) on loopback";
 
-/// Shows the command line, so only to administrators, and to whoever has the machine; to everybody where nobody could
-/// prove to be one: without authentication and without a CA of the cluster's own.
+/// Returns the variables. They include the command line, so access is restricted to administrators and loopback metrics
+/// listeners, unless there is neither authentication nor a cluster CA to identify an administrator.
 pub(super) fn vars(handle: &MemberHandle, info: &ConnectionInfo) -> Response<Bytes> {
-    let has_machine = info.scope == ListenerScope::Metrics && info.is_loopback;
-    let is_guarded = handle.is_auth_enabled() || handle.ca_state().is_initialized();
-    if is_guarded && !has_machine && info.identity.administrator().is_none() {
-        return go_error(StatusCode::FORBIDDEN, REFUSED);
+    let is_local = info.scope == ListenerScope::Metrics && info.is_loopback;
+    let is_restricted = handle.is_auth_enabled() || handle.ca_state().is_initialized();
+    if is_restricted && !is_local && info.identity.administrator().is_none() {
+        return go_error(StatusCode::FORBIDDEN, FORBIDDEN_TEXT);
     }
 
     let arguments: Vec<String> = std::env::args_os()
         .map(|argument| quoted(&argument.to_string_lossy()))
         .collect();
 
-    // There is no garbage collector to tell of; what the process holds is the one figure with an equal here.
+    // Of Go's memory statistics, only `Sys` has an equivalent here.
     let memory = kvorum_member::resident_bytes()
         .map(|bytes| format!(r#""Sys":{bytes}"#))
         .unwrap_or_default();
@@ -40,7 +40,7 @@ pub(super) fn vars(handle: &MemberHandle, info: &ConnectionInfo) -> Response<Byt
     text(StatusCode::OK, JSON_TEXT, body)
 }
 
-/// The state of raft as its Go library prints it. A sole voter votes for itself and knows its own progress only.
+/// Formats the Raft status like etcd's Raft library. A leader reports its own vote and progress only.
 fn raft_status(id: u64, status: &MemberStatus) -> String {
     let MemberStatus {
         leader,
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_reads_like_etcds() {
+    fn raft_status_matches_etcd() {
         let status = MemberStatus {
             leader: 0x6733,
             term: 2,
@@ -80,7 +80,7 @@ mod tests {
             r#"{"id":"6733","term":2,"vote":"6733","commit":4,"lead":"6733","raftState":"StateLeader","applied":4,"progress":{"6733":{"match":4,"next":5,"state":"StateReplicate"}},"leadtransferee":"0"}"#
         );
 
-        let alone = raft_status(1, &MemberStatus::default());
-        assert!(alone.contains(r#""raftState":"StateFollower","applied":0,"progress":{},"#));
+        let follower = raft_status(1, &MemberStatus::default());
+        assert!(follower.contains(r#""raftState":"StateFollower","applied":0,"progress":{},"#));
     }
 }

@@ -1,9 +1,9 @@
 //! Concurrency and memory limits per client, so that one busy client can starve neither other clients nor the member.
 //!
-//! A client is a certificate user, or else an address. Each client has a number of concurrent calls. Further calls of
-//! it wait in a queue that is bounded in number and size. When that is half full, its connections are read slowly
-//! (`paced_reads`), so calls are rejected only if the member makes no progress. Calls of other clients do not wait.
-//! Streams and blocking calls hold a permit only while they do something, and their number is bounded.
+//! A client is a certificate user, or else an address. Each client may run a fixed number of concurrent calls. Further
+//! calls wait in a queue that is bounded in count and size. When the queue is half full, reads from the client's
+//! connections are throttled (`paced_reads`), so calls are rejected only if the member makes no progress. Other clients
+//! are unaffected. Streams and blocking calls hold a permit only while they are active, and their number is bounded.
 
 use std::{
     collections::HashMap,
@@ -28,7 +28,7 @@ use crate::limits::unread_responses::UnreadResponses;
 pub(crate) const QUEUED_PER_CALL: usize = 64;
 /// Queued probes and scrapes per concurrent one.
 const QUEUED_PER_PROBE: usize = 8;
-/// `RangeStream` calls that are answered at a time. Each may have 128 KiB of response that the client does not read.
+/// Maximum number of concurrent `RangeStream` calls per client. Each may hold 128 KiB of unread response.
 const RANGE_STREAMS_MAX: usize = 64;
 /// Maximum number of concurrent probes from one address.
 const PROBES_MAX: usize = 16;
@@ -56,21 +56,23 @@ impl ClientKey {
 pub(crate) struct ClientLimits {
     /// Concurrent calls.
     pub(crate) calls: usize,
-    /// Calls that wait for their turn.
+    /// Queued calls.
     pub(crate) queued_calls: usize,
     /// Open streams and blocking calls.
     pub(crate) open_streams: usize,
     /// Open calls through the JSON gateway.
     pub(crate) through_gateway: usize,
-    /// Size of queued messages, bytes.
+    /// Total size of queued messages.
     pub(crate) queued_bytes: usize,
-    /// Size of partly received messages, bytes, and the time that one may wait for others.
+    /// Total size of partially received messages.
     pub(crate) receiving_bytes: usize,
+    /// Maximum wait for `receiving_bytes`.
     pub(crate) receiving_timeout: Duration,
-    /// Size of large responses that are prepared or not read, bytes, and the time that one may wait for others.
+    /// Total size of large responses that are being prepared or are unread.
     pub(crate) responding_bytes: usize,
+    /// Maximum wait for `responding_bytes`.
     pub(crate) responding_timeout: Duration,
-    /// Size of small responses that the client has not read, bytes.
+    /// Total size of small responses that the client has not read.
     pub(crate) unread_bytes: usize,
 }
 
@@ -100,8 +102,8 @@ pub(crate) struct QueuedMessage<'a> {
 }
 
 impl QueuedMessage<'_> {
-    /// Reserves memory for the whole message. Fails at once if there is none: while it waited, the message would take
-    /// memory outside of the budget.
+    /// Reserves memory for the entire message. Fails instead of waiting, because a waiting message would use memory
+    /// outside the budget.
     fn reserve(self) -> Result<MemoryReservation, ClientLimitError> {
         let mut reservation = self.reservation.unwrap_or_else(|| self.budget.reserve());
         let missing = self.bytes.saturating_sub(reservation.bytes());
@@ -121,7 +123,7 @@ pub(crate) struct ClientLimiter {
     queued_calls: Semaphore,
     queued_bytes: Semaphore,
     open_streams: AtomicUsize,
-    /// Memory for partly received messages.
+    /// Memory for partially received messages.
     pub(crate) receiving: Arc<MemoryBudget>,
     /// Memory for large responses.
     pub(crate) responding: Arc<MemoryBudget>,
@@ -262,7 +264,7 @@ impl Drop for DetachedPermit {
     }
 }
 
-/// Counted stream or blocking call. Subtracted on drop.
+/// Counts an open stream or blocking call until dropped.
 #[derive(Debug)]
 pub(crate) struct OpenStreamGuard<S: Deref<Target = ClientLimiter>>(S);
 
@@ -313,7 +315,7 @@ impl ClientLimiters {
 
         if clients.len() == clients.capacity() {
             clients.retain(|_, limiter| limiter.strong_count() > 0);
-            // The next search for unused limiters is only due when there are twice as many.
+            // Amortize the cleanup: the next one is due when the map has doubled.
             let remaining = clients.len();
             clients.reserve(remaining);
         }
@@ -330,7 +332,7 @@ pub(crate) struct LimiterClasses {
     pub(crate) clients: ClientLimiters,
     /// For the HTTP endpoints other than the JSON gateway and `/metrics`.
     pub(crate) probes: ClientLimiters,
-    /// For `/metrics`, which needs much processor time.
+    /// For `/metrics`, which is CPU-intensive.
     pub(crate) scrapers: ClientLimiters,
 }
 
@@ -374,7 +376,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_waits_for_its_own_calls_only() {
+    async fn clients_have_independent_call_limits() {
         let limiters = ClientLimiters::new(ClientLimits::calls_only(2));
         let budget = budget();
         let flooder = limiters.get(client("10.0.0.1"));
@@ -382,18 +384,21 @@ mod tests {
         let first = flooder.acquire_call(message(&budget, 0)).await;
         let _second = same.acquire_call(message(&budget, 0)).await;
         let mut third = std::pin::pin!(flooder.acquire_call(message(&budget, 0)));
-        assert!(third.as_mut().now_or_never().is_none(), "two of two run");
+        assert!(
+            third.as_mut().now_or_never().is_none(),
+            "both permits are in use"
+        );
 
         let other = limiters.get(client("10.0.0.2"));
         let entered = other.acquire_call(message(&budget, 0)).now_or_never();
-        assert!(entered.is_some(), "not its matter");
+        assert!(entered.is_some(), "other clients are unaffected");
 
         drop(first);
-        assert!(third.await.is_ok(), "its turn");
+        assert!(third.await.is_ok(), "permit was released");
     }
 
     #[tokio::test]
-    async fn what_waits_is_on_the_budget_until_its_turn_and_too_much_is_refused() {
+    async fn queue_is_bounded_and_charged_to_budget() {
         let limits = ClientLimits {
             queued_bytes: 100 * KIB,
             ..ClientLimits::calls_only(1)
@@ -401,11 +406,15 @@ mod tests {
         let limiters = ClientLimiters::new(limits);
         let limiter = limiters.get(client("10.0.0.1"));
         let budget = budget();
-        let runs = limiter
+        let running = limiter
             .acquire_call(message(&budget, 64 * KIB))
             .await
             .expect("free");
-        assert_eq!(budget.usage().held_bytes, 0, "handed on");
+        assert_eq!(
+            budget.usage().held_bytes,
+            0,
+            "running calls are not charged"
+        );
 
         let received = {
             let mut reservation = budget.reserve();
@@ -415,36 +424,36 @@ mod tests {
                 ..message(&budget, 60 * KIB)
             }
         };
-        let mut waits = Box::pin(limiter.acquire_call(received));
-        assert!(waits.as_mut().now_or_never().is_none());
-        assert_eq!(budget.usage().held_bytes, 60 * KIB, "once, and not twice");
+        let mut waiting = Box::pin(limiter.acquire_call(received));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        assert_eq!(budget.usage().held_bytes, 60 * KIB, "charged only once");
 
         let too_large = limiter
             .acquire_call(message(&budget, 60 * KIB))
             .now_or_never();
         assert_eq!(
-            too_large.expect("at once").expect_err("refused"),
+            too_large.expect("ready").expect_err("rejected"),
             ClientLimitError::QueuedBytes(100 * KIB)
         );
 
         let mut queue: Vec<_> = (1..8)
             .map(|_| Box::pin(limiter.acquire_call(message(&budget, 0))))
             .collect();
-        assert!(queue.iter_mut().all(|one| one.now_or_never().is_none()));
+        assert!(queue.iter_mut().all(|call| call.now_or_never().is_none()));
 
         let one_more = limiter.acquire_call(message(&budget, 0)).now_or_never();
-        let refused = one_more.expect("at once").expect_err("refused");
-        assert_eq!(refused, ClientLimitError::QueuedCalls(8));
+        let error = one_more.expect("ready").expect_err("rejected");
+        assert_eq!(error, ClientLimitError::QueuedCalls(8));
 
-        let status = Status::from(refused);
+        let status = Status::from(error);
         assert_eq!(status.code, Code::ResourceExhausted);
         assert!(status.message.contains("--max-client-calls"));
 
-        drop(runs);
-        let turn = waits.await.expect("its turn");
+        drop(running);
+        let permit = waiting.await.expect("permit was released");
         assert_eq!(budget.usage().held_bytes, 0);
 
-        drop((turn, queue));
+        drop((permit, queue));
         assert!(
             limiter
                 .acquire_call(message(&budget, 0))
@@ -454,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_open_is_bounded_and_counted_once_when_it_moves() {
+    fn limits_open_streams() {
         let limits = ClientLimits {
             open_streams: 2,
             ..ClientLimits::calls_only(1)
@@ -471,7 +480,7 @@ mod tests {
         );
 
         drop(first);
-        let third = limiter.open_stream().expect("room again");
+        let third = limiter.open_stream().expect("below the limit again");
         assert_eq!(
             limiter.open_stream().map(drop),
             Err(ClientLimitError::OpenStreams(2))
@@ -482,20 +491,20 @@ mod tests {
     }
 
     #[test]
-    fn a_customer_of_ipv6_is_one_client_and_a_user_another() {
+    fn groups_ipv6_clients_by_prefix() {
         assert_eq!(client("2001:db8::1"), client("2001:db8::ffff:1"));
         assert_ne!(client("2001:db8::1"), client("2001:db8:0:1::1"));
     }
 
     #[test]
-    fn who_is_gone_is_forgotten() {
+    fn evicts_unused_limiters() {
         let limiters = ClientLimiters::new(ClientLimits::calls_only(1));
-        let stays = limiters.get(client("10.1.0.0"));
+        let retained = limiters.get(client("10.1.0.0"));
         for number in 0..10_000u32 {
             let ip = std::net::Ipv4Addr::from_bits(number);
             drop(limiters.get(ClientKey::Address(ip.into())));
         }
         assert!(limiters.clients.lock().expect("no panic").len() <= 64);
-        assert!(Arc::ptr_eq(&stays, &limiters.get(client("10.1.0.0"))));
+        assert!(Arc::ptr_eq(&retained, &limiters.get(client("10.1.0.0"))));
     }
 }

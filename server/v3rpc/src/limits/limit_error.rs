@@ -2,8 +2,8 @@
 
 use crate::error::{Code, Status};
 
-/// Maximum number of snapshots that one client may download at once. The member makes one more, which is left for
-/// other clients.
+/// Maximum number of concurrent snapshot downloads per client. The member allows one more, which is left for other
+/// clients.
 pub(crate) const SNAPSHOTS_MAX: usize = 3;
 
 /// Limit that a client has reached.
@@ -13,13 +13,13 @@ pub(crate) enum ClientLimitError {
     QueuedCalls(usize),
     /// Maximum number of open streams and blocking calls.
     OpenStreams(usize),
-    /// Maximum total size of queued messages, bytes.
+    /// Maximum total size of queued messages, in bytes.
     QueuedBytes(usize),
-    /// Maximum total size of partly received messages, bytes.
+    /// Maximum total size of partially received messages, in bytes.
     ReceivingBytes(usize),
-    /// Maximum total size of unread responses, bytes.
+    /// Maximum total size of unread responses, in bytes.
     UnreadBytes(usize),
-    /// The memory budget has no room for a queued message.
+    /// The memory budget cannot hold a queued message.
     Memory,
     /// Maximum number of snapshot downloads.
     Snapshots,
@@ -29,28 +29,27 @@ impl From<ClientLimitError> for Status {
     fn from(error: ClientLimitError) -> Self {
         let text = match error {
             ClientLimitError::QueuedCalls(calls) => format!(
-                "kvorum: {calls} requests of this client wait for their turn already: send fewer at once, or raise \
+                "kvorum: too many queued requests from this client ({calls}): reduce concurrency, or raise \
                  --max-client-calls"
             ),
             ClientLimitError::OpenStreams(open) => format!(
-                "kvorum: this client has {open} streams, locks and campaigns open already: close some, or raise \
+                "kvorum: too many open streams, locks and campaigns for this client ({open}): close some, or raise \
                  --max-client-streams"
             ),
             ClientLimitError::QueuedBytes(bytes) => format!(
-                "kvorum: requests of this client that wait take {bytes} bytes already: send fewer or smaller ones at \
-                 once, or raise --large-request-memory"
+                "kvorum: queued requests from this client exceed {bytes} bytes: send fewer or smaller concurrent \
+                 requests, or raise --large-request-memory"
             ),
             ClientLimitError::ReceivingBytes(bytes) => format!(
-                "kvorum: messages of this client that are on their way take {bytes} bytes already: send fewer or \
-                 smaller ones at once, or raise --large-request-memory"
+                "kvorum: partially received messages from this client exceed {bytes} bytes: send fewer or smaller \
+                 concurrent requests, or raise --large-request-memory"
             ),
             ClientLimitError::UnreadBytes(bytes) => format!(
-                "kvorum: answers that this client does not read take {bytes} bytes already: read them before asking for \
-                 more"
+                "kvorum: unread responses to this client exceed {bytes} bytes: read them before sending more requests"
             ),
             ClientLimitError::Memory => return kvorum_core::Error::MemoryLimit.into(),
             ClientLimitError::Snapshots => format!(
-                "kvorum: {SNAPSHOTS_MAX} snapshots are being sent to this client already: wait for one to end"
+                "kvorum: too many snapshot downloads by this client ({SNAPSHOTS_MAX}): wait for one to finish"
             ),
         };
         Self::new(Code::ResourceExhausted, text)

@@ -1,4 +1,4 @@
-//! Limits per client for calls, streams and memory, with back pressure.
+//! Per-client limits on calls, streams and memory, with backpressure.
 //!
 //! Start reading at [`client`].
 

@@ -1,5 +1,5 @@
-//! Back pressure: the connections of a client whose queue is filling up are read slowly, so that its further requests
-//! wait in its own buffers.
+//! Backpressure: reads from a client whose queue is filling up are throttled, so that further requests wait in the
+//! client's own buffers.
 //!
 //! Reading never stops, as running calls may need the client's window updates to finish.
 
@@ -21,7 +21,7 @@ use crate::limits::client::ClientLimiter;
 /// Pause after each read while the client's queue is more than half full.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Connection whose reads follow the length of its client's queue.
+/// Connection whose reads are throttled while its client's queue is congested.
 pub(crate) struct PacedReads<S> {
     socket: S,
     limiter: Arc<ClientLimiter>,

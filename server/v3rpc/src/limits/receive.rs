@@ -1,5 +1,5 @@
-//! Memory for partly received messages: that of each client is limited, too, so that one that sends many large ones slowly
-//! leaves some for others.
+//! Memory for partially received messages. Besides the global budget, each client has its own, so that one that slowly
+//! sends many large messages cannot starve the others.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::limits::limit_error::ClientLimitError;
 pub(crate) struct MessageLimits {
     pub(crate) message_bytes_max: usize,
     pub(crate) body_timeout: Duration,
-    /// Memory for partly received messages of all clients.
+    /// Memory for partially received messages of all clients.
     pub(crate) budget: Arc<MemoryBudget>,
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct MessageLimits {
 #[derive(Debug)]
 pub(crate) struct ReceiveReservation {
     reservation: MemoryReservation,
-    _of_client: MemoryReservation,
+    _client_reservation: MemoryReservation,
 }
 
 impl ReceiveReservation {
@@ -32,10 +32,10 @@ impl ReceiveReservation {
 }
 
 impl MessageLimits {
-    /// Reserves memory for a message, first in the budget of its client. So its wait for other clients is no longer than
-    /// with no other message in flight.
+    /// Reserves memory for a message, first in its client's budget and then in the global one. Messages that wait for
+    /// their client's budget therefore do not queue ahead of other clients.
     ///
-    /// One message may go beyond the budget of the client: waiting messages occupy part of their connection's flow-control
+    /// One message may exceed the budget of the client: waiting messages occupy part of their connection's flow-control
     /// window, which the messages that they wait for may need in order to complete.
     pub(crate) fn reserve(
         &self,
@@ -45,14 +45,14 @@ impl MessageLimits {
         let client = Arc::clone(client);
         let mut reservation = self.budget.reserve();
         async move {
-            let mut of_client = client.reserve();
-            let reserved = of_client.grow(message_bytes).await;
+            let mut client_reservation = client.reserve();
+            let reserved = client_reservation.grow(message_bytes).await;
             let too_many = |_| ClientLimitError::ReceivingBytes(client.usage().total_bytes);
             reserved.map_err(too_many)?;
             reservation.grow(message_bytes).await?;
             Ok(ReceiveReservation {
                 reservation,
-                _of_client: of_client,
+                _client_reservation: client_reservation,
             })
         }
     }
@@ -78,21 +78,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_waits_for_its_own_messages_and_leaves_room_for_others() {
+    async fn client_budget_protects_other_clients() {
         let limits = limits(500 * KIB);
         let client = || MemoryBudget::new(200 * KIB, 0, TIMEOUT);
         let flooder = client();
         let other = client();
         let first = limits.reserve(&flooder, 150 * KIB).now_or_never();
         let second = limits.reserve(&flooder, 50 * KIB + 1).now_or_never();
-        let second = second.expect("one goes beyond");
+        let second = second.expect("one message may exceed the budget");
         let mut third = pin!(limits.reserve(&flooder, 100 * KIB));
         assert!(third.as_mut().now_or_never().is_none());
 
         let others = limits.reserve(&other, 200 * KIB).now_or_never();
-        assert!(others.expect("it has its own memory").is_ok());
-        drop(first.expect("there is room"));
-        let third = third.await.expect("its turn");
+        assert!(others.expect("separate budget").is_ok());
+        drop(first.expect("within budget"));
+        let third = third.await.expect("memory was released");
         assert_eq!(third.into_reservation().bytes(), 100 * KIB);
 
         drop(second);
@@ -100,23 +100,32 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_message_larger_than_the_limit_is_received() {
+    async fn one_message_may_exceed_client_budget() {
         let limits = limits(900 * KIB);
         let client = MemoryBudget::new(100 * KIB, 0, TIMEOUT);
-        let large = limits.reserve(&client, 300 * KIB).await.expect("beyond");
+        let large = limits
+            .reserve(&client, 300 * KIB)
+            .await
+            .expect("may exceed the budget");
         let second = limits.reserve(&client, 300 * KIB).now_or_never();
-        assert!(second.is_none(), "only one at a time goes beyond");
+        assert!(second.is_none(), "only one message may exceed the budget");
         drop(large);
     }
 
     #[tokio::test]
-    async fn who_waits_for_his_own_messages_for_too_long_is_told_so() {
+    async fn exhausted_client_budget_times_out() {
         let limits = limits(500 * KIB);
         let client = MemoryBudget::new(100 * KIB, 0, Duration::ZERO);
-        let _first = limits.reserve(&client, 100 * KIB).await.expect("room");
-        let _second = limits.reserve(&client, 100 * KIB).await.expect("beyond");
-        let refused = limits.reserve(&client, 5 * KIB).await;
+        let _first = limits
+            .reserve(&client, 100 * KIB)
+            .await
+            .expect("within budget");
+        let _second = limits
+            .reserve(&client, 100 * KIB)
+            .await
+            .expect("may exceed the budget");
+        let error = limits.reserve(&client, 5 * KIB).await;
         let expected = ClientLimitError::ReceivingBytes(100 * KIB).into();
-        assert_eq!(refused.expect_err("no room"), expected);
+        assert_eq!(error.expect_err("budget exhausted"), expected);
     }
 }

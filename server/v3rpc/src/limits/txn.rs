@@ -1,26 +1,26 @@
-//! Limit of the operations in a transaction, checked before it is decoded: an empty operation takes two bytes, and hundreds
-//! once it is decoded.
+//! Checks the number of operations in a transaction before decoding it: an empty operation takes two bytes on the wire,
+//! but hundreds once decoded.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-/// Size up to which a transaction may be decoded unseen, bytes.
+/// Transactions up to this size are decoded without the check.
 const SMALL_BYTES: usize = 4096;
-/// Number of the field with a nested transaction in an operation.
+/// Field number of a nested transaction in `RequestOp`.
 const NESTED: u32 = 4;
-/// Deeper ones are refused once the transaction is decoded.
+/// Maximum depth that is checked. Deeper transactions are rejected after decoding.
 const NESTING_MAX: usize = 32;
 
-/// Returns `true` if a large transaction, or one in it, has more comparisons or operations than this.
+/// Returns `true` if a large transaction, or one nested in it, has more than `max` comparisons or operations.
 pub(crate) fn has_too_many_ops(txn: &[u8], max: usize) -> bool {
     txn.len() > SMALL_BYTES && exceeds(txn, max, 0)
 }
 
 fn exceeds(txn: &[u8], max: usize, depth: usize) -> bool {
-    // By field number: comparisons, operations, and those of the other branch.
+    // Indexed by field number: `compare`, `success` and `failure`.
     let mut counts = [0; 4];
     fields(txn).any(|(number, field)| {
-        let place = usize::try_from(number).unwrap_or(usize::MAX);
-        let Some(count) = counts.get_mut(place) else {
+        let index = usize::try_from(number).unwrap_or(usize::MAX);
+        let Some(count) = counts.get_mut(index) else {
             return false;
         };
         *count += 1;
@@ -29,7 +29,7 @@ fn exceeds(txn: &[u8], max: usize, depth: usize) -> bool {
     })
 }
 
-/// Returns the numbers and contents of the fields with a length, up to the first that is malformed.
+/// Returns the numbers and contents of the length-delimited fields, up to the first malformed one.
 fn fields(mut message: &[u8]) -> impl Iterator<Item = (u32, &[u8])> {
     std::iter::from_fn(move || {
         loop {
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn operations_are_counted_in_each_transaction() {
+    fn counts_operations_per_nested_txn() {
         let many = |count| TxnRequest {
             failure: vec![RequestOp::default(); count],
             ..TxnRequest::default()

@@ -1,5 +1,5 @@
-//! Limit for responses that the client does not read. HTTP/2 flow control does not bound them: a client may open
-//! its windows as far as it likes and still not read. So each response counts until its last byte has been sent.
+//! Limit for responses that the client does not read. HTTP/2 flow control does not bound them: a client can advertise
+//! large windows and still not read. Each response therefore counts until its last byte has been sent.
 
 use std::{
     sync::{
@@ -17,15 +17,15 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Approximate memory that h2 needs for a response besides its message, bytes.
+/// Approximate memory that h2 needs for a response besides its message.
 const RESPONSE_OVERHEAD_BYTES: usize = 512;
 
-/// Unread bytes that each connection may have regardless of the client's limit. So a program that does not read cannot
-/// block others that use the same user or address.
+/// Unread bytes that each connection may have regardless of the client's limit, so that a process that does not read
+/// cannot block others with the same user or address.
 const CONNECTION_BYTES: usize = 256 * 1024;
 
-/// Time for which a connection counts as stuck after a response was given up.
-const STUCK_FOR: Duration = Duration::from_secs(30);
+/// Time for which a connection counts as stuck after a response was abandoned.
+const STUCK_DURATION: Duration = Duration::from_secs(30);
 
 /// Unread bytes of a connection or a client.
 #[derive(Debug)]
@@ -34,12 +34,12 @@ pub(crate) struct UnreadResponses {
     bytes: AtomicUsize,
     /// Number of responses sent so far.
     sent_count: AtomicUsize,
-    /// Time at which a response was last given up.
-    given_up: Mutex<Option<Instant>>,
+    /// Time at which a response was last abandoned.
+    abandoned_at: Mutex<Option<Instant>>,
     sent: Notify,
 }
 
-/// Counted response. Subtracted on drop.
+/// Counts a response as unread until dropped.
 #[derive(Debug)]
 pub(crate) struct UnreadCharge {
     unread: Arc<UnreadResponses>,
@@ -54,7 +54,7 @@ impl UnreadResponses {
             bytes_max,
             bytes: AtomicUsize::new(0),
             sent_count: AtomicUsize::new(0),
-            given_up: Mutex::new(None),
+            abandoned_at: Mutex::new(None),
             sent: Notify::new(),
         })
     }
@@ -64,7 +64,7 @@ impl UnreadResponses {
         Self::new(CONNECTION_BYTES)
     }
 
-    /// Returns the limit, bytes.
+    /// Returns the limit in bytes.
     pub(crate) const fn bytes_max(&self) -> usize {
         self.bytes_max
     }
@@ -74,7 +74,7 @@ impl UnreadResponses {
         self.bytes.load(Ordering::Relaxed) >= self.bytes_max
     }
 
-    /// Counts a response for the connection or the client. Returns `None` if neither has room.
+    /// Counts a response for the connection or the client. Returns `None` if both are at their limit.
     pub(crate) fn charge(
         self: &Arc<Self>,
         connection: &Arc<Self>,
@@ -148,24 +148,25 @@ impl UnreadResponses {
                 () = sleep_until(since + timeout) => {}
             }
 
-            let now = connection.sent_count.load(Ordering::Relaxed);
-            if now != sent_count {
-                (sent_count, since) = (now, Instant::now());
+            let current_count = connection.sent_count.load(Ordering::Relaxed);
+            if current_count != sent_count {
+                sent_count = current_count;
+                since = Instant::now();
             } else if since.elapsed() >= timeout {
                 return None;
             }
         }
     }
 
-    /// Notes that a response was given up because nothing is read.
-    pub(crate) fn record_given_up(&self) {
-        *self.given_up.lock() = Some(Instant::now());
+    /// Records that a response was abandoned because the client does not read.
+    pub(crate) fn record_abandoned(&self) {
+        *self.abandoned_at.lock() = Some(Instant::now());
     }
 
-    /// Returns `true` if a response was given up lately.
+    /// Returns `true` if a response was abandoned recently.
     pub(crate) fn is_stuck(&self) -> bool {
-        let given_up = *self.given_up.lock();
-        given_up.is_some_and(|at| at.elapsed() < STUCK_FOR)
+        let abandoned_at = *self.abandoned_at.lock();
+        abandoned_at.is_some_and(|at| at.elapsed() < STUCK_DURATION)
     }
 
     fn record_sent(&self) {
@@ -217,36 +218,36 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
     fn counted_bytes(unread: &UnreadResponses) -> usize {
         unread.bytes.load(Ordering::Relaxed)
     }
 
     #[tokio::test]
-    async fn who_reads_goes_on_and_who_waits_is_next() {
+    async fn waiters_proceed_when_responses_are_read() {
         let client = UnreadResponses::new(10_000);
         let connection = UnreadResponses::new(2_000);
         let mut sent: Vec<_> = (0..9)
             .map_while(|_| client.charge(&connection, 2_000))
             .collect();
-        assert_eq!(sent.len(), 1 + 3, "with what HTTP/2 keeps of each");
+        assert_eq!(sent.len(), 1 + 3, "includes the overhead per response");
 
-        let first = client.wait_charge(&connection, 2_000, PATIENCE);
-        let second = client.wait_charge(&connection, 2_000, PATIENCE);
+        let first = client.wait_charge(&connection, 2_000, TEST_TIMEOUT);
+        let second = client.wait_charge(&connection, 2_000, TEST_TIMEOUT);
         pin!(first, second);
         assert!(first.as_mut().now_or_never().is_none());
         assert!(second.as_mut().now_or_never().is_none());
 
         sent.truncate(1);
-        let first = first.await.expect("there is room");
+        let first = first.await.expect("capacity was released");
         let second = second.await.expect("for both");
         drop((first, second, sent));
         assert_eq!((counted_bytes(&client), counted_bytes(&connection)), (0, 0));
     }
 
     #[tokio::test]
-    async fn who_takes_nothing_is_given_up_and_others_of_the_client_go_on() {
+    async fn stalled_connection_does_not_block_others() {
         let client = UnreadResponses::new(1_000);
         let stuck = UnreadResponses::new(1_000);
         let other = UnreadResponses::new(1_000);
@@ -255,7 +256,11 @@ mod tests {
         assert!(client.wait_charge(&stuck, 400, short).await.is_none());
 
         for _ in 0..10 {
-            drop(client.charge(&other, 400).expect("it reads"));
+            drop(
+                client
+                    .charge(&other, 400)
+                    .expect("below the connection's limit"),
+            );
         }
 
         drop(sent);
@@ -270,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_wait_is_counted_until_its_last_part_is_gone() {
+    fn charge_lasts_until_last_slice_is_dropped() {
         let client = UnreadResponses::new(1_000);
         let message = client.charge_unchecked(400).attach_to(vec![7; 400]);
         assert!(!client.is_full());

@@ -1,4 +1,4 @@
-//! Accepts connections and distributes them to the I/O threads in turn.
+//! Accepts connections and distributes them round-robin to the I/O threads.
 
 use std::{
     collections::HashMap,
@@ -18,8 +18,8 @@ use crate::shutdown::ShutdownSignal;
 
 /// Pause after a failed `accept`, for example when the process has no file descriptors left.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Maximum number of connections to listeners for probes and metrics. These are counted apart, so that probes are
-/// answered when clients have used up all other connections.
+/// Maximum number of connections to the metrics listeners. They are counted separately, so that probes still succeed
+/// when clients have used up all other connections.
 const PROBES_MAX: usize = 64;
 
 /// Accepted connection on its way to an I/O thread.
@@ -30,7 +30,7 @@ pub(crate) struct AcceptedConnection {
     pub(crate) permit: (OwnedSemaphorePermit, AddressPermit),
 }
 
-/// Permit for one connection of an address, which is counted by the references to it.
+/// Permit for one connection from an address. Its reference count is the number of connections.
 type AddressPermit = Arc<()>;
 
 /// Distributes connections to the I/O threads, round-robin.
@@ -60,7 +60,7 @@ impl ConnectionDispatcher {
         }
     }
 
-    /// Lets a single address have all connections, as people behind one proxy share theirs.
+    /// Removes the per-address limit, because users behind a proxy share one address.
     pub(crate) fn without_address_limit(self) -> Self {
         Self {
             per_address_max: usize::MAX,
@@ -73,13 +73,13 @@ impl ConnectionDispatcher {
         Self::new(self.threads.clone(), PROBES_MAX)
     }
 
-    /// Counts a connection from `address`. Returns `None` if the address has its maximum.
+    /// Counts a connection from `address`. Returns `None` if the address has reached its limit.
     fn admit(&self, address: IpAddr) -> Option<AddressPermit> {
         // The map is consistent even after a panic.
         let addresses = self.addresses.lock();
         let mut addresses = addresses.unwrap_or_else(PoisonError::into_inner);
         if addresses.len() == addresses.capacity() {
-            // Before it grows, it forgets those without connections.
+            // Evict addresses without connections before the map grows.
             addresses.retain(|_, permit| Arc::strong_count(permit) > 1);
         }
         let permit = addresses.entry(address_prefix(address)).or_default();
@@ -118,9 +118,9 @@ pub(crate) async fn accept(
 
         let dispatched = accepted.and_then(|(socket, from)| {
             let Some(address_permit) = dispatcher.admit(from.ip()) else {
-                // Resets the connection, so that the client fails at once.
+                // Resets the connection, so that the client fails immediately.
                 set_socket_linger(&socket, Some(Duration::ZERO))?;
-                let reason = "this address has three quarters of all connections there may be";
+                let reason = "per-address connection limit reached";
                 log.log(from.ip(), reason);
                 return Ok(());
             };
@@ -134,7 +134,7 @@ pub(crate) async fn accept(
         });
 
         if let Err(error) = dispatched {
-            tracing::warn!(%error, listener = ?config.scope, "cannot accept a connection");
+            tracing::warn!(%error, listener = ?config.scope, "failed to accept connection");
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -146,7 +146,7 @@ mod tests {
     use crate::options::ListenerScope;
 
     #[tokio::test]
-    async fn connections_are_dealt_in_turn() {
+    async fn dispatches_round_robin() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("bound");
         let config = Arc::new(ListenerConfig {
@@ -166,7 +166,7 @@ mod tests {
             dispatcher.dispatch(AcceptedConnection {
                 socket,
                 config: Arc::clone(&config),
-                permit: (permit.expect("four places"), address_permit),
+                permit: (permit.expect("four permits"), address_permit),
             });
         }
 
@@ -182,12 +182,12 @@ mod tests {
         assert_eq!(
             dispatcher.permits.available_permits(),
             6,
-            "ended connections give their place back"
+            "closed connections release their permits"
         );
     }
 
     #[test]
-    fn no_address_takes_all_places() {
+    fn limits_connections_per_address() {
         let dispatcher = ConnectionDispatcher::new(Vec::new(), 8);
         let admit = |last| dispatcher.admit(IpAddr::from([10, 0, 0, last]));
         let mut permits: Vec<_> = (0..6).map(|_| admit(1)).collect();
@@ -210,11 +210,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stop_reaches_everybody_also_those_who_ask_later() {
-        let (raise, stop) = ShutdownSignal::new();
+    async fn shutdown_reaches_early_and_late_waiters() {
+        let (sender, stop) = ShutdownSignal::new();
         let mut early = stop.clone();
         let waiting = tokio::spawn(async move { early.wait().await });
-        raise.send_replace(true);
+        sender.send_replace(true);
         waiting.await.expect("no panic");
         stop.clone().wait().await;
     }

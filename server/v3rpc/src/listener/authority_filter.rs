@@ -1,13 +1,15 @@
-//! Replaces `:authority` headers that are no authority, as etcd accepts them.
+//! Replaces invalid `:authority` headers, which etcd accepts but h2 rejects.
 //!
 //! etcdctl 3.4 sends the endpoint as configured, `http://127.0.0.1:2379`, if there is only one. Every client of version
 //! 3.5.0 sends `#initially=[http://127.0.0.1:2379]`, and clients in C++ send all their addresses, with commas. Go's server
 //! accepts any text; the h2 crate resets the stream. So this filter reads the first HEADERS frame of a connection before h2
-//! does. The HPACK dynamic table is still empty then, so the authority is a literal or absent. If it is in order, the filter
+//! does. The HPACK dynamic table is still empty then, so the authority is a literal or absent. If it is valid, the
+//! filter
 //! removes itself after this frame. Otherwise it stays for the whole connection: the client sends the literal again once its
 //! table has evicted the entry.
 //!
-//! The replacement enters h2's dynamic table when the client's value enters the client's table. It is no longer, so h2 never
+//! The replacement enters h2's dynamic table when the client's value enters the client's table. It is not longer than
+//! the original, so h2 never
 //! evicts an entry earlier than the client does, and indices count from the newest entry. So every index that the client
 //! may still use refers to the right entry.
 
@@ -16,7 +18,7 @@ use std::mem;
 use httlib_huffman::DecoderSpeed;
 use http::uri::Authority;
 
-/// Length (three bytes), type, flags, stream id (four bytes).
+/// Length (three bytes), type, flags, stream ID (four bytes).
 const FRAME_HEAD_BYTES: usize = 9;
 /// Maximum length of a frame payload. h2 rejects larger frames.
 const FRAME_BYTES_MAX: usize = 16 * 1024;
@@ -55,7 +57,10 @@ impl AuthorityFilter {
         {
             if frame.get(3) == Some(&HEADERS) {
                 match replace_authority(&frame) {
-                    Some(replaced) => (frame, self.has_replaced) = (replaced, true),
+                    Some(replaced) => {
+                        frame = replaced;
+                        self.has_replaced = true;
+                    }
                     None => self.is_finished = !self.has_replaced,
                 }
             }
@@ -100,11 +105,11 @@ fn replace_authority(frame: &[u8]) -> Option<Vec<u8>> {
     let mut rest = frame.get(FRAME_HEAD_BYTES + padding_bytes + priority_bytes..)?;
     let (before, after) = loop {
         let (prefix_bits, has_value) = match rest.first()? {
-            // Field of a table.
+            // Indexed field.
             0x80.. => (7, false),
             // Literal that is added to the dynamic table.
             0x40.. => (6, true),
-            // New size of the dynamic table.
+            // Dynamic table size update.
             0x20.. => (5, false),
             _ => (4, true),
         };
@@ -139,7 +144,7 @@ fn must_replace(authority: &[u8]) -> bool {
     !authority.is_empty() && Authority::try_from(authority).is_err()
 }
 
-/// Reads an integer of HPACK that starts in the low `prefix_bits` of the next byte.
+/// Reads an HPACK integer that starts in the low `prefix_bits` of the next byte.
 fn integer(rest: &mut &[u8], prefix_bits: u32) -> Option<usize> {
     let mask = (1_usize << prefix_bits) - 1;
     let mut value = usize::from(*rest.split_off_first()?) & mask;
@@ -158,14 +163,14 @@ fn integer(rest: &mut &[u8], prefix_bits: u32) -> Option<usize> {
     Some(value)
 }
 
-/// Reads a string of HPACK. Returns `true` if it is Huffman-coded, and its bytes.
+/// Reads an HPACK string. Returns `true` if it is Huffman-coded, and its bytes.
 fn string<'a>(rest: &mut &'a [u8]) -> Option<(bool, &'a [u8])> {
     let is_coded = rest.first()? & HUFFMAN != 0;
     let length = integer(rest, 7)?;
     Some((is_coded, rest.split_off(..length)?))
 }
 
-/// Decodes a string of HPACK.
+/// Decodes an HPACK string.
 fn text((is_coded, bytes): (bool, &[u8])) -> Option<Vec<u8>> {
     if !is_coded {
         return Some(bytes.to_vec());

@@ -1,5 +1,5 @@
-//! Calls of one HTTP/2 connection. hyper gives each call to an executor; this one keeps them for the task of the
-//! connection, so that all responses of one pass leave in one write.
+//! Calls of one HTTP/2 connection. hyper passes each call to an executor; this executor runs them in the connection's
+//! task, so that all responses of one pass are sent in one write.
 
 use std::{
     cell::{Cell, RefCell},
@@ -25,9 +25,9 @@ pub(crate) struct CallExecutor(Rc<Shared>);
 struct Shared {
     /// Calls that hyper has started since the last pass.
     started: RefCell<Vec<Call>>,
-    /// New watchdogs of the call that is being polled, one place for each [`Watchdog`].
+    /// New watchdogs of the call that is being polled, one slot for each [`Watchdog`].
     watchdogs: [Cell<Option<BoxedFuture>>; 2],
-    /// True if there are [`OpenCalls`]. Without them, as over HTTP/1, nobody polls a watchdog.
+    /// True if there are [`OpenCalls`]. Without them, as over HTTP/1, watchdogs are never polled.
     has_calls: Cell<bool>,
 }
 
@@ -71,15 +71,15 @@ impl CallExecutor {
     /// client. Replaces an earlier watchdog of the same kind.
     pub(crate) fn reset_after(&self, kind: Watchdog, watchdog: impl Future<Output = ()> + 'static) {
         let [call, message] = &self.0.watchdogs;
-        let place = match kind {
+        let slot = match kind {
             Watchdog::Call => call,
             Watchdog::Message => message,
         };
-        place.set(Some(Box::pin(watchdog)));
+        slot.set(Some(Box::pin(watchdog)));
     }
 }
 
-/// One call, from the request to the last byte of the response. To drop it is to reset its stream.
+/// One call, from the request to the last byte of the response. Dropping it resets its stream.
 struct Call {
     future: BoxedFuture,
     watchdogs: [Option<BoxedFuture>; 2],
@@ -113,7 +113,7 @@ impl Future for Call {
 pub(crate) struct OpenCall(Rc<Cell<usize>>);
 
 impl OpenCall {
-    /// Counts one more in `calls`.
+    /// Increments `calls`.
     pub(crate) fn new(calls: &Rc<Cell<usize>>) -> Self {
         calls.set(calls.get() + 1);
         Self(Rc::clone(calls))
@@ -135,8 +135,8 @@ impl Drop for OpenCall {
 /// All calls of a connection.
 pub(crate) struct OpenCalls {
     executor: CallExecutor,
-    /// One more than there are calls: the set wakes its own task when it has polled all it holds, so that a connection
-    /// with a single call would be polled twice for each event. The additional one is never ready.
+    /// The calls, plus one placeholder that is never ready. `FuturesUnordered` wakes its own task once it has polled
+    /// all its futures, so without the placeholder a connection with a single call would be polled twice per event.
     calls: FuturesUnordered<Call>,
 }
 
@@ -168,8 +168,8 @@ impl OpenCalls {
         }
     }
 
-    /// Takes over the calls that hyper has started, and returns their number. Polls the first `polled_max` at once: most
-    /// reads end then, which spares them the bookkeeping of the set.
+    /// Adopts the calls that hyper has started, and returns their number. Polls the first `polled_max` immediately:
+    /// most reads complete on the first poll and never enter the set.
     pub(crate) fn take_started(&mut self, polled_max: usize, task: &mut Context<'_>) -> usize {
         let mut started = self.executor.0.started.take();
         let count = started.len();
@@ -181,14 +181,15 @@ impl OpenCalls {
 
         let mut next = self.executor.0.started.borrow_mut();
         if next.is_empty() {
-            // Keeps the memory for the next calls.
+            // Reuse the allocation.
             *next = started;
         }
 
         count
     }
 
-    /// Drops the calls that hyper has started. They own the place where they are, and would never be dropped otherwise.
+    /// Drops the calls that hyper has started. They hold an `Rc` to the list that contains them and would leak
+    /// otherwise.
     pub(crate) fn drop_started(&self) {
         drop(self.executor.0.started.take());
     }
@@ -201,7 +202,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_message_does_not_replace_the_watchdog_of_its_call() {
+    async fn message_watchdog_does_not_replace_call_watchdog() {
         let mut calls = OpenCalls::default();
         let executor = calls.executor().clone();
         calls.executor().execute(async move {

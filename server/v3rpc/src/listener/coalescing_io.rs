@@ -20,9 +20,9 @@ use crate::listener::frame_monitor::FrameMonitor;
 
 /// Buffered bytes from which a write first waits for the socket. Bounds the buffer for slow readers.
 const HIGH_WATER_BYTES: usize = 256 * 1024;
-/// Size of one read while authorities are replaced, bytes.
+/// Size of one read while authorities are replaced.
 const FILTERED_READ_BYTES: usize = 4 * 1024;
-/// Buffer capacity that is always kept, bytes.
+/// Buffer capacity that is always kept.
 const KEEP_BYTES: usize = 16 * 1024;
 /// Number of consecutive polls that used less than a quarter of the buffer after which it shrinks.
 const SHRINK_AFTER_PASSES: u32 = 64;
@@ -42,7 +42,7 @@ struct Inner<S> {
     read_ahead: Bytes,
     out: Vec<u8>,
     sent: usize,
-    /// True if the socket, which may be TLS, holds bytes that are not on their way.
+    /// True if the socket, which may be TLS, has buffered bytes that need a flush.
     needs_flush: bool,
     light_passes: u32,
     /// `None` once the client is known to send valid authorities.
@@ -50,7 +50,7 @@ struct Inner<S> {
     monitor: FrameMonitor,
     /// Bytes that may still be read in this pass.
     readable: usize,
-    /// True if reading has stopped because of that.
+    /// True if reading has stopped because `readable` was exhausted.
     has_stopped: bool,
 }
 
@@ -81,21 +81,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
         self.0.borrow().filter.is_some()
     }
 
-    /// Allows to read so many bytes.
+    /// Sets the read budget for this pass.
     pub(crate) fn allow_reading(&self, bytes: usize) {
         let mut inner = self.0.borrow_mut();
         inner.readable = bytes;
         inner.has_stopped = false;
     }
 
-    /// Returns `true` if more might have been read than was allowed.
+    /// Returns `true` if reading stopped because the read budget was exhausted.
     pub(crate) fn has_stopped_reading(&self) -> bool {
         self.0.borrow().has_stopped
     }
 
     /// Returns `true` if the client has sent something since the last call.
-    pub(crate) fn take_heard(&self) -> bool {
-        self.0.borrow_mut().monitor.take_heard()
+    pub(crate) fn take_received(&self) -> bool {
+        self.0.borrow_mut().monitor.take_received()
     }
 
     /// Sends a ping with the next flush.
@@ -265,15 +265,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingIo<S> {
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         task: &mut Context<'_>,
-        pieces: &[io::IoSlice<'_>],
+        chunks: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.0.borrow_mut();
         ready!(inner.poll_capacity(task))?;
         let mut count = 0;
-        for piece in pieces {
-            inner.out.extend_from_slice(piece);
-            inner.monitor.record_sent(piece);
-            count += piece.len();
+        for chunk in chunks {
+            inner.out.extend_from_slice(chunk);
+            inner.monitor.record_sent(chunk);
+            count += chunk.len();
         }
         Poll::Ready(Ok(count))
     }
@@ -302,11 +302,11 @@ mod tests {
 
     use super::*;
 
-    /// Counts writes and accepts at most `room` bytes.
+    /// Counts writes and accepts at most `capacity` bytes.
     struct Socket {
         writes: usize,
-        room: usize,
-        taken: Vec<u8>,
+        capacity: usize,
+        written: Vec<u8>,
     }
 
     impl AsyncRead for Socket {
@@ -326,13 +326,13 @@ mod tests {
             _: &mut Context<'_>,
             bytes: &[u8],
         ) -> Poll<io::Result<usize>> {
-            let count = bytes.len().min(self.room);
+            let count = bytes.len().min(self.capacity);
             if count == 0 {
                 return Poll::Pending;
             }
-            self.room -= count;
+            self.capacity -= count;
             self.writes += 1;
-            self.taken.extend_from_slice(&bytes[..count]);
+            self.written.extend_from_slice(&bytes[..count]);
             Poll::Ready(Ok(count))
         }
         fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -343,12 +343,12 @@ mod tests {
         }
     }
 
-    fn socket(room: usize) -> CoalescingIo<Socket> {
+    fn socket(capacity: usize) -> CoalescingIo<Socket> {
         CoalescingIo::new(
             Socket {
                 writes: 0,
-                room,
-                taken: Vec::new(),
+                capacity,
+                written: Vec::new(),
             },
             Bytes::from_static(b"PRI "),
         )
@@ -359,45 +359,45 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pass_of_many_flushed_frames_is_one_write() {
+    async fn coalesces_frames_into_one_write() {
         let mut io = socket(usize::MAX);
         for frame in 0..100_u8 {
-            io.write_all(&[frame; 300]).await.expect("room");
+            io.write_all(&[frame; 300]).await.expect("writable");
             io.flush().await.expect("deferred");
         }
 
         assert_eq!(io.0.borrow().socket.writes, 0);
         assert!(drain(&io).is_ready());
         assert_eq!(io.0.borrow().socket.writes, 1);
-        assert_eq!(io.0.borrow().socket.taken.len(), 30_000);
+        assert_eq!(io.0.borrow().socket.written.len(), 30_000);
         assert!(drain(&io).is_ready());
         assert_eq!(io.0.borrow().socket.writes, 1);
     }
 
     #[test]
-    fn a_full_socket_stops_the_writer_and_loses_nothing() {
+    fn full_socket_applies_backpressure_without_loss() {
         let mut io = socket(1000);
         let task = &mut Context::from_waker(Waker::noop());
-        let mut wrote = Vec::new();
-        for piece in 0_u8.. {
-            match Pin::new(&mut io).poll_write(task, &[piece; 10_000]) {
+        let mut accepted = Vec::new();
+        for chunk in 0_u8.. {
+            match Pin::new(&mut io).poll_write(task, &[chunk; 10_000]) {
                 Poll::Ready(result) => {
                     assert_eq!(result.expect("no error"), 10_000);
-                    wrote.extend_from_slice(&[piece; 10_000]);
+                    accepted.extend_from_slice(&[chunk; 10_000]);
                 }
                 Poll::Pending => break,
             }
         }
 
-        assert!(wrote.len() < HIGH_WATER_BYTES + 20_000, "bounded");
+        assert!(accepted.len() < HIGH_WATER_BYTES + 20_000, "bounded");
         assert!(drain(&io).is_pending());
-        io.0.borrow_mut().socket.room = usize::MAX;
+        io.0.borrow_mut().socket.capacity = usize::MAX;
         assert!(drain(&io).is_ready());
-        assert_eq!(io.0.borrow().socket.taken, wrote);
+        assert_eq!(io.0.borrow().socket.written, accepted);
     }
 
     #[test]
-    fn memory_of_a_burst_is_given_back() {
+    fn buffer_shrinks_after_burst() {
         let mut io = socket(usize::MAX);
         let task = &mut Context::from_waker(Waker::noop());
         assert!(Pin::new(&mut io).poll_write(task, &[0; 200_000]).is_ready());
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_read_too_early_comes_first() {
+    async fn read_ahead_comes_first() {
         let mut io = socket(0);
         let mut seen = [0; 8];
         io.read_exact(&mut seen).await.expect("readable");

@@ -37,7 +37,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Maximum time for which a connection is held until the member is ready. gRPC clients reconnect after 20 s.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum size of the frames that are read from a held connection, bytes.
+/// Maximum size of the frames that are read from a held connection.
 const HELD_BYTES_MAX: usize = 4096;
 
 /// State shared by the connections of one thread.
@@ -77,7 +77,7 @@ pub(crate) async fn serve(
     let Ok((remote, local)) = stream_socket::addresses(&socket) else {
         return;
     };
-    if let Err(error) = serve_socket(&cx, socket, (remote, local), &config, stop).await {
+    if let Err(error) = serve_socket(&cx, socket, remote, local, &config, stop).await {
         tracing::debug!(%remote, %error, "connection ended");
     }
 }
@@ -116,7 +116,8 @@ pub(crate) async fn serve_local(
 async fn serve_socket(
     cx: &ConnectionContext,
     socket: TcpStream,
-    (remote, local): (SocketAddr, SocketAddr),
+    remote: SocketAddr,
+    local: SocketAddr,
     config: &ListenerConfig,
     mut stop: ShutdownSignal,
 ) -> io::Result<()> {
@@ -124,7 +125,7 @@ async fn serve_socket(
     stream_socket::set_nodelay(&socket)?;
     let deadline = Instant::now() + cx.options.handshake_timeout;
     let mut first = [0];
-    if begin(deadline, &mut stop, socket.peek(&mut first)).await? == 0 {
+    if setup_step(deadline, &mut stop, socket.peek(&mut first)).await? == 0 {
         return Ok(());
     }
 
@@ -138,7 +139,7 @@ async fn serve_socket(
 
     match &config.tls {
         Some(tls) if is_tls => {
-            let failed = |error: io::Error| {
+            let handshake_error = |error: io::Error| {
                 let cause = error.get_ref();
                 if cause.is_some_and(|cause| cause.is::<rustls::Error>()) {
                     reject(cx, config, remote, &explain_tls(&error))
@@ -149,7 +150,9 @@ async fn serve_socket(
             };
 
             let hello = LazyConfigAcceptor::new(Acceptor::default(), socket);
-            let hello = begin(deadline, &mut stop, hello).await.map_err(failed)?;
+            let hello = setup_step(deadline, &mut stop, hello)
+                .await
+                .map_err(handshake_error)?;
             let hello = match &cx.service {
                 Service::Api(api)
                     if config.scope == ListenerScope::Client
@@ -162,39 +165,40 @@ async fn serve_socket(
             let Some(hello) = hello else { return Ok(()) };
 
             let accepting = hello.into_stream(Arc::clone(&tls.borrow()));
-            let stream = begin(deadline, &mut stop, accepting)
+            let stream = setup_step(deadline, &mut stop, accepting)
                 .await
-                .map_err(failed)?;
+                .map_err(handshake_error)?;
             let chain = stream.get_ref().1.peer_certificates();
             let identified = cx.cert_connections.identify(chain);
-            client.identity = identified.map_err(|reason| reject(cx, config, remote, &reason))?;
+            client.identity =
+                identified.map_err(|reason| reject(cx, config, remote, &reason.to_string()))?;
             serve_protocol(cx, config, client, stream, stop).await
         }
         _ if !is_tls && config.allow_plain => {
             serve_protocol(cx, config, client, socket, stop).await
         }
         _ => {
-            // Resets the connection, so that the client fails at once and not after a timeout.
+            // Resets the connection, so that the client fails immediately and not after a timeout.
             socket.set_zero_linger()?;
             let reason = if is_tls {
-                "the client speaks TLS, and this listener has no certificate"
+                "client uses TLS, but this listener has no certificate"
             } else {
-                "the client speaks no TLS, which this listener demands"
+                "client does not use TLS, but this listener requires it"
             };
             Err(reject(cx, config, remote, reason))
         }
     }
 }
 
-/// Waits for one step of the start of a connection, until the deadline or until the listener stops.
-async fn begin<T>(
+/// Runs one step of connection setup, until the deadline or until the listener stops.
+async fn setup_step<T>(
     deadline: Instant,
     stop: &mut ShutdownSignal,
     step: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     tokio::select! {
         biased;
-        done = timeout_at(deadline, step) => done?,
+        result = timeout_at(deadline, step) => result?,
         () = stop.wait() => Err(io::ErrorKind::ConnectionAborted.into()),
     }
 }
@@ -206,7 +210,7 @@ fn reject(
     remote: SocketAddr,
     reason: &str,
 ) -> io::Error {
-    // Browsers reject the console's certificate until somebody accepts it there.
+    // Not logged for the console: browsers reject its certificate until the user accepts it.
     if config.scope != ListenerScope::Console {
         cx.rejection_log.log(remote.ip(), reason);
     }
@@ -221,7 +225,7 @@ async fn serve_protocol(
     mut stop: ShutdownSignal,
 ) -> io::Result<()> {
     let deadline = Instant::now() + cx.options.header_timeout;
-    let read_ahead = begin(deadline, &mut stop, read_preface(&mut socket)).await?;
+    let read_ahead = setup_step(deadline, &mut stop, read_preface(&mut socket)).await?;
     if let Service::Api(api) = &cx.service
         && read_ahead == HTTP2_PREFACE
     {
@@ -230,7 +234,7 @@ async fn serve_protocol(
         let read_ahead = if api.handle.is_ready() {
             read_ahead
         } else {
-            begin(deadline, &mut stop, hold(api, &mut socket)).await?
+            setup_step(deadline, &mut stop, hold(api, &mut socket)).await?
         };
         let socket = PacedReads::new(socket, Arc::clone(&info.limiter));
         return http2::serve(Rc::clone(api), info, socket, read_ahead, stop).await;
@@ -244,14 +248,21 @@ async fn serve_protocol(
             http1::serve_gateway(Rc::clone(api), info, socket, stop).await
         }
         Service::Router(router) => {
-            let settings = (&*cx.options, &client.identity);
-            http1::serve_router(router.clone(), client.info(), socket, settings, stop).await
+            http1::serve_router(
+                router.clone(),
+                client.info(),
+                socket,
+                &cx.options,
+                &client.identity,
+                stop,
+            )
+            .await
         }
     }
 }
 
 impl ConnectedClient {
-    /// Returns what a router knows of its client.
+    /// Returns the connection info for a router.
     fn info(&self) -> kvorum_member::ConnectionInfo {
         kvorum_member::ConnectionInfo {
             address: self.remote.ip(),
@@ -260,7 +271,7 @@ impl ConnectedClient {
         }
     }
 
-    /// Returns what the calls of a connection know of their client.
+    /// Returns the connection info for API calls.
     fn api_info(self, cx: &IoContext, config: &ListenerConfig) -> ConnectionInfo {
         let from = self.remote.ip();
         let client = ClientKey::new(&self.identity, from);
@@ -333,11 +344,11 @@ mod tests {
 
     use super::*;
 
-    async fn preface_of(pieces: &[&[u8]]) -> io::Result<Bytes> {
+    async fn preface_of(chunks: &[&[u8]]) -> io::Result<Bytes> {
         let (mut client, mut server) = tokio::io::duplex(64);
         let (read, ()) = tokio::join!(read_preface(&mut server), async {
-            for piece in pieces {
-                client.write_all(piece).await.expect("open");
+            for chunk in chunks {
+                client.write_all(chunk).await.expect("open");
                 tokio::task::yield_now().await;
             }
             drop(client);
@@ -346,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn http2_is_known_by_its_preface_in_any_pieces() {
+    async fn detects_split_http2_preface() {
         for cut in 1..HTTP2_PREFACE.len() {
             let (left, right) = HTTP2_PREFACE.split_at(cut);
             let read = preface_of(&[left, right, b"frames"])
@@ -357,7 +368,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn anything_else_is_http1_as_soon_as_it_differs() {
+    async fn detects_http1_at_first_mismatch() {
         let read = preface_of(&[b"PUT / HTTP/1.1\r\n"]).await.expect("decided");
         assert_eq!(&read[..], b"PUT / HTTP/1.1\r\n");
         let read = preface_of(&[b"P", b"O"]).await.expect("decided");

@@ -11,7 +11,7 @@ use crate::limits::unread_responses::UnreadResponses;
 use crate::listener::calls::CallExecutor;
 use crate::options::ListenerScope;
 
-/// Length of user names and user agents above which they are cut, characters.
+/// Length in characters at which user names and user agents are truncated.
 const TEXT_CHARS_MAX: usize = 200;
 
 /// Origin and identity of a connection.
@@ -20,14 +20,12 @@ pub(crate) struct ConnectionInfo {
     pub(crate) scope: ListenerScope,
     /// True if the listener is bound to a loopback address.
     pub(crate) is_loopback: bool,
-    /// True for TLS.
     pub(crate) is_tls: bool,
     pub(crate) identity: ClientIdentity,
     /// Client address. `None` for connections from within this process.
     pub(crate) from: Option<IpAddr>,
     /// Port of the client; 0 if it is unknown.
     pub(crate) port: u16,
-    /// Limiter of the client.
     pub(crate) limiter: Arc<ClientLimiter>,
     /// Unread responses of this connection.
     pub(crate) unread_responses: Arc<UnreadResponses>,
@@ -39,7 +37,7 @@ impl ConnectionInfo {
     /// Returns the origin of a call, for administrators, who see it in the console. The user is the name in the
     /// certificate of the connection; [`ClientOrigin::with_user`] replaces it by the authenticated user.
     pub(crate) fn origin(&self, headers: &HeaderMap) -> ClientOrigin {
-        let cut = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
+        let truncate = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
         let user_agent = headers.get(header::USER_AGENT);
         let user_agent = user_agent.map_or(&b""[..], HeaderValue::as_bytes);
         ClientOrigin {
@@ -48,9 +46,9 @@ impl ConnectionInfo {
             user: self
                 .identity
                 .user()
-                .map(|user| cut(user))
+                .map(|user| truncate(user))
                 .unwrap_or_default(),
-            user_agent: cut(&String::from_utf8_lossy(user_agent)),
+            user_agent: truncate(&String::from_utf8_lossy(user_agent)),
         }
     }
 }

@@ -1,12 +1,13 @@
-//! Watches the frames of an HTTP/2 connection for what hyper does not report: pings, which are limited as in grpc-go,
-//! and header blocks that do not end. An unfinished block stalls the whole connection, as no other frame may arrive
+//! Monitors the frames of an HTTP/2 connection for two things that hyper does not report: pings, which are rate-limited
+//! as in grpc-go, and unterminated header blocks. An unfinished block stalls the whole connection, as no other frame
+//! may arrive
 //! before its end.
 //!
 //! Only frame headers are parsed; payloads are skipped.
 
 use std::time::{Duration, Instant};
 
-/// Length (three bytes), type, flags, stream id (four bytes).
+/// Length (three bytes), type, flags, stream ID (four bytes).
 const HEAD_BYTES: usize = 9;
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -28,11 +29,11 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 #[derive(Debug, Default)]
 struct FrameHeaderScanner {
     head: [u8; HEAD_BYTES],
-    known: usize,
+    head_len: usize,
     payload_bytes: usize,
 }
 
-/// Type, flags and stream id of a frame.
+/// Type, flags and stream ID of a frame.
 struct FrameHeader {
     kind: u8,
     flags: u8,
@@ -45,16 +46,16 @@ impl FrameHeaderScanner {
             let skipped = self.payload_bytes.min(bytes.len());
             self.payload_bytes -= skipped;
             bytes = bytes.get(skipped..).unwrap_or_default();
-            let taken = (HEAD_BYTES - self.known).min(bytes.len());
+            let taken = (HEAD_BYTES - self.head_len).min(bytes.len());
             let (head, rest) = bytes.split_at(taken);
-            if let Some(free) = self.head.get_mut(self.known..self.known + taken) {
+            if let Some(free) = self.head.get_mut(self.head_len..self.head_len + taken) {
                 free.copy_from_slice(head);
             }
 
-            self.known += taken;
+            self.head_len += taken;
             bytes = rest;
-            if self.known == HEAD_BYTES {
-                self.known = 0;
+            if self.head_len == HEAD_BYTES {
+                self.head_len = 0;
                 let [a, b, c, kind, flags, s0, s1, s2, s3] = self.head;
                 self.payload_bytes = u32::from_be_bytes([0, a, b, c]) as usize;
                 let stream = u32::from_be_bytes([s0 & 0x7f, s1, s2, s3]);
@@ -81,21 +82,21 @@ pub(crate) struct FrameMonitor {
     last_at: Option<Instant>,
     strikes: u32,
     /// True while a header block lacks its last frame.
-    lacks_frames: bool,
+    expects_continuation: bool,
     /// True if the current frame belongs to a header block.
     in_headers: bool,
-    /// True if something has been received since the last call of `take_heard`.
-    heard: bool,
+    /// True if something has been received since the last call of `take_received`.
+    has_received: bool,
 }
 
 impl FrameMonitor {
     /// Processes received bytes.
     pub(crate) fn record_received(&mut self, bytes: &[u8]) {
-        self.heard |= !bytes.is_empty();
+        self.has_received |= !bytes.is_empty();
         let unchecked = &mut self.unchecked;
         let last_stream = &mut self.last_stream;
         let in_headers = &mut self.in_headers;
-        let lacks_frames = &mut self.lacks_frames;
+        let expects_continuation = &mut self.expects_continuation;
 
         self.received.feed(bytes, |head| {
             *in_headers = matches!(head.kind, HEADERS | CONTINUATION);
@@ -105,14 +106,14 @@ impl FrameMonitor {
                 _ => {}
             }
             if *in_headers {
-                *lacks_frames = head.flags & END_HEADERS == 0;
+                *expects_continuation = head.flags & END_HEADERS == 0;
             }
         });
     }
 
     /// Returns `true` from the header of a HEADERS frame to the end of the block.
     pub(crate) const fn in_header_block(&self) -> bool {
-        self.lacks_frames || self.in_headers && self.received.payload_bytes > 0
+        self.expects_continuation || self.in_headers && self.received.payload_bytes > 0
     }
 
     /// Processes sent bytes.
@@ -124,8 +125,8 @@ impl FrameMonitor {
     }
 
     /// Returns `true` if something has been received since the last call.
-    pub(crate) const fn take_heard(&mut self) -> bool {
-        std::mem::replace(&mut self.heard, false)
+    pub(crate) const fn take_received(&mut self) -> bool {
+        std::mem::replace(&mut self.has_received, false)
     }
 
     /// Encodes a ping, or `None` in the middle of another frame.
@@ -133,7 +134,7 @@ impl FrameMonitor {
         const PING_FRAME: [u8; HEAD_BYTES + 8] = [
             0, 0, 8, PING, 0, 0, 0, 0, 0, b'k', b'v', b'o', b'r', b'u', b'm', 0, 0,
         ];
-        (self.sent.known == 0 && self.sent.payload_bytes == 0).then_some(PING_FRAME)
+        (self.sent.head_len == 0 && self.sent.payload_bytes == 0).then_some(PING_FRAME)
     }
 
     /// Checks the pings since the last call. Returns `true` if there were too many.
@@ -195,7 +196,7 @@ mod tests {
     const MIN: Duration = Duration::from_secs(5);
 
     #[test]
-    fn pings_are_counted_in_any_pieces() {
+    fn counts_pings_across_chunks() {
         let mut wire = frame(4, 0, 0, &[0; 6]);
         wire.extend(frame(PING, 0, 0, &[7; 8]));
         wire.extend(frame(HEADERS, 4, 3, &[6; 40]));
@@ -206,38 +207,38 @@ mod tests {
         for size in 1..=wire.len() {
             let mut pings = FrameMonitor::default();
             wire.chunks(size)
-                .for_each(|piece| pings.record_received(piece));
+                .for_each(|chunk| pings.record_received(chunk));
             assert_eq!(
                 (pings.unchecked, pings.last_stream),
                 (2, 3),
-                "pieces of {size}"
+                "chunks of {size}"
             );
         }
     }
 
     #[test]
-    fn a_header_block_is_open_until_its_last_byte_however_it_is_cut() {
+    fn tracks_header_block_across_chunks() {
         let ping = frame(PING, 0, 0, &[0; 8]);
-        let begins = frame(HEADERS, 0, 1, b"abc");
+        let first = frame(HEADERS, 0, 1, b"abc");
         for last in [&b"de"[..], b""] {
-            let ends = frame(CONTINUATION, END_HEADERS, 1, last);
-            let all = [&ping[..], &begins, &ends, &ping].concat();
-            let open = ping.len() + HEAD_BYTES..ping.len() + begins.len() + ends.len();
-            for piece in 1..all.len() {
+            let continuation = frame(CONTINUATION, END_HEADERS, 1, last);
+            let all = [&ping[..], &first, &continuation, &ping].concat();
+            let open = ping.len() + HEAD_BYTES..ping.len() + first.len() + continuation.len();
+            for chunk in 1..all.len() {
                 let mut monitor = FrameMonitor::default();
                 let mut fed = 0;
-                for bytes in all.chunks(piece) {
+                for bytes in all.chunks(chunk) {
                     monitor.record_received(bytes);
                     fed += bytes.len();
                     let is_open = monitor.in_header_block();
-                    assert_eq!(is_open, open.contains(&fed), "{fed} of {piece}");
+                    assert_eq!(is_open, open.contains(&fed), "{fed} of {chunk}");
                 }
             }
         }
     }
 
     #[test]
-    fn the_third_hasty_ping_after_a_first_is_one_too_many() {
+    fn third_early_ping_exceeds_limit() {
         for (open_calls, pause, expected) in [
             (0, Duration::from_secs(7199), [false, false, false, true]),
             (0, Duration::from_secs(7200), [false; 4]),
@@ -255,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_forgives_what_was_before() {
+    fn response_resets_ping_strikes() {
         let mut pings = FrameMonitor::default();
         let now = Instant::now();
         for _ in 0..10 {
@@ -269,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn the_goodbye_names_its_reason() {
+    fn goaway_includes_reason() {
         let mut pings = FrameMonitor::default();
         pings.record_received(&frame(HEADERS, 4, 9, b""));
         let frame = pings.go_away();

@@ -30,10 +30,10 @@ use crate::shutdown::ShutdownSignal;
 
 /// Maximum size of the request line and headers; one read of the socket may exceed it.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// Time after which an idle connection is closed, as its client may be gone. A request that is sent at that moment
-/// fails, so the value is no common polling interval.
+/// Time after which an idle connection is closed, as its client may have disappeared. A request sent at that exact
+/// moment fails, so the value avoids common polling intervals.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(7_477);
-/// The same on the listeners for metrics and the console, which have few connections.
+/// Idle timeout of the metrics and console listeners, which allow few connections.
 const SHORT_IDLE_TIMEOUT: Duration = Duration::from_secs(137);
 
 /// Serves the HTTP endpoints and the JSON gateway.
@@ -66,7 +66,7 @@ pub(crate) async fn serve_gateway(
             Ok::<_, Infallible>(response)
         }
     });
-    serve(socket, service, &options, (&identity, idle_timeout), stop).await?;
+    serve(socket, service, &options, &identity, idle_timeout, stop).await?;
 
     if let Some(after_http) = upgrade.take() {
         tokio::select! {
@@ -79,35 +79,30 @@ pub(crate) async fn serve_gateway(
     Ok(())
 }
 
-/// Serves requests by a router. Each has the client in its extensions.
+/// Serves requests with `router`, adding `client` to the extensions of each.
 pub(crate) async fn serve_router(
     router: Router,
     client: kvorum_member::ConnectionInfo,
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    (options, identity): (&ServerOptions, &ClientIdentity),
+    options: &ServerOptions,
+    identity: &ClientIdentity,
     stop: ShutdownSignal,
 ) -> io::Result<()> {
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(client.clone());
         router.clone().oneshot(request)
     });
-    serve(
-        socket,
-        service,
-        options,
-        (identity, SHORT_IDLE_TIMEOUT),
-        stop,
-    )
-    .await
+    serve(socket, service, options, identity, SHORT_IDLE_TIMEOUT, stop).await
 }
 
-/// Serves a connection until it ends or its client is no longer accepted, or until the listener stops and the open
-/// request is answered or the drain timeout has passed.
+/// Serves a connection until it closes or its client is revoked. When the listener stops, the request in flight may
+/// complete within the drain timeout.
 async fn serve<S, B>(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     service: S,
     options: &ServerOptions,
-    (identity, idle_timeout): (&ClientIdentity, Duration),
+    identity: &ClientIdentity,
+    idle_timeout: Duration,
     mut stop: ShutdownSignal,
 ) -> io::Result<()>
 where
@@ -138,7 +133,7 @@ where
     });
 
     let connection = http1::Builder::new()
-        // As etcd writes them: scripts search the output of `curl -i` for `Content-Type`.
+        // Matches etcd: scripts search the output of `curl -i` for `Content-Type`.
         .title_case_headers(true)
         // hyper's timeout would also run between requests.
         .header_read_timeout(None)
@@ -165,12 +160,12 @@ where
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Idle,
-    /// A part of a request's head has arrived.
+    /// Part of a request head has arrived.
     Head,
     Busy,
 }
 
-/// Phase of a connection, which decides its timeout.
+/// Phase of a connection, which determines its timeout.
 #[derive(Clone)]
 struct PhaseTracker(watch::Sender<Phase>);
 
@@ -225,7 +220,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_request_without_an_answer_holds_up_a_stop_for_the_drain_timeout_only() {
+    async fn drain_timeout_bounds_shutdown() {
         let router = Router::new().route("/", get(std::future::pending::<()>));
         let client = kvorum_member::ConnectionInfo {
             address: Ipv4Addr::LOCALHOST.into(),
@@ -243,8 +238,8 @@ mod tests {
 
         let (stopping, stop) = ShutdownSignal::new();
         stopping.send_replace(true);
-        let settings = (&options, &ClientIdentity::Anonymous);
-        let served = serve_router(router, client, socket, settings, stop).await;
+        let identity = ClientIdentity::Anonymous;
+        let served = serve_router(router, client, socket, &options, &identity, stop).await;
         served.expect("ends without an error");
     }
 }

@@ -1,7 +1,7 @@
 //! One HTTP/2 connection, served by hyper: gRPC calls, the JSON gateway and the HTTP endpoints.
 //!
-//! The calls run in the task of the connection, and each pass over it ends in one write ([`CoalescingIo`]). That is
-//! what makes small calls cheap.
+//! The calls run in the connection's task, and each pass over the connection ends in one write ([`CoalescingIo`]),
+//! which keeps small calls cheap.
 
 use std::{
     cell::Cell,
@@ -42,34 +42,35 @@ use crate::shutdown::ShutdownSignal;
 
 /// Receive window of a stream.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
-/// Receive window of the connection. Half of it is what small messages that wait may cost h2, 256 bytes each: a client
-/// renews thousands of leases at once on one stream.
+/// Receive window of the connection. h2 allows half of it for buffered small messages, at 256 bytes each, and a client
+/// may renew thousands of leases at once on one stream.
 const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
-/// Headers of one request; tokens fit, floods do not.
+/// Maximum header size of one request; large enough for tokens.
 const HEADER_BYTES_MAX: u32 = 64 * 1024;
-/// Streams that the peer reset before they were looked at. Clients that cancel a batch at once must pass.
+/// Maximum number of streams that the client resets before they are accepted. Must allow for canceling a batch of
+/// calls.
 const RESET_STREAMS_MAX: usize = 256;
 /// Maximum number of bytes that a stream buffers while its client does not read. (grpc-go: defaultWriteQuota)
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
-/// Calls that one connection may have open whatever the setting says: each takes memory even if it never sends a byte.
+/// Hard limit of open calls per connection, regardless of the setting: even an idle call uses memory.
 const CALLS_MAX: u32 = 64 * 1024;
-/// Calls that are answered in one pass over a connection, before others of the thread have their turn.
+/// Maximum number of calls handled in one pass before yielding to the thread's other connections.
 const PASS_CALLS_MAX: usize = 256;
-/// Bytes that are read before the calls in them begin. h2 ends a connection with some thousand small messages that
-/// nobody has taken.
+/// Maximum number of bytes read before the calls in them are started. h2 closes a connection that has several thousand
+/// unconsumed small messages.
 const PASS_READ_BYTES: usize = 64 * 1024;
-/// After a GOAWAY, calls that were on their way still arrive for so long.
+/// Time after a GOAWAY during which calls that were in flight are still accepted.
 const LINGER: Duration = Duration::from_millis(100);
 
 /// Time that running calls may take after the certificate of their client has been revoked.
 const REVOKED_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Time that a connection may take to send the reason before it closes.
-const FAREWELL: Duration = Duration::from_secs(1);
-/// Maximum amount of data that is read and discarded during that time, KiB.
-const UNREAD_KIB_MAX: usize = 256;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum amount of data that is read and discarded during that time, in KiB.
+const DISCARD_KIB_MAX: usize = 256;
 
-/// Serves a connection until it ends, or until the listener stops and its calls are answered.
+/// Serves a connection until it closes, or until the listener stops and its calls have completed.
 pub(crate) async fn serve<S>(
     cx: Rc<IoContext>,
     mut info: ConnectionInfo,
@@ -80,7 +81,7 @@ pub(crate) async fn serve<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + 'static,
 {
-    let gather = CoalescingIo::new(socket, read_ahead);
+    let socket = CoalescingIo::new(socket, read_ahead);
     let calls = OpenCalls::default();
     info.calls = calls.executor().clone();
     let identity = info.identity.clone();
@@ -101,21 +102,21 @@ where
         .max_header_list_size(HEADER_BYTES_MAX)
         .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
         .max_send_buf_size(SEND_BUFFER_BYTES)
-        .serve_connection(TokioIo::new(gather.clone()), service);
+        .serve_connection(TokioIo::new(socket.clone()), service);
     let mut driver = Driver {
         connection: pin!(connection),
-        gather: gather.clone(),
+        socket: socket.clone(),
         calls,
-        block_timeout: options.header_timeout,
-        block_timer: None,
+        header_block_timeout: options.header_timeout,
+        header_block_timer: None,
         ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
     };
 
     let outcome = tokio::select! {
         biased;
-        // What arrives after that is not looked at.
-        () = std::future::poll_fn(|_| poll_refused(&cx, &identity)) => None,
+        // Checked first, so that no request is processed after a revocation.
+        () = std::future::poll_fn(|_| poll_revoked(&cx, &identity)) => None,
         outcome = std::future::poll_fn(|task| driver.poll(task)) => Some(outcome),
         () = stop.wait() => None,
         _ = identity.wait_revoked() => None,
@@ -129,41 +130,41 @@ where
         Some(outcome) => outcome,
         None => drain(&mut driver, &unary_calls, drain_timeout).await,
     };
-    close(gather, outcome.is_err()).await;
+    close(socket, outcome.is_err()).await;
     outcome
 }
 
-/// Sends what HTTP/2 has to say at the end, such as the reason of a GOAWAY.
-async fn close<S>(gather: CoalescingIo<S>, is_broken: bool)
+/// Flushes the final frames, such as a GOAWAY with its reason.
+async fn close<S>(socket: CoalescingIo<S>, has_failed: bool)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    gather.allow_reading(usize::MAX);
-    let rest = std::future::poll_fn(|task| gather.poll_flush_buffer(task));
-    let _ = timeout(FAREWELL, rest).await;
-    if is_broken {
-        let _ = timeout(FAREWELL, hang_up(gather)).await;
+    socket.allow_reading(usize::MAX);
+    let rest = std::future::poll_fn(|task| socket.poll_flush_buffer(task));
+    let _ = timeout(CLOSE_TIMEOUT, rest).await;
+    if has_failed {
+        let _ = timeout(CLOSE_TIMEOUT, lingering_close(socket)).await;
     }
 }
 
 /// Ready if the client is no longer accepted. Other branches of the select wake the task.
-fn poll_refused(cx: &IoContext, identity: &ClientIdentity) -> Poll<()> {
+fn poll_revoked(cx: &IoContext, identity: &ClientIdentity) -> Poll<()> {
     match cx.cert_connections.check(identity) {
         Ok(()) => Poll::Pending,
         Err(_) => Poll::Ready(()),
     }
 }
 
-/// Closes our side and reads on until the peer closes its own: closed at once with something unread, the socket would
-/// be reset, and the reason of the end lost on its way.
-async fn hang_up<S>(mut socket: CoalescingIo<S>) -> io::Result<()>
+/// Shuts down the write side and reads until the client closes. Closing a socket with unread data would reset it, and
+/// the client could lose the GOAWAY frame.
+async fn lingering_close<S>(mut socket: CoalescingIo<S>) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     socket.shutdown().await?;
-    // Whoever floods is not read to the end.
+    // Bounded, in case the client keeps sending.
     let mut unread = [0; 1024];
-    for _ in 0..UNREAD_KIB_MAX {
+    for _ in 0..DISCARD_KIB_MAX {
         if socket.read(&mut unread).await? == 0 {
             break;
         }
@@ -171,7 +172,7 @@ where
     Ok(())
 }
 
-/// hyper's connection, as far as it is used here.
+/// The subset of hyper's connection API that is used here.
 trait Connection: Future<Output = hyper::Result<()>> {
     /// Sends GOAWAY.
     fn graceful_shutdown(self: Pin<&mut Self>);
@@ -195,28 +196,27 @@ where
 /// The connection and its calls, polled together.
 struct Driver<'a, S, C> {
     connection: Pin<&'a mut C>,
-    gather: CoalescingIo<S>,
+    socket: CoalescingIo<S>,
     calls: OpenCalls,
-    block_timeout: Duration,
+    header_block_timeout: Duration,
     /// Runs while the peer is in the middle of a header block.
-    block_timer: Option<Pin<Box<Sleep>>>,
+    header_block_timer: Option<Pin<Box<Sleep>>>,
     ping_interval_min: Duration,
     keepalive: Keepalive,
 }
 
-/// Polls a socket also if the calls of its connection have used up the time of the task.
-fn poll_always<T>(
+/// Polls a socket even if the connection's calls have used up the task's cooperative budget.
+fn poll_unconstrained<T>(
     poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
     task: &mut Context<'_>,
 ) -> Poll<T> {
     pin!(unconstrained(std::future::poll_fn(poll))).poll(task)
 }
 
-/// Finds out whether the client of a silent connection still exists. hyper can do that, too, but reads the clock for each
-/// frame.
+/// Detects dead clients on idle connections. hyper has its own keepalive, but it reads the clock for each frame.
 struct Keepalive {
     timer: Pin<Box<Sleep>>,
-    waiting: bool,
+    awaiting_pong: bool,
     interval: Duration,
     timeout: Duration,
 }
@@ -225,25 +225,25 @@ impl Keepalive {
     fn new(options: &ServerOptions) -> Self {
         Self {
             timer: Box::pin(sleep(options.keepalive_interval)),
-            waiting: false,
+            awaiting_pong: false,
             interval: options.keepalive_interval,
             timeout: options.keepalive_timeout,
         }
     }
 
-    /// Ready if the client has not answered a ping in time.
+    /// Ready if the client has not responded to a ping in time.
     fn poll<S>(&mut self, socket: &CoalescingIo<S>, task: &mut Context<'_>) -> Poll<()>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
         while self.timer.as_mut().poll(task).is_ready() {
-            let heard = socket.take_heard();
-            if self.waiting && !heard {
+            let has_received = socket.take_received();
+            if self.awaiting_pong && !has_received {
                 return Poll::Ready(());
             }
 
-            self.waiting = !self.waiting;
-            let pause = if self.waiting {
+            self.awaiting_pong = !self.awaiting_pong;
+            let pause = if self.awaiting_pong {
                 socket.ping();
                 self.timeout
             } else {
@@ -260,7 +260,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
     C: Connection,
 {
-    /// One pass: answer what can be answered, take what has arrived, then write everything at once.
+    /// Runs one pass: polls the woken calls, reads and starts new ones, then flushes all output in one write.
     fn poll(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut ended = 0;
         loop {
@@ -270,9 +270,9 @@ where
 
             let is_full = ended >= PASS_CALLS_MAX;
             let readable = if is_full { 0 } else { PASS_READ_BYTES };
-            self.gather.allow_reading(readable);
+            self.socket.allow_reading(readable);
             let connection = &mut self.connection;
-            let polled = poll_always(|task| connection.as_mut().poll(task), task);
+            let polled = poll_unconstrained(|task| connection.as_mut().poll(task), task);
             if let Poll::Ready(closed) = polled {
                 self.calls.drop_started();
                 return Poll::Ready(closed.map_err(io::Error::other));
@@ -281,34 +281,34 @@ where
             let started = self.calls.take_started(PASS_CALLS_MAX - ended, task);
             ended = PASS_CALLS_MAX.min(ended + started);
 
-            // A client can send frames without end that begin no call.
+            // Stop if no call was started: a client can send an endless stream of other frames.
             if is_full || started == 0 {
                 break;
             }
         }
 
         if ended >= PASS_CALLS_MAX {
-            // Other connections come first.
+            // Yield to other connections.
             task.waker().wake_by_ref();
-        } else if self.gather.has_stopped_reading() {
-            // Many frames and no calls. Others come first, also those that have to be read: a plain wake-up lets this one run
-            // up to 61 times before the runtime looks at the sockets.
+        } else if self.socket.has_stopped_reading() {
+            // The read budget was spent on frames that start no calls. Yield until after the next I/O poll: with a
+            // plain wake-up, this task could run up to 61 times before the runtime polls other sockets.
             let _ready_later = pin!(yield_now()).poll(task);
         }
 
-        let gather = &self.gather;
+        let socket = &self.socket;
         let open = self.calls.len();
-        if gather.too_many_pings(open, self.ping_interval_min) {
-            return Poll::Ready(Err(io::Error::other("the client pings too often")));
+        if socket.too_many_pings(open, self.ping_interval_min) {
+            return Poll::Ready(Err(io::Error::other("too many pings from client")));
         }
 
-        let is_dead = self.keepalive.poll(gather, task).is_ready();
-        let flushed = poll_always(|task| gather.poll_flush_buffer(task), task);
+        let is_dead = self.keepalive.poll(socket, task).is_ready();
+        let flushed = poll_unconstrained(|task| socket.poll_flush_buffer(task), task);
         if let Poll::Ready(Err(error)) = flushed {
             return Poll::Ready(Err(error));
         }
 
-        if is_dead || self.poll_block(task).is_ready() {
+        if is_dead || self.poll_header_block(task).is_ready() {
             Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
         } else {
             Poll::Pending
@@ -316,21 +316,21 @@ where
     }
 
     /// Ready if a header block does not end in time.
-    fn poll_block(&mut self, task: &mut Context<'_>) -> Poll<()> {
-        if !self.gather.in_header_block() {
-            self.block_timer = None;
+    fn poll_header_block(&mut self, task: &mut Context<'_>) -> Poll<()> {
+        if !self.socket.in_header_block() {
+            self.header_block_timer = None;
             return Poll::Pending;
         }
-        let timeout = self.block_timeout;
+        let timeout = self.header_block_timeout;
         let timer = self
-            .block_timer
+            .header_block_timer
             .get_or_insert_with(|| Box::pin(sleep(timeout)));
         timer.as_mut().poll(task)
     }
 }
 
-/// Says GOAWAY and answers the unary calls under way. Open streams end with the connection: that is what tells clients
-/// to resume elsewhere.
+/// Sends GOAWAY and completes the unary calls in flight. Open streams end with the connection, which makes clients
+/// resume them on another member.
 async fn drain<S, C>(
     driver: &mut Driver<'_, S, C>,
     unary_calls: &Cell<usize>,
@@ -354,17 +354,17 @@ where
     timeout(drain_timeout, drained).await.unwrap_or(Ok(()))
 }
 
-/// Response on its way. Boxed, as hyper moves it several times.
-type Answer = Pin<Box<dyn Future<Output = Result<Response<CallBody>, Infallible>>>>;
+/// Pending response. Boxed, because hyper moves it several times.
+type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<CallBody>, Infallible>>>>;
 
-/// Answers one request. Not an async function: its future would have room for every kind of request, and memory of more than
-/// a kilobyte takes several times as long to allocate.
+/// Handles one request. Not an async function: its future would be as large as the largest kind of request, and
+/// allocations above a kilobyte are several times slower.
 fn respond(
     cx: &Rc<IoContext>,
     info: &Rc<ConnectionInfo>,
     unary_calls: &Rc<Cell<usize>>,
     request: Request<Incoming>,
-) -> Answer {
+) -> ResponseFuture {
     let cx = Rc::clone(cx);
     let info = Rc::clone(info);
     let route = cx.routes.find(request.uri().path()).cloned();
@@ -380,8 +380,8 @@ fn respond(
         });
     }
 
-    if let Some(refusal) = headers::reject_response(&request) {
-        return answered(refusal.map(|()| CallBody::empty()));
+    if let Some(rejection) = headers::reject_response(&request) {
+        return ready_response(rejection.map(|()| CallBody::empty()));
     }
 
     let route = match route {
@@ -389,7 +389,7 @@ fn respond(
         Err(_) if reflection::is_reflection(request.uri().path()) => {
             return Box::pin(async move { Ok(reflect(&info, request).await) });
         }
-        Err(status) => return answered(failed(&status)),
+        Err(status) => return ready_response(error_response(&status)),
     };
 
     let (head, body) = request.into_parts();
@@ -399,31 +399,31 @@ fn respond(
         Rpc::Unary(rpc) => {
             let open = OpenCall::new(unary_calls);
             Box::pin(async move {
-                let answered = unary::answer(&cx, &info, &route, rpc, &headers, body).await;
-                Ok(match answered {
-                    Ok(answered) => unary_response(&info, answered, open),
-                    Err(status) => failed(&status),
+                let result = unary::handle(&cx, &info, &route, rpc, &headers, body).await;
+                Ok(match result {
+                    Ok(response) => unary_response(&info, response, open),
+                    Err(status) => error_response(&status),
                 })
             })
         }
         Rpc::Stream(rpc) => Box::pin(async move {
-            let started = server_streaming::start(&cx, &info, &route, rpc, (headers, body));
+            let started = server_streaming::start(&cx, &info, &route, rpc, headers, body);
             Ok(match started.await {
                 Ok(events) => framing::response_head().map(|()| CallBody::stream(events)),
-                Err(status) => failed(&status),
+                Err(status) => error_response(&status),
             })
         }),
     }
 }
 
-fn answered(response: Response<CallBody>) -> Answer {
+fn ready_response(response: Response<CallBody>) -> ResponseFuture {
     Box::pin(std::future::ready(Ok(response)))
 }
 
 /// Returns the response to a unary call that has succeeded. `open` counts the call until the response has been sent.
 fn unary_response(
     info: &Rc<ConnectionInfo>,
-    (response, permit): unary::Answered<'_>,
+    (response, permit): unary::UnaryResponse<'_>,
     open: OpenCall,
 ) -> Response<CallBody> {
     let body = match response.into_small() {
@@ -431,9 +431,9 @@ fn unary_response(
         Ok(message) => match response_writer::charge(info, message, open) {
             Ok(message) => CallBody::message(message),
             // Keeps its permit, so that the client cannot start more calls.
-            Err(uncharged) => {
+            Err((message, open)) => {
                 let permit = permit.map(|permit| info.limiter.detach(permit));
-                let charged = response_writer::wait_charge(Rc::clone(info), uncharged);
+                let charged = response_writer::wait_charge(Rc::clone(info), message, open);
                 CallBody::waiting(async move {
                     let _permit = permit;
                     charged.await
@@ -444,16 +444,16 @@ fn unary_response(
     framing::response_head().map(|()| body)
 }
 
-/// Answers a call of the reflection service.
+/// Handles a call to the reflection service.
 async fn reflect(info: &ConnectionInfo, request: Request<Incoming>) -> Response<CallBody> {
     let open = match info.limiter.open_stream() {
         Ok(open) => open.into_owned(&info.limiter),
-        Err(refused) => return failed(&refused.into()),
+        Err(error) => return error_response(&error.into()),
     };
     let response = reflection::reflect(request).await;
     response.map(|body| CallBody::service(body, open))
 }
 
-fn failed(status: &Status) -> Response<CallBody> {
+fn error_response(status: &Status) -> Response<CallBody> {
     framing::error_response(status).map(|()| CallBody::empty())
 }

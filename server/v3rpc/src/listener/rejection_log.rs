@@ -1,5 +1,4 @@
-//! Rate-limited log of rejected connections: it shows why a client fails, but a client that retries without end cannot
-//! fill the disk.
+//! Rate-limited log of rejected connections. It shows why a client fails, without letting a retry loop fill the disk.
 
 use std::{
     cell::Cell,
@@ -8,7 +7,7 @@ use std::{
 };
 
 /// Minimum time between two log lines. Rejections in between are only counted.
-const PAUSE: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// State of the log on one I/O thread.
 #[derive(Debug, Default)]
@@ -29,7 +28,8 @@ impl RejectionLog {
     /// for the next line.
     fn take_suppressed(&self, now: Instant) -> Option<u64> {
         let last_logged = self.last_logged.get();
-        if last_logged.is_some_and(|last_logged| now.saturating_duration_since(last_logged) < PAUSE)
+        if last_logged
+            .is_some_and(|last_logged| now.saturating_duration_since(last_logged) < LOG_INTERVAL)
         {
             self.suppressed.set(self.suppressed.get() + 1);
             return None;
@@ -44,14 +44,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_is_told_and_then_one_a_second_with_the_number_of_the_others() {
+    fn rate_limits_and_counts_suppressed_lines() {
         let log = RejectionLog::default();
-        let begin = Instant::now();
-        assert_eq!(log.take_suppressed(begin), Some(0));
+        let start = Instant::now();
+        assert_eq!(log.take_suppressed(start), Some(0));
         for ms in [0, 1, 500, 999] {
-            assert_eq!(log.take_suppressed(begin + Duration::from_millis(ms)), None);
+            assert_eq!(log.take_suppressed(start + Duration::from_millis(ms)), None);
         }
-        assert_eq!(log.take_suppressed(begin + PAUSE), Some(4));
-        assert_eq!(log.take_suppressed(begin + 2 * PAUSE), Some(0));
+        assert_eq!(log.take_suppressed(start + LOG_INTERVAL), Some(4));
+        assert_eq!(log.take_suppressed(start + 2 * LOG_INTERVAL), Some(0));
     }
 }

@@ -1,5 +1,5 @@
-//! Counters of which each I/O thread has its own. Threads that increment the same counter would wait for each other's
-//! cache; a scrape adds them up instead.
+//! Per-thread counters, summed at scrape time. A shared counter would cause cache-line contention between the I/O
+//! threads.
 
 use std::{
     borrow::Cow,
@@ -16,7 +16,7 @@ use prometheus::{
     proto::MetricFamily,
 };
 
-/// Metric names are constants in the source, so that an invalid or repeated one is a bug.
+/// Metric names are constants, so an invalid or duplicate one is a bug.
 const VALID: &str = "families have valid names, each used once";
 
 type Labels = Vec<Cow<'static, str>>;
@@ -64,7 +64,7 @@ impl Collector for PerThread {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        // Locked to the end, as another scrape would change the same sums.
+        // Hold the lock throughout, because a concurrent scrape would modify the same sums.
         let series = self.lock();
         self.sums.reset();
         for (labels, count) in &*series {
@@ -83,7 +83,6 @@ pub(crate) struct LazyCounter {
 }
 
 impl LazyCounter {
-    /// Adds `count`.
     pub(crate) fn increment(&self, count: u64) {
         let counter = self.count.get_or_init(|| {
             let counter = Arc::default();
@@ -100,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scrape_adds_up_what_the_threads_have_counted() {
+    fn scrape_sums_thread_counters() {
         let registry = Registry::new();
         let family = PerThread::new(&registry, "calls_total", "Calls.", &["method"]);
         for (method, count) in [("Put", 2), ("Range", 3), ("Put", 5)] {
@@ -110,8 +109,12 @@ mod tests {
         for _ in 0..2 {
             let families = registry.gather();
             let series = families[0].get_metric().iter();
-            let counted =
-                series.map(|it| (it.get_label()[0].value(), it.get_counter().get_value()));
+            let counted = series.map(|metric| {
+                (
+                    metric.get_label()[0].value(),
+                    metric.get_counter().get_value(),
+                )
+            });
             assert_eq!(counted.collect::<Vec<_>>(), [("Put", 7.0), ("Range", 3.0)]);
         }
     }

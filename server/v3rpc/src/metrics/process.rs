@@ -29,14 +29,14 @@ fn limit(resource: Resource) -> u64 {
 pub(crate) struct ProcessCollector;
 
 impl Collector for ProcessCollector {
-    /// The registry compares the names of other collectors only.
+    /// Empty: the registry uses descriptors only to detect duplicates.
     fn desc(&self) -> Vec<&Desc> {
         Vec::new()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         collect().unwrap_or_else(|error| {
-            tracing::warn!(%error, "/proc does not tell what this process uses");
+            tracing::warn!(%error, "failed to read process metrics from /proc");
             Vec::new()
         })
     }
@@ -48,7 +48,7 @@ fn collect() -> ProcResult<Vec<MetricFamily>> {
     let stat = process.stat()?;
     let seconds = |ticks| ticks as f64 / procfs::ticks_per_second() as f64;
 
-    // Read once: who watches for restarts must not see the clock being set. A service does not see `/proc/stat`.
+    // Computed once, so that a clock adjustment does not look like a restart. `/proc/stat` is hidden from the service.
     static BOOTED_S: LazyLock<f64> = LazyLock::new(|| {
         let since_boot = clock_gettime(ClockId::Boottime);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -56,26 +56,26 @@ fn collect() -> ProcResult<Vec<MetricFamily>> {
     });
 
     let started_s = *BOOTED_S + seconds(stat.starttime);
-    let limit_open = file_limit() as f64;
-let open = process.fd_count()? as f64;
+    let fd_limit = file_limit() as f64;
+    let open = process.fd_count()? as f64;
     let network = process.dev_status().unwrap_or_default();
     let received: u64 = network.values().map(|device| device.recv_bytes).sum();
     let sent: u64 = network.values().map(|device| device.sent_bytes).sum();
     let counters = [
-        ("process_cpu_seconds_total", "Processor time this process has used, seconds.", seconds(stat.utime + stat.stime)),
+        ("process_cpu_seconds_total", "Total user and system CPU time, in seconds.", seconds(stat.utime + stat.stime)),
         ("process_network_receive_bytes_total", "Bytes received in this network namespace.", received as f64),
         ("process_network_transmit_bytes_total", "Bytes sent in this network namespace.", sent as f64),
     ];
 
     let gauges = [
-        ("os_fd_limit", "Files this process may have open.", limit_open),
-        ("os_fd_used", "Files this process has open.", open),
-        ("process_max_fds", "Files this process may have open.", limit_open),
-        ("process_open_fds", "Files this process has open.", open),
-        ("process_resident_memory_bytes", "Memory of this process that is in RAM.", (stat.rss * procfs::page_size()) as f64),
-        ("process_start_time_seconds", "When this process started, seconds since 1970.", started_s),
-        ("process_virtual_memory_bytes", "Addresses this process has in use, bytes.", stat.vsize as f64),
-        ("process_virtual_memory_max_bytes", "Addresses this process may use, bytes.", limit(Resource::As) as f64),
+        ("os_fd_limit", "Maximum number of open file descriptors.", fd_limit),
+        ("os_fd_used", "Number of open file descriptors.", open),
+        ("process_max_fds", "Maximum number of open file descriptors.", fd_limit),
+        ("process_open_fds", "Number of open file descriptors.", open),
+        ("process_resident_memory_bytes", "Resident memory size in bytes.", (stat.rss * procfs::page_size()) as f64),
+        ("process_start_time_seconds", "Start time of the process since the Unix epoch, in seconds.", started_s),
+        ("process_virtual_memory_bytes", "Virtual memory size in bytes.", stat.vsize as f64),
+        ("process_virtual_memory_max_bytes", "Maximum virtual memory size in bytes.", limit(Resource::As) as f64),
     ];
 
     let mut families = Vec::new();
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_system_tells_everything_of_this_process() {
+    fn collects_process_metrics() {
         let families = ProcessCollector.collect();
         let value = |name: &str| {
             let family = families.iter().find(|family| family.name() == name);

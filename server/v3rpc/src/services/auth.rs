@@ -14,7 +14,7 @@ use kvorum_proto::{
 use tonic::{Request, Response};
 use zeroize::Zeroizing;
 
-use crate::access::caller::{Caller, Reply, answer, open, refusal};
+use crate::access::caller::{Caller, Reply, to_reply, to_status, unpack};
 use crate::error::{Code, Status};
 use crate::generated::etcdserverpb::auth_server::Auth;
 use crate::services::service_context::ServiceContext;
@@ -38,7 +38,7 @@ impl ServiceContext {
 #[tonic::async_trait]
 impl Auth for ServiceContext {
     async fn auth_enable(&self, request: Request<AuthEnableRequest>) -> Reply<AuthEnableResponse> {
-        let (caller, AuthEnableRequest {}) = open(request)?;
+        let (caller, AuthEnableRequest {}) = unpack(request)?;
         let description = ("authentication switched on", "");
         let op = Op::Enable(AuthEnable {});
         let header = self.change_auth(&caller, description, op).await?;
@@ -49,7 +49,7 @@ impl Auth for ServiceContext {
         &self,
         request: Request<AuthDisableRequest>,
     ) -> Reply<AuthDisableResponse> {
-        let (caller, AuthDisableRequest {}) = open(request)?;
+        let (caller, AuthDisableRequest {}) = unpack(request)?;
         let description = ("authentication switched off", "");
         let op = Op::Disable(AuthDisable {});
         let header = self.change_auth(&caller, description, op).await?;
@@ -57,25 +57,25 @@ impl Auth for ServiceContext {
     }
 
     async fn auth_status(&self, request: Request<AuthStatusRequest>) -> Reply<AuthStatusResponse> {
-        let (_, AuthStatusRequest {}) = open(request)?;
-        answer(self.handle.auth_status().await)
+        let (_, AuthStatusRequest {}) = unpack(request)?;
+        to_reply(self.handle.auth_status().await)
     }
 
     async fn authenticate(
         &self,
         request: Request<AuthenticateRequest>,
     ) -> Reply<AuthenticateResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let password = Zeroizing::new(request.password);
         let token = self
             .handle
             .authenticate(caller.from, &request.name, password);
-        let token = token.await.map_err(refusal)?;
+        let token = token.await.map_err(to_status)?;
 
         // Checked after the password, so that only the user learns of the revocation.
         self.handle
             .check_user_not_revoked(&AuthInfo::user(request.name, 0))
-            .map_err(refusal)?;
+            .map_err(to_status)?;
 
         Ok(Response::new(AuthenticateResponse {
             header: self.header(),
@@ -85,13 +85,16 @@ impl Auth for ServiceContext {
 
     /// Hashes the password. As in etcd 3.6, `hashed_password` in the request is ignored.
     async fn user_add(&self, request: Request<AuthUserAddRequest>) -> Reply<AuthUserAddResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let password = Zeroizing::new(request.password);
         let no_password = request.options.is_some_and(|options| options.no_password);
         let password_hash = if no_password {
             Bytes::new()
         } else {
-            self.handle.hash_password(password).await.map_err(refusal)?
+            self.handle
+                .hash_password(password)
+                .await
+                .map_err(to_status)?
         };
 
         let op = Op::UserAdd(UserAdd {
@@ -106,23 +109,23 @@ impl Auth for ServiceContext {
     }
 
     async fn user_get(&self, request: Request<AuthUserGetRequest>) -> Reply<AuthUserGetResponse> {
-        let (caller, request) = open(request)?;
-        answer(self.handle.user_get(&caller.auth_info, &request.name).await)
+        let (caller, request) = unpack(request)?;
+        to_reply(self.handle.user_get(&caller.auth_info, &request.name).await)
     }
 
     async fn user_list(
         &self,
         request: Request<AuthUserListRequest>,
     ) -> Reply<AuthUserListResponse> {
-        let (caller, AuthUserListRequest {}) = open(request)?;
-        answer(self.handle.user_list(&caller.auth_info).await)
+        let (caller, AuthUserListRequest {}) = unpack(request)?;
+        to_reply(self.handle.user_list(&caller.auth_info).await)
     }
 
     async fn user_delete(
         &self,
         request: Request<AuthUserDeleteRequest>,
     ) -> Reply<AuthUserDeleteResponse> {
-        let (caller, AuthUserDeleteRequest { name }) = open(request)?;
+        let (caller, AuthUserDeleteRequest { name }) = unpack(request)?;
         let op = Op::UserDelete(name.clone());
         let header = self
             .change_auth(&caller, ("user deleted", name), op)
@@ -136,15 +139,18 @@ impl Auth for ServiceContext {
         &self,
         request: Request<AuthUserChangePasswordRequest>,
     ) -> Reply<AuthUserChangePasswordResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let password = Zeroizing::new(request.password);
         let password_hash = if password.is_empty() {
             STANDARD
                 .decode(&request.hashed_password)
-                .map_err(|_| refusal(Error::NoPasswordUser))?
+                .map_err(|_| to_status(Error::NoPasswordUser))?
                 .into()
         } else {
-            self.handle.hash_password(password).await.map_err(refusal)?
+            self.handle
+                .hash_password(password)
+                .await
+                .map_err(to_status)?
         };
 
         let op = Op::UserChangePassword(UserPassword {
@@ -160,7 +166,7 @@ impl Auth for ServiceContext {
         &self,
         request: Request<AuthUserGrantRoleRequest>,
     ) -> Reply<AuthUserGrantRoleResponse> {
-        let (caller, AuthUserGrantRoleRequest { user, role }) = open(request)?;
+        let (caller, AuthUserGrantRoleRequest { user, role }) = unpack(request)?;
         let description = ("role granted", format!("{role} to user {user}"));
         let op = Op::UserGrantRole(UserRole { user, role });
         let header = self.change_auth(&caller, description, op).await?;
@@ -171,7 +177,7 @@ impl Auth for ServiceContext {
         &self,
         request: Request<AuthUserRevokeRoleRequest>,
     ) -> Reply<AuthUserRevokeRoleResponse> {
-        let (caller, AuthUserRevokeRoleRequest { name, role }) = open(request)?;
+        let (caller, AuthUserRevokeRoleRequest { name, role }) = unpack(request)?;
         let description = ("role revoked", format!("{role} from user {name}"));
         let op = Op::UserRevokeRole(UserRole { user: name, role });
         let header = self.change_auth(&caller, description, op).await?;
@@ -179,30 +185,30 @@ impl Auth for ServiceContext {
     }
 
     async fn role_add(&self, request: Request<AuthRoleAddRequest>) -> Reply<AuthRoleAddResponse> {
-        let (caller, AuthRoleAddRequest { name }) = open(request)?;
+        let (caller, AuthRoleAddRequest { name }) = unpack(request)?;
         let op = Op::RoleAdd(name.clone());
         let header = self.change_auth(&caller, ("role added", name), op).await?;
         Ok(Response::new(AuthRoleAddResponse { header }))
     }
 
     async fn role_get(&self, request: Request<AuthRoleGetRequest>) -> Reply<AuthRoleGetResponse> {
-        let (caller, request) = open(request)?;
-        answer(self.handle.role_get(&caller.auth_info, &request.role).await)
+        let (caller, request) = unpack(request)?;
+        to_reply(self.handle.role_get(&caller.auth_info, &request.role).await)
     }
 
     async fn role_list(
         &self,
         request: Request<AuthRoleListRequest>,
     ) -> Reply<AuthRoleListResponse> {
-        let (caller, AuthRoleListRequest {}) = open(request)?;
-        answer(self.handle.role_list(&caller.auth_info).await)
+        let (caller, AuthRoleListRequest {}) = unpack(request)?;
+        to_reply(self.handle.role_list(&caller.auth_info).await)
     }
 
     async fn role_delete(
         &self,
         request: Request<AuthRoleDeleteRequest>,
     ) -> Reply<AuthRoleDeleteResponse> {
-        let (caller, AuthRoleDeleteRequest { role }) = open(request)?;
+        let (caller, AuthRoleDeleteRequest { role }) = unpack(request)?;
         let op = Op::RoleDelete(role.clone());
         let header = self
             .change_auth(&caller, ("role deleted", role), op)
@@ -215,7 +221,7 @@ impl Auth for ServiceContext {
         &self,
         request: Request<AuthRoleGrantPermissionRequest>,
     ) -> Reply<AuthRoleGrantPermissionResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let description = ("role's permission granted", request.name.clone());
         let op = Op::RoleGrantPermission(RoleGrant {
             role: request.name,
@@ -229,7 +235,7 @@ impl Auth for ServiceContext {
         &self,
         request: Request<AuthRoleRevokePermissionRequest>,
     ) -> Reply<AuthRoleRevokePermissionResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let description = ("role's permission revoked", request.role.clone());
         let op = Op::RoleRevokePermission(RoleInterval {
             role: request.role,
@@ -255,8 +261,8 @@ impl From<PasswordError> for Status {
 impl From<AuthenticateError> for Status {
     fn from(error: AuthenticateError) -> Self {
         match error {
-            AuthenticateError::Refused(refused) => refused.into(),
-            AuthenticateError::Password(refused) => refused.into(),
+            AuthenticateError::Refused(error) => error.into(),
+            AuthenticateError::Password(error) => error.into(),
             // etcd's text for too many requests, with the matching code.
             AuthenticateError::TooMany => Self::new(Code::ResourceExhausted, error.to_string()),
             AuthenticateError::VerifyOnly => Self::new(Code::Unknown, error.to_string()),

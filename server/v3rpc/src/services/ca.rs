@@ -18,7 +18,7 @@ use kvorum_proto::kvorumpb::{
 };
 use tonic::{Request, Response};
 
-use crate::access::caller::{Caller, Reply, open, refusal};
+use crate::access::caller::{Caller, Reply, to_status, unpack};
 use crate::error::{Code, Status};
 use crate::generated::kvorumpb::trust_server::Trust;
 use crate::services::service_context::ServiceContext;
@@ -26,7 +26,7 @@ use crate::services::service_context::ServiceContext;
 impl From<CaRequestError> for Status {
     fn from(error: CaRequestError) -> Self {
         let code = match error {
-            CaRequestError::Refused(refused) => return refused.into(),
+            CaRequestError::Refused(error) => return error.into(),
             CaRequestError::Request(_) | CaRequestError::Field(_) => Code::InvalidArgument,
             CaRequestError::Precondition(_) | CaRequestError::Join(..) => Code::FailedPrecondition,
             CaRequestError::Own(_) => Code::Internal,
@@ -42,30 +42,30 @@ fn admin_name(caller: &Caller) -> Result<String, Status> {
 }
 
 impl ServiceContext {
-    /// Makes a change and records it. Returns the join token, if one was created.
+    /// Applies a change and writes its audit record. Returns the join token, if one was created.
     async fn change_ca(
         &self,
         caller: &Caller,
         change: CaChange,
     ) -> Result<Option<TokenCreateResponse>, Status> {
         let handle = self.handle.clone();
-        let by = admin_name(caller)?;
+        let admin = admin_name(caller)?;
         let description = change.describe();
-        let changing = async move { Ok(handle.change_ca(&by, change).await?) };
-        self.run_audited(caller, description, changing).await
+        let apply = async move { Ok(handle.change_ca(&admin, change).await?) };
+        self.run_audited(caller, description, apply).await
     }
 
-    /// Revokes a certificate or a user, or takes that back.
+    /// Revokes or unrevokes a certificate or a user.
     async fn change_revocation(
         &self,
         request: Request<RevokeCertificateRequest>,
         change: fn(Revoked) -> CaChange,
     ) -> Reply<RevokeCertificateResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let subject = match request.subject {
             Some(Subject::Serial(serial)) => Revoked::Serial(serial),
             Some(Subject::User(user)) => Revoked::User(user),
-            None => return Err(refusal(Error::Ca(CaError::Malformed))),
+            None => return Err(to_status(Error::Ca(CaError::Malformed))),
         };
         self.change_ca(&caller, change(subject)).await?;
         let header = self.header();
@@ -79,7 +79,7 @@ impl Trust for ServiceContext {
         &self,
         request: Request<TokenCreateRequest>,
     ) -> Reply<TokenCreateResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let created = self
             .change_ca(&caller, CaChange::CreateToken(request))
             .await?;
@@ -107,7 +107,7 @@ impl Trust for ServiceContext {
         &self,
         request: Request<TokenRevokeRequest>,
     ) -> Reply<TokenRevokeResponse> {
-        let (caller, TokenRevokeRequest { id }) = open(request)?;
+        let (caller, TokenRevokeRequest { id }) = unpack(request)?;
         self.change_ca(&caller, CaChange::RevokeToken(id)).await?;
         let header = self.header();
         Ok(Response::new(TokenRevokeResponse { header }))
@@ -117,7 +117,7 @@ impl Trust for ServiceContext {
         &self,
         request: Request<CertificateIssueRequest>,
     ) -> Reply<CertificateIssueResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         if !request.managed_dir.is_empty() && !caller.is_local {
             let text = "kvorum: a managed certificate requires the member's Unix socket: run this on its host, without --endpoints";
             return Err(Status::new(Code::PermissionDenied, text).into());
@@ -129,9 +129,9 @@ impl Trust for ServiceContext {
         };
         let description = ("certificate issued", format!("for {kind} {}", request.user));
         let handle = self.handle.clone();
-        let by = admin_name(&caller)?;
-        let issuing = async move { Ok(handle.issue_certificate(&by, &request).await?) };
-        let issued = self.run_audited(&caller, description, issuing).await?;
+        let admin = admin_name(&caller)?;
+        let issue = async move { Ok(handle.issue_certificate(&admin, &request).await?) };
+        let issued = self.run_audited(&caller, description, issue).await?;
 
         Ok(Response::new(CertificateIssueResponse {
             header: self.header(),
@@ -184,7 +184,7 @@ impl Trust for ServiceContext {
     }
 
     async fn rotate_ca(&self, request: Request<RotateCaRequest>) -> Reply<RotateCaResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let change = match request.action() {
             RotateAction::Status => None,
             RotateAction::Start => Some(CaChange::Rotate {
@@ -204,10 +204,12 @@ impl Trust for ServiceContext {
         if progress.stage() == RotationStage::RemoveOldRoot {
             // The last stage also waits for members that are not reachable.
             let ca_state = self.handle.ca_state();
-            let skipped = ca_state.rotation().map(|r| &r.without_members[..]);
-            let unreached = self.handle.unreachable_members().into_iter().map(|id| id.0);
-            let unreached = unreached.filter(|id| !skipped.is_some_and(|all| all.contains(id)));
-            progress.waiting_members.extend(unreached);
+            let skipped = ca_state
+                .rotation()
+                .map(|rotation| &rotation.without_members[..]);
+            let unreachable = self.handle.unreachable_members().into_iter().map(|id| id.0);
+            let unreachable = unreachable.filter(|id| !skipped.is_some_and(|all| all.contains(id)));
+            progress.waiting_members.extend(unreachable);
         }
 
         progress.header = self.header();
@@ -242,7 +244,7 @@ impl Trust for ServiceContext {
         let pem = self.handle.trust_revocation_list(request.life_s).await;
         Ok(Response::new(RevocationListResponse {
             header: self.header(),
-            pem: pem.map_err(refusal)?,
+            pem: pem.map_err(to_status)?,
         }))
     }
 }

@@ -5,7 +5,7 @@ use kvorum_member::Replacement;
 use kvorum_proto::{etcdserverpb::*, kvorumpb};
 use tonic::{Request, Response};
 
-use crate::access::caller::{Reply, answer, open, refusal};
+use crate::access::caller::{Reply, to_reply, to_status, unpack};
 use crate::generated::etcdserverpb::cluster_server::Cluster;
 use crate::generated::kvorumpb::membership_server::Membership;
 use crate::services::service_context::ServiceContext;
@@ -23,22 +23,22 @@ impl ServiceContext {
 #[tonic::async_trait]
 impl Cluster for ServiceContext {
     async fn member_list(&self, request: Request<MemberListRequest>) -> Reply<MemberListResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let listing = self
             .handle
             .member_list(&caller.auth_info, request.linearizable);
         Ok(Response::new(MemberListResponse {
-            members: listing.await.map_err(refusal)?,
+            members: listing.await.map_err(to_status)?,
             header: self.bare_header(),
         }))
     }
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Reply<MemberAddResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let urls = &request.peer_ur_ls;
         let is_learner = request.is_learner;
         let adding = self.handle.member_add(&caller.auth_info, urls, is_learner);
-        let added = adding.await.map_err(refusal)?;
+        let added = adding.await.map_err(to_status)?;
 
         Ok(Response::new(MemberAddResponse {
             header: self.bare_header(),
@@ -51,11 +51,11 @@ impl Cluster for ServiceContext {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Reply<MemberRemoveResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
         let removing = self.handle.member_remove(&caller.auth_info, id);
         Ok(Response::new(MemberRemoveResponse {
-            members: removing.await.map_err(refusal)?,
+            members: removing.await.map_err(to_status)?,
             header: self.bare_header(),
         }))
     }
@@ -64,12 +64,12 @@ impl Cluster for ServiceContext {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Reply<MemberUpdateResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
         let urls = &request.peer_ur_ls;
         let updating = self.handle.member_update(&caller.auth_info, id, urls);
         Ok(Response::new(MemberUpdateResponse {
-            members: updating.await.map_err(refusal)?,
+            members: updating.await.map_err(to_status)?,
             header: self.bare_header(),
         }))
     }
@@ -78,11 +78,11 @@ impl Cluster for ServiceContext {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Reply<MemberPromoteResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
         let promoting = self.handle.member_promote(&caller.auth_info, id);
         Ok(Response::new(MemberPromoteResponse {
-            members: promoting.await.map_err(refusal)?,
+            members: promoting.await.map_err(to_status)?,
             header: self.bare_header(),
         }))
     }
@@ -94,9 +94,9 @@ impl Membership for ServiceContext {
         &self,
         request: Request<kvorumpb::RaiseFeatureLevelRequest>,
     ) -> Reply<kvorumpb::RaiseFeatureLevelResponse> {
-        let (caller, _) = open(request)?;
+        let (caller, _) = unpack(request)?;
         let raised = self.handle.raise_feature_level(&caller.auth_info).await;
-        answer(
+        to_reply(
             raised.map(|(previous, level)| kvorumpb::RaiseFeatureLevelResponse {
                 header: self.bare_header(),
                 previous_level: previous.0,
@@ -109,14 +109,14 @@ impl Membership for ServiceContext {
         &self,
         request: Request<kvorumpb::ReplaceMemberRequest>,
     ) -> Reply<kvorumpb::ReplaceMemberResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let replacement = Replacement {
             old: MemberId(request.old_member),
             peer_urls: request.peer_urls,
             attempt: 0,
         };
         let replacing = self.handle.member_replace(&caller.auth_info, replacement);
-        let added = replacing.await.map_err(refusal)?;
+        let added = replacing.await.map_err(to_status)?;
 
         Ok(Response::new(kvorumpb::ReplaceMemberResponse {
             header: self.bare_header(),

@@ -13,38 +13,38 @@ pub(crate) struct DetachedTasks {
 }
 
 /// Cancellation signal of a call.
-pub(crate) struct CallerGone {
-    gone: CancellationToken,
+pub(crate) struct Cancellation {
+    token: CancellationToken,
     stop: ShutdownSignal,
 }
 
-impl CallerGone {
+impl Cancellation {
     /// Waits until the client has canceled the call or the listener stops.
     pub(crate) async fn cancelled(&mut self) -> Status {
         tokio::select! {
-            () = self.gone.cancelled() => Status::canceled(),
+            () = self.token.cancelled() => Status::canceled(),
             () = self.stop.wait() => kvorum_core::Error::Stopped.into(),
         }
     }
 }
 
 impl DetachedTasks {
-    /// Creates an empty set of tasks, which are told of `stop`.
+    /// Creates an empty set of tasks, which are canceled by `stop`.
     pub(crate) fn new(stop: ShutdownSignal) -> Self {
         let tasks = TaskTracker::new();
         Self { tasks, stop }
     }
 
     /// Spawns `work` as a task and waits for its result. If this future is dropped, the task continues and is notified
-    /// through its [`CallerGone`].
-    pub(crate) async fn run<T, F>(&self, work: impl FnOnce(CallerGone) -> F) -> Result<T, Status>
+    /// through its [`Cancellation`].
+    pub(crate) async fn run<T, F>(&self, work: impl FnOnce(Cancellation) -> F) -> Result<T, Status>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, Status>> + Send + 'static,
     {
         let call = CancellationToken::new();
-        let cancellation = CallerGone {
-            gone: call.clone(),
+        let cancellation = Cancellation {
+            token: call.clone(),
             stop: self.stop.clone(),
         };
         let _call = call.drop_guard();
@@ -69,8 +69,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_task_outlives_its_call_and_hears_of_its_end() {
-        let (_raise, stop) = ShutdownSignal::new();
+    async fn task_outlives_canceled_call() {
+        let (_sender, stop) = ShutdownSignal::new();
         let tasks = DetachedTasks::new(stop);
         let cleaned = Arc::new(AtomicBool::new(false));
         let in_task = Arc::clone(&cleaned);
@@ -81,7 +81,7 @@ mod tests {
         }));
         tokio::select! {
             biased;
-            _ = &mut call => panic!("nobody left"),
+            _ = &mut call => panic!("the call was not canceled yet"),
             () = tokio::task::yield_now() => {}
         }
         drop(call);
@@ -90,12 +90,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_task_returns_its_result() {
-        let (raise, stop) = ShutdownSignal::new();
+    async fn returns_task_result() {
+        let (sender, stop) = ShutdownSignal::new();
         let tasks = DetachedTasks::new(stop);
         assert_eq!(tasks.run(|_| async { Ok(7) }).await, Ok(7));
-        raise.send_replace(true);
-        let wait_for_end = |mut cancellation: CallerGone| async move {
+        sender.send_replace(true);
+        let wait_for_end = |mut cancellation: Cancellation| async move {
             Err::<(), _>(cancellation.cancelled().await)
         };
         let stopped = tasks.run(wait_for_end).await.expect_err("stopped");

@@ -1,4 +1,4 @@
-//! Services that are tonic's: all but KV and the streams.
+//! Dispatch to the tonic services, which implement all RPCs except KV and the streams.
 //!
 //! `unary.rs` receives the message, within the limits of its client, and checks the access rule. The services validate,
 //! call the member and map its errors.
@@ -32,7 +32,7 @@ use crate::services::service_context::ServiceContext;
 pub(crate) struct Services(Routes);
 
 impl Services {
-    /// Creates the services. Work that must not end with its call becomes one of `tasks`.
+    /// Creates the services. Work that must outlive its call runs in `tasks`.
     pub(crate) fn new(handle: &MemberHandle, tasks: &DetachedTasks) -> Self {
         let context = Arc::new(ServiceContext {
             handle: handle.clone(),
@@ -40,7 +40,7 @@ impl Services {
         });
         let context = || Arc::clone(&context);
 
-        // The value of a candidate is as large as that of any key. `unary.rs` has checked its size.
+        // A candidate's value may be as large as any other. `unary.rs` has already checked the size.
         let election = ElectionServer::from_arc(context()).max_decoding_message_size(usize::MAX);
         let routes = Routes::new(AuthServer::from_arc(context()))
             .add_service(ClusterServer::from_arc(context()))
@@ -64,15 +64,15 @@ impl Services {
         let mut request = Request::new(Full::new(framing::with_prefix(message)?));
         *request.uri_mut() = path.clone();
         request.extensions_mut().insert(caller);
-        let called = self.0.clone().oneshot(request).await;
-        let mut response = called.unwrap_or_else(|never| match never {});
-        if let Some(refused) = response.extensions_mut().remove::<tonic::Status>() {
-            return Err(refused.into());
+        let result = self.0.clone().oneshot(request).await;
+        let mut response = result.unwrap_or_else(|never| match never {});
+        if let Some(error) = response.extensions_mut().remove::<tonic::Status>() {
+            return Err(error.into());
         }
 
         let body = response.into_body().collect().await?;
         match body.trailers().and_then(tonic::Status::from_header_map) {
-            Some(failed) if failed.code() != tonic::Code::Ok => Err(failed.into()),
+            Some(status) if status.code() != tonic::Code::Ok => Err(status.into()),
             _ => Ok(body.to_bytes()),
         }
     }

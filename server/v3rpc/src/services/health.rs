@@ -7,7 +7,7 @@ use kvorum_proto::healthpb::{
     HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
     health_check_response::ServingStatus,
 };
-use tonic::{Request, Response, Status as Refusal};
+use tonic::{Request, Response};
 
 use crate::access::caller::Reply;
 use crate::error::Status;
@@ -24,7 +24,7 @@ impl Health for HealthService {
         if request.into_inner().service.is_empty() {
             Ok(Response::new(response(ServingStatus::Serving)))
         } else {
-            Err(Refusal::not_found("unknown service"))
+            Err(tonic::Status::not_found("unknown service"))
         }
     }
 
@@ -63,18 +63,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_server_itself_is_known() {
+    async fn knows_only_empty_service_name() {
         let check = async |service: &str| {
             let service = service.to_owned();
             HealthService
                 .check(Request::new(HealthCheckRequest { service }))
                 .await
         };
-        let answer = check("").await.expect("serving").into_inner();
-        assert_eq!(answer.status(), ServingStatus::Serving);
+        let response = check("").await.expect("serving").into_inner();
+        assert_eq!(response.status(), ServingStatus::Serving);
 
-        let refused = check("etcd").await.expect_err("unknown");
-        assert_eq!(refused.code(), tonic::Code::NotFound);
-        assert_eq!(refused.message(), "unknown service");
+        let error = check("etcd").await.expect_err("unknown");
+        assert_eq!(error.code(), tonic::Code::NotFound);
+        assert_eq!(error.message(), "unknown service");
     }
 }

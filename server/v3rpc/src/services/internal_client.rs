@@ -18,7 +18,7 @@ use tokio::sync::SemaphorePermit;
 use crate::access::credentials::Credentials;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 
-/// User agent of its watches and leases in the console.
+/// User agent that the console shows for this client's watches and leases.
 const USER_AGENT: &str = "lock or election";
 
 /// Client of the member with the credentials of a call. They are checked again with each step.
@@ -57,7 +57,7 @@ impl InternalClient {
         Ok(response.header.map_or(0, |header| header.revision))
     }
 
-    /// Grants a lease. Returns its id.
+    /// Grants a lease. Returns its ID.
     pub(crate) async fn lease_grant(&self, ttl: i64) -> Result<i64, Error> {
         let (_permit, auth_info) = self.begin_step().await?;
         let request = pb::LeaseGrantRequest { ttl, id: 0 };
@@ -114,7 +114,7 @@ impl KeyWatcher {
             let frame = self.0.next().await.ok_or(Error::Stopped)?;
             let response = pb::WatchResponse::decode(frame.head.chain(frame.body));
             let response = response.map_err(|error| {
-                tracing::error!(%error, "an own watch response does not decode");
+                tracing::error!(%error, "failed to decode internal watch response");
                 Error::Stopped
             })?;
             if response.canceled {

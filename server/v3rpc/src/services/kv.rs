@@ -1,5 +1,5 @@
-//! KV service. It is not tonic's: responses are encoded once, from key-value pairs that are encoded already, into the buffer
-//! that leaves. tonic's service took 1.1 to 1.4 times the processor time of a small call.
+//! KV service. It bypasses tonic, so that already encoded key-value pairs are copied directly into the response buffer.
+//! A tonic service took 1.1 to 1.4 times as much CPU time per small call.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::command_result::RangeResult;
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn spliced_pairs_are_the_bytes_prost_would_write() {
+    fn range_encoding_matches_prost() {
         for (sizes, more, count) in [
             (&[][..], false, 0),
             (&[0][..], false, 1),

@@ -7,7 +7,7 @@ use kvorum_member::{ClientOrigin, MemberHandle};
 use kvorum_proto::etcdserverpb::*;
 use tonic::Request;
 
-use crate::access::caller::{Reply, answer, open};
+use crate::access::caller::{Reply, to_reply, unpack};
 use crate::access::credentials::Credentials;
 use crate::error::Status;
 use crate::generated::etcdserverpb::lease_server::Lease;
@@ -20,28 +20,28 @@ use crate::services::service_context::ServiceContext;
 /// Maximum number of renewals in flight on one stream. They share the round trips that confirm the leader.
 const RENEWALS_IN_FLIGHT_MAX: usize = 256;
 
-/// All but `LeaseKeepAlive`.
+/// All methods except `LeaseKeepAlive`.
 #[tonic::async_trait]
 impl Lease for ServiceContext {
     async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Reply<LeaseGrantResponse> {
-        let (caller, request) = open(request)?;
-        answer(self.handle.lease_grant(&caller.auth_info, request).await)
+        let (caller, request) = unpack(request)?;
+        to_reply(self.handle.lease_grant(&caller.auth_info, request).await)
     }
 
     async fn lease_revoke(
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Reply<LeaseRevokeResponse> {
-        let (caller, request) = open(request)?;
-        answer(self.handle.lease_revoke(&caller.auth_info, request).await)
+        let (caller, request) = unpack(request)?;
+        to_reply(self.handle.lease_revoke(&caller.auth_info, request).await)
     }
 
     async fn lease_time_to_live(
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Reply<LeaseTimeToLiveResponse> {
-        let (caller, request) = open(request)?;
-        answer(
+        let (caller, request) = unpack(request)?;
+        to_reply(
             self.handle
                 .lease_time_to_live(&caller.auth_info, request)
                 .await,
@@ -52,8 +52,8 @@ impl Lease for ServiceContext {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Reply<LeaseLeasesResponse> {
-        let (caller, LeaseLeasesRequest {}) = open(request)?;
-        answer(self.handle.lease_leases(&caller.auth_info).await)
+        let (caller, LeaseLeasesRequest {}) = unpack(request)?;
+        to_reply(self.handle.lease_leases(&caller.auth_info).await)
     }
 }
 
@@ -61,7 +61,8 @@ impl Lease for ServiceContext {
 pub(crate) async fn keep_alive(
     handle: &MemberHandle,
     limiter: &ClientLimiter,
-    (credentials, origin): (&Credentials, ClientOrigin),
+    credentials: &Credentials,
+    origin: ClientOrigin,
     messages: &mut MessageStream,
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
@@ -79,7 +80,8 @@ pub(crate) async fn keep_alive(
     let mut is_open = true;
     let mut unsent: Vec<Result<LeaseKeepAliveResponse, Status>> = Vec::new();
     loop {
-        // A call is not polled while its client does not read. So no renewal, with its call permit, may be in flight then.
+        // A call is not polled while its client does not read, so send only when no renewal is in flight. Otherwise a
+        // stalled client would hold the renewals' call permits.
         if renewals.is_empty() {
             for renewed in unsent.drain(..) {
                 out.send_message(&renewed?).await?;

@@ -12,7 +12,7 @@ use kvorum_proto::{
 };
 use tonic::{Request, Response};
 
-use crate::access::caller::{Caller, Reply, open};
+use crate::access::caller::{Caller, Reply, unpack};
 use crate::error::Status;
 use crate::generated::v3electionpb::election_server::Election;
 use crate::generated::v3lockpb::lock_server::Lock;
@@ -41,19 +41,19 @@ impl ServiceContext {
 #[tonic::async_trait]
 impl Lock for ServiceContext {
     async fn lock(&self, request: Request<LockRequest>) -> Reply<LockResponse> {
-        let (caller, LockRequest { name, lease }) = open(request)?;
+        let (caller, LockRequest { name, lease }) = unpack(request)?;
         let acquired = self
             .acquire_lock(&caller, &name, lease, Bytes::new())
             .await?;
-        let (own, revision) = acquired.ok_or(Status::SESSION_EXPIRED)?;
+        let (lock_key, revision) = acquired.ok_or(Status::SESSION_EXPIRED)?;
         Ok(Response::new(LockResponse {
             header: Some(self.handle.header(revision)),
-            key: own.key,
+            key: lock_key.key,
         }))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Reply<UnlockResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let deleted = caller.client(&self.handle).delete(request.key).await;
         let revision = deleted.map_err(Status::without_code)?;
         Ok(Response::new(UnlockResponse {
@@ -62,29 +62,29 @@ impl Lock for ServiceContext {
     }
 }
 
-/// All but `Observe`.
+/// All methods except `Observe`.
 #[tonic::async_trait]
 impl Election for ServiceContext {
     async fn campaign(&self, request: Request<CampaignRequest>) -> Reply<CampaignResponse> {
-        let (caller, CampaignRequest { name, lease, value }) = open(request)?;
+        let (caller, CampaignRequest { name, lease, value }) = unpack(request)?;
         let acquired = self.acquire_lock(&caller, &name, lease, value).await?;
 
         // etcd elects a candidate whose lease has expired, so there could be two leaders.
-        let (own, _) = acquired.ok_or(Status::NOT_ELECTED)?;
+        let (lock_key, _) = acquired.ok_or(Status::NOT_ELECTED)?;
         Ok(Response::new(CampaignResponse {
             // As in etcd, the header of the transaction that created the key, not of the election.
-            header: Some(self.handle.header(own.revision)),
+            header: Some(self.handle.header(lock_key.revision)),
             leader: Some(LeaderKey {
                 name,
-                key: own.key,
-                rev: own.create_revision,
-                lease: own.lease,
+                key: lock_key.key,
+                rev: lock_key.create_revision,
+                lease: lock_key.lease,
             }),
         }))
     }
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Reply<ProclaimResponse> {
-        let (caller, ProclaimRequest { leader, value }) = open(request)?;
+        let (caller, ProclaimRequest { leader, value }) = unpack(request)?;
         let client = caller.client(&self.handle);
         let leader = leader.ok_or(Status::NO_LEADER_KEY)?;
         let lease = lock_queue::lease_or_new(&client, leader.lease).await;
@@ -99,7 +99,7 @@ impl Election for ServiceContext {
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Reply<LeaderResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let client = caller.client(&self.handle);
         let first = LockQueue::new(&request.name).first_key(&client).await;
         let (revision, pair) = first.map_err(Status::without_code)?;
@@ -111,7 +111,7 @@ impl Election for ServiceContext {
 
     /// Gives up leadership of the election. Succeeds also if the client is not the leader.
     async fn resign(&self, request: Request<ResignRequest>) -> Reply<ResignResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let client = caller.client(&self.handle);
         let leader = request.leader.ok_or(Status::NO_LEADER_KEY)?;
         let delete = lock_queue::delete(&leader.key);
@@ -135,27 +135,27 @@ pub(crate) async fn observe(
         let first = queue.first_key(client).await;
         let (revision, leader) = first.map_err(Status::without_code)?;
 
-        // Without a leader, any event of the queue is a reason to look again.
+        // Without a leader, watch the entire queue and re-read after any event.
         let (key, range_end) = match &leader {
             Some(leader) => (leader.key.clone(), Bytes::new()),
             None => (queue.prefix.clone(), queue.range_end.clone()),
         };
-        let is_led = leader.is_some();
+        let has_leader = leader.is_some();
         if let Some(leader) = leader {
             send_leader(out, client.handle.header(revision), leader).await?;
         }
 
         let watching = client.watch(key, range_end, revision + 1).await;
         let mut watcher = watching.map_err(Status::without_code)?;
-        'leads: while let Some((header, events)) =
+        'watch: while let Some((header, events)) =
             watcher.next().await.map_err(Status::without_code)?
         {
             for event in events {
                 match (event.r#type(), event.kv) {
-                    (EventType::Put, Some(pair)) if is_led => {
+                    (EventType::Put, Some(pair)) if has_leader => {
                         send_leader(out, header, pair).await?
                     }
-                    _ => break 'leads,
+                    _ => break 'watch,
                 }
             }
         }

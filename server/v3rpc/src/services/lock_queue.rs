@@ -21,10 +21,10 @@ use kvorum_proto::{
 };
 
 use crate::error::Status;
-use crate::services::detached_tasks::CallerGone;
+use crate::services::detached_tasks::Cancellation;
 use crate::services::internal_client::InternalClient;
 
-/// TTL of leases granted for clients without one, seconds.
+/// TTL of leases granted for clients without one, in seconds.
 const TTL_S: i64 = 60;
 /// Renewal interval of such leases while the call waits.
 const RENEW_INTERVAL: Duration = Duration::from_secs(20);
@@ -44,7 +44,7 @@ pub(crate) struct LockKey {
     pub(crate) create_revision: i64,
     /// Revision of the transaction that created or found the key.
     pub(crate) revision: i64,
-    /// True if no other key was before this one then.
+    /// True if the key was first in the queue at that revision.
     is_first: bool,
     /// True if that transaction created it.
     is_new: bool,
@@ -65,44 +65,48 @@ impl LockQueue {
         [&self.prefix, digits.as_bytes()].concat().into()
     }
 
-    /// Creates a key and waits until it is the first. Returns it with a revision at which it was, or `None` if it has
-    /// disappeared, usually because its lease has expired. (etcd notices that after the wait, or not at all.) The key is
-    /// deleted if the caller does not wait that long.
+    /// Creates a key and waits until it is first in the queue. Returns the key and a revision at which it was first, or
+    /// `None` if it was deleted, usually because its lease expired. (etcd detects that only after the wait, if at all.)
+    /// If the call is canceled, the key is deleted.
     pub(crate) async fn acquire(
         &self,
         client: &InternalClient,
         lease: i64,
         value: Bytes,
-        mut caller: CallerGone,
+        mut cancellation: Cancellation,
     ) -> Result<Option<(LockKey, i64)>, Status> {
         let renews = lease == 0;
         let lease = lease_or_new(client, lease).await;
         let lease = lease.map_err(Status::without_code)?;
-        let own = self.enqueue(client, lease, value).await;
-        let own = own.map_err(Status::without_code)?;
-        let turn = tokio::select! {
-            // A caller who has given up must not get the lock: nobody would release it.
+        let own_key = self.enqueue(client, lease, value).await;
+        let own_key = own_key.map_err(Status::without_code)?;
+        let result = tokio::select! {
+            // Check cancellation first: a lock granted to a canceled call would never be released.
             biased;
-            status = caller.cancelled() => Err(status),
-            turn = self.wait_for_turn(client, &own) => turn.map_err(Status::without_code),
+            status = cancellation.cancelled() => Err(status),
+            result = self.wait_for_turn(client, &own_key) => result.map_err(Status::without_code),
             never = renew(client, lease), if renews => match never {},
         };
 
-        // A key that was the first before this call is a lock that its owner holds.
-        let is_held = own.is_first && !own.is_new;
-        if turn.is_err() && !is_held {
-            let deleted =
-                execute_if_created_at(client, &own.key, own.create_revision, delete(&own.key));
+        // If the key was already first before this call, its owner holds the lock and must keep it.
+        let is_held = own_key.is_first && !own_key.is_new;
+        if result.is_err() && !is_held {
+            let deleted = execute_if_created_at(
+                client,
+                &own_key.key,
+                own_key.create_revision,
+                delete(&own_key.key),
+            );
             if let Err(error) = deleted.await {
                 // The key is deleted when its lease expires.
-                tracing::warn!(%error, "the key of a lock or candidate could not be removed");
+                tracing::warn!(%error, "failed to delete lock or election key");
             }
         }
 
-        Ok(turn?.map(|revision| (own, revision)))
+        Ok(result?.map(|revision| (own_key, revision)))
     }
 
-    /// Creates the key of the lease, or finds the existing one and gives it the value.
+    /// Creates the key for the lease, or updates the value of the existing one.
     async fn enqueue(
         &self,
         client: &InternalClient,
@@ -118,13 +122,15 @@ impl LockQueue {
             success: operations([put.clone(), first.clone()]),
             failure: operations([existing, first]),
         };
-        let (revision, [existing, first]) = found(client.txn(request).await?);
-        let create_revision = existing.as_ref().map_or(revision, |it| it.create_revision);
+        let (revision, [existing, first]) = first_pairs(client.txn(request).await?);
+        let create_revision = existing
+            .as_ref()
+            .map_or(revision, |item| item.create_revision);
         let is_new = existing.is_none();
 
         let mut is_first = first.is_none_or(|first| first.create_revision == create_revision);
         if existing.is_some_and(|existing| existing.value != value) {
-            // If the key has disappeared meanwhile, its owner has to wait to learn that.
+            // If the key was deleted in the meantime, clear `is_first` so that `wait_for_turn` detects it.
             is_first &= execute_if_created_at(client, &key, create_revision, put)
                 .await?
                 .0;
@@ -145,20 +151,20 @@ impl LockQueue {
     async fn wait_for_turn(
         &self,
         client: &InternalClient,
-        own: &LockKey,
+        own_key: &LockKey,
     ) -> Result<Option<i64>, Error> {
-        if own.is_first {
-            return Ok(Some(own.revision));
+        if own_key.is_first {
+            return Ok(Some(own_key.revision));
         }
         loop {
             let previous = RangeRequest {
-                max_create_revision: own.create_revision - 1,
+                max_create_revision: own_key.create_revision - 1,
                 sort_order: SortOrder::Descend.into(),
                 ..self.first_key_request()
             };
-            let ranges = [key_request(&own.key), previous];
+            let ranges = [key_request(&own_key.key), previous];
             let (revision, [key, previous]) = read(client, ranges).await?;
-            if key.is_none_or(|key| key.create_revision != own.create_revision) {
+            if key.is_none_or(|key| key.create_revision != own_key.create_revision) {
                 return Ok(None);
             }
             let Some(previous) = previous else {
@@ -167,7 +173,7 @@ impl LockQueue {
 
             tokio::select! {
                 deleted = wait_for_deletion(client, previous.key, revision) => deleted?,
-                deleted = wait_for_deletion(client, own.key.clone(), revision) => deleted?,
+                deleted = wait_for_deletion(client, own_key.key.clone(), revision) => deleted?,
             }
         }
     }
@@ -192,7 +198,7 @@ impl LockQueue {
     }
 }
 
-/// Returns the lease that a client names, or grants one.
+/// Returns `lease`, or grants a new lease if it is 0.
 pub(crate) async fn lease_or_new(client: &InternalClient, lease: i64) -> Result<i64, Error> {
     match lease {
         0 => client.lease_grant(TTL_S).await,
@@ -206,13 +212,13 @@ async fn renew(client: &InternalClient, lease: i64) -> Infallible {
         tokio::time::sleep(RENEW_INTERVAL).await;
         if let Err(error) = client.lease_keep_alive(lease).await {
             // If the lease expires, its key is deleted, and the call fails.
-            tracing::debug!(%error, "a waiting caller's lease was not renewed");
+            tracing::debug!(%error, "failed to renew lease of lock waiter");
         }
     }
 }
 
-/// Waits until a key is deleted that exists at `revision`. Ends earlier after a compaction or the loss of the permission:
-/// the next read decides.
+/// Waits for the deletion of a key that exists at `revision`. Also returns after a compaction or a loss of permission;
+/// the caller's next read distinguishes these cases.
 async fn wait_for_deletion(
     client: &InternalClient,
     key: Bytes,
@@ -242,7 +248,7 @@ pub(crate) async fn execute_if_created_at(
     };
     let response = client.txn(request).await?;
     let is_executed = response.succeeded;
-    let (revision, []) = found(response);
+    let (revision, []) = first_pairs(response);
     Ok((is_executed, revision))
 }
 
@@ -271,15 +277,18 @@ async fn read<const N: usize>(
         success: operations(ranges.map(Operation::RequestRange)),
         ..Default::default()
     };
-    Ok(found(client.txn(request).await?))
+    Ok(first_pairs(client.txn(request).await?))
 }
 
-/// Returns the revision of a transaction and the first key-value pair of each range; nothing for other operations.
-fn found<const N: usize>(response: TxnResponse) -> (i64, [Option<KeyValue>; N]) {
-    let mut pairs = response.responses.into_iter().map(|it| match it.response {
-        Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
-        _ => None,
-    });
+/// Returns the revision of a transaction and the first key-value pair of each range; `None` for other operations.
+fn first_pairs<const N: usize>(response: TxnResponse) -> (i64, [Option<KeyValue>; N]) {
+    let mut pairs = response
+        .responses
+        .into_iter()
+        .map(|item| match item.response {
+            Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
+            _ => None,
+        });
     let revision = response.header.map_or(0, |header| header.revision);
     (revision, array::from_fn(|_| pairs.next().flatten()))
 }
@@ -312,7 +321,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_named_by_their_lease_in_hexadecimal() {
+    fn key_contains_hex_lease_id() {
         let queue = LockQueue::new(b"lock");
         assert_eq!(queue.key(0x7a1b), "lock/7a1b");
         assert_eq!(queue.key(-5), "lock/-5");

@@ -6,7 +6,7 @@ use kvorum_proto::etcdserverpb::{downgrade_request::DowngradeAction, *};
 use semver::Version;
 use tonic::{Request, Response};
 
-use crate::access::caller::{Reply, answer, open, refusal};
+use crate::access::caller::{Reply, to_reply, to_status, unpack};
 use crate::error::{Code, Status};
 use crate::generated::etcdserverpb::maintenance_server::Maintenance;
 use crate::services::service_context::ServiceContext;
@@ -15,16 +15,16 @@ use crate::version::{CLUSTER_VERSION, DOWNGRADE_VERSION, SERVER_VERSION, STORAGE
 #[tonic::async_trait]
 impl Maintenance for ServiceContext {
     async fn alarm(&self, request: Request<AlarmRequest>) -> Reply<AlarmResponse> {
-        let (caller, request) = open(request)?;
-        answer(self.handle.alarm(&caller.auth_info, request).await)
+        let (caller, request) = unpack(request)?;
+        to_reply(self.handle.alarm(&caller.auth_info, request).await)
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Reply<StatusResponse> {
-        let (caller, StatusRequest {}) = open(request)?;
+        let (caller, StatusRequest {}) = unpack(request)?;
         let status = self
             .handle
             .client_status(&caller.auth_info)
-            .map_err(refusal)?;
+            .map_err(to_status)?;
         Ok(Response::new(StatusResponse {
             header: Some(self.handle.header(status.revision)),
             version: SERVER_VERSION.to_owned(),
@@ -44,26 +44,30 @@ impl Maintenance for ServiceContext {
 
     /// Defragments the state file. The response has no header; clients of the gateway expect exactly `{}`.
     async fn defragment(&self, request: Request<DefragmentRequest>) -> Reply<DefragmentResponse> {
-        let (caller, DefragmentRequest {}) = open(request)?;
+        let (caller, DefragmentRequest {}) = unpack(request)?;
         let defragmented = self.handle.defragment(&caller.auth_info).await;
-        answer(defragmented.map(|()| DefragmentResponse { header: None }))
+        to_reply(defragmented.map(|()| DefragmentResponse { header: None }))
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Reply<HashResponse> {
-        let (caller, HashRequest {}) = open(request)?;
+        let (caller, HashRequest {}) = unpack(request)?;
         Ok(Response::new(HashResponse {
-            hash: self.handle.hash(&caller.auth_info).await.map_err(refusal)?,
+            hash: self
+                .handle
+                .hash(&caller.auth_info)
+                .await
+                .map_err(to_status)?,
             header: self.header(),
         }))
     }
 
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Reply<HashKvResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let hashed = self
             .handle
             .hash_kv(&caller.auth_info, request.revision)
             .await;
-        let hashed = hashed.map_err(refusal)?;
+        let hashed = hashed.map_err(to_status)?;
         Ok(Response::new(HashKvResponse {
             header: Some(self.handle.header(hashed.revision)),
             hash: hashed.hash,
@@ -74,21 +78,21 @@ impl Maintenance for ServiceContext {
 
     /// Starts the transfer of leadership. Only the leader can do that, and only to a voter. The response has no header.
     async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Reply<MoveLeaderResponse> {
-        let (caller, request) = open(request)?;
+        let (caller, request) = unpack(request)?;
         let own_id = self.handle.header(0).member_id;
         if self.handle.leader() != own_id {
-            return Err(refusal(Error::NotLeader));
+            return Err(to_status(Error::NotLeader));
         }
 
         let voter = |member: &Member| member.id == request.target_id && !member.is_learner;
         if !self.handle.members().iter().any(voter) {
-            return Err(refusal(Error::BadLeaderTransferee));
+            return Err(to_status(Error::BadLeaderTransferee));
         }
 
         if request.target_id != own_id {
             let target = MemberId(request.target_id);
             let moved = self.handle.move_leader(&caller.auth_info, target).await;
-            moved.map_err(refusal)?;
+            moved.map_err(to_status)?;
         }
 
         Ok(Response::new(MoveLeaderResponse { header: None }))
@@ -96,14 +100,14 @@ impl Maintenance for ServiceContext {
 
     /// Checks a request as etcd does. A downgrade never starts, as no earlier version can read this member's files.
     async fn downgrade(&self, request: Request<DowngradeRequest>) -> Reply<DowngradeResponse> {
-        let (_, request) = open(request)?;
+        let (_, request) = unpack(request)?;
         let action = DowngradeAction::try_from(request.action);
         let action = action.map_err(|_| Status::UNKNOWN_ACTION)?;
         let target = match action {
             DowngradeAction::Cancel => DOWNGRADE_VERSION,
             _ => major_minor(&request.version).ok_or(Status::DOWNGRADE_FORMAT)?,
         };
-        self.handle.read_barrier().await.map_err(refusal)?;
+        self.handle.read_barrier().await.map_err(to_status)?;
         if target != DOWNGRADE_VERSION {
             return Err(Status::DOWNGRADE_TARGET.into());
         }
@@ -130,7 +134,7 @@ const fn configured_quota(quota: i64) -> i64 {
     if quota == i64::MAX { -1 } else { quota }
 }
 
-/// Describes problems of this member, in etcd's words.
+/// Returns the problems of this member, with etcd's texts.
 fn errors(status: &MemberStatus) -> Vec<String> {
     let no_leader = (status.leader == 0).then(|| "etcdserver: no leader".to_owned());
     no_leader
@@ -157,13 +161,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quota_that_is_off_reads_as_it_was_configured() {
+    fn disabled_quota_is_negative() {
         assert_eq!(configured_quota(i64::MAX), -1);
         assert_eq!(configured_quota(2 << 30), 2 << 30);
     }
 
     #[test]
-    fn alarms_read_as_in_etcd() {
+    fn alarm_texts_match_etcd() {
         let raised = |kind: AlarmType| AlarmMember {
             member_id: 77,
             alarm: kind.into(),
@@ -182,8 +186,9 @@ mod tests {
             ]
         );
     }
+
     #[test]
-    fn a_downgrade_goes_to_the_minor_version_before() {
+    fn downgrade_target_is_previous_minor_version() {
         let parsed = |text| major_minor(text).ok_or(text);
         assert_eq!(parsed("3.4.1"), Ok((3, 4)));
         for text in ["3.5", "3.5.0", "3.5.7", "3.5.0-rc.1", "3.5.0+x"] {

@@ -1,4 +1,4 @@
-//! etcd's gRPC services, and the one of the cluster CA. They translate requests for the member.
+//! etcd's gRPC services and the cluster CA service. They translate requests into calls on the member.
 //!
 //! Start reading at [`kv`]; [`dispatch`] lists the services that tonic serves.
 

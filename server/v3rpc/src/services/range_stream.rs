@@ -33,23 +33,23 @@ pub(crate) async fn range_stream(
     let held: Rc<dyn Any> = Rc::new(Arc::clone(limiter.range_streams()).acquire_owned().await);
     let permit = limiter.acquire_step().await;
     let auth_info = credentials.auth_info(&cx.handle).await?;
-    let piece_bytes = cx.options.max_request_bytes;
-    let pieces = cx.handle.range_pieces(&auth_info, request, piece_bytes);
-    let mut pieces = pieces.await?;
+    let chunk_bytes = cx.options.max_request_bytes;
+    let chunks = cx.handle.range_pieces(&auth_info, request, chunk_bytes);
+    let mut chunks = chunks.await?;
     drop(permit);
 
     loop {
         out.wait_for_capacity().await;
         let permit = limiter.acquire_step().await;
         let mut reservation = cx.handle.reply_budget().reserve();
-        reservation.grow(piece_bytes).await?;
+        reservation.grow(chunk_bytes).await?;
 
-        let piece = pieces.next().await?;
+        let chunk = chunks.next().await?;
         drop(permit);
-        let last = piece.last.is_some();
-        let header = piece.last.map(|last| cx.handle.header(last.revision));
-        let message = piece_frame(&piece, header)?;
-        drop(piece);
+        let last = chunk.last.is_some();
+        let header = chunk.last.map(|last| cx.handle.header(last.revision));
+        let message = chunk_frame(&chunk, header)?;
+        drop(chunk);
 
         // A single key-value pair may exceed the chunk size.
         let missing = message.len().saturating_sub(reservation.bytes());
@@ -62,7 +62,7 @@ pub(crate) async fn range_stream(
     }
 }
 
-/// Rejects ranges that cannot be streamed. As in etcd, errors that every range can have come first.
+/// Rejects ranges that cannot be streamed. As in etcd, general range errors take precedence.
 fn check_streamable(request: &RangeRequest) -> Result<(), Status> {
     kvorum_core::mvcc::validate::range(request)?;
     let by_key = request.sort_target == SortTarget::Key as i32
@@ -89,12 +89,12 @@ fn check_streamable(request: &RangeRequest) -> Result<(), Status> {
 }
 
 /// Encodes a chunk as `RangeStreamResponse` from key-value pairs that are already encoded.
-fn piece_frame(piece: &RangeChunk, header: Option<ResponseHeader>) -> Result<Bytes, Status> {
+fn chunk_frame(chunk: &RangeChunk, header: Option<ResponseHeader>) -> Result<Bytes, Status> {
     let parts = RangeResponseParts {
         header,
-        kvs: &piece.kvs,
-        more: piece.last.is_some_and(|last| last.more),
-        count: piece.last.map_or(0, |last| last.count),
+        kvs: &chunk.kvs,
+        more: chunk.last.is_some_and(|last| last.more),
+        count: chunk.last.map_or(0, |last| last.count),
     };
     let inner_bytes = parts.encoded_len();
     let mut buffer = new_message_buffer(field_bytes(1, inner_bytes))?;
@@ -118,7 +118,7 @@ mod tests {
     use crate::grpc::framing::PREFIX_BYTES;
 
     #[test]
-    fn pieces_are_the_bytes_prost_would_write() {
+    fn chunk_encoding_matches_prost() {
         let pair = KeyValue {
             key: Bytes::from_static(b"k"),
             value: Bytes::from(vec![1; 300]),
@@ -136,7 +136,7 @@ mod tests {
             count: 300,
         };
         for (header, last) in [(None, None), (Some(header), Some(last))] {
-            let piece = RangeChunk {
+            let chunk = RangeChunk {
                 kvs: vec![Bytes::from(pair.encode_to_vec()); 3],
                 last,
             };
@@ -148,7 +148,7 @@ mod tests {
                     count: last.map_or(0, |last| last.count),
                 }),
             };
-            let framed = piece_frame(&piece, header).expect("small");
+            let framed = chunk_frame(&chunk, header).expect("small");
             assert_eq!(&framed[PREFIX_BYTES..], response.encode_to_vec());
         }
     }

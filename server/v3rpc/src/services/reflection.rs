@@ -1,5 +1,5 @@
-//! gRPC's reflection service, by which tools such as grpcurl learn the API. Whoever can connect may use it: the `.proto`
-//! files are public.
+//! gRPC reflection service, for tools such as grpcurl. It requires no authentication, because the `.proto` files are
+//! public.
 
 use std::sync::LazyLock;
 
@@ -19,13 +19,13 @@ pub(crate) fn is_reflection(path: &str) -> bool {
     path.starts_with("/grpc.reflection.")
 }
 
-/// Answers a call.
+/// Handles a reflection call.
 pub(crate) async fn reflect(request: Request<Incoming>) -> Response<Body> {
-    /// Created by the first call, as hardly any server gets one.
+    /// Built lazily, because reflection is rarely used.
     static SERVICES: LazyLock<Routes> = LazyLock::new(services);
     let request = request.map(|body| Limited::new(body, REQUESTS_BYTES_MAX));
-    let called = SERVICES.clone().oneshot(request).await;
-    called.unwrap_or_else(|never| match never {})
+    let result = SERVICES.clone().oneshot(request).await;
+    result.unwrap_or_else(|never| match never {})
 }
 
 fn services() -> Routes {
@@ -33,7 +33,7 @@ fn services() -> Routes {
     match (builder().build_v1(), builder().build_v1alpha()) {
         (Ok(v1), Ok(alpha)) => Routes::new(v1).add_service(alpha),
         (Err(error), _) | (_, Err(error)) => {
-            tracing::error!(%error, "no reflection");
+            tracing::error!(%error, "failed to build reflection service");
             Routes::default()
         }
     }

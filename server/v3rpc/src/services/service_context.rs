@@ -1,7 +1,7 @@
-//! What tonic's services share: the member, tasks that outlive their call, and the audit log.
+//! State shared by the tonic services: the member, detached tasks, and the audit log.
 //!
-//! Changes of the cluster CA, users or roles are recorded there. The records never contain secrets. Calls that an access
-//! rule rejects are not recorded, or strangers could fill the audit log.
+//! Changes to the cluster CA, users or roles are audited. The records never contain secrets. Calls that an access rule
+//! denies are not recorded, because unauthenticated clients could otherwise fill the audit log.
 
 use kvorum_core::Error;
 use kvorum_member::MemberHandle;
@@ -11,7 +11,7 @@ use crate::access::caller::Caller;
 use crate::error::Status;
 use crate::services::detached_tasks::DetachedTasks;
 
-/// Implements all of tonic's services but the one for health.
+/// Implements all tonic services except health.
 pub(crate) struct ServiceContext {
     pub(crate) handle: MemberHandle,
     pub(crate) tasks: DetachedTasks,
@@ -62,6 +62,6 @@ async fn write(handle: &MemberHandle, event: AuditEvent) {
     }
     if let Err(error) = written {
         let AuditEvent { what, who, .. } = event;
-        tracing::warn!(%error, what, who, "an event could not be written down");
+        tracing::warn!(%error, what, who, "failed to write audit event");
     }
 }

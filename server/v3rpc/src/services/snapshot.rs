@@ -22,7 +22,7 @@ pub(crate) async fn snapshot(
     let permit = limiter.acquire_step().await;
     let auth_info = credentials.auth_info(&cx.handle).await?;
 
-    // The member creates only a few snapshots at once; no client may use all of them.
+    // The member creates only a few snapshots concurrently; no client may use all of them.
     let _snapshot_permit = limiter.acquire_snapshot()?;
     let mut stream = cx.handle.snapshot(&auth_info).await?;
     drop(permit);

@@ -132,21 +132,19 @@ struct ResponseBatch {
 impl ResponseBatch {
     fn add(&mut self, frame: WatchFrame) -> Result<(), Status> {
         let message_bytes = frame.head.len() + frame.body.len();
-        let copies = frame.body.len() <= COPY_BYTES_MAX;
-        self.copied.reserve(
-            PREFIX_BYTES
-                + if copies {
-                    message_bytes
-                } else {
-                    frame.head.len()
-                },
-        );
+        let copy_body = frame.body.len() <= COPY_BYTES_MAX;
+        let copied_bytes = if copy_body {
+            message_bytes
+        } else {
+            frame.head.len()
+        };
+        self.copied.reserve(PREFIX_BYTES + copied_bytes);
         put_prefix(&mut self.copied, message_bytes)?;
         self.copied.extend_from_slice(&frame.head);
         self.copied_messages += 1;
         self.bytes += PREFIX_BYTES + message_bytes;
 
-        if copies {
+        if copy_body {
             self.copied.extend_from_slice(&frame.body);
         } else {
             let head = self.copied.split().freeze();
@@ -183,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn small_responses_leave_together_and_large_ones_are_shared() {
+    fn batches_small_responses_and_shares_large_ones() {
         let large = Bytes::from(vec![9; COPY_BYTES_MAX + 1]);
         let mut batch = ResponseBatch::default();
         batch
@@ -193,19 +191,19 @@ mod tests {
         batch.add(frame(b"e", large.clone())).expect("small");
         batch.add(frame(b"f", Bytes::new())).expect("small");
 
-        let mut pieces = batch.finish();
+        let mut chunks = batch.finish();
         assert_eq!(
-            pieces.iter().map(|piece| piece.1).collect::<Vec<_>>(),
+            chunks.iter().map(|chunk| chunk.1).collect::<Vec<_>>(),
             [3, 1]
         );
 
-        let FrameBuf::Two(head, body) = &pieces[0].0 else {
+        let FrameBuf::Two(head, body) = &chunks[0].0 else {
             panic!("not shared")
         };
         assert_eq!(body.as_ptr(), large.as_ptr());
         assert_eq!(&head[..], b"\0\0\0\0\x03abc\0\0\0\0\x01d\0\0\0\x10\x02e");
 
-        let last = pieces[1].0.copy_to_bytes(6);
+        let last = chunks[1].0.copy_to_bytes(6);
         assert_eq!(&last[..], b"\0\0\0\0\x01f");
     }
 }

@@ -36,10 +36,10 @@ async fn read_response(socket: &mut TcpStream, stream: u8) -> Vec<(u8, Vec<u8>)>
     loop {
         let mut head = [0; 9];
         socket.read_exact(&mut head).await.expect("a frame");
-        let [a, b, c, kind, flags, _, _, _, of] = head;
+        let [a, b, c, kind, flags, _, _, _, frame_stream] = head;
         let mut payload = vec![0; u32::from_be_bytes([0, a, b, c]) as usize];
         socket.read_exact(&mut payload).await.expect("its payload");
-        if of != stream {
+        if frame_stream != stream {
             continue;
         }
 
@@ -51,7 +51,7 @@ async fn read_response(socket: &mut TcpStream, stream: u8) -> Vec<(u8, Vec<u8>)>
 }
 
 #[tokio::test]
-async fn a_url_or_a_list_as_authority_is_answered_also_by_index() {
+async fn accepts_invalid_authority_as_literal_and_index() {
     let list = literal(1, "#initially=[http://127.0.0.1:54779]");
     for authority in [URL, &list] {
         let server = start_server().await;
@@ -60,7 +60,7 @@ async fn a_url_or_a_list_as_authority_is_answered_also_by_index() {
         hello.extend(frame(SETTINGS, 0, 0, &[]));
         socket.write_all(&hello).await.expect("open");
 
-        // POST, http; then the fields that enter the table: the authority second to last, so it is index 64 below.
+        // POST, http, then the fields that enter the dynamic table. The authority gets index 64 below.
         let first = [
             &b"\x83\x86"[..],
             &literal(4, "/etcdserverpb.Maintenance/Status"),

@@ -40,14 +40,14 @@ pub(crate) fn framed(message: &impl Message) -> Bytes {
 impl Client {
     pub(crate) async fn connect(server: &TestServer) -> Self {
         let socket = TcpStream::connect(server.address).await.expect("listening");
-        Self::over(socket).await
+        Self::from_socket(socket).await
     }
 
-    pub(crate) const fn of(sender: SendRequest<Bytes>) -> Self {
+    pub(crate) const fn from_sender(sender: SendRequest<Bytes>) -> Self {
         Self(sender)
     }
 
-    pub(crate) async fn over<S>(socket: S) -> Self
+    pub(crate) async fn from_socket<S>(socket: S) -> Self
     where
         S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
     {
@@ -56,33 +56,33 @@ impl Client {
             .initial_connection_window_size(1 << 30)
             .handshake(socket)
             .await
-            .expect("HTTP/2 is spoken");
+            .expect("HTTP/2 handshake");
         // The calls report its error.
         tokio::spawn(async { connection.await.ok() });
         Self(send)
     }
 
     /// Makes a unary call.
-    pub(crate) async fn unary<A: Message + Default>(
+    pub(crate) async fn unary<M: Message + Default>(
         &self,
         path: &str,
         request: &impl Message,
-    ) -> Result<A, CallError> {
+    ) -> Result<M, CallError> {
         self.raw(path, framed(request), &[]).await
     }
 
     /// Sends any bytes and returns one message.
-    pub(crate) async fn raw<A: Message + Default>(
+    pub(crate) async fn raw<M: Message + Default>(
         &self,
         path: &str,
         bytes: Bytes,
         headers: &[(&'static str, &[u8])],
-    ) -> Result<A, CallError> {
+    ) -> Result<M, CallError> {
         let mut call = self.open(path, headers).await;
         // Fails if the server has already rejected the call.
         let _ = call.requests.send_data(bytes, true);
         let message = call.next().await?.expect("a message before the trailers");
-        assert!(call.next::<A>().await?.is_none(), "one answer");
+        assert!(call.next::<M>().await?.is_none(), "exactly one response");
         Ok(message)
     }
 
@@ -113,12 +113,12 @@ impl Client {
 
         // Fails if the server has already rejected the call.
         let _ = requests.send_data(body, true);
-        let response = response.await.expect("an answer");
-        let ended = match check_status(response.headers()) {
-            Ok(()) => panic!("not refused by its head"),
-            Err(ended) => ended,
+        let response = response.await.expect("a response");
+        let error = match check_status(response.headers()) {
+            Ok(()) => panic!("expected an error in the response headers"),
+            Err(error) => error,
         };
-        (response.status().as_u16(), ended)
+        (response.status().as_u16(), error)
     }
 
     /// Sends a GET request. Returns status and body.
@@ -128,7 +128,7 @@ impl Client {
             .expect("a valid path");
         let mut sender = self.0.clone().ready().await.expect("an open connection");
         let (response, _) = sender.send_request(request, true).expect("not closed");
-        let response = response.await.expect("an answer");
+        let response = response.await.expect("a response");
         let status = response.status().as_u16();
         let mut body = response.into_body();
         let mut text = Vec::new();
@@ -143,8 +143,8 @@ impl Client {
 impl Call {
     /// Returns the HTTP status of the response.
     pub(crate) async fn status(&mut self) -> u16 {
-        let response = self.response.take().expect("asked once");
-        response.await.expect("an answer").status().as_u16()
+        let response = self.response.take().expect("called only once");
+        response.await.expect("a response").status().as_u16()
     }
 
     pub(crate) fn send(&mut self, request: &impl Message) {
@@ -154,7 +154,7 @@ impl Call {
     }
 
     /// Returns the next message, `None` after the last one, or `CallError` if the call failed.
-    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, CallError> {
+    pub(crate) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, CallError> {
         if let Some(response) = self.response.take() {
             let response = response.await.map_err(stream_error)?;
             assert_eq!(response.headers()["content-type"], "application/grpc");
@@ -167,7 +167,7 @@ impl Call {
         let body = self.body.as_mut().expect("set above");
         loop {
             if let Some(message) = take_message(&mut self.buffer) {
-                return Ok(Some(A::decode(message).expect("a valid message")));
+                return Ok(Some(M::decode(message).expect("a valid message")));
             }
             match body.data().await {
                 Some(chunk) => {
@@ -178,7 +178,7 @@ impl Call {
                     self.buffer.extend_from_slice(&chunk);
                 }
                 None => {
-                    assert!(self.buffer.is_empty(), "half a message");
+                    assert!(self.buffer.is_empty(), "truncated message");
                     let trailers = body.trailers().await.map_err(stream_error)?;
                     check_status(&trailers.expect("trailers"))?;
                     return Ok(None);

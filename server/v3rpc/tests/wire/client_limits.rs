@@ -19,7 +19,7 @@ use crate::{
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 /// Timeout far above the duration of any operation here; it expires only if the server hangs.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn put(value_bytes: usize) -> PutRequest {
     PutRequest {
@@ -42,11 +42,11 @@ async fn connect_other_client(server: &TestServer) -> Client {
     let from = SocketAddr::from(([127, 0, 0, 2], 0));
     socket.bind(from).expect("an address of loopback");
     let stream = socket.connect(server.address).await.expect("listening");
-    Client::over(stream).await
+    Client::from_socket(stream).await
 }
 
 #[tokio::test]
-async fn large_messages_that_come_slowly_leave_room_for_other_clients() {
+async fn slow_large_messages_do_not_starve_other_clients() {
     let server = TestServer::start(TestServerOptions {
         // A quarter of it is for requests, which is enough for eight of these.
         large_request_bytes: 4 * (4 << 20),
@@ -54,51 +54,55 @@ async fn large_messages_that_come_slowly_leave_room_for_other_clients() {
     })
     .await;
 
-    let whole = framed(&put(500_000));
+    let message = framed(&put(500_000));
     let mut calls = Vec::new();
     for _ in 0..30 {
         let client = Client::connect(&server).await;
         let mut call = client.open(PUT, &[]).await;
-        let part = whole.slice(..20_000);
+        let part = message.slice(..20_000);
         call.requests.send_data(part, false).expect("open");
         client
             .unary::<RangeResponse>(RANGE, &get())
             .await
-            .expect("what is small is not held back, and all of it came in order");
+            .expect("small requests are not delayed");
         calls.push((client, call));
     }
 
-    // In two pieces, so that it needs memory in between.
-    let own = framed(&put(60_000));
+    // Sent in two parts, so that it needs a reservation.
+    let other_message = framed(&put(60_000));
     let client = connect_other_client(&server).await;
     let mut call = client.open(PUT, &[]).await;
-    let begin = own.slice(..20_000);
-    let end = own.slice(20_000..);
-    call.requests.send_data(begin, false).expect("open");
+    let head = other_message.slice(..20_000);
+    let tail = other_message.slice(20_000..);
+    call.requests.send_data(head, false).expect("open");
     client
         .unary::<RangeResponse>(RANGE, &get())
         .await
-        .expect("the beginning has come");
-    call.requests.send_data(end, true).expect("open");
+        .expect("the first part has arrived");
+    call.requests.send_data(tail, true).expect("open");
 
-    let answer = call.next::<PutResponse>().await;
-    answer.expect("not its matter").expect("an answer");
+    let response = call.next::<PutResponse>().await;
+    response
+        .expect("other clients are unaffected")
+        .expect("a response");
 
     // All other calls can continue, one after the other.
     for (_, call) in &mut calls {
-        let rest = whole.slice(20_000..);
+        let rest = message.slice(20_000..);
         // Bytes beyond the flow-control window are sent later.
         call.requests.send_data(rest, true).expect("open");
     }
 
     for (_client, mut call) in calls {
-        let answer = call.next::<PutResponse>().await;
-        answer.expect("its turn comes").expect("an answer");
+        let response = call.next::<PutResponse>().await;
+        response
+            .expect("memory becomes available")
+            .expect("a response");
     }
 }
 
 #[tokio::test]
-async fn who_waits_for_his_own_messages_for_too_long_is_told_so() {
+async fn exhausted_receive_budget_times_out() {
     let server = TestServer::start(TestServerOptions {
         large_request_bytes: 1 << 20,
         body_timeout: Duration::from_millis(300),
@@ -111,40 +115,43 @@ async fn who_waits_for_his_own_messages_for_too_long_is_told_so() {
     // The limit of one client is 576 KiB here, plus one message beyond it; less than 8 KiB are left.
     for bytes in [500_000, 81_000, 100_000, 8_000] {
         let mut call = client.open(PUT, &[]).await;
-        let begin = framed(&put(bytes)).slice(..5_000);
-        call.requests.send_data(begin, false).expect("open");
+        let head = framed(&put(bytes)).slice(..5_000);
+        call.requests.send_data(head, false).expect("open");
         client
             .unary::<RangeResponse>(RANGE, &get())
             .await
-            .expect("all before it has come");
+            .expect("earlier data has arrived");
         open.push(call);
     }
 
     let mut last = open.pop().expect("four");
-    let refused = last.next::<PutResponse>().await.expect_err("no room");
-    assert_eq!(refused.code, 8, "ResourceExhausted");
+    let error = last
+        .next::<PutResponse>()
+        .await
+        .expect_err("budget exhausted");
+    assert_eq!(error.code, 8, "ResourceExhausted");
     assert_eq!(
-        refused.message,
-        "kvorum: messages of this client that are on their way take 589824 bytes already: send fewer or smaller ones \
-         at once, or raise --large-request-memory"
+        error.message,
+        "kvorum: partially received messages from this client exceed 589824 bytes: send fewer or smaller concurrent \
+         requests, or raise --large-request-memory"
     );
 }
 
-/// Client that takes so many bytes of each response until it releases more.
+/// Connects with a stream flow-control window of `bytes`.
 async fn connect_with_window(server: &TestServer, bytes: u32) -> h2::client::SendRequest<Bytes> {
     let socket = TcpStream::connect(server.address).await.expect("listening");
     let (sender, connection) = h2::client::Builder::new()
         .initial_window_size(bytes)
         .handshake(socket)
         .await
-        .expect("HTTP/2 is spoken");
+        .expect("HTTP/2 handshake");
     // The calls report its error.
     tokio::spawn(async { connection.await.ok() });
     sender
 }
 
 #[tokio::test]
-async fn small_answers_that_nobody_takes_are_bounded() {
+async fn limits_unread_grpc_responses() {
     let server = TestServer::start(TestServerOptions::default()).await;
     let client = Client::connect(&server).await;
     let stored = client.unary::<PutResponse>(PUT, &put(60_000)).await;
@@ -162,16 +169,18 @@ async fn small_answers_that_nobody_takes_are_bounded() {
             .body(())
             .expect("valid headers");
         let mut sender = sender.clone().ready().await.expect("open");
-        let (answer, mut sending) = sender.send_request(request, false).expect("open");
-        sending.send_data(framed(&get()), true).expect("open");
-        let answer = answer.await.expect("a head needs no window");
-        bodies.push(answer.into_body());
+        let (response, mut request_body) = sender.send_request(request, false).expect("open");
+        request_body.send_data(framed(&get()), true).expect("open");
+        let response = response.await.expect("headers are not flow-controlled");
+        bodies.push(response.into_body());
     }
 
     for body in &mut bodies[73..] {
-        let piece = timeout(PATIENCE, body.data()).await.expect("given up");
-        let ended = piece.expect("not a good end").expect_err("nothing fits");
-        assert_eq!(ended.reason(), Some(h2::Reason::ENHANCE_YOUR_CALM));
+        let chunk = timeout(TEST_TIMEOUT, body.data())
+            .await
+            .expect("abandoned in time");
+        let error = chunk.expect("no clean end").expect_err("stream reset");
+        assert_eq!(error.reason(), Some(h2::Reason::ENHANCE_YOUR_CALM));
     }
 
     for body in &mut bodies[..73] {
@@ -186,29 +195,32 @@ async fn small_answers_that_nobody_takes_are_bounded() {
 }
 
 #[tokio::test]
-async fn small_answers_in_json_that_nobody_takes_are_bounded() {
+async fn limits_unread_json_responses() {
     let server = TestServer::start(TestServerOptions::default()).await;
     let client = Client::connect(&server).await;
     let stored = client.unary::<PutResponse>(PUT, &put(40_000)).await;
     stored.expect("stored");
 
     let sender = connect_with_window(&server, 0).await;
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..100 {
         let request = http::Request::post("http://localhost/v3/kv/range");
         let request = request.body(()).expect("valid");
         let mut sender = sender.clone().ready().await.expect("open");
-        let (answer, mut sending) = sender.send_request(request, false).expect("open");
+        let (response, mut request_body) = sender.send_request(request, false).expect("open");
         let key = Bytes::from_static(br#"{"key":"aw=="}"#);
-        sending.send_data(key, true).expect("open");
-        answers.push(answer.await.expect("a head needs no window"));
+        request_body.send_data(key, true).expect("open");
+        responses.push(response.await.expect("headers are not flow-controlled"));
     }
 
-    let statuses: Vec<_> = answers.iter().map(|a| a.status().as_u16()).collect();
+    let statuses: Vec<_> = responses
+        .iter()
+        .map(|response| response.status().as_u16())
+        .collect();
     // The limit is 4 MiB, and each response has 53,333 characters plus field names. Responses that have already been
     // requested are sent as well.
     let accepted = statuses.iter().position(|status| *status != 200);
-    let accepted = accepted.expect("not all of them");
+    let accepted = accepted.expect("some are rejected");
     assert!((70..80).contains(&accepted), "{accepted}");
     assert!(statuses[accepted..].iter().all(|status| *status == 429));
 
@@ -217,7 +229,7 @@ async fn small_answers_in_json_that_nobody_takes_are_bounded() {
 }
 
 #[tokio::test]
-async fn a_stop_waits_for_an_answer_that_is_being_read() {
+async fn shutdown_waits_for_response_in_progress() {
     let mut server = TestServer::start(TestServerOptions::default()).await;
     let client = Client::connect(&server).await;
     let stored = client.unary::<PutResponse>(PUT, &put(60_000)).await;
@@ -231,30 +243,30 @@ async fn a_stop_waits_for_an_answer_that_is_being_read() {
         .expect("valid headers");
 
     let mut sender = sender.ready().await.expect("open");
-    let (answer, mut sending) = sender.send_request(request, false).expect("open");
-    sending.send_data(framed(&get()), true).expect("open");
-    let mut body = answer.await.expect("a head").into_body();
+    let (response, mut request_body) = sender.send_request(request, false).expect("open");
+    request_body.send_data(framed(&get()), true).expect("open");
+    let mut body = response.await.expect("headers").into_body();
     let mut received = body.data().await.expect("open").expect("a part").len();
     let mut idle = client.open("/etcdserverpb.Watch/Watch", &[]).await;
     let stopping = std::thread::spawn(move || {
         server.stop_listener();
         server
     });
-    let ended = idle.next::<WatchResponse>().await;
-    ended.expect_err("a connection without unary calls ends first");
+    let error = idle.next::<WatchResponse>().await;
+    error.expect_err("a connection without unary calls ends first");
     body.flow_control()
         .release_capacity(received)
         .expect("open");
-    while let Some(piece) = body.data().await {
-        let count = piece.expect("not cut off").len();
+    while let Some(chunk) = body.data().await {
+        let count = chunk.expect("not reset").len();
         body.flow_control().release_capacity(count).expect("open");
         received += count;
     }
 
     assert!(received > 60_000, "{received}");
-    let trailers = body.trailers().await.expect("not cut off");
+    let trailers = body.trailers().await.expect("not reset");
     assert_eq!(trailers.expect("a status")["grpc-status"], "0");
 
-    drop((sender, sending));
+    drop((sender, request_body));
     stopping.join().expect("no panic");
 }

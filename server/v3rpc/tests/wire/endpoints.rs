@@ -35,9 +35,9 @@ async fn http1_bytes(server: &TestServer, request: &str, headers: &str) -> Vec<u
     let mut socket = TcpStream::connect(server.address).await.expect("listening");
     let request = format!("{request} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{headers}\r\n");
     socket.write_all(request.as_bytes()).await.expect("open");
-    let mut answer = Vec::new();
-    socket.read_to_end(&mut answer).await.expect("an answer");
-    answer
+    let mut response = Vec::new();
+    socket.read_to_end(&mut response).await.expect("a response");
+    response
 }
 
 async fn tls(server: &TestServer, protocol: &[u8]) -> io::Result<TlsStream<TcpStream>> {
@@ -69,7 +69,7 @@ pub(crate) async fn connect_tls(
 }
 
 #[tokio::test]
-async fn endpoints_answer_over_both_versions_of_http() {
+async fn serves_endpoints_over_http1_and_http2() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let version =
@@ -101,15 +101,15 @@ async fn endpoints_answer_over_both_versions_of_http() {
         ("/", 404, "404 page not found\n"),
     ] {
         assert_eq!(client.get(path).await, (status, body.to_owned()), "{path}");
-        let answer = http1(&server, &format!("GET {path}")).await;
+        let response = http1(&server, &format!("GET {path}")).await;
         assert!(
-            answer.starts_with(&format!("HTTP/1.1 {status} ")),
-            "{path}: {answer}"
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{path}: {response}"
         );
 
         assert!(
-            answer.ends_with(&format!("\r\n\r\n{body}")),
-            "{path}: {answer}"
+            response.ends_with(&format!("\r\n\r\n{body}")),
+            "{path}: {response}"
         );
     }
 
@@ -120,21 +120,21 @@ async fn endpoints_answer_over_both_versions_of_http() {
         "/readyz/non_learner",
         "/debug/vars",
     ] {
-        let answer = http1(&server, &format!("POST {path}")).await;
-        assert!(answer.starts_with("HTTP/1.1 405 "), "{answer}");
-        assert!(answer.contains("\r\nAllow: GET\r\n"), "{answer}");
+        let response = http1(&server, &format!("POST {path}")).await;
+        assert!(response.starts_with("HTTP/1.1 405 "), "{response}");
+        assert!(response.contains("\r\nAllow: GET\r\n"), "{response}");
     }
 }
 
 #[tokio::test]
-async fn metrics_are_what_was_counted_also_when_compressed() {
+async fn serves_plain_and_compressed_metrics() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     for _ in 0..3 {
         client
             .unary::<RangeResponse>(RANGE, &get("k"))
             .await
-            .expect("answered");
+            .expect("a response");
     }
 
     let (status, text) = client.get("/metrics").await;
@@ -153,11 +153,11 @@ async fn metrics_are_what_was_counted_also_when_compressed() {
     }
 
     // Any method works, as with Prometheus' library.
-    let answer = http1(&server, "POST /metrics").await;
+    let response = http1(&server, "POST /metrics").await;
     let kind = "Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n";
     assert!(
-        answer.starts_with("HTTP/1.1 200 ") && answer.contains(kind),
-        "{answer}"
+        response.starts_with("HTTP/1.1 200 ") && response.contains(kind),
+        "{response}"
     );
 
     let bytes = http1_bytes(
@@ -174,20 +174,20 @@ async fn metrics_are_what_was_counted_also_when_compressed() {
     let head = String::from_utf8_lossy(head);
     assert!(head.contains("Content-Encoding: gzip\r\n"), "{head}");
 
-    let mut unpacked = String::new();
+    let mut decompressed = String::new();
     flate2::read::GzDecoder::new(body)
-        .read_to_string(&mut unpacked)
+        .read_to_string(&mut decompressed)
         .expect("gzip of text");
     let line = "promhttp_metric_handler_requests_total{code=\"200\"} 2\n";
-    assert!(unpacked.contains(line), "{unpacked}");
+    assert!(decompressed.contains(line), "{decompressed}");
 }
 
 #[tokio::test]
-async fn variables_are_json_and_name_what_runs() {
+async fn serves_debug_vars() {
     let server = start_server().await;
-    let answer = http1(&server, "GET /debug/vars").await;
+    let response = http1(&server, "GET /debug/vars").await;
     let kind = "Content-Type: application/json; charset=utf-8\r\n";
-    assert!(answer.contains(kind), "{answer}");
+    assert!(response.contains(kind), "{response}");
 
     for part in [
         "{\n\"cmdline\": [\"",
@@ -196,12 +196,12 @@ async fn variables_are_json_and_name_what_runs() {
         "\"raft.status\": {\"id\":\"",
         "\"raftState\":\"StateLeader\"",
     ] {
-        assert!(answer.contains(part), "{part}: {answer}");
+        assert!(response.contains(part), "{part}: {response}");
     }
 }
 
 #[tokio::test]
-async fn a_metrics_listener_serves_scrapers_and_probes_only() {
+async fn metrics_listener_serves_only_metrics_and_probes() {
     let server = TestServer::start(TestServerOptions {
         scope: ListenerScope::Metrics,
         ..TestServerOptions::default()
@@ -225,7 +225,7 @@ async fn a_metrics_listener_serves_scrapers_and_probes_only() {
 }
 
 #[tokio::test]
-async fn an_http_listener_serves_no_grpc() {
+async fn http_listener_serves_no_grpc() {
     let server = TestServer::start(TestServerOptions {
         scope: ListenerScope::Http,
         ..TestServerOptions::default()
@@ -237,7 +237,7 @@ async fn an_http_listener_serves_no_grpc() {
 }
 
 #[tokio::test]
-async fn tls_and_plain_share_a_listener() {
+async fn tls_and_plaintext_share_listener() {
     let server = TestServer::start(TestServerOptions {
         tls: true,
         ..TestServerOptions::default()
@@ -251,7 +251,7 @@ async fn tls_and_plain_share_a_listener() {
 
     let socket = tls(&server, b"h2").await.expect("a handshake");
     assert_eq!(socket.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
-    let secure = Client::over(socket).await;
+    let secure = Client::from_socket(socket).await;
     secure
         .unary::<RangeResponse>(RANGE, &get("k"))
         .await
@@ -260,13 +260,13 @@ async fn tls_and_plain_share_a_listener() {
     let mut socket = tls(&server, b"http/1.1").await.expect("a handshake");
     let request = b"GET /livez HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     socket.write_all(request).await.expect("open");
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).await.expect("text");
-    assert!(answer.ends_with("ok\n"), "{answer}");
+    let mut response = String::new();
+    socket.read_to_string(&mut response).await.expect("text");
+    assert!(response.ends_with("ok\n"), "{response}");
 }
 
 #[tokio::test]
-async fn what_a_listener_does_not_speak_is_reset() {
+async fn resets_connection_with_wrong_transport() {
     let only_tls = TestServer::start(TestServerOptions {
         tls: true,
         plain: false,
@@ -288,15 +288,15 @@ async fn what_a_listener_does_not_speak_is_reset() {
 }
 
 #[tokio::test]
-async fn a_peer_that_says_nothing_is_let_go() {
-    let shape = TestServerOptions {
+async fn closes_stalled_connections() {
+    let options = TestServerOptions {
         header_timeout: Duration::from_millis(50),
         ..TestServerOptions::default()
     };
-    let server = TestServer::start(shape).await;
-    for said in [&b"PRI * HT"[..], b"GET / HTTP/1.1\r\nhost"] {
+    let server = TestServer::start(options).await;
+    for sent in [&b"PRI * HT"[..], b"GET / HTTP/1.1\r\nhost"] {
         let mut socket = TcpStream::connect(server.address).await.expect("listening");
-        socket.write_all(said).await.expect("open");
+        socket.write_all(sent).await.expect("open");
         let mut rest = Vec::new();
         // The connection may be closed or reset.
         let _ = socket.read_to_end(&mut rest).await;

@@ -37,11 +37,11 @@ async fn header(client: &Client, path: &str, request: Vec<u8>) -> Option<Respons
     let mut bytes = vec![0; 5];
     bytes[1..].copy_from_slice(&u32::try_from(request.len()).expect("small").to_be_bytes());
     bytes.extend(request);
-    let answer: CompactionResponse = client
+    let response: CompactionResponse = client
         .raw(path, bytes.into(), &[])
         .await
-        .unwrap_or_else(|refused| panic!("{path}: {refused:?}"));
-    answer.header
+        .unwrap_or_else(|error| panic!("{path}: {error:?}"));
+    response.header
 }
 
 /// Path, request and expected header of a call.
@@ -81,7 +81,7 @@ fn keys() -> Vec<TestCall> {
 }
 
 /// Calls that do not increase the revision.
-fn leases_and_maintenance(own: u64) -> Vec<TestCall> {
+fn leases_and_maintenance(member_id: u64) -> Vec<TestCall> {
     let grant = LeaseGrantRequest { ttl: 60, id: 7 };
     let time_to_live = LeaseTimeToLiveRequest { id: 9, keys: true };
     let linearizable = MemberListRequest { linearizable: true };
@@ -90,7 +90,9 @@ fn leases_and_maintenance(own: u64) -> Vec<TestCall> {
         ..Default::default()
     };
     let hash_kv = HashKvRequest { revision: 3 };
-    let move_leader = MoveLeaderRequest { target_id: own };
+    let move_leader = MoveLeaderRequest {
+        target_id: member_id,
+    };
 
     vec![
         row("/etcdserverpb.Lease/LeaseGrant", &grant, At(4)),
@@ -161,7 +163,7 @@ fn locks_and_elections() -> Vec<TestCall> {
 }
 
 #[tokio::test]
-async fn every_answer_has_the_header_of_the_table() {
+async fn response_headers_match_expectations() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let members: MemberListResponse = client
@@ -171,9 +173,9 @@ async fn every_answer_has_the_header_of_the_table() {
         )
         .await
         .expect("listed");
-    let own = members.header.expect("a header");
+    let base_header = members.header.expect("a header");
     let mut rows = keys();
-    rows.extend(leases_and_maintenance(own.member_id));
+    rows.extend(leases_and_maintenance(base_header.member_id));
     rows.extend(locks_and_elections());
 
     for (path, request, rule) in rows {
@@ -182,7 +184,10 @@ async fn every_answer_has_the_header_of_the_table() {
             NoRevision => Some(0),
             At(revision) => Some(revision),
         };
-        let expected = expected.map(|revision| ResponseHeader { revision, ..own });
+        let expected = expected.map(|revision| ResponseHeader {
+            revision,
+            ..base_header
+        });
         assert_eq!(header(&client, path, request).await, expected, "{path}");
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that send too slowly, too much or without end. Each connection must end in time, with a visible reason,
+//! Clients that send too slowly, too much or endlessly. Each connection must be closed in time, with a visible reason,
 //! while other clients are served.
 
 use std::time::Duration;
@@ -24,11 +24,11 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Timeout of the server. Long enough for valid clients even if a thread stalls for a while.
 const SHORT: Duration = Duration::from_secs(2);
-/// Timeout of a second server, whose connections must be open when those of the first one have ended. Comparing both does
-/// not depend on the speed of the machine, and shows a timeout that is fixed or several times too long.
+/// Timeout of a second server, whose connections must still be open when those of the first have closed. The comparison
+/// is independent of the host's speed, and detects a timeout that is hard-coded or several times too long.
 const LONG: Duration = Duration::from_secs(20);
 /// Far above `SHORT`, so that only a connection without a timeout is open for as long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
@@ -100,8 +100,8 @@ async fn connect_http2(server: &TestServer) -> TcpStream {
 async fn read_to_end(socket: &mut TcpStream) -> Vec<u8> {
     let mut rest = Vec::new();
     // The connection may be closed or reset.
-    let ended = tokio::time::timeout(PATIENCE, socket.read_to_end(&mut rest)).await;
-    let _ = ended.expect("the connection is let go");
+    let ended = tokio::time::timeout(TEST_TIMEOUT, socket.read_to_end(&mut rest)).await;
+    let _ = ended.expect("the connection is closed in time");
     rest
 }
 
@@ -126,7 +126,7 @@ fn goaway(mut frames: &[u8]) -> Option<u32> {
     None
 }
 
-async fn others_are_served(server: &TestServer) {
+async fn assert_others_served(server: &TestServer) {
     let client = Client::connect(server).await;
     let get = RangeRequest {
         key: "k".into(),
@@ -139,35 +139,38 @@ async fn others_are_served(server: &TestServer) {
 }
 
 #[tokio::test]
-async fn each_step_of_a_connection_has_a_deadline() {
+async fn connection_setup_steps_time_out() {
     let server = start_with_short_timeouts().await;
-    let patient_server = start_with_timeouts(LONG).await;
+    let long_timeout_server = start_with_timeouts(LONG).await;
     let head = frame(HEADERS, 0, 1, &block());
     let greeting = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
     let mut slow = Vec::new();
-    let mut patient = Vec::new();
+    let mut long_lived = Vec::new();
 
-    for said in [
+    for bytes in [
         &b""[..],                               // TCP
         b"\x16\x03\x01\x02\x00\x01\x00\x01",    // TLS
         b"GET /version HTTP/1.1\r\nhost: x\r",  // the head of an HTTP/1 request
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n",        // HTTP/2's preface
-        &[&greeting[..], &head].concat(),       // a header block that goes on in another frame
+        &[&greeting[..], &head].concat(),       // a header block that continues in another frame
         &[&greeting[..], &head[..20]].concat(), // a frame of a header block
     ] {
-        for (server, sockets) in [(&patient_server, &mut patient), (&server, &mut slow)] {
+        for (server, sockets) in [
+            (&long_timeout_server, &mut long_lived),
+            (&server, &mut slow),
+        ] {
             let mut socket = connect_tcp(server).await;
-            socket.write_all(said).await.expect("open");
+            socket.write_all(bytes).await.expect("open");
             sockets.push(socket);
         }
     }
 
-    others_are_served(&server).await;
+    assert_others_served(&server).await;
     for mut socket in slow {
         read_to_end(&mut socket).await;
     }
 
-    for (step, mut socket) in patient.into_iter().enumerate() {
+    for (step, mut socket) in long_lived.into_iter().enumerate() {
         assert!(
             is_open(&mut socket).await,
             "the timeout of step {step} is fixed or too long"
@@ -176,7 +179,7 @@ async fn each_step_of_a_connection_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn a_message_that_does_not_come_whole_is_given_up_and_says_so() {
+async fn incomplete_message_times_out() {
     let server = start_with_short_timeouts().await;
     let client = Client::connect(&server).await;
     let put = PutRequest {
@@ -184,32 +187,32 @@ async fn a_message_that_does_not_come_whole_is_given_up_and_says_so() {
         value: vec![7; 10_000].into(),
         ..PutRequest::default()
     };
-    let whole = framed(&put);
+    let message = framed(&put);
 
     for (sent, text) in [
-        (0, "0 bytes came"),
-        (3, "0 bytes came"),
-        (500, "495 of 10006 bytes came"),
+        (0, "0 bytes received"),
+        (3, "0 bytes received"),
+        (500, "495 of 10006 bytes received"),
     ] {
         let mut call = client.open(PUT, &[]).await;
         call.requests
-            .send_data(whole.slice(..sent), false)
+            .send_data(message.slice(..sent), false)
             .expect("open");
-        let refused = call.next::<PutResponse>().await.expect_err("given up");
-        assert_eq!(refused.code, 4, "DeadlineExceeded");
-        let before = "kvorum: the request's message did not come in time: ";
-        assert_eq!(refused.message, format!("{before}{text}"));
+        let error = call.next::<PutResponse>().await.expect_err("timed out");
+        assert_eq!(error.code, 4, "DeadlineExceeded");
+        let before = "kvorum: timed out receiving the request message: ";
+        assert_eq!(error.message, format!("{before}{text}"));
     }
 
     // The connection is still usable.
     client
         .unary::<PutResponse>(PUT, &put)
         .await
-        .expect("a whole message");
+        .expect("a complete message");
 }
 
 #[tokio::test]
-async fn half_received_messages_share_a_budget() {
+async fn partial_messages_share_budget() {
     let server = TestServer::start(TestServerOptions {
         // A quarter of it is for requests, which is enough for one of these, plus one beyond the limit.
         large_request_bytes: 4 * 64 * 1024,
@@ -223,33 +226,35 @@ async fn half_received_messages_share_a_budget() {
         value: vec![7; 50_000].into(),
         ..PutRequest::default()
     };
-    let whole = framed(&put);
+    let message = framed(&put);
     let mut calls = Vec::new();
 
     for _ in 0..20 {
         let client = Client::connect(&server).await;
         let mut call = client.open(PUT, &[]).await;
         call.requests
-            .send_data(whole.slice(..20_000), false)
+            .send_data(message.slice(..20_000), false)
             .expect("open");
         calls.push(call);
     }
 
-    others_are_served(&server).await;
+    assert_others_served(&server).await;
     // All calls continue one after the other, and every put succeeds.
     for call in &mut calls {
-        let rest = whole.slice(20_000..);
+        let rest = message.slice(20_000..);
         call.requests.send_data(rest, true).expect("open");
     }
 
     for mut call in calls {
-        let answer = call.next::<PutResponse>().await;
-        answer.expect("its turn comes").expect("an answer");
+        let response = call.next::<PutResponse>().await;
+        response
+            .expect("memory becomes available")
+            .expect("a response");
     }
 }
 
 #[tokio::test]
-async fn a_flood_of_continuations_ends_the_connection() {
+async fn continuation_flood_closes_connection() {
     let server = start_with_short_timeouts().await;
     let mut socket = connect_http2(&server).await;
     let mut flood = frame(HEADERS, 0, 1, &block());
@@ -259,24 +264,24 @@ async fn a_flood_of_continuations_ends_the_connection() {
 
     // The server may close the connection before it has read everything.
     let _ = socket.write_all(&flood).await;
-    let said = read_to_end(&mut socket).await;
-    assert_eq!(goaway(&said), Some(11), "ENHANCE_YOUR_CALM");
-    others_are_served(&server).await;
+    let bytes = read_to_end(&mut socket).await;
+    assert_eq!(goaway(&bytes), Some(11), "ENHANCE_YOUR_CALM");
+    assert_others_served(&server).await;
 }
 
 #[tokio::test]
-async fn too_many_headers_are_refused() {
+async fn rejects_oversized_headers() {
     let server = start_with_short_timeouts().await;
     let client = Client::connect(&server).await;
     let long = vec![b'x'; 70 * 1024];
     let mut call = client.open(PUT, &[("x-long", &long)]).await;
     assert_eq!(call.status().await, 431, "Request Header Fields Too Large");
-    others_are_served(&server).await;
+    assert_others_served(&server).await;
 }
 
 /// CVE-2023-44487: opening and resetting streams costs a client nothing.
 #[tokio::test]
-async fn rapid_resets_end_the_connection() {
+async fn rapid_reset_closes_connection() {
     let server = start_with_short_timeouts().await;
     let mut socket = connect_http2(&server).await;
     let mut flood = Vec::new();
@@ -287,38 +292,38 @@ async fn rapid_resets_end_the_connection() {
     }
 
     let _ = socket.write_all(&flood).await;
-    let said = read_to_end(&mut socket).await;
-    assert_eq!(goaway(&said), Some(11), "ENHANCE_YOUR_CALM");
-    others_are_served(&server).await;
+    let bytes = read_to_end(&mut socket).await;
+    assert_eq!(goaway(&bytes), Some(11), "ENHANCE_YOUR_CALM");
+    assert_others_served(&server).await;
 }
 
 /// Responses to pings and settings must not accumulate for a client that does not read them.
 #[tokio::test]
-async fn floods_that_ask_for_answers_are_held_back() {
+async fn ping_and_settings_floods_get_backpressure() {
     let server = start_with_short_timeouts().await;
     for kind in [PING, SETTINGS] {
         let mut socket = connect_http2(&server).await;
         let payload: &[u8] = if kind == PING { &[0; 8] } else { &[] };
-        let piece = frame(kind, 0, 0, payload).repeat(1000);
+        let chunk = frame(kind, 0, 0, payload).repeat(1000);
         let mut sent = 0;
 
         // The server stops reading, so the socket buffers of some MiB fill up.
-        while tokio::time::timeout(SHORT, socket.write_all(&piece))
+        while tokio::time::timeout(SHORT, socket.write_all(&chunk))
             .await
             .is_ok_and(|written| written.is_ok())
         {
-            sent += piece.len();
-            assert!(sent < 64 << 20, "the server takes everything: {kind}");
+            sent += chunk.len();
+            assert!(sent < 64 << 20, "no backpressure: {kind}");
         }
 
-        others_are_served(&server).await;
+        assert_others_served(&server).await;
     }
 }
 
-/// h2 takes many small messages that wait for an attack, so they must be taken while others still arrive. Some clients end a
-/// request in a frame of its own, which may come after the response: that is no attack either.
+/// h2 treats many buffered small messages as an attack, so they must be consumed while others are still arriving. Some
+/// clients end a request with a separate frame, which may arrive after the response; that is legitimate too.
 #[tokio::test]
-async fn a_burst_of_small_requests_is_no_attack() {
+async fn accepts_burst_of_small_requests() {
     const REQUESTS: u32 = 5000;
     const WINDOW_UPDATE: u8 = 8;
 
@@ -344,41 +349,41 @@ async fn a_burst_of_small_requests_is_no_attack() {
         .collect();
     late.extend(burst(2 * REQUESTS..2 * REQUESTS + 1, END_STREAM));
 
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     for (requests, expected) in [
         (burst(0..REQUESTS, END_STREAM), REQUESTS),
         (burst(without_end, 0), REQUESTS),
         (late, 1),
     ] {
-        exchange(&mut socket, &mut heard, &requests, expected).await;
+        exchange(&mut socket, &mut received, &requests, expected).await;
     }
 }
 
-/// Sends requests, and waits until so many are answered. Bytes of a frame that is not complete stay in `heard`.
-async fn exchange(socket: &mut TcpStream, heard: &mut Vec<u8>, requests: &[u8], expected: u32) {
+/// Sends requests and waits for `expected` responses. Bytes of an incomplete frame remain in `received`.
+async fn exchange(socket: &mut TcpStream, received: &mut Vec<u8>, requests: &[u8], expected: u32) {
     let (mut read, mut write) = socket.split();
-    let answered = async {
-        let mut answered = 0;
-        while answered < expected {
-            let count = read.read_buf(heard).await.expect("open");
-            assert!(count > 0, "closed after {answered} answers");
-            while let Some([a, b, c, kind, flags]) = heard.first_chunk() {
+    let receiving = async {
+        let mut responses = 0;
+        while responses < expected {
+            let count = read.read_buf(received).await.expect("open");
+            assert!(count > 0, "closed after {responses} responses");
+            while let Some([a, b, c, kind, flags]) = received.first_chunk() {
                 let end = 9 + u32::from_be_bytes([0, *a, *b, *c]) as usize;
-                assert_ne!(*kind, GOAWAY, "after {answered} answers");
-                if heard.len() < end {
+                assert_ne!(*kind, GOAWAY, "after {responses} responses");
+                if received.len() < end {
                     break;
                 }
-                answered += u32::from(*kind == HEADERS && flags & END_STREAM != 0);
-                heard.drain(..end);
+                responses += u32::from(*kind == HEADERS && flags & END_STREAM != 0);
+                received.drain(..end);
             }
         }
     };
-    let (written, ()) = tokio::join!(write.write_all(requests), answered);
+    let (written, ()) = tokio::join!(write.write_all(requests), receiving);
     written.expect("open");
 }
 
 #[tokio::test]
-async fn who_answers_no_ping_is_gone_and_who_does_stays() {
+async fn keepalive_closes_only_unresponsive_connections() {
     let server = TestServer::start(TestServerOptions {
         keepalive: SHORT,
         ..TestServerOptions::default()
@@ -388,17 +393,17 @@ async fn who_answers_no_ping_is_gone_and_who_does_stays() {
     let mut watch = client.open(WATCH, &[]).await;
     watch.send(&create("k", 0));
 
-    let _created: WatchResponse = watch.next().await.expect("open").expect("an answer");
-    let patient_server = TestServer::start(TestServerOptions::default()).await;
-    let mut patient = connect_http2(&patient_server).await;
+    let _created: WatchResponse = watch.next().await.expect("open").expect("a response");
+    let long_timeout_server = TestServer::start(TestServerOptions::default()).await;
+    let mut long_lived = connect_http2(&long_timeout_server).await;
     for _ in 0..3 {
-        let mut silent = connect_http2(&server).await;
-        let heard = read_to_end(&mut silent).await;
+        let mut unresponsive = connect_http2(&server).await;
+        let received = read_to_end(&mut unresponsive).await;
         let ping = frame(PING, 0, 0, b"kvorum\0\0");
-        assert!(heard.windows(ping.len()).any(|frame| frame == ping));
+        assert!(received.windows(ping.len()).any(|frame| frame == ping));
     }
 
-    assert!(is_open(&mut patient).await, "a fixed timeout");
+    assert!(is_open(&mut long_lived).await, "a fixed timeout");
     let stored = client.unary::<PutResponse>(PUT, &put("k", "v")).await;
     stored.expect("the same connection");
     let event: WatchResponse = watch.next().await.expect("open").expect("an event");
@@ -406,20 +411,20 @@ async fn who_answers_no_ping_is_gone_and_who_does_stays() {
 }
 
 #[tokio::test]
-async fn a_body_without_end_is_refused_by_its_length() {
+async fn rejects_oversized_body_by_length() {
     let server = start_with_short_timeouts().await;
     let client = Client::connect(&server).await;
     let mut call = client.open(PUT, &[]).await;
     let gigabyte = Bytes::from_static(b"\0\x40\0\0\0garbage");
     call.requests.send_data(gigabyte, false).expect("open");
 
-    let refused = call.next::<PutResponse>().await.expect_err("refused");
-    assert_eq!(refused.code, 8, "ResourceExhausted");
+    let error = call.next::<PutResponse>().await.expect_err("rejected");
+    assert_eq!(error.code, 8, "ResourceExhausted");
     assert!(
-        refused
+        error
             .message
             .starts_with("grpc: received message larger than max (1073741824"),
         "{}",
-        refused.message
+        error.message
     );
 }

@@ -1,4 +1,4 @@
-//! Pings of clients: allowed during calls, limited without.
+//! Client pings: allowed between responses, rate-limited otherwise.
 
 use h2::{Ping, PingPong};
 use kvorum_proto::etcdserverpb::{PutResponse, WatchResponse};
@@ -11,73 +11,76 @@ use crate::{
     unary::{PUT, put},
 };
 
-async fn pinging(server: &TestServer) -> (Client, Pinging) {
+async fn connect(server: &TestServer) -> (Client, Pinger) {
     let socket = TcpStream::connect(server.address).await.expect("listening");
     let mut handshake = h2::client::Builder::new()
         .handshake(socket)
         .await
-        .expect("HTTP/2 is spoken");
-    let ping = handshake.1.ping_pong().expect("asked for once");
+        .expect("HTTP/2 handshake");
+    let ping = handshake.1.ping_pong().expect("called only once");
     let connection = tokio::spawn(handshake.1);
-    (Client::of(handshake.0), Pinging { ping, connection })
+    (
+        Client::from_sender(handshake.0),
+        Pinger { ping, connection },
+    )
 }
 
-struct Pinging {
+struct Pinger {
     ping: PingPong,
     connection: JoinHandle<Result<(), h2::Error>>,
 }
 
-impl Pinging {
+impl Pinger {
     /// Pings until the server closes the connection. Returns the number of responses and the reason.
     async fn ping_until_closed(mut self) -> (usize, String) {
-        let mut answered = 0;
+        let mut pongs = 0;
         while self.ping.ping(Ping::opaque()).await.is_ok() {
-            answered += 1;
-            assert!(answered < 100, "a hundred pings were answered");
+            pongs += 1;
+            assert!(pongs < 100, "pings are not rate-limited");
         }
         let ended = self.connection.await.expect("no panic");
-        (answered, ended.expect_err("sent away").to_string())
+        (pongs, ended.expect_err("GOAWAY").to_string())
     }
 }
 
 #[tokio::test]
-async fn idle_pings_end_the_connection_and_say_why() {
+async fn idle_pings_cause_goaway() {
     let server = start_server().await;
-    let (_client, pinging) = pinging(&server).await;
-    let (answered, why) = pinging.ping_until_closed().await;
-    assert!(answered <= 4, "{answered}");
-    assert!(why.contains("too_many_pings"), "{why}");
+    let (_client, pinger) = connect(&server).await;
+    let (pongs, reason) = pinger.ping_until_closed().await;
+    assert!(pongs <= 4, "{pongs}");
+    assert!(reason.contains("too_many_pings"), "{reason}");
 }
 
 #[tokio::test]
-async fn hasty_pings_under_a_quiet_watch_end_it() {
+async fn frequent_pings_on_idle_watch_cause_goaway() {
     let server = start_server().await;
-    let (client, pinging) = pinging(&server).await;
+    let (client, pinger) = connect(&server).await;
     let mut watch = client.open(WATCH, &[]).await;
     watch.send(&create("k", 0));
 
-    let created: WatchResponse = watch.next().await.expect("open").expect("an answer");
+    let created: WatchResponse = watch.next().await.expect("open").expect("a response");
     assert!(created.created);
-    let (answered, why) = pinging.ping_until_closed().await;
-    assert!(answered <= 5, "{answered}");
-    assert!(why.contains("too_many_pings"), "{why}");
+    let (pongs, reason) = pinger.ping_until_closed().await;
+    assert!(pongs <= 5, "{pongs}");
+    assert!(reason.contains("too_many_pings"), "{reason}");
 
     watch
         .next::<WatchResponse>()
         .await
-        .expect_err("gone with its connection");
+        .expect_err("closed with its connection");
 }
 
 #[tokio::test]
-async fn pings_between_answers_are_welcome() {
+async fn allows_pings_between_responses() {
     let server = start_server().await;
-    let (client, mut pinging) = pinging(&server).await;
+    let (client, mut pinger) = connect(&server).await;
     for _ in 0..20 {
         client
             .unary::<PutResponse>(PUT, &put("k", "v"))
             .await
             .expect("stored");
-        let pong = pinging.ping.ping(Ping::opaque()).await;
-        pong.expect("answered");
+        let pong = pinger.ping.ping(Ping::opaque()).await;
+        pong.expect("a response");
     }
 }

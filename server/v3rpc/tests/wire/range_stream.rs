@@ -35,36 +35,36 @@ async fn fill(client: &Client) {
     }
 }
 
-async fn pieces(client: &Client, request: &RangeRequest) -> Result<Vec<RangeResponse>, CallError> {
+async fn chunks(client: &Client, request: &RangeRequest) -> Result<Vec<RangeResponse>, CallError> {
     let mut call = client.open(RANGE_STREAM, &[]).await;
     call.requests
         .send_data(framed(request), true)
         .expect("open");
-    let mut pieces = Vec::new();
-    while let Some(piece) = call.next::<RangeStreamResponse>().await? {
-        pieces.push(piece.range_response.expect("a piece"));
+    let mut chunks = Vec::new();
+    while let Some(chunk) = call.next::<RangeStreamResponse>().await? {
+        chunks.push(chunk.range_response.expect("a chunk"));
     }
-    Ok(pieces)
+    Ok(chunks)
 }
 
-fn merged(pieces: Vec<RangeResponse>) -> RangeResponse {
-    let mut whole = RangeResponse::default();
-    for piece in pieces {
-        assert!(whole.header.is_none(), "nothing comes after the header");
-        whole.kvs.extend(piece.kvs);
-        whole.header = piece.header;
-        whole.more = piece.more;
-        whole.count = piece.count;
+fn merged(chunks: Vec<RangeResponse>) -> RangeResponse {
+    let mut response = RangeResponse::default();
+    for chunk in chunks {
+        assert!(response.header.is_none(), "nothing comes after the header");
+        response.kvs.extend(chunk.kvs);
+        response.header = chunk.header;
+        response.more = chunk.more;
+        response.count = chunk.count;
     }
-    whole
+    response
 }
 
 #[tokio::test]
-async fn the_pieces_are_together_what_a_range_answers() {
+async fn merged_chunks_equal_range_response() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     assert_eq!(
-        merged(pieces(&client, &all(0)).await.expect("empty"))
+        merged(chunks(&client, &all(0)).await.expect("empty"))
             .header
             .expect("a header")
             .revision,
@@ -109,30 +109,30 @@ async fn the_pieces_are_together_what_a_range_answers() {
         one,
         none,
     ] {
-        let streamed = pieces(&client, &request).await.expect("streamed");
-        let bytes = |piece: &RangeResponse| -> usize {
-            piece.kvs.iter().map(|pair| pair.value.len()).sum()
+        let streamed = chunks(&client, &request).await.expect("streamed");
+        let bytes = |chunk: &RangeResponse| -> usize {
+            chunk.kvs.iter().map(|pair| pair.value.len()).sum()
         };
         assert!(
-            streamed.iter().all(|piece| bytes(piece) <= 100 * 1024),
-            "pieces are bounded"
+            streamed.iter().all(|chunk| bytes(chunk) <= 100 * 1024),
+            "chunks are bounded"
         );
 
-        let whole: RangeResponse = client.unary(RANGE, &request).await.expect("read");
-        assert_eq!(merged(streamed), whole, "{request:?}");
+        let expected: RangeResponse = client.unary(RANGE, &request).await.expect("read");
+        assert_eq!(merged(streamed), expected, "{request:?}");
     }
 }
 
 #[tokio::test]
-async fn a_stream_reads_one_revision_however_slow_its_reader() {
+async fn slow_reader_sees_single_revision() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     fill(&client).await;
     let mut call = client.open(RANGE_STREAM, &[]).await;
     call.send(&all(0));
 
-    let first: RangeStreamResponse = call.next().await.expect("open").expect("a piece");
-    assert_eq!(first.range_response.expect("a piece").kvs.len(), 10);
+    let first: RangeStreamResponse = call.next().await.expect("open").expect("a chunk");
+    assert_eq!(first.range_response.expect("a chunk").kvs.len(), 10);
 
     // The rest exceeds the client's window. It must not contain these later writes.
     for number in 0..200 {
@@ -145,18 +145,18 @@ async fn a_stream_reads_one_revision_however_slow_its_reader() {
 
     let mut seen = 10;
     let mut end = None;
-    while let Some(piece) = call.next::<RangeStreamResponse>().await.expect("open") {
-        let piece = piece.range_response.expect("a piece");
-        assert!(piece.kvs.iter().all(|pair| pair.value.len() == 2048));
-        seen += piece.kvs.len();
-        end = piece.header.map(|header| (header.revision, piece.count));
+    while let Some(chunk) = call.next::<RangeStreamResponse>().await.expect("open") {
+        let chunk = chunk.range_response.expect("a chunk");
+        assert!(chunk.kvs.iter().all(|pair| pair.value.len() == 2048));
+        seen += chunk.kvs.len();
+        end = chunk.header.map(|header| (header.revision, chunk.count));
     }
 
     assert_eq!((seen, end), (200, Some((201, 200))));
 }
 
 #[tokio::test]
-async fn a_compaction_ends_a_stream_that_reads_below_it() {
+async fn compaction_ends_stream() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     fill(&client).await;
@@ -185,20 +185,20 @@ async fn a_compaction_ends_a_stream_that_reads_below_it() {
         .await
         .expect("compacted");
 
-    let ended = loop {
+    let error = loop {
         match call.next::<RangeStreamResponse>().await {
-            Ok(piece) => assert!(piece.is_some(), "the end came too soon"),
-            Err(ended) => break ended,
+            Ok(chunk) => assert!(chunk.is_some(), "the stream ended without an error"),
+            Err(error) => break error,
         }
     };
     assert_eq!(
-        (ended.code, &*ended.message),
+        (error.code, &*error.message),
         (11, "etcdserver: mvcc: required revision has been compacted")
     );
 }
 
 #[tokio::test]
-async fn a_change_of_permissions_ends_a_stream_that_is_being_read() {
+async fn permission_change_ends_stream() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     fill(&client).await;
@@ -244,17 +244,17 @@ async fn a_change_of_permissions_ends_a_stream_that_is_being_read() {
     let role = framed(&AuthRoleAddRequest { name: "new".into() });
     auth("RoleAdd", &role, &token).await;
 
-    let ended = loop {
+    let error = loop {
         match call.next::<RangeStreamResponse>().await {
-            Ok(piece) => assert!(piece.is_some(), "the end came too soon"),
-            Err(ended) => break ended,
+            Ok(chunk) => assert!(chunk.is_some(), "the stream ended without an error"),
+            Err(error) => break error,
         }
     };
-    assert_eq!(ended.message, "etcdserver: revision of auth store is old");
+    assert_eq!(error.message, "etcdserver: revision of auth store is old");
 }
 
 #[tokio::test]
-async fn what_does_not_stream_is_refused() {
+async fn rejects_unsupported_requests() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     for (request, code, text) in [
@@ -296,7 +296,7 @@ async fn what_does_not_stream_is_refused() {
             "etcdserver: mvcc: required revision is a future revision",
         ),
     ] {
-        let refused = pieces(&client, &request).await.expect_err("refused");
-        assert_eq!((refused.code, &*refused.message), (code, text));
+        let error = chunks(&client, &request).await.expect_err("rejected");
+        assert_eq!((error.code, &*error.message), (code, text));
     }
 }

@@ -18,8 +18,8 @@ use crate::{
 };
 
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
-/// The router tells clients their address.
-const ANSWER: &[u8] = b"127.0.0.1";
+/// Response body: the router returns the client's address.
+const RESPONSE_BODY: &[u8] = b"127.0.0.1";
 
 struct RouterServer {
     address: SocketAddr,
@@ -60,7 +60,7 @@ impl RouterServer {
         TcpStream::connect(self.address).await.expect("listening")
     }
 
-    async fn end(self) {
+    async fn shutdown(self) {
         self.stop.send_replace(true);
         self.serving.await.expect("no panic");
     }
@@ -69,28 +69,28 @@ impl RouterServer {
 /// Sends a request and returns the response.
 async fn exchange(mut socket: impl AsyncRead + AsyncWrite + Unpin) -> String {
     socket.write_all(REQUEST).await.expect("open");
-    read_answer(&mut socket).await
+    read_response(&mut socket).await
 }
 
-async fn read_answer(socket: &mut (impl AsyncRead + Unpin)) -> String {
-    let mut answer = Vec::new();
-    while !answer.ends_with(ANSWER) {
-        let count = socket.read_buf(&mut answer).await.expect("open");
-        assert!(count > 0, "{}", String::from_utf8_lossy(&answer));
+async fn read_response(socket: &mut (impl AsyncRead + Unpin)) -> String {
+    let mut response = Vec::new();
+    while !response.ends_with(RESPONSE_BODY) {
+        let count = socket.read_buf(&mut response).await.expect("open");
+        assert!(count > 0, "{}", String::from_utf8_lossy(&response));
     }
-    String::from_utf8(answer).expect("text")
+    String::from_utf8(response).expect("text")
 }
 
 /// Waits until a connection is closed, without a response.
-async fn is_let_go(socket: &mut TcpStream) {
-    let mut left = Vec::new();
-    // An orderly end or a reset: the connection must only be closed.
-    let _ = socket.read_to_end(&mut left).await;
-    assert!(!left.starts_with(b"HTTP/1.1 200"));
+async fn assert_closed(socket: &mut TcpStream) {
+    let mut received = Vec::new();
+    // Both a clean close and a reset are fine.
+    let _ = socket.read_to_end(&mut received).await;
+    assert!(!received.starts_with(b"HTTP/1.1 200"));
 }
 
 #[tokio::test(flavor = "local")]
-async fn the_header_timeout_runs_during_a_head_but_not_between_requests() {
+async fn header_timeout_does_not_apply_between_requests() {
     let options = ServerOptions {
         handshake_timeout: Duration::from_millis(50),
         header_timeout: Duration::from_millis(50),
@@ -104,18 +104,18 @@ async fn the_header_timeout_runs_during_a_head_but_not_between_requests() {
     let mut slow = server.connect().await;
     slow.write_all(&REQUEST[..20]).await.expect("open");
     for socket in [&mut silent, &mut slow] {
-        is_let_go(socket).await;
+        assert_closed(socket).await;
     }
 
-    let answer = exchange(&mut idle).await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK"), "{answer}");
+    let response = exchange(&mut idle).await;
+    assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
     idle.write_all(&REQUEST[..20]).await.expect("open");
-    is_let_go(&mut idle).await;
-    server.end().await;
+    assert_closed(&mut idle).await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_connection_too_many_waits_for_its_place() {
+async fn excess_connection_waits_in_backlog() {
     let options = ServerOptions {
         connections_max: 4,
         ..ServerOptions::default()
@@ -134,12 +134,12 @@ async fn a_connection_too_many_waits_for_its_place() {
     assert!(waiting.is_err(), "the last waits while the others are open");
 
     served.pop();
-    read_answer(&mut last).await;
-    server.end().await;
+    read_response(&mut last).await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_flood_of_headers_is_refused() {
+async fn rejects_header_flood() {
     let server = start(ServerOptions::default(), None).await;
     let many = (0..200)
         .map(|n| format!("x-{n}: 1\r\n"))
@@ -150,18 +150,18 @@ async fn a_flood_of_headers_is_refused() {
         let request = format!("GET / HTTP/1.1\r\nhost: localhost\r\n{flood}\r\n");
         // The response may arrive before the request is sent completely.
         let _ = socket.write_all(request.as_bytes()).await;
-        let mut answer = vec![0; 64];
-        let count = socket.read(&mut answer).await.expect("a refusal");
-        let answer = String::from_utf8_lossy(&answer[..count]).into_owned();
+        let mut response = vec![0; 64];
+        let count = socket.read(&mut response).await.expect("a rejection");
+        let response = String::from_utf8_lossy(&response[..count]).into_owned();
         let expected = "HTTP/1.1 431 Request Header Fields Too Large";
-        assert!(answer.starts_with(expected), "{answer}");
+        assert!(response.starts_with(expected), "{response}");
     }
 
-    server.end().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn a_new_certificate_serves_the_next_connection() {
+async fn reloaded_certificate_applies_to_new_connections() {
     let (old, config) = self_signed();
     let configs = watch::Sender::new(config);
     let server = start(ServerOptions::default(), Some(configs.subscribe())).await;
@@ -174,11 +174,11 @@ async fn a_new_certificate_serves_the_next_connection() {
     assert!(connect(old).await.is_err());
 
     exchange(connect(new).await.expect("trusted")).await;
-    server.end().await;
+    server.shutdown().await;
 }
 
 #[tokio::test(flavor = "local")]
-async fn whoever_does_not_shake_hands_is_let_go() {
+async fn closes_connections_without_tls_handshake() {
     let options = ServerOptions {
         handshake_timeout: Duration::from_millis(500),
         ..ServerOptions::default()
@@ -190,11 +190,11 @@ async fn whoever_does_not_shake_hands_is_let_go() {
     let mut half = server.connect().await;
     plain.write_all(REQUEST).await.expect("open");
 
-    // The header of a record, and nothing in it.
+    // A TLS record header without a payload.
     half.write_all(b"\x16\x03\x01\x01\x00").await.expect("open");
     for socket in [&mut silent, &mut plain, &mut half] {
-        is_let_go(socket).await;
+        assert_closed(socket).await;
     }
 
-    server.end().await;
+    server.shutdown().await;
 }

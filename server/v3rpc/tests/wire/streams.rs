@@ -48,7 +48,7 @@ async fn next(call: &mut Call) -> WatchResponse {
 }
 
 #[tokio::test]
-async fn a_watch_sees_what_is_put_until_it_is_cancelled() {
+async fn watch_receives_puts_until_canceled() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let mut call = client.open(WATCH, &[("hasleader", b"true")]).await;
@@ -73,7 +73,7 @@ async fn a_watch_sees_what_is_put_until_it_is_cancelled() {
 }
 
 #[tokio::test]
-async fn a_half_closed_watch_goes_on() {
+async fn half_closed_watch_continues() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let mut call = client.open(WATCH, &[]).await;
@@ -89,7 +89,7 @@ async fn a_half_closed_watch_goes_on() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_gets_every_event_in_order() {
+async fn slow_watcher_receives_all_events_in_order() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let mut call = client.open(WATCH, &[]).await;
@@ -118,7 +118,7 @@ async fn a_slow_reader_gets_every_event_in_order() {
 }
 
 #[tokio::test]
-async fn a_broken_watch_request_ends_the_stream_and_nothing_else() {
+async fn malformed_watch_request_ends_only_its_stream() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let mut call = client.open(WATCH, &[]).await;
@@ -126,7 +126,10 @@ async fn a_broken_watch_request_ends_the_stream_and_nothing_else() {
         .send_data(Bytes::from_static(b"\0\0\0\0\x02\xff\xff"), false)
         .expect("open");
     assert_eq!(
-        call.next::<WatchResponse>().await.expect_err("broken").code,
+        call.next::<WatchResponse>()
+            .await
+            .expect_err("malformed")
+            .code,
         13
     );
 
@@ -137,19 +140,19 @@ async fn a_broken_watch_request_ends_the_stream_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_at_the_callers_deadline() {
+async fn stream_ends_at_deadline() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let mut call = client.open(WATCH, &[("grpc-timeout", b"1m")]).await;
-    let ended = call.next::<WatchResponse>().await.expect_err("too late");
+    let error = call.next::<WatchResponse>().await.expect_err("too late");
     assert_eq!(
-        (ended.code, &*ended.message),
+        (error.code, &*error.message),
         (4, "context deadline exceeded")
     );
 }
 
 #[tokio::test]
-async fn keep_alives_are_answered_in_order_until_the_caller_ends() {
+async fn keep_alive_responses_are_ordered() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let granted: LeaseGrantResponse = client
@@ -167,21 +170,21 @@ async fn keep_alives_are_answered_in_order_until_the_caller_ends() {
     }
 
     call.requests.send_data(Bytes::new(), true).expect("open");
-    let mut answers = Vec::new();
-    while let Some(answer) = call
+    let mut responses = Vec::new();
+    while let Some(response) = call
         .next::<LeaseKeepAliveResponse>()
         .await
         .expect("no failure")
     {
-        assert!(answer.header.is_some_and(|header| header.member_id != 0));
-        answers.push((answer.id, answer.ttl));
+        assert!(response.header.is_some_and(|header| header.member_id != 0));
+        responses.push((response.id, response.ttl));
     }
 
-    assert_eq!(answers, [(7, 60), (8, 0), (7, 60)]);
+    assert_eq!(responses, [(7, 60), (8, 0), (7, 60)]);
 }
 
 #[tokio::test]
-async fn health_is_told_and_watched() {
+async fn health_check_and_watch() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let known: HealthCheckResponse = client
@@ -208,7 +211,7 @@ async fn health_is_told_and_watched() {
 }
 
 #[tokio::test]
-async fn stopping_answers_calls_under_way_and_ends_streams_with_the_connection() {
+async fn shutdown_drains_unary_calls_and_drops_streams() {
     let mut server = start_server().await;
     let client = Client::connect(&server).await;
     let mut watch = client.open(WATCH, &[]).await;
@@ -232,47 +235,51 @@ async fn stopping_answers_calls_under_way_and_ends_streams_with_the_connection()
     }
 
     call.send(&put("k", "v"));
-    let answer: PutResponse = call.next().await.expect("served").expect("an answer");
-    assert!(answer.header.is_some());
+    let response: PutResponse = call.next().await.expect("served").expect("a response");
+    assert!(response.header.is_some());
 
     // The event of the put may arrive before the connection ends.
-    let ended = loop {
+    let error = loop {
         match watch.next::<WatchResponse>().await {
             Ok(response) => assert!(response.is_some(), "the stream has no orderly end"),
-            Err(ended) => break ended,
+            Err(error) => break error,
         }
     };
     assert_eq!(
-        ended.code,
+        error.code,
         u8::MAX,
-        "no status, so that clients resume: {ended:?}"
+        "no status, so that clients resume: {error:?}"
     );
     stopping.join().expect("no panic");
 }
 
-/// grpcurl and other tools learn the API by this service.
+/// grpcurl and other tools discover the API through this service.
 #[tokio::test]
-async fn the_services_describe_themselves() {
+async fn reflection_describes_services() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let path = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
     let mut call = client.open(path, &[]).await;
-    let mut ask = async |question| {
+    let mut query = async |request| {
         call.send(&ServerReflectionRequest {
             host: String::new(),
-            message_request: Some(question),
+            message_request: Some(request),
         });
-        let answer: Option<ServerReflectionResponse> = call.next().await.expect("open");
-        answer.and_then(|answer| answer.message_response)
+        let response: Option<ServerReflectionResponse> = call.next().await.expect("open");
+        response.and_then(|response| response.message_response)
     };
-    let services = match ask(MessageRequest::ListServices(String::new())).await {
+    let services = match query(MessageRequest::ListServices(String::new())).await {
         Some(MessageResponse::ListServicesResponse(list)) => list.service,
         other => panic!("{other:?}"),
     };
-    assert!(services.iter().any(|it| it.name == "etcdserverpb.KV"));
+    assert!(
+        services
+            .iter()
+            .any(|service| service.name == "etcdserverpb.KV")
+    );
 
     let symbol = MessageRequest::FileContainingSymbol("etcdserverpb.RangeRequest".into());
-    let described = ask(symbol).await;
+    let described = query(symbol).await;
     assert!(matches!(
         described,
         Some(MessageResponse::FileDescriptorResponse(_))

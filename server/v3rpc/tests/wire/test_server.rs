@@ -54,7 +54,7 @@ impl Default for TestServerOptions {
     }
 }
 
-/// Makes a certificate for `localhost` and a TLS configuration with it.
+/// Generates a certificate for `localhost` and a TLS configuration with it.
 pub(crate) fn self_signed() -> (CertificateDer<'static>, Arc<ServerConfig>) {
     let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
     let generated = generated.expect("a certificate");

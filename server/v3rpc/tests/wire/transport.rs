@@ -28,7 +28,7 @@ fn head(method: Method, headers: &[(&str, &str)]) -> Request<()> {
 }
 
 #[tokio::test]
-async fn heads_that_are_no_calls_are_refused_as_grpc_go_does() {
+async fn rejects_invalid_headers_like_grpc_go() {
     const GRPC: (&str, &str) = ("content-type", "application/grpc");
 
     let server = start_server().await;
@@ -84,53 +84,53 @@ async fn heads_that_are_no_calls_are_refused_as_grpc_go_does() {
             "context deadline exceeded",
         ),
     ] {
-        let (status, ended) = client
+        let (status, error) = client
             .send_request(head(method, headers), framed(&put("k", "v")))
             .await;
         assert_eq!(
-            (status, ended.code, &*ended.message),
+            (status, error.code, &*error.message),
             (http, code, text),
             "{headers:?}"
         );
     }
 
     let read: RangeResponse = client.unary(RANGE, &get("k")).await.expect("read");
-    assert_eq!(read.count, 0, "nothing of it was done");
+    assert_eq!(read.count, 0, "no put was applied");
 }
 
-fn packed(message: &impl Message) -> Bytes {
+fn compressed(message: &impl Message) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder
         .write_all(&message.encode_to_vec())
         .expect("in memory");
 
-    let packed = encoder.finish().expect("in memory");
+    let compressed = encoder.finish().expect("in memory");
     let mut buffer = BytesMut::new();
     buffer.put_u8(1);
-    buffer.put_u32(u32::try_from(packed.len()).expect("small"));
-    buffer.put_slice(&packed);
+    buffer.put_u32(u32::try_from(compressed.len()).expect("small"));
+    buffer.put_slice(&compressed);
     buffer.freeze()
 }
 
 #[tokio::test]
-async fn gzip_is_understood_and_bounded() {
+async fn decompresses_gzip_within_limit() {
     const GZIP: &[(&str, &[u8])] = &[("grpc-encoding", b"gzip")];
 
     let server = start_server().await;
     let client = Client::connect(&server).await;
     client
-        .raw::<PutResponse>(PUT, packed(&put("k", vec![b'x'; 10_000])), GZIP)
+        .raw::<PutResponse>(PUT, compressed(&put("k", vec![b'x'; 10_000])), GZIP)
         .await
-        .expect("unpacked");
+        .expect("decompressed");
 
     let read: RangeResponse = client
         .raw(RANGE, framed(&get("k")), GZIP)
         .await
-        .expect("not packed is fine too");
+        .expect("uncompressed messages are allowed");
     assert_eq!(read.kvs[0].value.len(), 10_000);
 
     let bomb = client
-        .raw::<PutResponse>(PUT, packed(&put("k", vec![0; 5_000_000])), GZIP)
+        .raw::<PutResponse>(PUT, compressed(&put("k", vec![0; 5_000_000])), GZIP)
         .await
         .expect_err("too large");
     assert_eq!(
@@ -143,7 +143,7 @@ async fn gzip_is_understood_and_bounded() {
 }
 
 #[tokio::test]
-async fn streams_name_their_broken_messages_too() {
+async fn streams_report_malformed_messages() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let cardinality =
@@ -163,12 +163,12 @@ async fn streams_name_their_broken_messages_too() {
         call.requests
             .send_data(Bytes::from_static(bytes), true)
             .expect("open");
-        let ended = call.next::<WatchResponse>().await.expect_err("broken");
-        assert_eq!((ended.code, &*ended.message), (13, text));
+        let error = call.next::<WatchResponse>().await.expect_err("malformed");
+        assert_eq!((error.code, &*error.message), (13, text));
     }
 
     let mut call = client.open("/etcdserverpb.Lease/LeaseKeepAlive", &[]).await;
     call.requests.send_data(Bytes::new(), true).expect("open");
-    let nothing = call.next::<LeaseKeepAliveResponse>().await;
-    assert_eq!(nothing, Ok(None), "an end without a request is in order");
+    let result = call.next::<LeaseKeepAliveResponse>().await;
+    assert_eq!(result, Ok(None), "closing without a request is valid");
 }

@@ -30,7 +30,7 @@ pub(crate) fn get(key: &str) -> RangeRequest {
     }
 }
 
-fn refused(code: u8, message: &str) -> CallError {
+fn call_error(code: u8, message: &str) -> CallError {
     CallError {
         code,
         message: message.to_owned(),
@@ -38,7 +38,7 @@ fn refused(code: u8, message: &str) -> CallError {
 }
 
 #[tokio::test]
-async fn a_put_is_read_back_with_full_headers() {
+async fn put_is_read_back_with_full_headers() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let response: PutResponse = client.unary(PUT, &put("k", "v")).await.expect("stored");
@@ -64,7 +64,7 @@ async fn a_put_is_read_back_with_full_headers() {
 }
 
 #[tokio::test]
-async fn headers_follow_the_rules_of_their_service() {
+async fn headers_depend_on_service() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let members: MemberListResponse = client
@@ -78,14 +78,14 @@ async fn headers_follow_the_rules_of_their_service() {
     assert_eq!(header.revision, 0);
     assert_eq!(members.members[0].id, header.member_id);
 
-    let done: DefragmentResponse = client
+    let defragmented: DefragmentResponse = client
         .unary(
             "/etcdserverpb.Maintenance/Defragment",
             &DefragmentRequest {},
         )
         .await
         .expect("nothing to do");
-    assert_eq!(done.header, None);
+    assert_eq!(defragmented.header, None);
 
     let status: StatusResponse = client
         .unary("/etcdserverpb.Maintenance/Status", &StatusRequest {})
@@ -98,11 +98,14 @@ async fn headers_follow_the_rules_of_their_service() {
 }
 
 #[tokio::test]
-async fn refusals_carry_etcds_code_and_text() {
+async fn errors_have_etcd_code_and_text() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let no_key = client.unary::<PutResponse>(PUT, &put("", "v")).await;
-    assert_eq!(no_key, Err(refused(3, "etcdserver: key is not provided")));
+    assert_eq!(
+        no_key,
+        Err(call_error(3, "etcdserver: key is not provided"))
+    );
 
     let future = RangeRequest {
         revision: 100,
@@ -110,18 +113,18 @@ async fn refusals_carry_etcds_code_and_text() {
     };
     assert_eq!(
         client.unary::<RangeResponse>(RANGE, &future).await,
-        Err(refused(
+        Err(call_error(
             11,
             "etcdserver: mvcc: required revision is a future revision"
         ))
     );
 
-    let gone = client
+    let unknown_method = client
         .unary::<TxnResponse>("/etcdserverpb.KV/Nope", &TxnRequest::default())
         .await;
     assert_eq!(
-        gone,
-        Err(refused(
+        unknown_method,
+        Err(call_error(
             12,
             "unknown method Nope for service etcdserverpb.KV"
         ))
@@ -135,7 +138,7 @@ async fn refusals_carry_etcds_code_and_text() {
         )
         .await;
 
-    let no_name = refused(3, "etcdserver: user name is empty");
+    let no_name = call_error(3, "etcdserver: user name is empty");
     assert_eq!(nameless, Err(no_name));
     let auth = client.raw::<PutResponse>(
         "/etcdserverpb.Auth/Authenticate",
@@ -144,12 +147,12 @@ async fn refusals_carry_etcds_code_and_text() {
     );
     assert_eq!(
         auth.await,
-        Err(refused(9, "etcdserver: authentication is not enabled"))
+        Err(call_error(9, "etcdserver: authentication is not enabled"))
     );
 }
 
 #[tokio::test]
-async fn broken_messages_are_refused_and_the_connection_goes_on() {
+async fn malformed_messages_keep_connection_open() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     for (bytes, code, text) in [
@@ -185,7 +188,7 @@ async fn broken_messages_are_refused_and_the_connection_goes_on() {
         let outcome = client
             .raw::<PutResponse>(PUT, Bytes::from_static(bytes), &[])
             .await;
-        assert_eq!(outcome, Err(refused(code, text)), "{bytes:?}");
+        assert_eq!(outcome, Err(call_error(code, text)), "{bytes:?}");
     }
 
     client
@@ -195,7 +198,7 @@ async fn broken_messages_are_refused_and_the_connection_goes_on() {
 }
 
 #[tokio::test]
-async fn the_two_limits_of_a_request_have_their_own_texts() {
+async fn enforces_message_size_limit() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
 
@@ -205,7 +208,7 @@ async fn the_two_limits_of_a_request_have_their_own_texts() {
     let bytes = framed(&large).len() - 5;
     assert_eq!(
         client.unary::<PutResponse>(PUT, &large).await,
-        Err(refused(
+        Err(call_error(
             8,
             &format!("grpc: received message larger than max ({bytes} vs. {message_bytes_max})")
         ))
@@ -221,7 +224,7 @@ async fn the_two_limits_of_a_request_have_their_own_texts() {
 }
 
 #[tokio::test]
-async fn metadata_is_obeyed() {
+async fn honors_request_metadata() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let range = framed(&get("k"));
@@ -233,17 +236,17 @@ async fn metadata_is_obeyed() {
         client
             .raw::<RangeResponse>(RANGE, range.clone(), &[("client-api-version", b"\xff")])
             .await,
-        Err(refused(3, "etcdserver: invalid client api version"))
+        Err(call_error(3, "etcdserver: invalid client api version"))
     );
 
-    let odd = client
+    let result = client
         .raw::<RangeResponse>(RANGE, range, &[("grpc-timeout", b"soon")])
         .await;
-    assert_eq!(odd.expect_err("malformed").code, 13);
+    assert_eq!(result.expect_err("malformed").code, 13);
 }
 
 #[tokio::test]
-async fn many_calls_on_one_connection_get_their_own_answers() {
+async fn multiplexes_concurrent_calls() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     let calls: Vec<_> = (0..500)
@@ -262,7 +265,7 @@ async fn many_calls_on_one_connection_get_their_own_answers() {
         })
         .collect();
     for call in calls {
-        call.await.expect("answered");
+        call.await.expect("a response");
     }
 
     let all = RangeRequest {
@@ -270,6 +273,6 @@ async fn many_calls_on_one_connection_get_their_own_answers() {
         range_end: Bytes::from_static(b"\0"),
         ..Default::default()
     };
-    let read: RangeResponse = client.unary(RANGE, &all).await.expect("one large answer");
+    let read: RangeResponse = client.unary(RANGE, &all).await.expect("one large response");
     assert_eq!((read.count, read.kvs.len()), (500, 500));
 }

@@ -1,7 +1,8 @@
-//! JSON to the wire format of protobuf and back, as etcd's gateway does it; no network.
+//! Conversion between JSON and the protobuf wire format, compatible with etcd's gateway. Performs no I/O.
 //!
-//! A body is cut into JSON values first ([`Values`]), under the rules of Go's `encoding/json`; each value is then read
-//! into a message under the stricter rules of protojson. Users see the texts of both, line and column included.
+//! A body is first split into JSON values ([`JsonSplitter`]) by the rules of Go's `encoding/json`. Each value is then
+//! parsed into a message by the stricter rules of protojson. Users see the error texts of both, including line
+//! and column.
 
 mod read;
 mod scan;
@@ -13,31 +14,31 @@ use kvorum_proto::descriptor::FILE_DESCRIPTOR_SET;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use tokio::sync::Semaphore;
 
-pub use scan::Values;
+pub use scan::JsonSplitter;
 
 use crate::{
     error::{Code, Status},
     route,
 };
 
-/// Maximum nesting of messages, as in nested transactions. prost decodes no deeper ones.
+/// Maximum nesting depth of messages, such as nested transactions. Equals prost's recursion limit.
 const MESSAGE_DEPTH_MAX: usize = 100;
 
 /// Error of a conversion between JSON and protobuf. Its text is shown to the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct Malformed(String);
+pub struct TranscodeError(String);
 
-impl Malformed {
-    /// A finding of protojson.
+impl TranscodeError {
+    /// Creates an error with protojson's prefix.
     fn proto(text: impl std::fmt::Display) -> Self {
         Self(format!("proto: {text}"))
     }
 }
 
-impl From<Malformed> for Status {
-    fn from(malformed: Malformed) -> Self {
-        Self::new(Code::InvalidArgument, malformed.to_string())
+impl From<TranscodeError> for Status {
+    fn from(error: TranscodeError) -> Self {
+        Self::new(Code::InvalidArgument, error.to_string())
     }
 }
 
@@ -50,53 +51,44 @@ pub(super) fn messages(
     method: &kvorum_proto::Method,
 ) -> Option<(MessageDescriptor, MessageDescriptor)> {
     let service = POOL.as_ref()?.get_service_by_name(method.service)?;
-    let method = service.methods().find(|it| it.name() == method.name)?;
+    let method = service
+        .methods()
+        .find(|candidate| candidate.name() == method.name)?;
     Some((method.input(), method.output()))
 }
 
 /// Returns the descriptor of a message by its full name, such as `etcdserverpb.PutRequest`.
 #[cfg(test)]
-fn shape(name: &str) -> Option<MessageDescriptor> {
+fn descriptor(name: &str) -> Option<MessageDescriptor> {
     POOL.as_ref()?.get_message_by_name(name)
 }
 
-/// Reads one JSON value as a message of the given shape and encodes that.
-///
-/// # Errors
-///
-/// protojson's text on what does not fit.
-pub fn to_wire(json: &[u8], shape: &MessageDescriptor) -> Result<Vec<u8>, Malformed> {
-    read::message(json, shape)
+/// Parses one JSON value as a message of the given type and encodes it as protobuf. Errors have protojson's texts.
+pub fn to_wire(json: &[u8], descriptor: &MessageDescriptor) -> Result<Vec<u8>, TranscodeError> {
+    read::message(json, descriptor)
 }
 
-/// Writes an encoded message as JSON: fields in the order of their declaration, zeros left out, no blanks.
-///
-/// # Errors
-///
-/// If the bytes are no such message.
-pub fn to_json(wire: &[u8], shape: &MessageDescriptor) -> Result<String, Malformed> {
+/// Converts an encoded message to compact JSON, with fields in declaration order and default values omitted.
+pub fn to_json(wire: &[u8], descriptor: &MessageDescriptor) -> Result<String, TranscodeError> {
     let mut json = Vec::with_capacity(wire.len().saturating_mul(3) / 2);
-    serde_json::to_writer(&mut json, &write::Encoded { wire, shape }).map_err(Malformed::proto)?;
-    // What grew by doubling may wait for its reader: without the spare half.
+    serde_json::to_writer(&mut json, &write::Encoded { wire, descriptor })
+        .map_err(TranscodeError::proto)?;
+    // The buffer may be held until a slow client reads it, so release its spare capacity.
     json.shrink_to_fit();
-    String::from_utf8(json).map_err(Malformed::proto)
+    String::from_utf8(json).map_err(TranscodeError::proto)
 }
 
-/// Writes a response of this server as JSON.
-pub(super) fn response_json(wire: &[u8], shape: &MessageDescriptor) -> Result<String, Status> {
-    to_json(wire, shape).map_err(|malformed| Status::internal(malformed.to_string()))
+/// Converts a response of this server to JSON.
+pub(super) fn response_json(wire: &[u8], descriptor: &MessageDescriptor) -> Result<String, Status> {
+    to_json(wire, descriptor).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Messages from this size on are converted on a thread of their own: other clients wait meanwhile.
+/// Messages of at least this size are converted on a blocking thread, so that they do not delay other clients.
 const LARGE_BYTES: usize = 64 << 10;
-/// Large conversions at a time. A message takes many times its size while it is converted.
-static LARGE: Semaphore = Semaphore::const_new(2);
+/// Limits concurrent large conversions, each of which takes many times the message size in memory.
+static LARGE_PERMITS: Semaphore = Semaphore::const_new(2);
 
-/// Runs the conversion of a message of this size.
-///
-/// # Errors
-///
-/// That of the conversion, or that the server stops.
+/// Runs the conversion of a message of size `bytes`, on a blocking thread if it is large.
 pub(super) async fn run<T: Send + 'static, E: Into<Status> + Send + 'static>(
     bytes: usize,
     convert: impl FnOnce() -> Result<T, E> + Send + 'static,
@@ -105,10 +97,10 @@ pub(super) async fn run<T: Send + 'static, E: Into<Status> + Send + 'static>(
         return convert().map_err(Into::into);
     }
 
-    let turn = LARGE.acquire().await;
+    let permit = LARGE_PERMITS.acquire().await;
     let convert = move || {
-        // If the caller leaves, the conversion goes on.
-        let _turn = turn;
+        // The conversion continues if the call is canceled, so it owns the permit.
+        let _permit = permit;
         convert()
     };
     let converted = tokio::task::spawn_blocking(convert).await;
@@ -116,26 +108,22 @@ pub(super) async fn run<T: Send + 'static, E: Into<Status> + Send + 'static>(
     converted.map_err(Into::into)
 }
 
-/// Reads a body that was sent to a path of the gateway, and writes down each message in it again. For fuzzing: whatever
-/// the bytes are, this neither panics nor takes more memory than a small multiple of them.
-///
-/// # Errors
-///
-/// What the user would be told.
-pub fn round_trip(path: &[u8], body: &[u8]) -> Result<Vec<Vec<u8>>, Malformed> {
+/// Parses a request body for a gateway path and converts each message back to JSON. For fuzzing: no input may cause a
+/// panic or use more memory than a small multiple of its size.
+pub fn round_trip(path: &[u8], body: &[u8]) -> Result<Vec<Vec<u8>>, TranscodeError> {
     let path = String::from_utf8_lossy(path);
-    let messages = route::behind_json_path(&path).and_then(messages);
-    let (request, _) = messages.ok_or_else(|| Malformed("unknown path".to_owned()))?;
-    let mut values = Values::default();
-    values.push(body);
+    let messages = route::find_by_json_path(&path).and_then(messages);
+    let (request, _) = messages.ok_or_else(|| TranscodeError("unknown path".to_owned()))?;
+    let mut splitter = JsonSplitter::default();
+    splitter.push(body);
 
-    let mut written = Vec::new();
-    while let Some(json) = values.finish()? {
+    let mut encoded = Vec::new();
+    while let Some(json) = splitter.finish()? {
         let wire = to_wire(&json, &request)?;
-        written.push(to_json(&wire, &request)?.into_bytes());
+        encoded.push(to_json(&wire, &request)?.into_bytes());
     }
 
-    Ok(written)
+    Ok(encoded)
 }
 
 #[cfg(test)]

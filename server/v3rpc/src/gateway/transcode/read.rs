@@ -1,8 +1,9 @@
-//! JSON values to encoded messages, under protojson's rules: names in either spelling, unknown ones dropped, repeated
-//! ones refused.
+//! Converts JSON values to encoded messages by protojson's rules: field names in either spelling, unknown fields
+//! ignored, duplicate fields rejected.
 //!
-//! prost-reflect describes the messages, but does not read them: it takes repeated names, rounds large numbers
-//! (`9007199254740993.0`), refuses numbers that protojson takes (`"1e3"`), and does not tell where a wrong value begins.
+//! prost-reflect provides the descriptors, but its parser is not used: it accepts duplicate fields, rounds large
+//! numbers (`9007199254740993.0`), rejects numbers that protojson accepts (`"1e3"`), and does not report where an
+//! invalid value starts.
 
 use std::str;
 
@@ -14,44 +15,50 @@ use prost::encoding;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use serde::de::IgnoredAny;
 
-use super::{MESSAGE_DEPTH_MAX, Malformed};
+use super::{MESSAGE_DEPTH_MAX, TranscodeError};
 
-/// From here on, floating-point numbers leave out some whole numbers.
+/// Magnitude from which `f64` cannot represent every integer.
 const EXACT_MAX: f64 = (1_u64 << 53) as f64;
 
-pub(super) fn message(json: &[u8], shape: &MessageDescriptor) -> Result<Vec<u8>, Malformed> {
-    let at = 0;
-    let depth = 0;
-    Reader { json, at, depth }.message(shape)
+pub(super) fn message(
+    json: &[u8],
+    descriptor: &MessageDescriptor,
+) -> Result<Vec<u8>, TranscodeError> {
+    Reader {
+        json,
+        offset: 0,
+        depth: 0,
+    }
+    .message(descriptor)
 }
 
-/// Walks through a value whose brackets, commas and colons are known to be where they belong.
+/// Parser for a value whose syntax the scanner has already validated.
 struct Reader<'a> {
     json: &'a [u8],
-    at: usize,
-    /// Messages around the current one.
+    offset: usize,
+    /// Current message nesting depth.
     depth: usize,
 }
 
-/// A bracket, a string, a number or a word.
+/// Bracket, string, number or literal.
 struct Token<'a> {
-    at: usize,
+    offset: usize,
     raw: &'a [u8],
     /// Content of a string.
     text: Option<String>,
 }
 
 impl<'a> Reader<'a> {
-    fn message(&mut self, shape: &MessageDescriptor) -> Result<Vec<u8>, Malformed> {
+    fn message(&mut self, descriptor: &MessageDescriptor) -> Result<Vec<u8>, TranscodeError> {
         if self.depth == MESSAGE_DEPTH_MAX {
-            return Err(Malformed::proto("exceeded max recursion depth"));
+            return Err(TranscodeError::proto("exceeded max recursion depth"));
         }
 
         self.depth += 1;
         self.open(b"{")?;
         let mut out = Vec::new();
         let mut seen = Vec::new();
-        let mut chosen = Vec::new();
+        let mut oneofs = Vec::new();
 
         loop {
             let token = self.token()?;
@@ -60,15 +67,15 @@ impl<'a> Reader<'a> {
                 return Ok(out);
             };
 
-            let field = shape.get_field_by_json_name(name);
-            let Some(field) = field.or_else(|| shape.get_field_by_name(name)) else {
+            let field = descriptor.get_field_by_json_name(name);
+            let Some(field) = field.or_else(|| descriptor.get_field_by_name(name)) else {
                 self.skip()?;
                 continue;
             };
 
             let raw = String::from_utf8_lossy(token.raw);
             if seen.contains(&field.number()) {
-                return Err(self.fault("", token.at, &format!("duplicate field {raw}")));
+                return Err(self.error_at("", token.offset, &format!("duplicate field {raw}")));
             }
 
             seen.push(field.number());
@@ -77,12 +84,12 @@ impl<'a> Reader<'a> {
                 continue;
             }
             if let Some(oneof) = field.containing_oneof() {
-                if chosen.contains(&oneof) {
+                if oneofs.contains(&oneof) {
                     let oneof = oneof.full_name();
                     let text = format!("error parsing {raw}, oneof {oneof} is already set");
-                    return Err(self.fault("", token.at, &text));
+                    return Err(self.error_at("", token.offset, &text));
                 }
-                chosen.push(oneof);
+                oneofs.push(oneof);
             }
 
             if field.is_list() {
@@ -97,11 +104,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// One value with its key. Numbers of a list are written one by one, which every reader takes.
-    fn value(&mut self, field: &FieldDescriptor, out: &mut Vec<u8>) -> Result<(), Malformed> {
+    /// Encodes one value with its field key. Repeated numbers are written unpacked, which every decoder accepts.
+    fn value(&mut self, field: &FieldDescriptor, out: &mut Vec<u8>) -> Result<(), TranscodeError> {
         let kind = field.kind();
-        if let Kind::Message(shape) = &kind {
-            encoding::bytes::encode(field.number(), &self.message(shape)?, out);
+        if let Kind::Message(descriptor) = &kind {
+            encoding::bytes::encode(field.number(), &self.message(descriptor)?, out);
             return Ok(());
         }
 
@@ -114,49 +121,49 @@ impl<'a> Reader<'a> {
             let name = field.json_name();
             let raw = String::from_utf8_lossy(token.raw);
             let text = format!("invalid value for {kind} field {name}: {raw}");
-            self.fault("", token.at, &text)
+            self.error_at("", token.offset, &text)
         })
     }
 
-    /// Passes over the value of a name that nobody knows, however deep it is: what is not kept costs no stack.
-    fn skip(&mut self) -> Result<(), Malformed> {
-        let mut open = 0_usize;
+    /// Skips the value of an unknown field. Iterative, so that deep nesting cannot overflow the stack.
+    fn skip(&mut self) -> Result<(), TranscodeError> {
+        let mut depth = 0_usize;
         loop {
             match self.token()?.raw {
-                b"{" | b"[" => open += 1,
-                b"}" | b"]" => open = open.saturating_sub(1),
+                b"{" | b"[" => depth += 1,
+                b"}" | b"]" => depth = depth.saturating_sub(1),
                 _ => {}
             }
-            if open == 0 {
+            if depth == 0 {
                 return Ok(());
             }
         }
     }
 
-    fn open(&mut self, bracket: &[u8]) -> Result<(), Malformed> {
+    fn open(&mut self, bracket: &[u8]) -> Result<(), TranscodeError> {
         let token = self.token()?;
         if token.raw == bracket {
             return Ok(());
         }
         let text = format!("unexpected token {}", String::from_utf8_lossy(token.raw));
-        Err(self.fault("syntax error ", token.at, &text))
+        Err(self.error_at("syntax error ", token.offset, &text))
     }
 
     fn rest(&self) -> &'a [u8] {
-        self.json.get(self.at..).unwrap_or_default()
+        self.json.get(self.offset..).unwrap_or_default()
     }
 
-    /// The first byte of the next token.
+    /// Returns the first byte of the next token.
     fn peek(&mut self) -> Option<u8> {
         while let Some(b' ' | b'\t' | b'\r' | b'\n' | b',' | b':') = self.rest().first() {
-            self.at += 1;
+            self.offset += 1;
         }
         self.rest().first().copied()
     }
 
-    fn token(&mut self) -> Result<Token<'a>, Malformed> {
+    fn token(&mut self) -> Result<Token<'a>, TranscodeError> {
         let first = self.peek();
-        let at = self.at;
+        let offset = self.offset;
         let rest = self.rest();
         let mut escaped = false;
         let is_last = |byte: &u8| match first {
@@ -176,30 +183,30 @@ impl<'a> Reader<'a> {
             (_, None) => rest.len(),
         };
         let raw = rest.get(..length).unwrap_or_default();
-        self.at += length;
+        self.offset += length;
 
         let text = match first {
             Some(b'"') => {
-                // An escape may stand for half a character.
+                // Fails for an unpaired surrogate or invalid UTF-8.
                 let text = serde_json::from_slice(raw);
-                Some(text.map_err(|_| self.fault("syntax error ", at, "invalid string"))?)
+                Some(text.map_err(|_| self.error_at("syntax error ", offset, "invalid string"))?)
             }
             _ => None,
         };
-        Ok(Token { at, raw, text })
+        Ok(Token { offset, raw, text })
     }
 
-    /// An error with line and column, both from 1, the column in characters.
-    fn fault(&self, kind: &str, at: usize, text: &str) -> Malformed {
-        let before = String::from_utf8_lossy(self.json.get(..at).unwrap_or_default());
+    /// Returns an error with the line and column of `offset`, both 1-based. Columns count characters.
+    fn error_at(&self, kind: &str, offset: usize, text: &str) -> TranscodeError {
+        let before = String::from_utf8_lossy(self.json.get(..offset).unwrap_or_default());
         let line = before.matches('\n').count() + 1;
-        let column = before.chars().rev().take_while(|letter| *letter != '\n');
+        let column = before.chars().rev().take_while(|c| *c != '\n');
         let column = column.count() + 1;
-        Malformed::proto(format_args!("{kind}(line {line}:{column}): {text}"))
+        TranscodeError::proto(format_args!("{kind}(line {line}:{column}): {text}"))
     }
 }
 
-/// Encodes a value that is no message, or returns nothing if it does not fit.
+/// Encodes a scalar value. Returns `None` if the token is invalid for the type.
 fn scalar(number: u32, kind: &Kind, token: &Token<'_>, out: &mut Vec<u8>) -> Option<()> {
     match (kind, &token.text) {
         (Kind::Bool, None) => match token.raw {
@@ -210,7 +217,7 @@ fn scalar(number: u32, kind: &Kind, token: &Token<'_>, out: &mut Vec<u8>) -> Opt
         (Kind::String, Some(text)) => encoding::string::encode(number, text, out),
         (Kind::Bytes, Some(text)) => encoding::bytes::encode(number, &base64(text)?, out),
         (Kind::Enum(names), Some(name)) => {
-            // A name that the enumeration does not have counts as not given.
+            // An unknown enum name is treated as unset.
             if let Some(value) = names.get_value_by_name(name) {
                 encoding::int32::encode(number, &value.number(), out);
             }
@@ -224,19 +231,19 @@ fn scalar(number: u32, kind: &Kind, token: &Token<'_>, out: &mut Vec<u8>) -> Opt
     Some(())
 }
 
-/// A whole number as protojson takes it: `7`, `7.0`, `70e-1`, and the same as a string.
+/// Parses an integer as protojson does: `7`, `7.0`, `70e-1`, or any of these as a string.
 fn integer<T: TryFrom<i128>>(token: &Token<'_>) -> Option<T> {
     let number = token.text.as_deref().or(str::from_utf8(token.raw).ok())?;
     serde_json::from_str::<IgnoredAny>(number).ok()?;
-    if let Ok(whole) = number.parse::<i128>() {
-        return T::try_from(whole).ok();
+    if let Ok(value) = number.parse::<i128>() {
+        return T::try_from(value).ok();
     }
     let number: f64 = number.parse().ok()?;
     let is_exact = number.fract() == 0.0 && number.abs() < EXACT_MAX;
     is_exact.then(|| T::try_from(number as i128).ok())?
 }
 
-/// The alphabet is told by the letters; padding may be left out.
+/// Decodes standard or URL-safe base64, with optional padding.
 fn base64(text: &str) -> Option<Vec<u8>> {
     let alphabet = if text.contains(['-', '_']) {
         alphabet::URL_SAFE

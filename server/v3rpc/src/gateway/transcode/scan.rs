@@ -1,27 +1,27 @@
-//! Cuts a body that arrives in pieces into JSON values, and refuses anything else in the words of Go's `encoding/json`.
+//! Splits a body that arrives in chunks into JSON values. Syntax errors have the texts of Go's `encoding/json`.
 //!
-//! serde_json cannot do this: it would begin again with every piece of an unfinished value, and does not tell what it
+//! serde_json cannot do this: it would restart with every chunk of an incomplete value, and does not report what it
 //! expected.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-use super::Malformed;
+use super::TranscodeError;
 
-/// Objects and arrays inside each other.
+/// Maximum nesting depth of objects and arrays.
 const DEPTH_MAX: usize = 10_000;
 
-/// A body on its way in.
+/// Incremental scanner that splits input into top-level JSON values.
 #[derive(Debug, Default)]
-pub struct Values {
-    held: BytesMut,
-    /// Bytes of `held` that belong to the current value.
+pub struct JsonSplitter {
+    buffer: BytesMut,
+    /// Bytes of `buffer` that belong to the current value.
     scanned: usize,
     expect: Expect,
     /// Closing brackets of the enclosing objects and arrays.
     open: Vec<u8>,
 }
 
-/// Next part of the text.
+/// Scanner state: what is expected next.
 #[derive(Clone, Copy, Debug, Default)]
 enum Expect {
     #[default]
@@ -31,16 +31,16 @@ enum Expect {
     KeyOrEnd,
     Colon,
     CommaOrEnd,
-    /// Inside of a string, and what follows that.
+    /// Inside a string; holds the state that follows it.
     Text(&'static Expect),
     Escape(&'static Expect),
-    /// Hexadecimal digits, with the number of those behind the next.
+    /// Inside a `\u` escape; holds the number of digits that remain after the next.
     Hex(u8, &'static Expect),
-    /// The letter of a word at this place.
-    Word(&'static str, usize),
-    /// Behind a minus sign.
+    /// Inside `true`, `false` or `null`; holds the position of the next letter.
+    Literal(&'static str, usize),
+    /// After a minus sign.
     Digit,
-    /// Behind a leading zero.
+    /// After a leading zero.
     Point,
     Integer,
     FirstDecimal,
@@ -50,69 +50,69 @@ enum Expect {
     Exponent,
 }
 
-impl Values {
-    /// Takes what arrived.
-    pub fn push(&mut self, piece: &[u8]) {
-        self.held.extend_from_slice(piece);
+impl JsonSplitter {
+    /// Appends received bytes.
+    pub fn push(&mut self, chunk: &[u8]) {
+        self.buffer.extend_from_slice(chunk);
     }
 
     /// Returns the number of buffered bytes of an incomplete value.
     #[must_use]
-    pub fn waiting(&self) -> usize {
-        self.held.len()
+    pub fn buffered_bytes(&self) -> usize {
+        self.buffer.len()
     }
 
-    /// The next value, or nothing if it is not there yet: well-formed but for the inside of its strings, without blanks
-    /// around it.
+    /// Returns the next value without surrounding whitespace, or `None` if it is incomplete. The value is well-formed,
+    /// except that its strings may be invalid Unicode.
     ///
     /// # Errors
     ///
-    /// At the first byte that cannot be right, and from then on.
+    /// Fails at the first invalid byte, and on every later call.
     #[allow(
         clippy::should_implement_trait,
-        reason = "nothing now may be something after the next piece"
+        reason = "`None` is not final: more input may complete a value"
     )]
-    pub fn next(&mut self) -> Result<Option<Bytes>, Malformed> {
+    pub fn next(&mut self) -> Result<Option<Bytes>, TranscodeError> {
         loop {
             if self.open.is_empty() && matches!(self.expect, Expect::CommaOrEnd) {
                 self.expect = Expect::Value;
-                let value = self.held.split_to(std::mem::take(&mut self.scanned));
+                let value = self.buffer.split_to(std::mem::take(&mut self.scanned));
                 return Ok(Some(value.freeze()));
             }
 
             if matches!(self.expect, Expect::Text(_)) {
-                // Most of a large body is what strings hold.
-                let rest = self.held.get(self.scanned..).unwrap_or_default();
+                // Fast path: most of a large body is string content.
+                let rest = self.buffer.get(self.scanned..).unwrap_or_default();
                 let is_plain = |byte: &&u8| !matches!(byte, b'"' | b'\\' | ..b' ');
                 self.scanned += rest.iter().take_while(is_plain).count();
             }
 
-            match self.held.get(self.scanned) {
+            match self.buffer.get(self.scanned) {
                 None => return Ok(None),
-                Some(b' ' | b'\t' | b'\r' | b'\n') if self.scanned == 0 => self.held.advance(1),
+                Some(b' ' | b'\t' | b'\r' | b'\n') if self.scanned == 0 => self.buffer.advance(1),
                 Some(byte) => self.step(*byte)?,
             }
         }
     }
 
-    /// The last value, once no more will arrive: a number ends only here.
+    /// Like `next`, but at the end of the input, which also terminates a top-level number.
     ///
     /// # Errors
     ///
-    /// If it ends in the middle of a value.
-    pub fn finish(&mut self) -> Result<Option<Bytes>, Malformed> {
+    /// Fails if the input ends inside a value.
+    pub fn finish(&mut self) -> Result<Option<Bytes>, TranscodeError> {
         let mut last = self.next()?;
         if last.is_none() && self.expect.is_number_end() {
             self.expect = Expect::CommaOrEnd;
             last = self.next()?;
         }
         match last {
-            None if self.waiting() > 0 => Err(Malformed("unexpected EOF".to_owned())),
+            None if self.buffered_bytes() > 0 => Err(TranscodeError("unexpected EOF".to_owned())),
             last => Ok(last),
         }
     }
 
-    fn step(&mut self, byte: u8) -> Result<(), Malformed> {
+    fn step(&mut self, byte: u8) -> Result<(), TranscodeError> {
         use Expect as E;
 
         self.expect = match (self.expect, byte) {
@@ -131,7 +131,7 @@ impl Values {
             (E::Key | E::KeyOrEnd, b'"') => E::Text(&E::Colon),
             (E::Value | E::ElementOrEnd, b'"') => E::Text(&E::CommaOrEnd),
             (E::Value | E::ElementOrEnd, b'{' | b'[') if self.open.len() == DEPTH_MAX => {
-                return Err(refuse(byte, "exceeded max depth"));
+                return Err(syntax_error(byte, "exceeded max depth"));
             }
             (E::Value | E::ElementOrEnd, b'{') => {
                 self.open.push(b'}');
@@ -141,14 +141,14 @@ impl Values {
                 self.open.push(b']');
                 E::ElementOrEnd
             }
-            (E::Value | E::ElementOrEnd, b't') => E::Word("true", 1),
-            (E::Value | E::ElementOrEnd, b'f') => E::Word("false", 1),
-            (E::Value | E::ElementOrEnd, b'n') => E::Word("null", 1),
-            (E::Word(word, at), _) if word.as_bytes().get(at) == Some(&byte) => {
-                if at + 1 == word.len() {
+            (E::Value | E::ElementOrEnd, b't') => E::Literal("true", 1),
+            (E::Value | E::ElementOrEnd, b'f') => E::Literal("false", 1),
+            (E::Value | E::ElementOrEnd, b'n') => E::Literal("null", 1),
+            (E::Literal(literal, at), _) if literal.as_bytes().get(at) == Some(&byte) => {
+                if at + 1 == literal.len() {
                     E::CommaOrEnd
                 } else {
-                    E::Word(word, at + 1)
+                    E::Literal(literal, at + 1)
                 }
             }
             (E::Text(next), b'"') => *next,
@@ -169,17 +169,17 @@ impl Values {
             (E::SignOrExponent, b'+' | b'-') => E::FirstExponent,
             (E::SignOrExponent | E::FirstExponent | E::Exponent, b'0'..=b'9') => E::Exponent,
             (expect, _) if expect.is_number_end() => {
-                // The byte comes after the number, and is looked at again.
+                // The byte follows the number, so it is scanned again in the new state.
                 self.expect = E::CommaOrEnd;
                 return Ok(());
             }
-            (expect, _) => return Err(refuse(byte, &self.context(expect))),
+            (expect, _) => return Err(syntax_error(byte, &self.context(expect))),
         };
         self.scanned += 1;
         Ok(())
     }
 
-    /// What was expected instead of a byte, as Go says it.
+    /// Returns Go's description of the context of an unexpected byte.
     fn context(&self, expect: Expect) -> String {
         let context = match expect {
             Expect::Value | Expect::ElementOrEnd => "looking for beginning of value",
@@ -189,9 +189,9 @@ impl Values {
             Expect::Text(_) => "in string literal",
             Expect::Escape(_) => "in string escape code",
             Expect::Hex(..) => "in \\u hexadecimal character escape",
-            Expect::Word(word, at) => {
-                let expected = word.get(at..=at).unwrap_or_default();
-                return format!("in literal {word} (expecting '{expected}')");
+            Expect::Literal(literal, at) => {
+                let expected = literal.get(at..=at).unwrap_or_default();
+                return format!("in literal {literal} (expecting '{expected}')");
             }
             Expect::Digit => "in numeric literal",
             Expect::FirstDecimal => "after decimal point in numeric literal",
@@ -209,10 +209,10 @@ impl Expect {
     }
 }
 
-fn refuse(byte: u8, context: &str) -> Malformed {
-    let shown = match byte {
+fn syntax_error(byte: u8, context: &str) -> TranscodeError {
+    let escaped = match byte {
         b'"' => "\"".to_owned(),
         _ => char::from(byte).escape_debug().to_string(),
     };
-    Malformed(format!("invalid character '{shown}' {context}"))
+    TranscodeError(format!("invalid character '{escaped}' {context}"))
 }

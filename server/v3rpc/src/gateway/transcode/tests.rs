@@ -9,28 +9,28 @@ use prost::Message;
 
 use super::*;
 
-fn shape_of(name: &str) -> MessageDescriptor {
-    shape(&format!("etcdserverpb.{name}")).expect("known")
+fn descriptor_of(name: &str) -> MessageDescriptor {
+    descriptor(&format!("etcdserverpb.{name}")).expect("known")
 }
 
-fn values(body: &[u8]) -> Result<Vec<Bytes>, Malformed> {
-    let mut values = Values::default();
+fn values(body: &[u8]) -> Result<Vec<Bytes>, TranscodeError> {
+    let mut values = JsonSplitter::default();
     values.push(body);
-    let mut cut = Vec::new();
+    let mut split = Vec::new();
     while let Some(json) = values.next()? {
-        cut.push(json);
+        split.push(json);
     }
 
     while let Some(json) = values.finish()? {
-        cut.push(json);
+        split.push(json);
     }
-    Ok(cut)
+    Ok(split)
 }
 
 fn read<M: Message + Default>(name: &str, body: &str) -> Result<M, String> {
-    let values = values(body.as_bytes()).map_err(|malformed| malformed.to_string())?;
+    let values = values(body.as_bytes()).map_err(|error| error.to_string())?;
     let json = values.first().expect("a value");
-    let wire = to_wire(json, &shape_of(name)).map_err(|malformed| malformed.to_string())?;
+    let wire = to_wire(json, &descriptor_of(name)).map_err(|error| error.to_string())?;
     Ok(M::decode(&wire[..]).expect("own encoding"))
 }
 
@@ -39,11 +39,11 @@ fn range(body: &str) -> Result<pb::RangeRequest, String> {
 }
 
 fn json(message: &impl Message, name: &str) -> String {
-    to_json(&message.encode_to_vec(), &shape_of(name)).expect("own encoding")
+    to_json(&message.encode_to_vec(), &descriptor_of(name)).expect("own encoding")
 }
 
 #[test]
-fn names_are_taken_in_both_spellings_and_unknown_ones_dropped() {
+fn accepts_both_name_spellings_and_ignores_unknown_fields() {
     let expected = pb::RangeRequest {
         key: "foo".into(),
         range_end: "fop".into(),
@@ -53,7 +53,7 @@ fn names_are_taken_in_both_spellings_and_unknown_ones_dropped() {
     for body in [
         r#"{"key":"Zm9v","range_end":"Zm9w","limit":7}"#,
         r#" { "key" : "Zm9v" , "rangeEnd":"Zm9w", "limit":"7" } "#,
-        r#"{"key":"Zm9v","rangeEnd":"Zm9w","limit":7.0,"nobody":{"knows":[1,{"x":null}]},"[a.b]":1}"#,
+        r#"{"key":"Zm9v","rangeEnd":"Zm9w","limit":7.0,"unknown":{"field":[1,{"x":null}]},"[a.b]":1}"#,
         "{\"key\":\"\\u005am9v\",\"range_end\":\"Zm9w\",\n\"limit\":70e-1,\"revision\":null}",
     ] {
         assert_eq!(range(body), Ok(expected.clone()), "{body}");
@@ -61,7 +61,7 @@ fn names_are_taken_in_both_spellings_and_unknown_ones_dropped() {
 }
 
 #[test]
-fn bytes_are_base64_of_either_alphabet_padded_or_not() {
+fn accepts_all_base64_variants() {
     for (text, bytes) in [
         ("", &b""[..]),
         ("Zg==", b"f"),
@@ -69,7 +69,7 @@ fn bytes_are_base64_of_either_alphabet_padded_or_not() {
         ("+/8=", b"\xfb\xff"),
         ("-_8=", b"\xfb\xff"),
         ("-_8", b"\xfb\xff"),
-        // Bits that stand for nothing are not looked at, and neither are the ends of lines.
+        // Trailing bits and line breaks are ignored.
         ("Zh==", b"f"),
         ("Zm9v\\nZm9v", b"foofoo"),
     ] {
@@ -77,14 +77,14 @@ fn bytes_are_base64_of_either_alphabet_padded_or_not() {
         assert_eq!(read.key, bytes, "{text}");
     }
     for text in ["***", "Z", "Z===", "+_8=", "Zg==Zg=="] {
-        let refused = range(&format!(r#"{{"key":"{text}"}}"#)).expect_err(text);
+        let error = range(&format!(r#"{{"key":"{text}"}}"#)).expect_err(text);
         let expected = format!("proto: (line 1:8): invalid value for bytes field key: \"{text}\"");
-        assert_eq!(refused, expected);
+        assert_eq!(error, expected);
     }
 }
 
 #[test]
-fn numbers_keep_all_their_64_bits() {
+fn preserves_64_bit_integers() {
     for (text, number) in [
         ("9007199254740993", 9_007_199_254_740_993),
         ("\"9223372036854775807\"", i64::MAX),
@@ -106,38 +106,38 @@ fn numbers_keep_all_their_64_bits() {
         "true",
         "1e400",
     ] {
-        let refused = range(&format!(r#"{{"revision":{text}}}"#)).expect_err(text);
+        let error = range(&format!(r#"{{"revision":{text}}}"#)).expect_err(text);
         let expected =
             format!("proto: (line 1:13): invalid value for int64 field revision: {text}");
-        assert_eq!(refused, expected);
+        assert_eq!(error, expected);
     }
 
     let status: pb::HashKvResponse =
         read("HashKVResponse", r#"{"hash":4294967295}"#).expect("fits");
     assert_eq!(status.hash, u32::MAX);
 
-    let refused = read::<pb::HashKvResponse>("HashKVResponse", r#"{"hash":-1}"#);
+    let error = read::<pb::HashKvResponse>("HashKVResponse", r#"{"hash":-1}"#);
     assert_eq!(
-        refused.expect_err("below zero"),
+        error.expect_err("below zero"),
         "proto: (line 1:9): invalid value for uint32 field hash: -1"
     );
 }
 
 #[test]
-fn enumerations_are_names_or_numbers_and_unknown_names_count_for_nothing() {
+fn parses_enums_by_name_or_number() {
     for (text, number) in [("\"VALUE\"", 3), ("3", 3), ("\"FALSE\"", 0), ("77", 77)] {
         let compare: pb::Compare = read("Compare", &format!(r#"{{"target":{text}}}"#)).expect(text);
         assert_eq!(compare.target, number, "{text}");
     }
-    let refused = read::<pb::Compare>("Compare", r#"{"target":[]}"#).expect_err("a list");
+    let error = read::<pb::Compare>("Compare", r#"{"target":[]}"#).expect_err("a list");
     assert_eq!(
-        refused,
+        error,
         "proto: (line 1:11): invalid value for enum field target: ["
     );
 }
 
 #[test]
-fn a_union_takes_one_member_and_null_is_none() {
+fn oneof_accepts_one_field_and_ignores_null() {
     let op: pb::RequestOp = read(
         "RequestOp",
         r#"{"request_range":null,"requestPut":{"key":"YQ==","value":"Yg=="}}"#,
@@ -148,19 +148,19 @@ fn a_union_takes_one_member_and_null_is_none() {
     };
 
     assert_eq!((&put.key[..], &put.value[..]), (&b"a"[..], &b"b"[..]));
-    let refused = read::<pb::RequestOp>("RequestOp", r#"{"request_range":{},"request_put":{}}"#);
+    let error = read::<pb::RequestOp>("RequestOp", r#"{"request_range":{},"request_put":{}}"#);
     assert_eq!(
-        refused.expect_err("two members"),
+        error.expect_err("two members"),
         "proto: (line 1:21): error parsing \"request_put\", oneof \
          etcdserverpb.RequestOp.request is already set"
     );
 
-    let compare: pb::Compare = read("Compare", r#"{"version":"0"}"#).expect("a zero is a choice");
+    let compare: pb::Compare = read("Compare", r#"{"version":"0"}"#).expect("zero sets the oneof");
     assert_eq!(compare.target_union, Some(compare::TargetUnion::Version(0)));
 }
 
 #[test]
-fn what_does_not_fit_is_named_with_line_and_column() {
+fn type_errors_report_line_and_column() {
     for (body, text) in [
         (
             r#"{"key":1}"#,
@@ -207,22 +207,22 @@ fn what_does_not_fit_is_named_with_line_and_column() {
         ),
     ];
     for (body, text) in lists {
-        let refused = read::<pb::TxnRequest>("TxnRequest", body).expect_err(body);
-        assert_eq!(refused, text);
+        let error = read::<pb::TxnRequest>("TxnRequest", body).expect_err(body);
+        assert_eq!(error, text);
     }
 
-    let mut values = Values::default();
+    let mut values = JsonSplitter::default();
     values.push(b"{\"\xc3\xa9\":\"\xff\"}");
     let json = values.next().expect("JSON for Go").expect("complete");
-    let refused = to_wire(&json, &shape_of("RangeRequest")).expect_err("not UTF-8");
+    let error = to_wire(&json, &descriptor_of("RangeRequest")).expect_err("not UTF-8");
     assert_eq!(
-        refused.to_string(),
+        error.to_string(),
         "proto: syntax error (line 1:6): invalid string"
     );
 }
 
 #[test]
-fn what_is_not_json_is_refused_in_gos_words() {
+fn syntax_errors_match_go() {
     for (body, text) in [
         ("{", "unexpected EOF"),
         ("{\"key\":\"", "unexpected EOF"),
@@ -275,38 +275,38 @@ fn what_is_not_json_is_refused_in_gos_words() {
             "invalid character '\u{c3}' looking for beginning of value",
         ),
     ] {
-        let refused = values(body.as_bytes()).expect_err(body);
-        assert_eq!(refused.to_string(), text, "{body}");
+        let error = values(body.as_bytes()).expect_err(body);
+        assert_eq!(error.to_string(), text, "{body}");
     }
 }
 
 #[test]
-fn values_survive_any_cut() {
+fn splits_values_across_chunks() {
     let body = b" {\"a\":[1,-2.5e3,true,null,\"\\\"}\"]}{} \n[]12 \"x\"";
-    let whole = values(body).expect("valid");
-    assert_eq!(whole.len(), 5);
+    let expected = values(body).expect("valid");
+    assert_eq!(expected.len(), 5);
 
     for size in 1..body.len() {
-        let mut values = Values::default();
-        let mut cut = Vec::new();
-        for piece in body.chunks(size) {
-            values.push(piece);
+        let mut values = JsonSplitter::default();
+        let mut split = Vec::new();
+        for chunk in body.chunks(size) {
+            values.push(chunk);
             while let Some(json) = values.next().expect("valid") {
-                cut.push(json);
+                split.push(json);
             }
         }
 
-        cut.extend(values.finish().expect("valid"));
-        assert_eq!(cut, whole, "pieces of {size}");
-        assert_eq!(values.waiting(), 0);
+        split.extend(values.finish().expect("valid"));
+        assert_eq!(split, expected, "chunks of {size}");
+        assert_eq!(values.buffered_bytes(), 0);
     }
 
     assert_eq!(values(b" \n").expect("nothing"), Vec::<Bytes>::new());
 }
 
 #[test]
-fn an_error_stays() {
-    let mut values = Values::default();
+fn scanner_error_is_sticky() {
+    let mut values = JsonSplitter::default();
     values.push(b"{}x{}");
     assert!(values.next().expect("valid").is_some());
     assert!(values.next().is_err());
@@ -314,37 +314,37 @@ fn an_error_stays() {
 }
 
 #[test]
-fn depth_is_limited_twice() {
+fn limits_json_and_message_depth() {
     let nested = |levels: usize| [vec![b'['; levels], vec![b']'; levels]].concat();
-    let deepest = values(&nested(10_000)).expect("as deep as Go reads");
+    let deepest = values(&nested(10_000)).expect("Go's maximum depth");
     assert_eq!(deepest.len(), 1);
 
-    let refused = values(&nested(10_001)).expect_err("too deep");
+    let error = values(&nested(10_001)).expect_err("too deep");
     assert_eq!(
-        refused.to_string(),
+        error.to_string(),
         "invalid character '[' exceeded max depth"
     );
 
     let ignored = format!("{{\"x\":{}}}", String::from_utf8_lossy(&nested(9_999)));
-    range(&ignored).expect("what is not kept may be deep");
+    range(&ignored).expect("unknown fields may be nested deeply");
 
     let transactions = |levels: usize| {
         let open = r#"{"success":[{"request_txn":"#.repeat(levels);
         format!("{open}{{}}{}", "}]}".repeat(levels))
     };
-    let shape = shape_of("TxnRequest");
+    let descriptor = descriptor_of("TxnRequest");
     let wire = |levels| {
         let values = values(transactions(levels).as_bytes()).expect("valid");
-        to_wire(values.first().expect("one"), &shape)
+        to_wire(values.first().expect("one"), &descriptor)
     };
     let deepest = wire(49).expect("as deep as a gRPC client may send");
     pb::TxnRequest::decode(&deepest[..]).expect("readable");
-    let refused = wire(50).expect_err("too deep");
-    assert_eq!(refused.to_string(), "proto: exceeded max recursion depth");
+    let error = wire(50).expect_err("too deep");
+    assert_eq!(error.to_string(), "proto: exceeded max recursion depth");
 }
 
 #[test]
-fn messages_are_written_in_declaration_order_without_zeros() {
+fn writes_fields_in_order_without_defaults() {
     let response = pb::WatchResponse {
         header: Some(pb::ResponseHeader {
             cluster_id: u64::MAX,
@@ -391,8 +391,8 @@ fn messages_are_written_in_declaration_order_without_zeros() {
 }
 
 #[test]
-fn the_order_of_declaration_is_that_of_the_numbers() {
-    let request = shape_of("RangeRequest");
+fn declaration_order_matches_field_numbers() {
+    let request = descriptor_of("RangeRequest");
     for message in request.parent_pool().all_messages() {
         let fields = &message.descriptor_proto().field;
         let is_ours = message.package_name() == "kvorumpb";
@@ -445,7 +445,7 @@ fn large_messages_are_written_like_small_ones() {
 }
 
 #[test]
-fn a_chosen_zero_and_an_unknown_number_are_written() {
+fn writes_zero_oneof_and_unknown_enum_number() {
     let compare = pb::Compare {
         result: 9,
         target_union: Some(compare::TargetUnion::Lease(0)),
@@ -455,7 +455,7 @@ fn a_chosen_zero_and_an_unknown_number_are_written() {
 }
 
 #[test]
-fn lists_of_numbers_are_read_in_one_piece_and_one_by_one() {
+fn supports_packed_and_unpacked_repeated_fields() {
     let create = pb::WatchCreateRequest {
         filters: vec![0, 1],
         ..Default::default()
@@ -463,13 +463,13 @@ fn lists_of_numbers_are_read_in_one_piece_and_one_by_one() {
     let text = json(&create, "WatchCreateRequest");
     assert_eq!(text, r#"{"filters":["NOPUT","NODELETE"]}"#);
     let read: pb::WatchCreateRequest =
-        read("WatchCreateRequest", r#"{"filters":["NOPUT",1,"NOBODY"]}"#).expect("valid");
+        read("WatchCreateRequest", r#"{"filters":["NOPUT",1,"UNKNOWN"]}"#).expect("valid");
     assert_eq!(read, create);
 }
 
 #[test]
-fn bytes_that_are_no_message_are_refused() {
-    let shape = shape_of("RangeResponse");
+fn rejects_invalid_protobuf() {
+    let descriptor = descriptor_of("RangeResponse");
     for wire in [
         &b"\x0a"[..],
         b"\x0a\x05ab",
@@ -479,19 +479,19 @@ fn bytes_that_are_no_message_are_refused() {
         b"\xf9\x3f\x00",
         b"\x12\x03\x0a\xff\xff",
     ] {
-        assert!(to_json(wire, &shape).is_err(), "{wire:?}");
+        assert!(to_json(wire, &descriptor).is_err(), "{wire:?}");
     }
 
-    let utf8 = shape_of("StatusResponse");
-    let refused = to_json(b"\x12\x01\xff", &utf8);
-    assert!(refused.is_err());
+    let utf8 = descriptor_of("StatusResponse");
+    let error = to_json(b"\x12\x01\xff", &utf8);
+    assert!(error.is_err());
 
     let unknown = b"\xf8\x3f\x07\xf9\x3f12345678\xfd\x3f1234\xfa\x3f\x01x";
-    assert_eq!(to_json(unknown, &shape).expect("skipped"), "{}");
+    assert_eq!(to_json(unknown, &descriptor).expect("skipped"), "{}");
 }
 
 #[test]
-fn a_round_trip_ends_where_it_started() {
+fn round_trip_preserves_messages() {
     let body = br#"{"key":"Zm9v","limit":"3"}{"sortOrder":2}"#;
     let written = round_trip(b"/v3/kv/range", body).expect("valid");
     assert_eq!(
@@ -505,9 +505,9 @@ fn a_round_trip_ends_where_it_started() {
     assert!(round_trip(b"/v3/kv/put", b"{\"key\":").is_err());
 }
 
-/// A body made of pieces that mean something, in random order.
+/// Returns a random sequence of JSON fragments.
 fn noise(seed: u64) -> Vec<u8> {
-    const PIECES: &[&str] = &[
+    const FRAGMENTS: &[&str] = &[
         "{",
         "}",
         "[",
@@ -542,14 +542,14 @@ fn noise(seed: u64) -> Vec<u8> {
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
         let pick = usize::try_from(state >> 40).expect("24 bits");
-        body.extend_from_slice(PIECES[pick % PIECES.len()].as_bytes());
+        body.extend_from_slice(FRAGMENTS[pick % FRAGMENTS.len()].as_bytes());
     }
 
     body
 }
 
 #[test]
-fn no_body_panics() {
+fn random_bodies_do_not_panic() {
     for seed in 0..20_000 {
         let body = noise(seed);
         if let Ok(written) = round_trip(b"/v3/kv/txn", &body) {
@@ -558,7 +558,7 @@ fn no_body_panics() {
                 assert_eq!(again, [text]);
             }
         }
-        // Any bytes may also be taken for a message.
-        let _ = to_json(&body, &shape_of("TxnResponse"));
+        // Arbitrary bytes must not panic the protobuf decoder either.
+        let _ = to_json(&body, &descriptor_of("TxnResponse"));
     }
 }

@@ -1,7 +1,7 @@
-//! Encoded messages to JSON, by prost-reflect.
+//! Converts encoded messages to JSON with prost-reflect.
 //!
-//! It holds a message in memory that takes 35 times the bytes of a range of short keys, so large messages are passed to it
-//! in parts.
+//! Its dynamic messages take 35 times the encoded size for a range of short keys, so large messages are converted in
+//! parts.
 
 use prost::{
     DecodeError,
@@ -14,21 +14,21 @@ use serde::{
 };
 use serde_json::value;
 
-/// Messages up to this size are passed on whole.
-const WHOLE_BYTES_MAX: usize = 64 * 1024;
+/// Messages up to this size are converted in one step.
+const UNSPLIT_BYTES_MAX: usize = 64 * 1024;
 
 const OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 
 /// An encoded message.
 pub(super) struct Encoded<'a> {
     pub(super) wire: &'a [u8],
-    pub(super) shape: &'a MessageDescriptor,
+    pub(super) descriptor: &'a MessageDescriptor,
 }
 
 /// One value of a field.
 struct Record<'a> {
     number: u32,
-    /// With its key.
+    /// Encoded value, including its field key.
     wire: &'a [u8],
     /// Content of a message.
     content: &'a [u8],
@@ -38,10 +38,10 @@ struct List<'a>(&'a [Record<'a>], MessageDescriptor);
 
 impl Serialize for Encoded<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let decode = |wire: &[u8]| DynamicMessage::decode(self.shape.clone(), wire);
+        let decode = |wire: &[u8]| DynamicMessage::decode(self.descriptor.clone(), wire);
         let is_message = |kind| matches!(kind, Kind::Message(_));
-        let mut fields = self.shape.fields();
-        if self.wire.len() <= WHOLE_BYTES_MAX || !fields.any(|field| is_message(field.kind())) {
+        let mut fields = self.descriptor.fields();
+        if self.wire.len() <= UNSPLIT_BYTES_MAX || !fields.any(|field| is_message(field.kind())) {
             let message = decode(self.wire).map_err(S::Error::custom)?;
             return message.serialize_with_options(serializer, &OPTIONS);
         }
@@ -49,17 +49,17 @@ impl Serialize for Encoded<'_> {
         let mut records = records(self.wire).map_err(S::Error::custom)?;
         records.sort_by_key(|record| record.number);
         let mut object = serializer.serialize_map(None)?;
-        for records in records.chunk_by(|one, next| one.number == next.number) {
+        for records in records.chunk_by(|previous, next| previous.number == next.number) {
             let Some(last) = records.last() else { continue };
-            let field = self.shape.get_field(last.number);
+            let field = self.descriptor.get_field(last.number);
             match field.as_ref().map(|field| (field, field.kind())) {
-                Some((field, Kind::Message(shape))) if field.is_list() => {
-                    object.serialize_entry(field.name(), &List(records, shape))?;
+                Some((field, Kind::Message(descriptor))) if field.is_list() => {
+                    object.serialize_entry(field.name(), &List(records, descriptor))?;
                 }
-                Some((field, Kind::Message(shape))) => {
+                Some((field, Kind::Message(descriptor))) => {
                     let wire = last.content;
-                    let shape = &shape;
-                    object.serialize_entry(field.name(), &Encoded { wire, shape })?;
+                    let descriptor = &descriptor;
+                    object.serialize_entry(field.name(), &Encoded { wire, descriptor })?;
                 }
                 _ => {
                     let wire: Vec<&[u8]> = records.iter().map(|record| record.wire).collect();
@@ -79,10 +79,10 @@ impl Serialize for Encoded<'_> {
 
 impl Serialize for List<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self(records, shape) = self;
+        let Self(records, descriptor) = self;
         serializer.collect_seq(records.iter().map(|record| Encoded {
             wire: record.content,
-            shape,
+            descriptor,
         }))
     }
 }

@@ -35,11 +35,11 @@ fn prelude(authority: &[u8]) -> Vec<u8> {
     [SETTINGS, &frame(HEADERS, END, &block(authority)), DATA].concat()
 }
 
-/// Feeds `bytes` in pieces of `size`. Returns the filtered bytes, and `true` if the filter has finished.
-fn fed(bytes: &[u8], size: usize) -> (Vec<u8>, bool) {
+/// Feeds `bytes` in chunks of `size`. Returns the filtered bytes, and `true` if the filter has finished.
+fn filter_all(bytes: &[u8], size: usize) -> (Vec<u8>, bool) {
     let mut filter = AuthorityFilter::default();
-    for piece in bytes.chunks(size) {
-        filter.feed(piece);
+    for chunk in bytes.chunks(size) {
+        filter.feed(chunk);
         assert!(
             filter.buffered.len() <= FRAME_HEAD_BYTES + FRAME_BYTES_MAX,
             "bounded"
@@ -52,16 +52,16 @@ fn fed(bytes: &[u8], size: usize) -> (Vec<u8>, bool) {
 }
 
 #[test]
-fn a_url_is_replaced() {
+fn replaces_url() {
     for size in [1, 2, 7, 4096] {
-        let (out, finished) = fed(&prelude(URL_CODED), size);
+        let (out, finished) = filter_all(&prelude(URL_CODED), size);
         assert_eq!(out, prelude(REPLACED_BY));
-        assert!(!finished, "the client may spell it out again");
+        assert!(!finished, "the client may send the literal again");
     }
 
     // Later frames of that client contain an index, or the literal again.
     let index = frame(HEADERS, END, &block(b"\xbf"));
-    let (out, _) = fed(
+    let (out, _) = filter_all(
         &[prelude(URL_CODED), index.clone(), prelude(URL_CODED)].concat(),
         5,
     );
@@ -72,23 +72,27 @@ fn a_url_is_replaced() {
 }
 
 #[test]
-fn padding_and_priority_stay_where_they_are() {
+fn preserves_padding_and_priority() {
     let priority = [1, 2, 3, 4, 5];
     for (flags, before, after) in [
         (PADDED, &[3][..], &[0; 3][..]),
         (PRIORITY, &priority[..], &[][..]),
         (PADDED | PRIORITY, &[2, 1, 2, 3, 4, 5][..], &[0; 2][..]),
     ] {
-        let with = |authority| {
+        let headers_with = |authority| {
             let payload = [before, &block(authority), after].concat();
             frame(HEADERS, flags | END, &payload)
         };
-        assert_eq!(fed(&with(URL_CODED), 3).0, with(REPLACED_BY), "{flags:#x}");
+        assert_eq!(
+            filter_all(&headers_with(URL_CODED), 3).0,
+            headers_with(REPLACED_BY),
+            "{flags:#x}"
+        );
     }
 }
 
 #[test]
-fn an_authority_in_order_passes_and_ends_the_filter() {
+fn valid_authority_disables_filter() {
     for value in [
         "localhost",
         "127.0.0.1:2379",
@@ -101,13 +105,13 @@ fn an_authority_in_order_passes_and_ends_the_filter() {
         let bytes = [prelude(&literal(value.as_bytes())), prelude(URL_CODED)].concat();
         for size in [1, 4096] {
             // All bytes pass unchanged, also the later ones.
-            assert_eq!(fed(&bytes, size), (bytes.clone(), true), "{value}");
+            assert_eq!(filter_all(&bytes, size), (bytes.clone(), true), "{value}");
         }
     }
 }
 
 #[test]
-fn urls_and_lists_are_replaced_and_broken_frames_pass() {
+fn replaces_invalid_authorities_and_passes_malformed_frames() {
     for value in [
         "https://etcd-0.etcd:2379/",
         "#initially=[a:1;b:1]",
@@ -116,7 +120,7 @@ fn urls_and_lists_are_replaced_and_broken_frames_pass() {
         "/",
     ] {
         assert_eq!(
-            fed(&prelude(&literal(value.as_bytes())), 4096),
+            filter_all(&prelude(&literal(value.as_bytes())), 4096),
             (prelude(REPLACED_BY), false),
             "{value}"
         );
@@ -125,29 +129,29 @@ fn urls_and_lists_are_replaced_and_broken_frames_pass() {
     let named = |value: &[u8]| [b"\x40\x0a:authority", value].concat();
     let several = named(b"\x07a:1,b:2");
     let replaced = named(REPLACEMENT);
-    assert_eq!(fed(&prelude(&several), 4096).0, prelude(&replaced));
+    assert_eq!(filter_all(&prelude(&several), 4096).0, prelude(&replaced));
 
-    let wrong = [
+    let malformed = [
         // Too much padding, a missing priority, an empty frame, a frame that is too large.
         frame(HEADERS, PADDED | END, &[200, 1, 2]),
         frame(HEADERS, PRIORITY | END, &[0; 4]),
         frame(HEADERS, PADDED, &[]),
         frame(HEADERS, END, &vec![0; FRAME_BYTES_MAX + 1]),
     ];
-    for bytes in wrong {
-        assert_eq!(fed(&bytes, 4096), (bytes.clone(), true));
+    for bytes in malformed {
+        assert_eq!(filter_all(&bytes, 4096), (bytes.clone(), true));
     }
 }
 
 #[test]
-fn an_authority_that_goes_on_in_a_continuation_passes() {
+fn passes_authority_split_by_continuation() {
     let block = block(URL_CODED);
-    let whole = fed(&frame(HEADERS, END, &block), 4096).0;
+    let unsplit = filter_all(&frame(HEADERS, END, &block), 4096).0;
     for cut in 0..block.len() {
         let (first, second) = block.split_at(cut);
         let continuation = frame(9, END, second);
         let bytes = [frame(HEADERS, 0, first), continuation.clone()].concat();
-        let (out, finished) = fed(&bytes, 4096);
+        let (out, finished) = filter_all(&bytes, 4096);
         if finished {
             assert_eq!(out, bytes, "cut at {cut}");
         } else {
@@ -155,17 +159,17 @@ fn an_authority_that_goes_on_in_a_continuation_passes() {
             assert!(out.ends_with(&continuation));
             let head = out.len() - continuation.len();
             let joined = [&out[FRAME_HEAD_BYTES..head], second].concat();
-            assert_eq!(joined, whole[FRAME_HEAD_BYTES..], "cut at {cut}");
+            assert_eq!(joined, unsplit[FRAME_HEAD_BYTES..], "cut at {cut}");
         }
     }
 }
 
 #[test]
-fn every_cut_of_a_prelude_passes_what_is_there() {
+fn passes_truncated_input() {
     let bytes = prelude(URL_CODED);
     let headers = SETTINGS.len() + FRAME_HEAD_BYTES + block(URL_CODED).len();
     for cut in 0..bytes.len() {
-        let (out, _) = fed(&bytes[..cut], 1);
+        let (out, _) = filter_all(&bytes[..cut], 1);
         if cut < headers {
             assert_eq!(out, bytes[..cut]);
         } else {
@@ -175,7 +179,7 @@ fn every_cut_of_a_prelude_passes_what_is_there() {
 }
 
 #[test]
-fn random_bytes_do_no_harm() {
+fn random_input_does_not_panic() {
     // xorshift; any seed but zero.
     let mut state = 0x2545_f491_4f6c_dd1d_u64;
     let mut random = || {
@@ -197,20 +201,20 @@ fn random_bytes_do_no_harm() {
 
         let bytes = [frame(HEADERS, random() as u8, &payload), DATA.to_vec()].concat();
         let size = 1 + random() as usize % 20;
-        let (out, finished) = fed(&bytes, size);
+        let (out, finished) = filter_all(&bytes, size);
         if finished {
             assert_eq!(out, bytes);
         }
 
         assert!(out.ends_with(DATA));
         let noise: Vec<u8> = (0..random() % 64).map(|_| random() as u8).collect();
-        fed(&noise, size);
+        filter_all(&noise, size);
     }
 }
 
 #[tokio::test]
-async fn a_reader_gets_the_same_in_any_pieces_and_the_filter_goes() {
-    for (sent, expected, stays) in [
+async fn filters_across_small_reads() {
+    for (sent, expected, keeps_filtering) in [
         (prelude(URL_CODED), prelude(REPLACED_BY), true),
         (prelude(REPLACED_BY), prelude(REPLACED_BY), false),
     ] {
@@ -226,8 +230,8 @@ async fn a_reader_gets_the_same_in_any_pieces_and_the_filter_goes() {
                         Ok(count) => seen.extend_from_slice(&small[..count]),
                         Err(error) => break Err(error),
                     }
-                    if !stays && seen.len() == expected.len() {
-                        assert!(!socket.is_filtering(), "gone before the client is");
+                    if !keeps_filtering && seen.len() == expected.len() {
+                        assert!(!socket.is_filtering(), "the filter is removed before EOF");
                     }
                 }
             },
@@ -236,7 +240,7 @@ async fn a_reader_gets_the_same_in_any_pieces_and_the_filter_goes() {
                 drop(client);
             }
         );
-        assert!(!read.expect("an orderly end"), "nothing left to filter");
+        assert!(!read.expect("clean EOF"), "nothing left to filter");
         assert_eq!(seen, expected);
     }
 }

@@ -1,4 +1,4 @@
-//! Answers of calls with a stream of responses: one line of JSON per message, and one for the error at the end.
+//! Streaming responses: one line of JSON per message, and a final line for an error.
 
 use std::{future::poll_fn, rc::Rc};
 
@@ -20,8 +20,8 @@ use crate::grpc::server_streaming::{self, ResponseEvents};
 use crate::route::Stream;
 use crate::shutdown::ShutdownSignal;
 
-/// As many answers as fit into 32 bits: what is read here was made here.
-const ANSWER_BYTES_MAX: usize = u32::MAX as usize;
+/// No limit beyond the 32-bit length prefix, because this server produced the messages.
+const RESPONSE_BYTES_MAX: usize = u32::MAX as usize;
 
 /// Responses of a call, as lines of JSON.
 struct Lines {
@@ -32,7 +32,7 @@ struct Lines {
     _permit: OwnedSemaphorePermit,
 }
 
-/// Answers one call.
+/// Serves a streaming call.
 pub(super) async fn serve(
     cx: &Rc<IoContext>,
     call: Call,
@@ -40,24 +40,25 @@ pub(super) async fn serve(
     requests: RequestBody,
     permit: OwnedSemaphorePermit,
 ) -> Result<Response<ReplyBody>, Status> {
-    let request = (call.metadata.clone(), requests);
-    let started = server_streaming::start(cx, &call.info, &call.route, rpc, request).await;
+    let headers = call.metadata.clone();
+    let started =
+        server_streaming::start(cx, &call.info, &call.route, rpc, headers, requests).await;
     let mut lines = match started {
         Ok(events) => Lines {
             call,
             events,
-            messages: MessageDecoder::new(ANSWER_BYTES_MAX, Encoding::Identity),
+            messages: MessageDecoder::new(RESPONSE_BYTES_MAX, Encoding::Identity),
             stop: cx.stop.clone(),
             _permit: permit,
         },
-        Err(status) => return Ok(only_error(&status)),
+        Err(status) => return Ok(error_response(&status)),
     };
 
-    // The first line decides on the status, and etcd says nothing before it.
+    // The first message determines the HTTP status. Like etcd, send no headers before it.
     let first = match lines.next().await {
         Ok(Some(first)) => first,
-        Ok(None) => return Ok(Response::new(ReplyBody::pieces(stream::empty()))),
-        Err(status) => return Ok(only_error(&status)),
+        Ok(None) => return Ok(Response::new(ReplyBody::streaming(stream::empty()))),
+        Err(status) => return Ok(error_response(&status)),
     };
 
     let rest = stream::unfold(Some(lines), |lines| async {
@@ -67,13 +68,13 @@ pub(super) async fn serve(
             Err(status) => Some((error_line(&status), None)),
         }
     });
-    let body = ReplyBody::pieces(stream::iter([first]).chain(rest));
-    Ok(reply::answer(StatusCode::OK, body))
+    let body = ReplyBody::streaming(stream::iter([first]).chain(rest));
+    Ok(reply::json_response(StatusCode::OK, body))
 }
 
-fn only_error(status: &Status) -> Response<ReplyBody> {
-    let only = ReplyBody::pieces(stream::iter([error_line(status)]));
-    reply::answer(reply::http_status(status.code), only)
+fn error_response(status: &Status) -> Response<ReplyBody> {
+    let body = ReplyBody::streaming(stream::iter([error_line(status)]));
+    reply::json_response(reply::http_status(status.code), body)
 }
 
 fn error_line(status: &Status) -> Bytes {

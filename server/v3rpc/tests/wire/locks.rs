@@ -38,7 +38,7 @@ async fn client(server: &TestServer, leases: &[i64]) -> Client {
     client
 }
 
-fn lock_of(lease: i64) -> LockRequest {
+fn lock_request(lease: i64) -> LockRequest {
     LockRequest {
         name: "l".into(),
         lease,
@@ -46,7 +46,7 @@ fn lock_of(lease: i64) -> LockRequest {
 }
 
 async fn lock(client: &Client, lease: i64) -> Result<LockResponse, CallError> {
-    client.unary(LOCK, &lock_of(lease)).await
+    client.unary(LOCK, &lock_request(lease)).await
 }
 
 async fn unlock(client: &Client, key: &'static str) -> Result<UnlockResponse, CallError> {
@@ -84,13 +84,13 @@ async fn wait_for_keys(client: &Client, expected: &[&str]) {
 /// Starts a blocking call and waits until its key exists.
 async fn start_waiting(client: &Client, lease: i64, all: &[&str]) -> Call {
     let mut call = client.open(LOCK, &[]).await;
-    call.send(&lock_of(lease));
+    call.send(&lock_request(lease));
     wait_for_keys(client, all).await;
     call
 }
 
 #[tokio::test]
-async fn a_free_lock_is_taken_and_its_holder_may_take_it_again() {
+async fn holder_can_reacquire_lock() {
     let server = start_server().await;
     let client = client(&server, &[0x10]).await;
     for _ in 0..2 {
@@ -100,33 +100,33 @@ async fn a_free_lock_is_taken_and_its_holder_may_take_it_again() {
         assert_eq!((header.revision, header.member_id != 0), (2, true));
     }
 
-    let left = unlock(&client, "l/10").await.expect("held");
-    assert_eq!(left.header.expect("a header").revision, 3);
-    let nothing = unlock(&client, "l/10").await.expect("no error");
-    assert_eq!(nothing.header.expect("a header").revision, 3);
+    let released = unlock(&client, "l/10").await.expect("held");
+    assert_eq!(released.header.expect("a header").revision, 3);
+    let repeated = unlock(&client, "l/10").await.expect("no error");
+    assert_eq!(repeated.header.expect("a header").revision, 3);
 }
 
 #[tokio::test]
-async fn a_holder_who_asks_again_and_gives_up_keeps_the_lock() {
+async fn canceled_reacquire_keeps_lock() {
     let server = start_server().await;
     let client = client(&server, &[0x10]).await;
     lock(&client, 0x10).await.expect("free");
 
-    // Somewhere among them, the deadline passes once the key has been found.
+    // For some of these timeouts, the deadline expires just after the key has been found.
     for microseconds in (10..2000).step_by(10) {
         let deadline = format!("{microseconds}u");
         let mut again = client
             .open(LOCK, &[("grpc-timeout", deadline.as_bytes())])
             .await;
-        again.send(&lock_of(0x10));
-        // Both are right.
-        let _answer = again.next::<LockResponse>().await;
+        again.send(&lock_request(0x10));
+        // Success and timeout are both valid.
+        let _response = again.next::<LockResponse>().await;
         assert_eq!(keys(&client).await, ["l/10"], "after {deadline}");
     }
 }
 
 #[tokio::test]
-async fn the_lock_goes_to_whoever_waits_longest() {
+async fn grants_lock_in_fifo_order() {
     let server = start_server().await;
     let client = client(&server, &[0x10, 0x12, 0x11]).await;
     lock(&client, 0x10).await.expect("free");
@@ -146,41 +146,40 @@ async fn the_lock_goes_to_whoever_waits_longest() {
 }
 
 #[tokio::test]
-async fn who_gives_up_leaves_nothing_and_the_next_is_not_held_up() {
+async fn canceled_waiter_is_removed_from_queue() {
     let server = start_server().await;
     let client = client(&server, &[1, 2, 3]).await;
     lock(&client, 1).await.expect("free");
-    let gives_up = start_waiting(&client, 2, &["l/1", "l/2"]).await;
-    let mut stays = start_waiting(&client, 3, &["l/1", "l/2", "l/3"]).await;
-    drop(gives_up);
+    let canceled = start_waiting(&client, 2, &["l/1", "l/2"]).await;
+    let mut waiter = start_waiting(&client, 3, &["l/1", "l/2", "l/3"]).await;
+    drop(canceled);
     wait_for_keys(&client, &["l/1", "l/3"]).await;
     unlock(&client, "l/1").await.expect("held");
 
-    let held: LockResponse = stays.next().await.expect("no error").expect("held");
+    let held: LockResponse = waiter.next().await.expect("no error").expect("held");
     assert_eq!(held.key, "l/3");
-    let late = client.open(LOCK, &[("grpc-timeout", b"50m")]).await;
-    let mut late = late;
-    late.send(&lock_of(1));
+    let mut late = client.open(LOCK, &[("grpc-timeout", b"50m")]).await;
+    late.send(&lock_request(1));
 
-    let ended = late.next::<LockResponse>().await.expect_err("held");
+    let error = late.next::<LockResponse>().await.expect_err("held");
     assert_eq!(
-        (ended.code, &*ended.message),
+        (error.code, &*error.message),
         (4, "context deadline exceeded")
     );
     wait_for_keys(&client, &["l/3"]).await;
 }
 
 #[tokio::test]
-async fn a_lease_that_ends_gives_the_lock_on_and_loses_its_place() {
+async fn lease_revocation_releases_lock_and_fails_waiter() {
     let server = start_server().await;
     let client = client(&server, &[1, 2, 3]).await;
     lock(&client, 1).await.expect("free");
-    let mut loses = start_waiting(&client, 2, &["l/1", "l/2"]).await;
+    let mut expiring = start_waiting(&client, 2, &["l/1", "l/2"]).await;
     let mut next = start_waiting(&client, 3, &["l/1", "l/2", "l/3"]).await;
 
     // It fails while the lock is still held. (etcd #9921)
     revoke(&client, 2).await;
-    let lost = loses.next::<LockResponse>().await.expect_err("expired");
+    let lost = expiring.next::<LockResponse>().await.expect_err("expired");
     assert_eq!(
         (lost.code, &*lost.message),
         (2, "mutex: session is expired")
@@ -192,7 +191,7 @@ async fn a_lease_that_ends_gives_the_lock_on_and_loses_its_place() {
 }
 
 #[tokio::test]
-async fn a_lock_without_a_lease_gets_one() {
+async fn lock_without_lease_grants_one() {
     let server = start_server().await;
     let client = client(&server, &[]).await;
     let held = lock(&client, 0).await.expect("free");
@@ -205,7 +204,7 @@ async fn a_lock_without_a_lease_gets_one() {
 }
 
 #[tokio::test]
-async fn refusals_behind_a_lock_have_their_text_and_no_code() {
+async fn lock_errors_have_unknown_code() {
     let server = start_server().await;
     let client = client(&server, &[]).await;
     let unknown = lock(&client, 99).await.expect_err("no such lease");
@@ -222,7 +221,7 @@ async fn refusals_behind_a_lock_have_their_text_and_no_code() {
 }
 
 #[tokio::test]
-async fn a_stopping_listener_ends_the_wait_and_removes_the_key() {
+async fn shutdown_cancels_waiter_and_removes_key() {
     // A stop that waits for the drain timeout hangs this test.
     let options = TestServerOptions {
         drain_timeout: std::time::Duration::from_secs(3600),
@@ -237,9 +236,9 @@ async fn a_stopping_listener_ends_the_wait_and_removes_the_key() {
         server.stop_listener();
         server
     });
-    let ended = call.next::<LockResponse>().await.expect_err("stopping");
+    let error = call.next::<LockResponse>().await.expect_err("stopping");
     assert_eq!(
-        (ended.code, &*ended.message),
+        (error.code, &*error.message),
         (14, "etcdserver: server stopped")
     );
 
@@ -248,7 +247,7 @@ async fn a_stopping_listener_ends_the_wait_and_removes_the_key() {
     assert_eq!(reply, ["l/1"]);
 }
 
-fn campaign_of(lease: i64, value: &'static str) -> CampaignRequest {
+fn campaign_request(lease: i64, value: &'static str) -> CampaignRequest {
     CampaignRequest {
         name: "e".into(),
         lease,
@@ -257,13 +256,13 @@ fn campaign_of(lease: i64, value: &'static str) -> CampaignRequest {
 }
 
 async fn campaign(client: &Client, lease: i64, value: &'static str) -> CampaignResponse {
-    let request = campaign_of(lease, value);
+    let request = campaign_request(lease, value);
     client.unary(CAMPAIGN, &request).await.expect("elected")
 }
 
 async fn candidate(client: &Client, lease: i64, all: &[&str]) -> Call {
     let mut call = client.open(CAMPAIGN, &[]).await;
-    call.send(&campaign_of(lease, "next"));
+    call.send(&campaign_request(lease, "next"));
     wait_for_keys(client, all).await;
     call
 }
@@ -289,11 +288,11 @@ async fn proclaim(
 }
 
 #[tokio::test]
-async fn an_election_has_one_leader_and_then_the_next() {
+async fn resign_elects_next_candidate() {
     let server = start_server().await;
     let client = client(&server, &[0x10, 0x11]).await;
-    let nobody = client.unary::<LeaderResponse>(LEADER, &election()).await;
-    assert_eq!(nobody.expect_err("none").message, "election: no leader");
+    let error = client.unary::<LeaderResponse>(LEADER, &election()).await;
+    assert_eq!(error.expect_err("none").message, "election: no leader");
 
     let elected = campaign(&client, 0x10, "a").await;
     let leader = elected.leader.expect("a key");
@@ -312,7 +311,9 @@ async fn an_election_has_one_leader_and_then_the_next() {
     let now: LeaderResponse = client.unary(LEADER, &election()).await.expect("elected");
     assert_eq!(now.kv.expect("a pair").value, "b");
     let mut next = candidate(&client, 0x11, &["e/10", "e/11"]).await;
-    let resigned = resign(&client, Some(leader.clone())).await.expect("led");
+    let resigned = resign(&client, Some(leader.clone()))
+        .await
+        .expect("was leader");
     assert_eq!(resigned.header.expect("a header").revision, 5);
 
     let elected: CampaignResponse = next.next().await.expect("no error").expect("elected");
@@ -322,49 +323,51 @@ async fn an_election_has_one_leader_and_then_the_next() {
     assert_eq!(elected.header.expect("a header").revision, 4);
     resign(&client, Some(leader.clone()))
         .await
-        .expect("no error, although it led before");
+        .expect("a former leader may resign again");
 
     let late = proclaim(&client, Some(leader), "c")
         .await
-        .expect_err("led before");
+        .expect_err("no longer leader");
     assert_eq!((late.code, &*late.message), (2, "election: not leader"));
 }
 
 #[tokio::test]
-async fn leaders_must_be_named_and_leases_must_live() {
+async fn election_requires_leader_key_and_live_lease() {
     let server = start_server().await;
     let client = client(&server, &[1, 2]).await;
     let text = r#""leader" field must be provided"#;
-    let nobody = resign(&client, None).await.expect_err("nobody");
-    assert_eq!((nobody.code, &*nobody.message), (2, text));
+    let error = resign(&client, None).await.expect_err("no leader key");
+    assert_eq!((error.code, &*error.message), (2, text));
 
-    let nobody = proclaim(&client, None, "x").await.expect_err("nobody");
-    assert_eq!((nobody.code, &*nobody.message), (2, text));
+    let error = proclaim(&client, None, "x")
+        .await
+        .expect_err("no leader key");
+    assert_eq!((error.code, &*error.message), (2, text));
     let leader = campaign(&client, 1, "a").await.leader;
     let mut expires = candidate(&client, 2, &["e/1", "e/2"]).await;
 
-    // It fails while the other one leads.
+    // The campaign fails while the other candidate is still leader.
     revoke(&client, 2).await;
     let lost = expires
         .next::<CampaignResponse>()
         .await
         .expect_err("expired");
     assert_eq!((lost.code, &*lost.message), (2, "election: not leader"));
-    resign(&client, leader).await.expect("led");
+    resign(&client, leader).await.expect("was leader");
 }
 
 #[tokio::test]
-async fn a_candidate_who_gives_up_leaves_nothing() {
+async fn canceled_campaign_removes_key() {
     let server = start_server().await;
     let client = client(&server, &[1, 2]).await;
     campaign(&client, 1, "a").await;
-    let gives_up = candidate(&client, 2, &["e/1", "e/2"]).await;
-    drop(gives_up);
+    let canceled = candidate(&client, 2, &["e/1", "e/2"]).await;
+    drop(canceled);
     wait_for_keys(&client, &["e/1"]).await;
 }
 
 #[tokio::test]
-async fn observers_hear_every_leader_from_the_present_one_on() {
+async fn observe_streams_each_leader() {
     let server = start_server().await;
     let client = client(&server, &[1, 2]).await;
     let mut observer = client.open("/v3electionpb.Election/Observe", &[]).await;
