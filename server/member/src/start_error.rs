@@ -44,6 +44,6 @@ impl StartError {
     /// Returns `true` if files of the member are corrupt, as opposed to unreadable at the moment.
     #[must_use]
     pub fn is_corruption(&self) -> bool {
-        matches!(self, Self::Storage(error) | Self::Directory(DataDirError::Storage(error)) if error.is_damage())
+        matches!(self, Self::Storage(error) | Self::Directory(DataDirError::Storage(error)) if error.is_corruption())
     }
 }

@@ -1,12 +1,12 @@
-//! Growing byte buffer that is aligned to the block size, as required by `O_DIRECT`.
+//! Growable byte buffer that is aligned to the block size, as required by `O_DIRECT`.
 
-/// Block size, bytes. All writes are aligned to it, as `O_DIRECT` requires on common disks.
+/// Block size in bytes. All writes are aligned to it, as `O_DIRECT` requires on common disks.
 pub(crate) const BLOCK: usize = 4096;
 
-/// Maximum capacity that is kept after use, bytes, so that one huge batch does not occupy memory forever.
+/// Maximum capacity in bytes that `clear` retains, so that one huge batch does not pin its memory.
 const CAPACITY_KEPT_MAX: usize = 4 << 20;
 
-/// Buffer with one extra block of memory, whose content starts at the first block boundary. Needs no unsafe code.
+/// Over-allocates by one block and starts its content at the first block boundary, which avoids unsafe code.
 #[derive(Debug, Default)]
 pub(crate) struct AlignedBuffer {
     memory: Vec<u8>,
@@ -55,15 +55,15 @@ impl AlignedBuffer {
         }
     }
 
-    fn reserve(&mut self, expected: usize) {
-        if self.start + expected <= self.memory.len() {
+    fn reserve(&mut self, capacity: usize) {
+        if self.start + capacity <= self.memory.len() {
             return;
         }
 
-        let size = expected.next_power_of_two().max(16 * BLOCK) + BLOCK;
+        let size = capacity.next_power_of_two().max(16 * BLOCK) + BLOCK;
         let mut memory = vec![0; size];
 
-        // `align_offset` may fail in theory. The system then rejects the write, and the error is reported.
+        // `align_offset` may fail in theory. The kernel then rejects the write, and the error is reported.
         let start = memory.as_ptr().align_offset(BLOCK).min(BLOCK);
         memory[start..start + self.len].copy_from_slice(self.as_slice());
         self.memory = memory;

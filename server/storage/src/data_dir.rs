@@ -1,17 +1,17 @@
-//! Data directory: layout, lock, and identity of the member.
+//! Data directory: layout, lock file and member identity.
 //!
 //! | name | content |
 //! |---|---|
-//! | `lock` | pid of the process that holds the file lock; the kernel releases the lock when the process ends |
-//! | `member.json` | identity of the member, and the format version of the directory |
+//! | `lock` | PID of the process that holds the file lock; the kernel releases the lock when the process exits |
+//! | `member.json` | member identity and format version of the directory |
 //! | `log/` | Raft log |
 //! | `state.redb` | state store |
-//! | `history` | recorded figures for the console; may be deleted while the member is stopped |
+//! | `history` | metrics history for the console; may be deleted while the member is stopped |
 //! | `state.redb.incoming-*` | incomplete replacement of the state store, left by a crash; removed at the next start |
 //! | `rebuild` | marks the files as unreliable, with the reason; the member then gets its state from its peers |
 //! | `pki/` | keys and certificates, if the cluster has its own CA; not managed by this crate |
-//! | `damaged/` | the last quarantined files |
-//! | `restore-report` | what an automatic restore has lost; not managed by this crate |
+//! | `damaged/` | the most recently quarantined files |
+//! | `restore-report` | data loss report of an automatic restore; not managed by this crate |
 //! | `snapshot-*.spool` | incomplete snapshot for a client, left by a crash; removed at the next start |
 
 mod identity;
@@ -33,19 +33,19 @@ use rustix::fs::OFlags;
 use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
 
-/// Format version that this build writes, and the newest that it can read.
+/// Format version that this build writes, and the highest that it can read.
 pub const FORMAT: u32 = 1;
 
 pub(crate) const LOCK: &str = "lock";
 pub(crate) const LOG: &str = "log";
-/// File that says which member this is.
+/// Name of the member identity file.
 pub const IDENTITY: &str = "member.json";
 const STORE: &str = "state.redb";
-/// File that exists while a snapshot is restored, and longer if that was interrupted.
+/// Marker file that exists during a restore, and remains if the restore is interrupted.
 pub const RESTORING: &str = "restoring";
-const PRIVATE: u32 = 0o700;
-/// Time after which a lock belongs to a process that runs.
-const LOCK_PATIENCE: Duration = Duration::from_secs(1);
+const DIR_MODE: u32 = 0o700;
+/// How long to wait for the lock before concluding that a running process holds it.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Names that may exist before `member.json` does: files left by a crash, the keys of a member that has not started
 /// yet, and entries created by file systems.
@@ -72,39 +72,33 @@ fn is_leftover(name: &str) -> bool {
         || crate::state_store::is_incoming(name)
 }
 
-/// Reasons why a data directory cannot be used.
+/// Error from opening a data directory.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The path is not a directory.
-    #[error("--data-dir {} is not a directory; name a directory, or one that does not exist yet", .0.display())]
+    #[error("--data-dir {} is not a directory; specify a directory or a path that does not exist yet", .0.display())]
     NotADirectory(PathBuf),
     /// Another process holds the lock.
-    #[error("another kvorum ({}) is using {}; stop it or use another --data-dir", process(*.pid), path.display())]
+    #[error("another kvorum ({}) is using {}; stop it or use another --data-dir", format_pid(*.pid), path.display())]
     InUse {
-        /// Data directory.
         path: PathBuf,
-        /// Pid of the other process, if known.
+        /// PID of the other process, if known.
         pid: Option<u32>,
     },
     /// The directory contains files that do not belong to kvorum or to this member.
-    #[error("{} holds {found}; {action}", path.display())]
+    #[error("{} contains {found}; {action}", path.display())]
     UnknownFiles {
-        /// Data directory.
         path: PathBuf,
         /// Description of the files.
         found: String,
         /// Suggested action.
         action: &'static str,
     },
-    /// The directory is not writable.
-    #[error("{} cannot be written ({reason}); give this user write access or use another --data-dir", path.display())]
+    #[error("{} is not writable ({reason}); grant this user write access or use another --data-dir", path.display())]
     ReadOnly {
-        /// Data directory.
         path: PathBuf,
-        /// Error of the operating system.
         reason: Arc<io::Error>,
     },
-    /// A file in the directory is damaged or cannot be accessed.
+    /// A file in the directory is corrupt or cannot be accessed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
@@ -121,18 +115,17 @@ impl DataDirError {
         error.kind() == io::ErrorKind::PermissionDenied
     }
 
-    /// Returns `true` if another process holds the lock.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         matches!(self, Self::InUse { .. })
     }
 }
 
-fn process(pid: Option<u32>) -> String {
+fn format_pid(pid: Option<u32>) -> String {
     pid.map_or_else(|| "pid unknown".to_owned(), |pid| format!("pid {pid}"))
 }
 
-/// Open data directory. The lock is held until this value is dropped or the process ends.
+/// Open data directory. The lock is held until this value is dropped or the process exits.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
@@ -146,8 +139,8 @@ impl DataDir {
     /// Opens the directory at `path`, or creates it with mode 0700.
     ///
     /// # Errors
-    /// Returns an error if the directory is locked, contains unknown files, is not writable or damaged, or was written
-    /// by a newer version.
+    /// Returns an error if the directory is locked, read-only or corrupt, contains unknown files, or was written by a
+    /// newer version.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, DataDirError> {
         let path = path.as_ref();
         let mut warnings = Vec::new();
@@ -156,7 +149,7 @@ impl DataDir {
         restrict_permissions(&path, &mut warnings)?;
 
         let lock = lock(&path)?;
-        make_private_dir(&path.join(LOG))?;
+        create_private_dir(&path.join(LOG))?;
         let disk = RealDisk::new(&path);
         crate::temp_file::remove_leftovers(&disk)?;
         disk.sync_dir()
@@ -172,9 +165,9 @@ impl DataDir {
                 file: path.join(IDENTITY),
                 offset: None,
                 first_missing: None,
-                what: format!("the file is missing, but {STORE} is there"),
+                reason: format!("the file is missing, but {STORE} exists"),
                 action: "if a restore into this directory was interrupted, run it again; \
-                         otherwise put the file back from a backup, as it says which member this is",
+                         otherwise restore the file from a backup, because it identifies this member",
             }
             .into());
         }
@@ -193,7 +186,7 @@ impl DataDir {
         &self.path
     }
 
-    /// Returns the identity of the member; `None` in a new directory.
+    /// Returns the member identity, or `None` in a new directory.
     #[must_use]
     pub fn identity(&self) -> Option<&StoredIdentity> {
         self.identity.as_ref()
@@ -204,14 +197,14 @@ impl DataDir {
     /// # Errors
     /// Returns an error if the write fails or the directory belongs to another member.
     pub fn set_identity(&mut self, identity: StoredIdentity) -> Result<(), DataDirError> {
-        if let Some(old) = self.identity.as_ref()
-            && (old.cluster_id, old.member_id) != (identity.cluster_id, identity.member_id)
+        if let Some(current) = self.identity.as_ref()
+            && (current.cluster_id, current.member_id) != (identity.cluster_id, identity.member_id)
         {
             return Err(DataDirError::UnknownFiles {
                 path: self.path.clone(),
                 found: format!(
                     "member {:016x} of cluster {:016x}",
-                    old.member_id.0, old.cluster_id.0
+                    current.member_id.0, current.cluster_id.0
                 ),
                 action: "use another --data-dir for another member",
             });
@@ -222,11 +215,8 @@ impl DataDir {
         Ok(())
     }
 
-    /// Replaces the identity by that of another member or cluster, atomically. Only for recovery and replacement: the
-    /// previous member must never rejoin its cluster.
-    ///
-    /// # Errors
-    /// Returns an error if the write fails.
+    /// Atomically replaces the identity with that of another member or cluster. Only for recovery and member
+    /// replacement: the previous member must never rejoin its cluster.
     pub fn replace_identity(&mut self, identity: StoredIdentity) -> Result<(), DataDirError> {
         identity.save(&RealDisk::new(&self.path), IDENTITY)?;
         self.identity = Some(identity);
@@ -239,14 +229,14 @@ impl DataDir {
         &self.warnings
     }
 
-    /// Returns the free space for this user in the file system of `path`, bytes; `None` if unknown.
+    /// Returns the bytes available to this user on the file system of `path`, or `None` if unknown.
     #[must_use]
     pub fn free_bytes(path: &Path) -> Option<u64> {
         let fs = file_system(path)?;
         Some(fs.f_bavail.saturating_mul(fs.f_frsize))
     }
 
-    /// Returns the size of the file system of `path`, bytes; `None` if unknown.
+    /// Returns the size in bytes of the file system of `path`, or `None` if unknown.
     #[must_use]
     pub fn file_system_bytes(path: &Path) -> Option<u64> {
         let fs = file_system(path)?;
@@ -275,17 +265,20 @@ fn file_system(path: &Path) -> Option<rustix::fs::StatVfs> {
 /// volume.
 fn create_dir(path: &Path) -> Result<PathBuf, DataDirError> {
     match fs::metadata(path) {
-        Ok(found) if found.is_dir() => {}
+        Ok(metadata) if metadata.is_dir() => {}
         Ok(_) => return Err(DataDirError::NotADirectory(path.to_path_buf())),
         Err(e) if e.kind() == io::ErrorKind::NotADirectory => {
             return Err(DataDirError::NotADirectory(path.to_path_buf()));
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            let made = DirBuilder::new().recursive(true).mode(PRIVATE).create(path);
-            made.map_err(|e| unwritable(path, "create", e))?;
+            let created = DirBuilder::new()
+                .recursive(true)
+                .mode(DIR_MODE)
+                .create(path);
+            created.map_err(|e| unwritable(path, "create", e))?;
             sync_parent(path)?;
         }
-        Err(e) => return Err(StorageError::io(path, "look at", e).into()),
+        Err(e) => return Err(StorageError::io(path, "stat", e).into()),
     }
     Ok(fs::canonicalize(path).map_err(|e| StorageError::io(path, "resolve", e))?)
 }
@@ -321,20 +314,20 @@ fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
         return Err(DataDirError::UnknownFiles {
             path: path.to_path_buf(),
             found: "the data of an etcd member (member/snap)".to_owned(),
-            action: "kvorum does not change it: use another --data-dir, and take the data over with `kvorum import`",
+            action: "kvorum does not modify it: use another --data-dir, and import the data with `kvorum import`",
         });
     }
 
-    let ours = names.iter().any(|n| n == IDENTITY);
+    let has_identity = names.iter().any(|n| n == IDENTITY);
     for name in &names {
         let name = name.to_string_lossy();
         let known = [LOCK, LOG, IDENTITY, STORE].contains(&name.as_ref());
         if known {
             check_file_type(path, &name)?;
-        } else if !ours && !is_leftover(&name) {
+        } else if !has_identity && !is_leftover(&name) {
             return Err(DataDirError::UnknownFiles {
                 path: path.to_path_buf(),
-                found: format!("files that are not kvorum's, such as {name:?}"),
+                found: format!("files that do not belong to kvorum, such as {name:?}"),
                 action: "use an empty directory",
             });
         }
@@ -346,42 +339,42 @@ fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
 /// Checks the type of one of kvorum's files. Rejects symbolic links, which could redirect writes.
 fn check_file_type(dir: &Path, name: &str) -> Result<(), DataDirError> {
     let path = dir.join(name);
-    let found = fs::symlink_metadata(&path).map_err(|e| StorageError::io(&path, "look at", e))?;
-    let right = if name == LOG {
-        found.is_dir()
+    let metadata = fs::symlink_metadata(&path).map_err(|e| StorageError::io(&path, "stat", e))?;
+    let has_expected_type = if name == LOG {
+        metadata.is_dir()
     } else {
-        found.is_file()
+        metadata.is_file()
     };
-    if right {
+    if has_expected_type {
         return Ok(());
     }
 
-    let kind = if found.is_symlink() {
+    let kind = if metadata.is_symlink() {
         "a symbolic link"
-    } else if found.is_dir() {
+    } else if metadata.is_dir() {
         "a directory"
     } else {
-        "no directory"
+        "not a directory"
     };
 
     Err(DataDirError::UnknownFiles {
         path: dir.to_path_buf(),
         found: format!("{name:?}, which is {kind}"),
-        action: "move it away, or use another --data-dir; the directory itself may be a link, its content may not",
+        action: "move it elsewhere or use another --data-dir; only the data directory itself may be a symbolic link",
     })
 }
 
 /// Restricts the directory to its owner. Adds a warning instead if another user owns it.
 fn restrict_permissions(path: &Path, warnings: &mut Vec<String>) -> Result<(), DataDirError> {
-    let found = fs::metadata(path).map_err(|e| StorageError::io(path, "look at", e))?;
-    let mode = found.permissions().mode() & 0o7777;
-    let owner = rustix::process::geteuid().as_raw();
-    if found.uid() != owner && found.uid() != 0 && mode & 0o077 == 0 {
+    let metadata = fs::metadata(path).map_err(|e| StorageError::io(path, "stat", e))?;
+    let mode = metadata.permissions().mode() & 0o7777;
+    let uid = rustix::process::geteuid().as_raw();
+    if metadata.uid() != uid && metadata.uid() != 0 && mode & 0o077 == 0 {
         warnings.push(format!(
-            "{} belongs to uid {}, who can put other files in it, and this process is uid {owner}; run it as that \
-             user, or make all of it uid {owner}'s by chown -R",
+            "{} is owned by uid {}, which can modify its files, but this process runs as uid {uid}; run kvorum as \
+             the owner, or transfer the directory to uid {uid} with chown -R",
             path.display(),
-            found.uid()
+            metadata.uid()
         ));
     }
 
@@ -389,49 +382,52 @@ fn restrict_permissions(path: &Path, warnings: &mut Vec<String>) -> Result<(), D
         return Ok(());
     }
 
-    if found.uid() == owner && fs::set_permissions(path, PermissionsExt::from_mode(PRIVATE)).is_ok()
+    if metadata.uid() == uid
+        && fs::set_permissions(path, PermissionsExt::from_mode(DIR_MODE)).is_ok()
     {
         warnings.push(format!(
-            "{} was open to other users (mode {mode:04o}); it has mode 0700 now",
+            "{} was accessible to other users (mode {mode:04o}); changed its mode to 0700",
             path.display()
         ));
     } else {
         warnings.push(format!(
-            "{} is open to other users (mode {mode:04o}) and belongs to uid {}; run chown and chmod 0700 on it",
+            "{} is accessible to other users (mode {mode:04o}) and is owned by uid {}; run chown and chmod 0700 on it",
             path.display(),
-            found.uid()
+            metadata.uid()
         ));
     }
 
     Ok(())
 }
 
-fn make_private_dir(path: &Path) -> Result<(), DataDirError> {
-    match DirBuilder::new().mode(PRIVATE).create(path) {
+fn create_private_dir(path: &Path) -> Result<(), DataDirError> {
+    match DirBuilder::new().mode(DIR_MODE).create(path) {
         Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(unwritable(path, "create", e)),
         _ => Ok(()),
     }
 }
 
-/// Locks the open lock file of a directory. Waits shortly: the kernel frees the lock of a killed process once its memory is
-/// gone, and a process that another thread starts has a copy of this one until it calls `exec`.
-pub(crate) fn take_lock(file: &mut File, dir: &Path) -> Result<(), DataDirError> {
-    let begin = Instant::now();
+/// Acquires the lock on the open lock file of `dir`.
+///
+/// Retries briefly, because the lock can outlive its owner: the kernel releases the lock of a killed process only after
+/// freeing its memory, and a child process shares the file descriptor until it calls `exec`.
+pub(crate) fn acquire_lock(file: &mut File, dir: &Path) -> Result<(), DataDirError> {
+    let start = Instant::now();
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(()),
             Err(TryLockError::Error(e)) => {
                 return Err(StorageError::io(dir.join(LOCK), "lock", e).into());
             }
-            Err(TryLockError::WouldBlock) if begin.elapsed() < LOCK_PATIENCE => {
-                std::thread::sleep(LOCK_PATIENCE / 100);
+            Err(TryLockError::WouldBlock) if start.elapsed() < LOCK_TIMEOUT => {
+                std::thread::sleep(LOCK_TIMEOUT / 100);
             }
             Err(TryLockError::WouldBlock) => break,
         }
     }
 
     let mut text = String::new();
-    // Without the pid, only the error message is less specific.
+    // The PID only improves the error message.
     let _ = file.read_to_string(&mut text);
     Err(DataDirError::InUse {
         path: dir.to_path_buf(),
@@ -452,8 +448,8 @@ fn lock(dir: &Path) -> Result<File, DataDirError> {
 
     let mut file = options
         .open(&path)
-        .map_err(|e| unwritable(dir, "open the lock of", e))?;
-    take_lock(&mut file, dir)?;
+        .map_err(|e| unwritable(dir, "open the lock file in", e))?;
+    acquire_lock(&mut file, dir)?;
 
     let written = file
         .set_len(0)

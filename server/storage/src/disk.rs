@@ -1,7 +1,7 @@
 //! Storage abstraction: a flat directory of files.
 //!
-//! The log and the state store access the disk only through these traits. `RealDisk` is a directory of the operating
-//! system; `MemDisk` is a simulated disk in memory that tracks which bytes were synced and can lose the others.
+//! The log and the state store access the disk only through [`Disk`] and [`DiskFile`]. [`RealDisk`] is a file system
+//! directory; [`MemDisk`] is a simulated in-memory disk that loses unsynced writes in a crash.
 
 mod mem;
 mod real;
@@ -14,7 +14,6 @@ use std::sync::Arc;
 pub use mem::{FlippedBit, MemDisk};
 pub use real::RealDisk;
 
-/// Mode of opening a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
     /// Open a file that must exist.
@@ -23,7 +22,7 @@ pub enum OpenMode {
     New,
 }
 
-/// Method by which log writes become durable. The best one that the file system supports is used.
+/// How log writes become durable. The fastest method that the file system supports is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncMethod {
     /// `O_DIRECT|O_DSYNC`: bypasses the page cache, durable when the write returns.
@@ -55,45 +54,24 @@ impl SyncMethod {
 /// Directory of files, without subdirectories. Creations, renames and removals are durable after `sync_dir`.
 pub trait Disk: Send + Sync + Debug {
     /// Opens a file for reading and writing.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be opened.
     fn open(&self, name: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens an existing file for log writes. Offsets, lengths and buffers of all writes must be multiples of 4096.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be opened.
     fn open_log(&self, name: &str) -> io::Result<(Arc<dyn DiskFile>, SyncMethod)>;
 
     /// Returns the names of all files, in no particular order.
-    ///
-    /// # Errors
-    /// Returns an error if the directory cannot be read.
     fn list(&self) -> io::Result<Vec<String>>;
 
     /// Returns `true` if the file exists.
-    ///
-    /// # Errors
-    /// Returns an error if the directory cannot be read.
     fn exists(&self, name: &str) -> io::Result<bool>;
 
     /// Renames a file and replaces any existing file with the new name.
-    ///
-    /// # Errors
-    /// Returns an error if the rename fails.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file.
-    ///
-    /// # Errors
-    /// Returns an error if the removal fails.
     fn remove(&self, name: &str) -> io::Result<()>;
 
     /// Makes creations, renames and removals durable.
-    ///
-    /// # Errors
-    /// Returns an error if the sync fails.
     fn sync_dir(&self) -> io::Result<()>;
 
     /// Returns the path of a file, for messages.
@@ -104,39 +82,22 @@ pub trait Disk: Send + Sync + Debug {
 pub trait DiskFile: Send + Sync + Debug {
     /// Fills `buf` with the bytes at `offset`.
     ///
-    /// # Errors
-    /// Returns an error if the read fails; `UnexpectedEof` if the file ends before `buf` is full.
+    /// Returns `UnexpectedEof` if the file ends before `buf` is full.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
 
     /// Writes all of `data` at `offset`.
-    ///
-    /// # Errors
-    /// Returns an error if the write fails.
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
 
     /// Truncates the file or extends it with zeros.
-    ///
-    /// # Errors
-    /// Returns an error if the length cannot be changed.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Returns the length of the file, bytes.
-    ///
-    /// # Errors
-    /// Returns an error if the length cannot be read.
+    /// Returns the length of the file in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Returns `true` if the file is empty.
-    ///
-    /// # Errors
-    /// Returns an error if the length cannot be read.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
     /// Makes all completed writes durable. After a failed sync, the state of these writes is undefined.
-    ///
-    /// # Errors
-    /// Returns an error if the sync fails.
     fn sync(&self) -> io::Result<()>;
 }

@@ -6,28 +6,22 @@ use std::sync::Arc;
 
 use kvorum_core::backend::BackendError;
 
-/// I/O error or damaged content. Must not be retried unless `is_out_of_space` returns `true`.
+/// I/O error or corruption. The operation must not be retried unless `is_out_of_space` returns `true`.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StorageError {
-    /// I/O error of the operating system.
-    #[error("{op} {}: {source}", path.display())]
+    #[error("failed to {op} {}: {source}", path.display())]
     Io {
-        /// The file or directory.
         path: PathBuf,
-        /// Failed operation.
+        /// The failed operation, as a verb.
         op: &'static str,
-        /// Error of the operating system.
         source: Arc<io::Error>,
     },
-    /// The file is damaged.
-    #[error("{}{}: {what}{}; {action}", file.display(), at(*.offset), missing(*.first_missing))]
+    #[error("{}{}: {reason}{}; {action}", file.display(), format_offset(*.offset), format_missing(*.first_missing))]
     Corrupt {
-        /// The damaged file.
         file: PathBuf,
-        /// Offset of the damage, if known.
+        /// Offset of the corruption, if known.
         offset: Option<u64>,
-        /// Description of the damage.
-        what: String,
+        reason: String,
         /// In the Raft log: index of the first unreadable entry. All entries before it are intact.
         first_missing: Option<u64>,
         /// Recommended action.
@@ -35,37 +29,36 @@ pub enum StorageError {
     },
     /// The file was written by a newer version.
     #[error(
-        "{} was made by a newer kvorum (format {found}, this build knows {known}): \
+        "{} was written by a newer kvorum (format {found}, this build supports {supported}): \
          run that version or newer, or restore a backup into an empty data directory",
         file.display()
     )]
     UnsupportedVersion {
-        /// The file.
         file: PathBuf,
         /// Format version of the file.
         found: u32,
-        /// Newest version that this build can read.
-        known: u32,
+        /// Highest version that this build can read.
+        supported: u32,
     },
     /// The call violates the required order. Nothing was written.
-    #[error("refused to write: {0}")]
+    #[error("write rejected: {0}")]
     OutOfOrder(String),
     /// An earlier write or sync failed. The content of the file is unknown until it is opened again.
-    #[error("{} failed earlier and takes no more writes; restart the member", .0.display())]
+    #[error("{} no longer accepts writes after an earlier I/O error; restart the member", .0.display())]
     Poisoned(PathBuf),
 }
 
-/// Recommended action for damage that a member cannot repair by itself.
-pub(crate) const RESTORE: &str = "the disk or the file was damaged; restore this member from a backup, or remove it \
-                                  and let it join again from a healthy member";
+/// Recommended action for corruption that a member cannot repair by itself.
+pub(crate) const RESTORE: &str = "the file is corrupt; restore this member from a backup, or remove it from the \
+                                  cluster and add it again";
 
-fn at(offset: Option<u64>) -> String {
+fn format_offset(offset: Option<u64>) -> String {
     offset.map(|o| format!(" at byte {o}")).unwrap_or_default()
 }
 
-fn missing(first: Option<u64>) -> String {
+fn format_missing(first: Option<u64>) -> String {
     first
-        .map(|index| format!(", so entries from {index} on cannot be read"))
+        .map(|index| format!(", so entries from index {index} are unreadable"))
         .unwrap_or_default()
 }
 
@@ -79,22 +72,23 @@ impl StorageError {
         }
     }
 
-    pub fn corrupt(file: impl AsRef<Path>, offset: u64, what: impl Into<String>) -> Self {
+    /// Creates the error for corruption at a known offset.
+    pub fn corrupt(file: impl AsRef<Path>, offset: u64, reason: impl Into<String>) -> Self {
         Self::Corrupt {
             file: file.as_ref().to_path_buf(),
             offset: Some(offset),
-            what: what.into(),
+            reason: reason.into(),
             first_missing: None,
             action: RESTORE,
         }
     }
 
-    /// Creates the error for a corrupt file.
-    pub fn damaged(file: impl AsRef<Path>, what: impl Into<String>) -> Self {
+    /// Creates the error for corruption at an unknown offset.
+    pub fn corrupt_file(file: impl AsRef<Path>, reason: impl Into<String>) -> Self {
         Self::Corrupt {
             file: file.as_ref().to_path_buf(),
             offset: None,
-            what: what.into(),
+            reason: reason.into(),
             first_missing: None,
             action: RESTORE,
         }
@@ -108,13 +102,13 @@ impl StorageError {
         self
     }
 
-    /// Returns `true` if the stored data is damaged. Intact members still have it.
+    /// Returns `true` if the stored data is corrupt, as opposed to temporarily inaccessible.
     #[must_use]
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         matches!(self, Self::Corrupt { .. })
     }
 
-    /// Returns the index of the first unreadable entry of a damaged log. All entries before it are intact.
+    /// Returns the index of the first unreadable entry of a corrupt log. All entries before it are intact.
     #[cfg(test)]
     pub(crate) fn first_missing_index(&self) -> Option<u64> {
         match self {
@@ -139,7 +133,7 @@ pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
 
 impl From<StorageError> for BackendError {
     fn from(error: StorageError) -> Self {
-        if error.is_damage() {
+        if error.is_corruption() {
             Self::corrupt(error.to_string())
         } else {
             Self::io(error.to_string())

@@ -5,6 +5,9 @@
 //!
 //! Durability comes from the log: an entry is acknowledged once its log batch has been written and synced. The state
 //! store is written later, with the applied index in the same transaction as the effects of the applied entries.
+//!
+//! Start at [`raft_log`], then [`state_store`]. [`data_dir`] owns the directory layout and the lock, [`disk`] is the
+//! file abstraction, and [`mod@verify`] checks the files for corruption.
 
 mod aligned_buffer;
 pub mod data_dir;

@@ -3,15 +3,18 @@
 //! `RaftLog::append` encodes all pending log batches as one frame and writes it with one durable write. Three rules
 //! make this safe:
 //!
-//! 1. **A frame starts on a fresh block.** A torn write can only damage blocks that were empty, never an acknowledged
+//! 1. **A frame starts on a fresh block.** A torn write can only affect unused blocks, never an acknowledged
 //!    record. Rewriting the last partial block would save no write (the device writes whole blocks either way) and
 //!    would put acknowledged records at risk with each append.
 //! 2. **One frame at a time.** A frame is written after the previous one is durable. A valid frame therefore proves
-//!    that all earlier frames were durable, and recovery can distinguish damage from a torn tail.
+//!    that all earlier frames were durable, and recovery can distinguish corruption from a torn tail.
 //! 3. **A failed write or sync is final.** The kernel may have dropped the data, and reports fsync errors only once,
 //!    so the log rejects further writes until it is opened again.
 //!
 //! The first frame of each segment repeats the hard state, so that old segments can be removed without losing it.
+//!
+//! `frame` and `segment` define the file format, `recovery` reads it back at startup, `reset` reconciles the log with
+//! the state store, and `recycler` manages segment files.
 
 mod frame;
 mod reader;
@@ -42,18 +45,18 @@ use crate::disk::{Disk, DiskFile, SyncMethod};
 use crate::error::StorageError;
 pub(crate) use frame::{array4, array8};
 
-use frame::{FrameWriter, LastEntry, OVERHEAD, group_len};
-use segment::{SegmentId, blocks_up};
+use frame::{FrameWriter, LastEntry, OVERHEAD, batch_len};
+use segment::{SegmentId, round_up_to_block};
 
-/// Maximum size of a frame with several log batches, bytes. A larger single batch gets a frame of its own.
+/// Maximum size of a frame with several log batches in bytes. A larger single batch gets a frame of its own.
 const MAX_FRAME: usize = 16 << 20;
 
 /// Options of [`RaftLog::open`].
 #[derive(Clone, Copy, Debug)]
 pub struct RaftLogOptions {
-    /// Size of a segment file. A multiple of 4096, at least 8192.
+    /// Size of a segment file in bytes. A multiple of 4096, at least 8192.
     pub segment_bytes: u64,
-    /// Random seed of the segment salts, different at each start. Otherwise a client could store a value that looks
+    /// Random seed for the segment salts. Must differ at each start; otherwise a client could store a value that looks
     /// like a valid frame.
     pub seed: u64,
     /// Applied index of the state store, if there is one. A log that ends before it, or starts after the following
@@ -75,20 +78,19 @@ impl Default for RaftLogOptions {
     }
 }
 
-/// Content of an existing log.
+/// Content of the log after recovery.
 #[derive(Clone, Debug)]
 pub struct RecoveredLog {
     /// Entries in the log, without gaps. Entries up to the applied index may be missing.
     pub entries: Vec<Entry>,
-    /// Latest hard state.
     pub hard_state: HardState,
     /// Index and term of the entry before `entries[0]`; the term is 0 if unknown.
     pub base: (u64, u64),
     /// True if the log was reset to `RaftLogOptions::base`.
     pub was_reset: bool,
-    /// Interrupted write that was cut off, if there was one.
+    /// Interrupted write that was discarded, if any.
     pub torn: Option<TornTail>,
-    /// Method by which appends become durable on this file system.
+    /// How appends become durable on this file system.
     pub sync_method: SyncMethod,
 }
 
@@ -99,7 +101,7 @@ pub struct AppendStats {
     pub bytes: u64,
     /// Frames written, with one sync each. More than one only for very large appends.
     pub frames: u32,
-    /// Segments started.
+    /// Number of new segments started.
     pub rolled: u32,
     /// Time spent encoding.
     pub encoding: Duration,
@@ -114,16 +116,17 @@ pub struct RaftLog {
     recycler: SegmentRecycler,
     buffer: AlignedBuffer,
     active: ActiveSegment,
-    /// Earlier segments, oldest first: file id and highest index.
+    /// Earlier segments, oldest first: file ID and highest index.
     older: VecDeque<(u64, u64)>,
     released: u64,
     hard_state: HardState,
     tail: LastEntry,
     sequence: u64,
     previous_crc: u32,
-    /// True if the last frame contains no new data, so that its loss would be harmless.
+    /// True if the last frame is a sync marker, whose loss would be harmless.
     is_marker_last: bool,
-    failed: bool,
+    /// Set by a failed write or sync. All further writes are rejected.
+    poisoned: bool,
 }
 
 #[derive(Debug)]
@@ -133,7 +136,9 @@ struct ActiveSegment {
     method: SyncMethod,
     path: PathBuf,
     len: u64,
+    /// Offset of the next frame.
     end: u64,
+    /// Highest entry index written to this segment.
     highest: u64,
 }
 
@@ -160,7 +165,7 @@ impl ActiveSegment {
         })
     }
 
-    fn room(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         self.len.saturating_sub(self.end)
     }
 
@@ -168,18 +173,18 @@ impl ActiveSegment {
     /// that the disk does not, and a new sync would report success. A torn write is harmless here, as old and new
     /// bytes are equal.
     fn rewrite_frame(&self, from: u64) -> Result<(), StorageError> {
-        let failed = |op, e| StorageError::io(&self.path, op, e);
+        let io_error = |op, e| StorageError::io(&self.path, op, e);
         let mut frame = AlignedBuffer::new();
         frame.resize(usize::try_from(self.end - from).expect("a frame is below 4 GiB"));
         self.file
             .read_at(from, frame.as_mut_slice())
-            .map_err(|e| failed("read", e))?;
+            .map_err(|e| io_error("read", e))?;
         self.write_at(from, frame.as_slice())
     }
 
     fn write(&mut self, frame: &[u8]) -> Result<(), StorageError> {
         assert!(
-            frame.len() as u64 <= self.room(),
+            frame.len() as u64 <= self.free_bytes(),
             "a frame fits into its segment"
         );
         assert!(
@@ -197,12 +202,12 @@ impl ActiveSegment {
             return Ok(());
         }
 
-        let failed = |op, e| StorageError::io(&self.path, op, e);
+        let io_error = |op, e| StorageError::io(&self.path, op, e);
         self.file
             .write_at(offset, frame)
-            .map_err(|e| failed("write", e))?;
+            .map_err(|e| io_error("write", e))?;
         if !self.method.durable_on_return() {
-            self.file.sync().map_err(|e| failed("sync", e))?;
+            self.file.sync().map_err(|e| io_error("sync", e))?;
         }
 
         Ok(())
@@ -220,33 +225,38 @@ impl RaftLog {
     /// Opens the log in `disk`, or creates an empty one.
     ///
     /// # Errors
-    /// Returns an error if the disk fails, or a file is damaged, missing or written by a newer version.
+    /// Returns an error if the disk fails, or a file is corrupt, missing or written by a newer version.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: RaftLogOptions,
     ) -> Result<(Self, RecoveredLog), StorageError> {
-        let segment_bytes = blocks_up(usize::try_from(options.segment_bytes).unwrap_or(BLOCK));
+        let segment_bytes =
+            round_up_to_block(usize::try_from(options.segment_bytes).unwrap_or(BLOCK));
         let segment_bytes = segment_bytes.max(2 * BLOCK) as u64;
         let mut listing = SegmentListing::read(&*disk)?;
         discard_unfinished(&*disk, &mut listing)?;
 
-        // The previous process may have died between a rename and its sync. Recovery relies on these names.
+        // The previous process may have died between a rename and its sync. Make the listed names durable, or a power
+        // failure could remove a segment that this process has appended to.
         disk.sync_dir()
             .map_err(|e| StorageError::io(disk.path(""), "sync", e))?;
+
         let mut replay = LogReplay::default();
-        let (empty, anew) = replay
+        let (empty_segments, reset) = replay
             .open(&*disk, &listing.segments, &options)
             .map_err(|e| e.missing_from(replay.tail.index + 1))?;
-        let ready = empty
-            .first()
-            .filter(|r| r.len == segment_bytes)
-            .map(|r| r.id);
-        let seed = options.seed;
 
+        // An empty segment after the last frame was preallocated by the previous process and can be used next.
+        let ready = empty_segments
+            .first()
+            .filter(|segment| segment.len == segment_bytes)
+            .map(|segment| segment.id);
+        let seed = options.seed;
         let next_id = listing.next_id;
         let spares = listing.spares;
         let recycler =
             SegmentRecycler::new(disk.clone(), segment_bytes, seed, next_id, spares, ready);
+
         let torn = replay.torn.take();
         let entries = std::mem::take(&mut replay.entries);
         let base = (replay.base.index, replay.base.term);
@@ -260,16 +270,18 @@ impl RaftLog {
             torn,
             sync_method: log.active.method,
         };
-        if let Some((base, hard_state)) = anew {
+        // Complete a snapshot installation that a crash interrupted before the log was reset.
+        if let Some((base, hard_state)) = reset {
             log.reset(base.0, base.1, hard_state)?;
             recovered.reset_to(base, hard_state);
         }
 
+        // From here on, Raft treats the last recovered frame as durable, so it must never be discarded as a torn write.
         log.write_sync_marker()?;
         Ok((log, recovered))
     }
 
-    /// Continues after the last frame.
+    /// Reopens the last segment with frames for appending. A torn tail is not erased: the next frame overwrites it.
     fn resume(
         disk: Arc<dyn Disk>,
         recycler: SegmentRecycler,
@@ -302,7 +314,7 @@ impl RaftLog {
             sequence,
             previous_crc,
             is_marker_last: false,
-            failed: false,
+            poisoned: false,
         })
     }
 
@@ -313,17 +325,17 @@ impl RaftLog {
     /// Returns `OutOfOrder` if the batches do not continue the log; nothing was written. If the disk is full when a
     /// new segment is needed (`is_out_of_space`), the call can be retried. After any other error the log rejects all
     /// further writes.
-    pub fn append(&mut self, groups: &[LogBatch]) -> Result<AppendStats, StorageError> {
+    pub fn append(&mut self, batches: &[LogBatch]) -> Result<AppendStats, StorageError> {
         self.check_usable()?;
-        self.check_order(groups)?;
+        self.check_order(batches)?;
         let mut stats = AppendStats::default();
-        let mut rest = groups;
+        let mut rest = batches;
         while !rest.is_empty() {
             let (count, bytes) = count_fitting(rest);
-            let (now, later) = rest.split_at(count);
-            rest = later;
-            if now.iter().any(|g| !g.is_empty()) {
-                self.write_frame(now, ExtraRecord::None, bytes, &mut stats)?;
+            let (chunk, remaining) = rest.split_at(count);
+            rest = remaining;
+            if chunk.iter().any(|g| !g.is_empty()) {
+                self.write_frame(chunk, ExtraRecord::None, bytes, &mut stats)?;
                 self.is_marker_last = false;
             }
         }
@@ -337,7 +349,7 @@ impl RaftLog {
         self.release_beyond(index, 0);
     }
 
-    /// Like `release`, but keeps the newest `segments` full segments.
+    /// Like `release`, but keeps the latest `segments` full segments.
     pub fn release_beyond(&mut self, index: u64, segments: usize) {
         while self.older.len() > segments
             && let Some((file_id, highest)) =
@@ -355,24 +367,24 @@ impl RaftLog {
     }
 
     /// Writes an empty frame, if the last frame contains data and the segment has space. It proves that the last frame
-    /// was durable, so that recovery reports later damage to it instead of cutting it off as a torn write. Call it
+    /// was durable, so that recovery reports later corruption to it instead of discarding it as a torn write. Call it
     /// when the log is idle, and before a clean shutdown.
     ///
     /// # Errors
     /// Returns the same errors as `append`.
     pub fn write_sync_marker(&mut self) -> Result<(), StorageError> {
         self.check_usable()?;
-        if self.is_marker_last || self.sequence == 0 || self.active.room() < BLOCK as u64 {
+        if self.is_marker_last || self.sequence == 0 || self.active.free_bytes() < BLOCK as u64 {
             return Ok(());
         }
 
         let mut stats = AppendStats::default();
-        let group = LogBatch {
+        let batch = LogBatch {
             hard_state: Some(self.hard_state),
             ..LogBatch::default()
         };
-        let groups = std::slice::from_ref(&group);
-        self.write_frame(groups, ExtraRecord::None, OVERHEAD, &mut stats)?;
+        let batches = std::slice::from_ref(&batch);
+        self.write_frame(batches, ExtraRecord::None, OVERHEAD, &mut stats)?;
         self.is_marker_last = true;
         Ok(())
     }
@@ -404,7 +416,6 @@ impl RaftLog {
         self.tail.index
     }
 
-    /// Returns the method by which appends become durable.
     #[must_use]
     pub fn sync_method(&self) -> SyncMethod {
         self.active.method
@@ -417,7 +428,7 @@ impl RaftLog {
     }
 
     fn check_usable(&self) -> Result<(), StorageError> {
-        if self.failed {
+        if self.poisoned {
             Err(StorageError::Poisoned(self.active.path.clone()))
         } else {
             Ok(())
@@ -425,18 +436,18 @@ impl RaftLog {
     }
 
     /// Checks that the batches continue the log, by the same rules as recovery.
-    fn check_order(&self, groups: &[LogBatch]) -> Result<(), StorageError> {
+    fn check_order(&self, batches: &[LogBatch]) -> Result<(), StorageError> {
         let mut tail = self.tail;
-        for group in groups {
+        for batch in batches {
             // Terms of overwritten entries are not stored, so the first entry of an overwriting batch may have any
             // term.
-            let first = group.entries.first();
+            let first = batch.entries.first();
             if first.is_some_and(|e| e.index <= tail.index) {
                 tail.term = 0;
                 tail.index = first.map_or(0, |e| e.index.saturating_sub(1));
             }
 
-            for entry in &group.entries {
+            for entry in &batch.entries {
                 if entry.index == 0 || entry.index != tail.index + 1 || entry.term < tail.term {
                     return Err(StorageError::OutOfOrder(format!(
                         "entry {} of term {} cannot follow entry {} of term {}",
@@ -449,43 +460,46 @@ impl RaftLog {
                 };
             }
 
-            if group_len(group) > u32::MAX as usize - 2 * OVERHEAD {
+            if batch_len(batch) > u32::MAX as usize - 2 * OVERHEAD {
                 return Err(StorageError::OutOfOrder(format!(
-                    "group {} exceeds 4 GiB",
-                    group.number
+                    "batch {} exceeds 4 GiB",
+                    batch.number
                 )));
             }
         }
 
-        let commit = groups
+        let commit = batches
             .iter()
             .rev()
             .find_map(|g| g.hard_state)
             .map_or(0, |state| state.commit);
         if commit > tail.index {
-            let what = format!("commit {commit} lies behind the last entry {}", tail.index);
-            return Err(StorageError::OutOfOrder(what));
+            let reason = format!(
+                "commit index {commit} is beyond the last entry {}",
+                tail.index
+            );
+            return Err(StorageError::OutOfOrder(reason));
         }
 
         Ok(())
     }
 
-    /// Writes one frame. Errors before the write leave the log unchanged; errors of the write itself are final.
+    /// Writes one frame. An error before the write leaves the log unchanged; an error of the write itself poisons it.
     fn write_frame(
         &mut self,
-        groups: &[LogBatch],
+        batches: &[LogBatch],
         extra: ExtraRecord,
         bytes: usize,
         stats: &mut AppendStats,
     ) -> Result<(), StorageError> {
-        let disk_len = blocks_up(bytes) as u64;
-        let rolled = self.active.room() < disk_len;
+        let disk_len = round_up_to_block(bytes) as u64;
+        let rolled = self.active.free_bytes() < disk_len;
         if rolled {
             self.roll(disk_len)?;
             stats.rolled += 1;
         }
 
-        let begin = Instant::now();
+        let start = Instant::now();
         let mut frame = FrameWriter::new(&mut self.buffer);
         if rolled || self.active.end == BLOCK as u64 {
             frame.hard_state(&self.hard_state);
@@ -495,40 +509,40 @@ impl RaftLog {
             frame.reset(tail);
         }
 
-        groups.iter().for_each(|group| frame.group(group));
+        batches.iter().for_each(|batch| frame.batch(batch));
         let sequence = self.sequence + 1;
         let crc = frame.seal(self.active.id, sequence, self.previous_crc, self.tail);
         let encoded = Instant::now();
         let written = self.active.write(self.buffer.as_slice());
-        stats.encoding += encoded - begin;
+        stats.encoding += encoded - start;
         stats.syncing += encoded.elapsed();
         stats.bytes += self.buffer.len() as u64;
         stats.frames += 1;
         self.buffer.clear();
         if written.is_err() {
-            self.failed = true;
+            self.poisoned = true;
         }
 
         written?;
         self.sequence = sequence;
         self.previous_crc = crc;
-        self.record_written(groups, extra);
+        self.record_written(batches, extra);
         Ok(())
     }
 
-    fn record_written(&mut self, groups: &[LogBatch], extra: ExtraRecord) {
+    fn record_written(&mut self, batches: &[LogBatch], extra: ExtraRecord) {
         if let ExtraRecord::Reset(tail) = extra {
             self.tail = tail;
         }
-        for group in groups {
-            if let Some(last) = group.entries.last() {
+        for batch in batches {
+            if let Some(last) = batch.entries.last() {
                 self.tail = LastEntry {
                     index: last.index,
                     term: last.term,
                 };
                 self.active.highest = self.active.highest.max(last.index);
             }
-            if let Some(state) = group.hard_state {
+            if let Some(state) = batch.hard_state {
                 self.hard_state = state;
             }
         }
@@ -545,16 +559,16 @@ impl RaftLog {
 
 /// Returns the number of leading batches that fit into one frame, at least one, and the maximum size of that frame in
 /// bytes.
-fn count_fitting(groups: &[LogBatch]) -> (usize, usize) {
+fn count_fitting(batches: &[LogBatch]) -> (usize, usize) {
     let mut bytes = OVERHEAD;
-    for (count, group) in groups.iter().enumerate() {
-        let more = group_len(group);
-        if count > 0 && bytes + more > MAX_FRAME {
+    for (count, batch) in batches.iter().enumerate() {
+        let len = batch_len(batch);
+        if count > 0 && bytes + len > MAX_FRAME {
             return (count, bytes);
         }
-        bytes += more;
+        bytes += len;
     }
-    (groups.len(), bytes)
+    (batches.len(), bytes)
 }
 
 /// Removes incomplete segment files left by a crash. They never contain data.

@@ -6,6 +6,9 @@
 //!
 //! Only cursor appends, inserts, removals and range reads are used. Commits are two-phase and include the allocator
 //! state, so that opening after a crash does not scan the file.
+//!
+//! This file has the flush path. `lookup` and `view` read records, `codec` defines the row format, and `snapshot` and
+//! `defrag` replace the whole file through `staging`.
 
 mod backend;
 mod catch_panic;
@@ -43,7 +46,7 @@ use redb::{
 
 use crate::disk::{Disk, DiskFile as _};
 use crate::error::StorageError;
-use backend::describe_storage;
+use backend::convert_storage_error;
 use codec::RevisionKey;
 use database_file::{OpenDatabase, create, remove_incoming};
 use panic_context::RedbCallGuard;
@@ -56,7 +59,7 @@ pub use full_disk::FullDiskWait;
 pub use panic_context::panic_as_corruption;
 pub use view::StateView;
 
-/// Format version that this build writes, and the newest that it can read.
+/// Format version that this build writes, and the highest that it can read.
 const FORMAT: u32 = 1;
 
 pub(crate) const FILE: &str = "state.redb";
@@ -81,7 +84,7 @@ const MARK_BASE_TERM: &str = "base_term";
 /// Options of [`StateStore::open`].
 #[derive(Clone, Copy, Debug)]
 pub struct StateStoreOptions {
-    /// Page cache for clean and dirty pages, bytes. Fixed while the store is open.
+    /// Page cache for clean and dirty pages in bytes. Fixed while the store is open.
     pub cache_bytes: usize,
 }
 
@@ -119,31 +122,31 @@ pub struct StateStore {
     removed: Mutex<Option<Vec<Revision>>>,
     /// Number of times the database file was replaced.
     replacements: AtomicU64,
-    /// True after a failed rename, when it is unknown which file the next start would open. Blocks all writes.
-    failed: AtomicBool,
+    /// Set by a failed rename, after which it is unknown which file the next start would open. Blocks all writes.
+    poisoned: AtomicBool,
 }
 
 impl StateStore {
     /// Opens the store in `disk`, or creates an empty one.
     ///
     /// # Errors
-    /// Returns an error if the disk fails, or the file is damaged, not a state store or written by a newer version.
+    /// Returns an error if the disk fails, or the file is corrupt, not a state store or written by a newer version.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: StateStoreOptions,
     ) -> Result<(Self, RecoveredState), StorageError> {
         let path = disk.path(FILE);
         panic_context::set_file(&path);
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         remove_incoming(&*disk)?;
 
         let exists = disk.exists(FILE);
-        if !exists.map_err(|e| StorageError::io(&path, "look for", e))? {
+        if !exists.map_err(|e| StorageError::io(&path, "stat", e))? {
             create(&*disk, options)?;
         }
 
         let store = Self::open_existing(disk, options)?;
-        let restored = store.restore()?;
+        let restored = store.read_state()?;
         Ok((store, restored))
     }
 
@@ -162,7 +165,7 @@ impl StateStore {
             readers: Arc::default(),
             removed: Mutex::default(),
             replacements: AtomicU64::new(0),
-            failed: AtomicBool::new(false),
+            poisoned: AtomicBool::new(false),
         };
         let txn = store.begin_read()?;
         store.check_format(&txn)?;
@@ -176,7 +179,6 @@ impl StateStore {
         self.opened().file.wait.get_or_init(|| wait);
     }
 
-    /// Returns the path of the file.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -189,30 +191,31 @@ impl StateStore {
     pub fn flush(
         &self,
         records: impl Iterator<Item = Record>,
-        mark: &FlushMetadata,
+        metadata: &FlushMetadata,
     ) -> Result<FlushStats, StorageError> {
-        self.flush_with(records, mark, false)
+        self.flush_with(records, metadata, false)
     }
 
     fn flush_with(
         &self,
         records: impl Iterator<Item = Record>,
-        mark: &FlushMetadata,
+        metadata: &FlushMetadata,
         is_base: bool,
     ) -> Result<FlushStats, StorageError> {
-        let _inside = RedbCallGuard::enter();
-        let begin = Instant::now();
+        let _guard = RedbCallGuard::enter();
+        let start = Instant::now();
         let txn = self.begin_write(Durability::Immediate)?;
         let mut stats = self.append_records(&txn, records)?;
-        self.write_metadata(&txn, &mark.writes)?;
-        self.update_applied(&txn, mark)?;
+        self.write_metadata(&txn, &metadata.writes)?;
+        self.update_applied(&txn, metadata)?;
         if is_base {
-            self.set_base(&txn, mark)?;
+            self.set_base(&txn, metadata)?;
         }
 
         let changed = Instant::now();
-        txn.commit().map_err(|e| self.failed("commit", e.into()))?;
-        stats.changing = changed - begin;
+        txn.commit()
+            .map_err(|e| self.redb_error("commit", e.into()))?;
+        stats.changing = changed - start;
         stats.committing = changed.elapsed();
         Ok(stats)
     }
@@ -223,24 +226,21 @@ impl StateStore {
     /// Durable only after the next flush. A crash before it restores the records, which is harmless if the finished
     /// compact revision is part of that flush or a later one: the compaction then runs again. Remove at most a few
     /// thousand records per call, because flushes wait for it.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails or damage is found.
     pub fn remove(&self, revisions: &[Revision]) -> Result<Vec<usize>, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::None)?;
         let mut lengths = Vec::with_capacity(revisions.len());
         {
             let mut table = txn
                 .open_table(RECORDS)
-                .map_err(|e| self.failed("open", e.into()))?;
+                .map_err(|e| self.redb_error("open", e.into()))?;
             for revision in revisions {
                 let old = table
                     .remove(revision)
                     .map_err(|e| self.storage_error("remove", e))?
-                    // The length of a corrupt record means nothing, and it is no longer needed.
+                    // A corrupt record is removed like any other, but its length is unknown.
                     .map(|old| {
-                        codec::open_record(*revision, old.value()).map_or(0, |(_, kv)| kv.len())
+                        codec::decode_record(*revision, old.value()).map_or(0, |(_, kv)| kv.len())
                     });
                 if old.is_none() {
                     self.check_absence(&table, *revision)?;
@@ -249,26 +249,25 @@ impl StateStore {
                 lengths.extend(old);
             }
         }
-        txn.commit().map_err(|e| self.failed("commit", e.into()))?;
+        txn.commit()
+            .map_err(|e| self.redb_error("commit", e.into()))?;
         self.track_removed(revisions);
         Ok(lengths)
     }
 
     /// Makes all removals durable. redb can reuse their pages only then.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails.
     pub fn sync_removals(&self) -> Result<(), StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::Immediate)?;
-        txn.commit().map_err(|e| self.failed("commit", e.into()))
+        txn.commit()
+            .map_err(|e| self.redb_error("commit", e.into()))
     }
 
     /// Passes all records to `f` in revision order, without copying: revision, tombstone flag, encoded `KeyValue`.
     ///
     /// # Errors
-    /// Returns an error if the disk fails, a checksum does not match or records are missing. Damage inside redb's tree
-    /// can hide intact records, so their order and number are checked too.
+    /// Returns an error if the disk fails, a checksum does not match or records are missing. Corruption inside redb's
+    /// tree can hide intact records, so their order and number are checked too.
     pub fn scan_all(&self, mut f: impl FnMut(Revision, bool, &[u8])) -> Result<(), StorageError> {
         self.view()?.records(|revision, tombstone, kv| {
             f(revision, tombstone, kv);
@@ -276,27 +275,24 @@ impl StateStore {
         })
     }
 
-    /// Returns the length of the file, bytes. Quotas use the logical size instead.
-    ///
-    /// # Errors
-    /// Returns an error if the length cannot be read.
+    /// Returns the length of the file in bytes. Quotas use the logical size instead.
     pub fn file_bytes(&self) -> Result<u64, StorageError> {
         let opened = self.opened();
         let len = opened.file.len();
         len.map_err(|e| StorageError::io(&self.path, "read the length of", e))
     }
 
-    /// Creates the error for a damaged record of this store.
+    /// Creates the error for a corrupt record of this store.
     #[must_use]
-    pub fn corrupt_record(&self, revision: Revision, what: &str) -> StorageError {
+    pub fn corrupt_record(&self, revision: Revision, reason: &str) -> StorageError {
         let Revision { main, sub } = revision;
-        StorageError::damaged(
+        StorageError::corrupt_file(
             &self.path,
-            format!("the record at revision {main}.{sub} {what}"),
+            format!("the record at revision {main}.{sub} {reason}"),
         )
     }
 
-    fn restore(&self) -> Result<RecoveredState, StorageError> {
+    fn read_state(&self) -> Result<RecoveredState, StorageError> {
         let txn = self.begin_read()?;
         self.check_format(&txn)?;
         self.read_tables(&txn)
@@ -305,7 +301,7 @@ impl StateStore {
     fn read_tables(&self, txn: &ReadTransaction) -> Result<RecoveredState, StorageError> {
         let marks = txn
             .open_table(MARKS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         let mut restored = RecoveredState {
             applied: Index(self.mark(&marks, MARK_APPLIED)?.unwrap_or(0)),
             term: Term(self.mark(&marks, MARK_TERM)?.unwrap_or(0)),
@@ -314,7 +310,7 @@ impl StateStore {
 
         let leases = txn
             .open_table(LEASES)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         for item in leases.iter().map_err(|e| self.storage_error("read", e))? {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let id = key.value();
@@ -325,7 +321,7 @@ impl StateStore {
 
         let meta = txn
             .open_table(META)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         for item in meta.iter().map_err(|e| self.storage_error("read", e))? {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let name = key.value();
@@ -341,7 +337,7 @@ impl StateStore {
 
     fn check_count(
         &self,
-        what: &str,
+        rows: &str,
         seen: u64,
         table: &impl ReadableTableMetadata,
     ) -> Result<(), StorageError> {
@@ -349,8 +345,8 @@ impl StateStore {
         if seen == stored {
             return Ok(());
         }
-        let what = format!("{seen} {what} were found where {stored} are stored");
-        Err(StorageError::damaged(&self.path, what))
+        let reason = format!("found {seen} {rows}, expected {stored}");
+        Err(StorageError::corrupt_file(&self.path, reason))
     }
 
     fn opened(&self) -> Arc<OpenDatabase> {
@@ -358,7 +354,7 @@ impl StateStore {
         opened.clone()
     }
 
-    /// Switches reads and writes to another file. The old one is closed when its last reader ends.
+    /// Switches reads and writes to another file. The old one is closed when its last reader is dropped.
     fn replace_database(&self, opened: OpenDatabase) {
         let mut current = self.opened.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(wait) = current.file.wait.get() {
@@ -376,16 +372,16 @@ impl StateStore {
         let txn = opened
             .db
             .begin_read()
-            .map_err(|e| self.failed("begin to read", e.into()))?;
+            .map_err(|e| self.redb_error("start reading", e.into()))?;
         Ok(ReadTxnGuard::new(txn, opened, self.readers.clone()))
     }
 
     fn begin_write(&self, durability: Durability) -> Result<WriteTransaction, StorageError> {
-        if self.failed.load(Ordering::SeqCst) {
+        if self.poisoned.load(Ordering::SeqCst) {
             return Err(StorageError::Poisoned(self.path.clone()));
         }
         database_file::begin_write(&self.opened().db, durability)
-            .map_err(|e| self.failed("begin to write", e))
+            .map_err(|e| self.redb_error("start writing", e))
     }
 
     fn append_records(
@@ -396,20 +392,20 @@ impl StateStore {
         let mut stats = FlushStats::default();
         let mut table = txn
             .open_table(RECORDS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         let end = Bound::<Revision>::Unbounded;
         let mut cursor = table
             .upper_bound_mut(end)
             .map_err(|e| self.storage_error("read", e))?;
         let mut value = Vec::new();
         for record in records {
-            codec::seal_record(&mut value, record.revision, record.tombstone, &record.kv);
+            codec::encode_record(&mut value, record.revision, record.tombstone, &record.kv);
             cursor
                 .insert_before(record.revision, value.as_slice())
                 .map_err(|e| match e {
                     redb::CursorError::Storage(e) => self.storage_error("write", e),
                     _ => StorageError::OutOfOrder(format!(
-                        "revision {}.{} does not come after the last one stored",
+                        "revision {}.{} is not greater than the last stored revision",
                         record.revision.main, record.revision.sub
                     )),
                 })?;
@@ -433,23 +429,23 @@ impl StateStore {
         let write = |e| self.storage_error("write", e);
         let mut leases = txn
             .open_table(LEASES)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         let mut meta = txn
             .open_table(META)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         let mut value = Vec::new();
 
         for change in changes {
             match change {
                 MetadataWrite::LeasePut(id, lease) => {
-                    codec::seal_row(&mut value, &id.0.to_be_bytes(), lease);
+                    codec::encode_row(&mut value, &id.0.to_be_bytes(), lease);
                     leases.insert(id.0, value.as_slice()).map_err(write)?;
                 }
                 MetadataWrite::LeaseDelete(id) => {
                     leases.remove(id.0).map_err(write)?;
                 }
                 MetadataWrite::MetaPut(name, bytes) => {
-                    codec::seal_row(&mut value, name.as_bytes(), bytes);
+                    codec::encode_row(&mut value, name.as_bytes(), bytes);
                     meta.insert(name.as_str(), value.as_slice())
                         .map_err(write)?;
                 }
@@ -462,12 +458,12 @@ impl StateStore {
         Ok(())
     }
 
-    fn open_record<'a>(
+    fn decode_record<'a>(
         &self,
         revision: Revision,
         value: &'a [u8],
     ) -> Result<(bool, &'a [u8]), StorageError> {
-        codec::open_record(revision, value).ok_or_else(|| {
+        codec::decode_record(revision, value).ok_or_else(|| {
             self.bad_checksum(&format!(
                 "the record of revision {}.{}",
                 revision.main, revision.sub
@@ -476,7 +472,7 @@ impl StateStore {
     }
 
     fn copy_record(&self, revision: Revision, value: &[u8]) -> Result<Record, StorageError> {
-        let (tombstone, kv) = self.open_record(revision, value)?;
+        let (tombstone, kv) = self.decode_record(revision, value)?;
         Ok(Record {
             revision,
             tombstone,
@@ -490,20 +486,20 @@ impl StateStore {
         value: &[u8],
         name: impl FnOnce() -> String,
     ) -> Result<Bytes, StorageError> {
-        let bytes = codec::open_row(key, value).map(Bytes::copy_from_slice);
+        let bytes = codec::decode_row(key, value).map(Bytes::copy_from_slice);
         bytes.ok_or_else(|| self.bad_checksum(&name()))
     }
 
-    fn bad_checksum(&self, what: &dyn Display) -> StorageError {
-        StorageError::damaged(&self.path, format!("the checksum of {what} is wrong"))
+    fn bad_checksum(&self, row: &dyn Display) -> StorageError {
+        StorageError::corrupt_file(&self.path, format!("checksum mismatch in {row}"))
     }
 
-    fn failed(&self, op: &'static str, error: redb::Error) -> StorageError {
-        backend::describe(&self.path, op, error)
+    fn redb_error(&self, op: &'static str, error: redb::Error) -> StorageError {
+        backend::convert_error(&self.path, op, error)
     }
 
     fn storage_error(&self, op: &'static str, error: redb::StorageError) -> StorageError {
-        describe_storage(&self.path, op, error)
+        convert_storage_error(&self.path, op, error)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Offline verification of a data directory: completeness, checksums, and consistency between log and state store.
 //!
-//! Files are never changed: the log is read without cutting it, and redb works on an overlay that keeps its writes in
+//! Files are never changed: the log is read without discarding a torn tail, and redb works on an overlay that keeps its
+//! writes in
 //! memory. The report contains all defects, not only the first. `Scrubber` performs the same checks in small steps
 //! while a member runs.
 
@@ -24,14 +25,13 @@ pub use log::LogSummary;
 pub use scrub::{ScrubStats, ScrubStep, Scrubber};
 pub use state::StateSummary;
 
-use crate::data_dir::{DataDirError, IDENTITY, LOCK, LOG, StoredIdentity, take_lock};
+use crate::data_dir::{DataDirError, IDENTITY, LOCK, LOG, StoredIdentity, acquire_lock};
 use crate::disk::{Disk, RealDisk};
 use crate::error::StorageError;
 
 /// Result of the verification of a data directory.
 #[derive(Clone, Debug, Default)]
 pub struct VerifyReport {
-    /// Identity of the member.
     pub identity: Option<StoredIdentity>,
     /// Summary of the Raft log, if it could be read completely.
     pub log: Option<LogSummary>,
@@ -72,7 +72,7 @@ impl fmt::Display for VerifyReport {
         }
         let count = self.findings.len();
         match count {
-            0 => writeln!(f, "everything is whole"),
+            0 => writeln!(f, "no corruption found"),
             _ => writeln!(f, "{count} findings"),
         }
     }
@@ -95,7 +95,7 @@ pub fn verify(dir: &Path) -> Result<VerifyReport, DataDirError> {
     );
     match StoredIdentity::load(&disk, IDENTITY) {
         Ok(Some(identity)) => report.identity = Some(identity),
-        Ok(None) => report.findings.push(StorageError::damaged(
+        Ok(None) => report.findings.push(StorageError::corrupt_file(
             disk.path(IDENTITY),
             "the file is missing, so the identity of the member is unknown",
         )),
@@ -117,7 +117,7 @@ pub fn verify_disks(state: Arc<dyn Disk>, log: Arc<dyn Disk>) -> VerifyReport {
             tables = Some((restored, summary));
         }
         Ok(None) => {}
-        Err(damage) => report.findings.push(damage),
+        Err(error) => report.findings.push(error),
     }
 
     let expected = tables
@@ -141,6 +141,6 @@ fn lock(dir: &Path) -> Result<Option<File>, DataDirError> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(e) => return Err(StorageError::io(&path, "open", e).into()),
     };
-    take_lock(&mut file, dir)?;
+    acquire_lock(&mut file, dir)?;
     Ok(Some(file))
 }

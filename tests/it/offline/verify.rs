@@ -37,7 +37,7 @@ async fn damage_is_found_and_named_and_a_whole_directory_is_told_so() {
     assert!(member.terminate().success());
 
     let said = done(&["verify", "--data-dir", path(&options.data_dir)]);
-    assert!(said.contains("everything is whole"), "{said}");
+    assert!(said.contains("no corruption found"), "{said}");
     let state = largest(&options.data_dir, ".redb");
     let sound = fs::read(&state).expect("the state");
 

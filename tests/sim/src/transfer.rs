@@ -150,7 +150,7 @@ impl Simulation {
         staged: StagedDatabase,
     ) -> Checked {
         let now_us = self.now_us();
-        let mark = staged.head().map(|head| SnapshotMetadata {
+        let mark = staged.header().map(|head| SnapshotMetadata {
             index: head.index,
             term: head.term,
             conf_state: head.conf_state.clone(),

@@ -157,7 +157,9 @@ impl From<SnapshotUploadError> for ApiError {
         let code = match &error {
             SnapshotUploadError::Refused(_) => ErrorCode::Unavailable,
             SnapshotUploadError::TooLarge(_) => ErrorCode::TooLarge,
-            SnapshotUploadError::Unusable(error) if error.is_damage() => ErrorCode::Unprocessable,
+            SnapshotUploadError::Unusable(error) if error.is_corruption() => {
+                ErrorCode::Unprocessable
+            }
             SnapshotUploadError::Unusable(_) => ErrorCode::Unavailable,
         };
         Self::new(code, error.to_string())

@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 
 use super::read_at::{ReadAt, corrupt, length, read_at};
 
-/// Length of the trailer, bytes.
+/// Length of the trailer in bytes.
 pub const DIGEST_BYTES: usize = 32;
 
 /// Page sizes are multiples of this. A file whose length is 32 above a multiple has a trailer, by etcd's own rule.
@@ -29,7 +29,7 @@ pub struct Sha256Hasher(Sha256);
 
 impl Sha256Hasher {
     /// Adds `bytes` to the digest.
-    pub fn feed(&mut self, bytes: &[u8]) {
+    pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
@@ -47,14 +47,13 @@ pub(super) fn checked_len(
     trailer: ChecksumPolicy,
 ) -> Result<u64, StorageError> {
     let bytes = length(source, name)?;
-    let has = bytes % SECTOR_BYTES == DIGEST_BYTES as u64;
-    if !has {
+    let has_trailer = bytes % SECTOR_BYTES == DIGEST_BYTES as u64;
+    if !has_trailer {
         return match trailer {
             ChecksumPolicy::Required => Err(corrupt(
                 name,
                 format!(
-                    "a snapshot ends with a SHA-256, and the length of this file ({bytes} bytes) leaves no room for one: \
-                     it is cut short, or no snapshot"
+                    "missing sha256 checksum (file size {bytes} bytes): the file is truncated or not a snapshot"
                 ),
             )),
             ChecksumPolicy::Optional | ChecksumPolicy::Ignored => Ok(bytes),
@@ -76,7 +75,7 @@ pub(super) fn checked_len(
     Err(corrupt(
         name,
         format!(
-            "expected sha256 {}, got {}: it is damaged or cut short",
+            "expected sha256 {}, got {}: the file is corrupt or truncated",
             hex(&stored),
             hex(&found)
         ),
@@ -88,11 +87,11 @@ fn digest_of(source: &impl ReadAt, name: &str, bytes: u64) -> Result<[u8; 32], S
     let mut chunk = vec![0; CHUNK_BYTES.min(usize::try_from(bytes).unwrap_or(CHUNK_BYTES))];
     let mut offset = 0;
     while offset < bytes {
-        let left = usize::try_from(bytes - offset).unwrap_or(CHUNK_BYTES);
-        let length = left.min(chunk.len());
+        let remaining = usize::try_from(bytes - offset).unwrap_or(CHUNK_BYTES);
+        let length = remaining.min(chunk.len());
         let part = chunk.get_mut(..length).unwrap_or_default();
         read_at(source, name, offset, part)?;
-        digest.feed(part);
+        digest.update(part);
         offset += length as u64;
     }
 

@@ -47,7 +47,7 @@ impl RecordWriter<'_> {
         self.bucket.put(&revision_key(revision, tombstone), value)
     }
 
-    /// Returns the size of the snapshot so far, bytes.
+    /// Returns the size of the snapshot so far in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bucket.bytes()
@@ -63,25 +63,19 @@ impl EtcdSnapshotWriter {
         }
     }
 
-    /// Writes the records that `feed` supplies.
-    ///
-    /// # Errors
-    /// Returns an error if a write fails, or the error of `feed`.
+    /// Writes the records that `write_records` supplies.
     pub fn records(
         &mut self,
-        feed: impl FnOnce(&mut RecordWriter<'_>) -> Result<(), StorageError>,
+        write_records: impl FnOnce(&mut RecordWriter<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let mut records = RecordWriter {
             bucket: self.file.bucket(KEY),
         };
-        feed(&mut records)?;
+        write_records(&mut records)?;
         records.bucket.finish()
     }
 
     /// Writes the encoded leases.
-    ///
-    /// # Errors
-    /// Returns an error if a write fails.
     pub fn leases(&mut self, leases: &[(LeaseId, Bytes)]) -> Result<(), StorageError> {
         let pairs = leases
             .iter()
@@ -90,9 +84,6 @@ impl EtcdSnapshotWriter {
     }
 
     /// Writes the remaining tables, completes the file and returns its length in bytes.
-    ///
-    /// # Errors
-    /// Returns an error if a write fails.
     pub fn finish(mut self, tables: &SnapshotTables) -> Result<u64, StorageError> {
         let version = |v: &Option<String>| v.clone().unwrap_or_default().into_bytes();
         let alarms = tables.alarms.iter().map(|(member_id, alarm)| {

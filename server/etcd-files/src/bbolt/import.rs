@@ -10,6 +10,7 @@ use kvorum_storage::StorageError;
 use prost::Message;
 
 use super::checksum::ChecksumPolicy;
+
 use super::read_at::{ReadAt, corrupt};
 use super::reader::BoltFile;
 use super::schema::{
@@ -18,8 +19,7 @@ use super::schema::{
     SCHEDULED_COMPACT, STORAGE_VERSION, SnapshotTables, TERM, read_revision,
 };
 
-/// Maximum number of members, alarms and removed members to read. They are kept in memory; no real cluster has as
-/// many.
+/// Maximum number of members, alarms and removed members to read. They are kept in memory; no real cluster comes close.
 const SMALL_TABLE_MAX: usize = 65_536;
 /// Maximum number of CA rows to read; far more than a cluster stores.
 const CA_ROWS_MAX: usize = 1 << 18;
@@ -29,20 +29,16 @@ const CA_ROWS_MAX: usize = 1 << 18;
 pub enum SnapshotItem {
     /// One change of a key. A tombstone contains only the key.
     Record {
-        /// Revision of the change.
         revision: Revision,
         /// True for a delete.
         tombstone: bool,
-        /// The key-value pair.
         kv: KeyValue,
     },
     /// The revision was advanced to this value by a restore, without a change of any key.
     RevisionBump(i64),
-    /// A lease.
     Lease(Lease),
     /// A user, with the password hash.
     User(User),
-    /// A role.
     Role(Role),
 }
 
@@ -51,13 +47,13 @@ pub enum SnapshotItem {
 pub struct SnapshotSummary {
     /// All tables except keys and leases.
     pub tables: SnapshotTables,
-    /// Revision at which an etcd with this snapshot would be.
+    /// Current revision of an etcd that is restored from this snapshot.
     pub revision: i64,
     /// Number of records, tombstones included.
     pub records: u64,
     /// Number of leases.
     pub leases: u64,
-    /// Total size of the pages, bytes.
+    /// Total size of the pages in bytes.
     pub bytes: u64,
     /// CRC-32C of all entries, as shown by `etcdutl snapshot status`.
     pub hash: u32,
@@ -66,7 +62,7 @@ pub struct SnapshotSummary {
 /// Reads and validates a snapshot, and passes each entry to `visit`. `name` is used in error messages only.
 ///
 /// # Errors
-/// Returns an error if the file is damaged, was not written by etcd or cannot be read, or the error of `visit`.
+/// Returns an error if the file is corrupt, was not written by etcd or cannot be read, or the error of `visit`.
 pub fn read_snapshot<S: ReadAt>(
     source: S,
     name: &str,
@@ -75,11 +71,11 @@ pub fn read_snapshot<S: ReadAt>(
 ) -> Result<SnapshotSummary, StorageError> {
     let mut file = BoltFile::open(source, name, trailer)?;
     let buckets = file.buckets().to_vec();
-    for needed in [KEY, META] {
-        if !buckets.iter().any(|bucket| bucket.name == needed) {
-            let shown = String::from_utf8_lossy(needed);
-            let what = format!("it has no bucket {shown:?}, so no etcd wrote it");
-            return Err(corrupt(name, what));
+    for required in [KEY, META] {
+        if !buckets.iter().any(|bucket| bucket.name == required) {
+            let bucket = String::from_utf8_lossy(required);
+            let reason = format!("not an etcd database: no bucket {bucket:?}");
+            return Err(corrupt(name, reason));
         }
     }
 
@@ -89,10 +85,10 @@ pub fn read_snapshot<S: ReadAt>(
         ..SnapshotSummary::default()
     };
     for bucket in &buckets {
-        summary.feed(&bucket.name);
+        summary.update(&bucket.name);
         file.for_each(bucket, |key, value| {
-            summary.feed(key);
-            summary.feed(value);
+            summary.update(key);
+            summary.update(value);
             let entry = BucketEntry {
                 name,
                 bucket: &bucket.name,
@@ -114,10 +110,7 @@ pub fn read_snapshot<S: ReadAt>(
     Ok(summary)
 }
 
-/// Reads only the members, the applied index and the number of changes of users from a database file.
-///
-/// # Errors
-/// Returns an error if the file is damaged or cannot be read.
+/// Reads only the members, the applied index and the auth revision from a database file.
 pub fn read_members(source: impl ReadAt, name: &str) -> Result<SnapshotTables, StorageError> {
     let mut file = BoltFile::open(source, name, ChecksumPolicy::Ignored)?;
     let mut summary = SnapshotSummary::default();
@@ -146,13 +139,13 @@ struct BucketEntry<'a> {
 }
 
 impl BucketEntry<'_> {
-    fn invalid(&self, what: &str) -> StorageError {
+    fn invalid(&self, reason: &str) -> StorageError {
         let bucket = String::from_utf8_lossy(self.bucket);
         let key = self.key.get(..self.key.len().min(64)).unwrap_or_default();
         let key = key.escape_ascii();
         corrupt(
             self.name,
-            format!("in bucket {bucket:?}, the entry \"{key}\" {what}"),
+            format!("in bucket {bucket:?}, the entry \"{key}\" {reason}"),
         )
     }
 
@@ -160,18 +153,18 @@ impl BucketEntry<'_> {
         let bytes = self
             .value
             .try_into()
-            .map_err(|_| self.invalid("is not a number of 8 bytes"))?;
+            .map_err(|_| self.invalid("is not an 8-byte integer"))?;
         Ok(u64::from_be_bytes(bytes))
     }
 
     fn text(&self) -> Result<String, StorageError> {
         let text = String::from_utf8(self.value.to_vec());
-        text.map_err(|_| self.invalid("is not a text"))
+        text.map_err(|_| self.invalid("is not valid UTF-8"))
     }
 
     fn json<T: serde::de::DeserializeOwned>(&self) -> Result<T, StorageError> {
         serde_json::from_slice(self.value)
-            .map_err(|e| self.invalid(&format!("is not the JSON it should be: {e}")))
+            .map_err(|e| self.invalid(&format!("is not valid JSON: {e}")))
     }
 
     fn message<M: Message + Default>(&self, bytes: &[u8]) -> Result<M, StorageError> {
@@ -195,14 +188,14 @@ impl BucketEntry<'_> {
             return Ok(SnapshotItem::RevisionBump(revision.main));
         }
         if kv.key.is_empty() {
-            return Err(self.invalid("is a change without a key"));
+            return Err(self.invalid("has an empty key"));
         }
         if !tombstone && kv.mod_revision != revision.main {
-            return Err(self.invalid("is a change of another revision"));
+            return Err(self.invalid("has a mismatched mod revision"));
         }
 
         if !tombstone && (kv.version < 1 || !(1..=revision.main).contains(&kv.create_revision)) {
-            return Err(self.invalid("is a change that no history of a key has"));
+            return Err(self.invalid("has an invalid version or create revision"));
         }
         Ok(SnapshotItem::Record {
             revision,
@@ -214,7 +207,7 @@ impl BucketEntry<'_> {
     fn lease(&self) -> Result<SnapshotItem, StorageError> {
         let lease: Lease = self.message(self.value)?;
         if self.key != lease.id.to_be_bytes().as_slice() || LeaseId(lease.id) == LeaseId(0) {
-            return Err(self.invalid("is another lease than it is called"));
+            return Err(self.invalid("has an invalid or mismatched lease ID"));
         }
         Ok(SnapshotItem::Lease(lease))
     }
@@ -223,12 +216,12 @@ impl BucketEntry<'_> {
         let id = std::str::from_utf8(self.key)
             .ok()
             .and_then(|id| u64::from_str_radix(id, 16).ok());
-        id.ok_or_else(|| self.invalid("is not called by the id of a member"))
+        id.ok_or_else(|| self.invalid("is not a valid member ID"))
     }
 }
 
 impl SnapshotSummary {
-    fn feed(&mut self, bytes: &[u8]) {
+    fn update(&mut self, bytes: &[u8]) {
         self.hash = crc32c::crc32c_append(self.hash, bytes);
     }
 
@@ -262,9 +255,9 @@ impl SnapshotSummary {
 
     fn add_small(&mut self, entry: &BucketEntry<'_>) -> Result<(), StorageError> {
         let tables = &mut self.tables;
-        let held = tables.members.len() + tables.members_removed.len() + tables.alarms.len();
-        if held > SMALL_TABLE_MAX {
-            return Err(entry.invalid("is one too many of its kind"));
+        let count = tables.members.len() + tables.members_removed.len() + tables.alarms.len();
+        if count > SMALL_TABLE_MAX {
+            return Err(entry.invalid("exceeds the maximum number of entries"));
         }
 
         match (entry.bucket, entry.key) {
@@ -288,9 +281,9 @@ impl SnapshotSummary {
             }
             (CA, name) => {
                 let name = String::from_utf8(name.to_vec());
-                let name = name.map_err(|_| entry.invalid("has no text for a name"))?;
+                let name = name.map_err(|_| entry.invalid("has a key that is not valid UTF-8"))?;
                 if tables.ca_rows.len() >= CA_ROWS_MAX {
-                    return Err(entry.invalid("is one too many of its kind"));
+                    return Err(entry.invalid("exceeds the maximum number of entries"));
                 }
                 let row = Bytes::copy_from_slice(entry.value);
                 tables.ca_rows.push((name, row));

@@ -1,7 +1,9 @@
 //! etcd's file format: bbolt pages, ten buckets, and a SHA-256 trailer at the end of a snapshot.
 //!
-//! The writer lets etcd's tools read and restore the data of a kvorum member; the reader imports the data of an etcd.
+//! The writer lets etcd's tools read and restore the data of a kvorum member; the reader imports data from etcd.
 //! This is not a database: files are written once, from the leaves up, and read once, from the first key to the last.
+//!
+//! Start at `import` or `export`.
 //!
 //! | module | content |
 //! |---|---|

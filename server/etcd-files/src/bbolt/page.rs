@@ -2,13 +2,13 @@
 //!
 //! | bytes | page header |
 //! |---|---|
-//! | 8 | id |
+//! | 8 | ID |
 //! | 2 | flags |
 //! | 2 | number of elements |
 //! | 4 | number of overflow pages |
 
 /// Page size of written files. The reader accepts any power of two from 512 to 65,536, as etcd uses the page size of
-/// its machine.
+/// its host.
 pub(super) const PAGE_BYTES: usize = 4096;
 pub(super) const PAGE_BYTES_MIN: u64 = 512;
 pub(super) const PAGE_BYTES_MAX: u64 = 65_536;
@@ -35,7 +35,6 @@ const NO_FREELIST: u64 = u64::MAX;
 const META_BYTES: usize = 64;
 const CHECKED_BYTES: usize = META_BYTES - 8;
 
-/// Page header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) id: u64,
@@ -98,28 +97,25 @@ impl Meta {
     }
 
     /// Decodes a meta page from its first bytes.
-    ///
-    /// # Errors
-    /// Returns a description of the defect if the page is invalid.
     pub(super) fn read(page: &[u8]) -> Result<Self, &'static str> {
-        Self::parse(page).unwrap_or(Err("it is too short"))
+        Self::parse(page).unwrap_or(Err("truncated"))
     }
 
     fn parse(page: &[u8]) -> Option<Result<Self, &'static str>> {
         let body = page.get(HEADER_BYTES..HEADER_BYTES + META_BYTES)?;
         let flags = Header::read(page)?.flags;
-        let wrong = if u32_at(body, 0)? != MAGIC {
-            Some("it does not begin as bbolt's do")
+        let defect = if u32_at(body, 0)? != MAGIC {
+            Some("bad magic")
         } else if u32_at(body, 4)? != VERSION {
-            Some("it is of another format version than 2")
+            Some("unsupported format version")
         } else if u64_at(body, CHECKED_BYTES)? != fnv1a(body.get(..CHECKED_BYTES)?) {
-            Some("its checksum is wrong")
+            Some("checksum mismatch")
         } else if flags & META == 0 {
-            Some("it is not marked as one")
+            Some("not a meta page")
         } else {
             None
         };
-        Some(wrong.map_or(
+        Some(defect.map_or(
             Ok(Self {
                 page_bytes: u64::from(u32_at(body, 8)?),
                 root: u64_at(body, 16)?,

@@ -9,16 +9,12 @@ use kvorum_storage::{DiskFile, StorageError};
 
 /// Source of bytes that can be read at any offset.
 pub trait ReadAt {
-    /// Returns the total length, bytes.
-    ///
-    /// # Errors
-    /// Returns an error if the length cannot be determined.
+    /// Returns the total length in bytes.
     fn bytes(&self) -> io::Result<u64>;
 
     /// Fills `buf` with the bytes at `offset`.
     ///
-    /// # Errors
-    /// Returns an error if the read fails; `UnexpectedEof` if the source ends before `buf` is full.
+    /// Returns `UnexpectedEof` if the source ends before `buf` is full.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
 }
 
@@ -28,10 +24,10 @@ impl ReadAt for &[u8] {
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
-        let begin = usize::try_from(offset).ok();
-        let end = begin.and_then(|begin| begin.checked_add(buf.len()));
-        let expected = begin.zip(end).and_then(|(begin, end)| self.get(begin..end));
-        buf.copy_from_slice(expected.ok_or(io::ErrorKind::UnexpectedEof)?);
+        let start = usize::try_from(offset).ok();
+        let end = start.and_then(|start| start.checked_add(buf.len()));
+        let bytes = start.zip(end).and_then(|(start, end)| self.get(start..end));
+        buf.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 }
@@ -58,12 +54,12 @@ impl ReadAt for Arc<dyn DiskFile> {
 
 pub(super) const ADVICE: &str = "take another snapshot, or restore from another backup";
 
-pub(super) fn corrupt(name: &str, what: impl Into<String>) -> StorageError {
+pub(super) fn corrupt(name: &str, reason: impl Into<String>) -> StorageError {
     StorageError::Corrupt {
         file: name.into(),
         offset: None,
         first_missing: None,
-        what: what.into(),
+        reason: reason.into(),
         action: ADVICE,
     }
 }

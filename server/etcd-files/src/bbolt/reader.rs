@@ -13,10 +13,10 @@ use super::page::{
 };
 use super::read_at::{ADVICE, ReadAt, corrupt, read_at};
 
-/// Maximum size of a leaf with its overflow pages, bytes: far above the largest request size that etcd can be
+/// Maximum size of a leaf with its overflow pages in bytes: far above the largest request size that etcd can be
 /// configured for.
 const SPAN_BYTES_MAX: u64 = 1 << 30;
-/// Maximum size of a branch with its overflow pages, bytes. Branches contain keys of at most 32 KiB and no values.
+/// Maximum size of a branch with its overflow pages in bytes. Branches contain keys of at most 32 KiB and no values.
 const BRANCH_BYTES_MAX: u64 = 1 << 20;
 /// Maximum depth of a tree. With two children per branch, this many levels exceed any disk.
 const DEPTH_MAX: usize = 64;
@@ -37,9 +37,8 @@ pub struct BoltFile<S> {
 /// A top-level bucket.
 #[derive(Clone, Debug)]
 pub struct Bucket {
-    /// Name of the bucket.
     pub name: Vec<u8>,
-    place: BucketLocation,
+    location: BucketLocation,
 }
 
 #[derive(Clone, Debug)]
@@ -68,9 +67,6 @@ struct Element<'a> {
 impl<S: ReadAt> BoltFile<S> {
     /// Verifies the trailer according to `trailer`, selects the valid meta page and lists the buckets. `name` is used
     /// in error messages only.
-    ///
-    /// # Errors
-    /// Returns an error if the file is damaged or cannot be read.
     pub fn open(source: S, name: &str, trailer: ChecksumPolicy) -> Result<Self, StorageError> {
         let bytes = checked_len(&source, name, trailer)?;
         let meta = find_meta(&source, name, bytes)?;
@@ -108,7 +104,7 @@ impl<S: ReadAt> BoltFile<S> {
     /// Passes each pair of a bucket to `visit`, in key order. Each bucket can be read only once.
     ///
     /// # Errors
-    /// Returns an error if the file is damaged or cannot be read, or the error of `visit`.
+    /// Returns an error if the file is corrupt or cannot be read, or the error of `visit`.
     pub fn for_each(
         &mut self,
         bucket: &Bucket,
@@ -116,18 +112,18 @@ impl<S: ReadAt> BoltFile<S> {
     ) -> Result<(), StorageError> {
         let name = String::from_utf8_lossy(&bucket.name).into_owned();
         let mut order = KeyOrderCheck::default();
-        let mut show = |file: &Self, element: Element<'_>| {
+        let mut visit_element = |file: &Self, element: Element<'_>| {
             if element.is_bucket {
-                let what = format!("bucket {name:?} holds another bucket, which etcd's never do");
-                return Err(corrupt(&file.name, what));
+                let reason = format!("unexpected nested bucket in {name:?}");
+                return Err(corrupt(&file.name, reason));
             }
             visit(element.key, element.value)
         };
-        match &bucket.place {
-            BucketLocation::Paged(root) => self.descend(*root, &mut order, &mut show),
+        match &bucket.location {
+            BucketLocation::Paged(root) => self.descend(*root, &mut order, &mut visit_element),
             BucketLocation::Inline(image) => {
                 let page = self.inline_page(image, &name)?;
-                self.leaf(&page, &mut order, &mut show)
+                self.leaf(&page, &mut order, &mut visit_element)
             }
         }
     }
@@ -137,19 +133,19 @@ impl<S: ReadAt> BoltFile<S> {
         let root = self.meta.root;
         self.descend(root, &mut KeyOrderCheck::default(), &mut |file, element| {
             let name = element.key.to_vec();
-            let shown = String::from_utf8_lossy(&name).into_owned();
+            let display_name = String::from_utf8_lossy(&name).into_owned();
             if !element.is_bucket {
-                let what = format!("there is a key {shown:?} beside the buckets");
-                return Err(corrupt(&file.name, what));
+                let reason = format!("unexpected top-level key {display_name:?}");
+                return Err(corrupt(&file.name, reason));
             }
             if buckets.len() == BUCKETS_MAX {
-                return Err(corrupt(&file.name, "it has too many buckets to be etcd's"));
+                return Err(corrupt(&file.name, "too many buckets for an etcd database"));
             }
             let Some(root) =
                 u64_at(element.value, 0).filter(|_| element.value.len() >= BUCKET_BYTES)
             else {
-                let what = format!("the entry of bucket {shown:?} is too short");
-                return Err(corrupt(&file.name, what));
+                let reason = format!("truncated header of bucket {display_name:?}");
+                return Err(corrupt(&file.name, reason));
             };
 
             let location = match root {
@@ -162,10 +158,7 @@ impl<S: ReadAt> BoltFile<S> {
                 ),
                 root => BucketLocation::Paged(root),
             };
-            buckets.push(Bucket {
-                name,
-                place: location,
-            });
+            buckets.push(Bucket { name, location });
             Ok(())
         })?;
         Ok(buckets)
@@ -177,9 +170,9 @@ impl<S: ReadAt> BoltFile<S> {
         &mut self,
         root: u64,
         order: &mut KeyOrderCheck,
-        show: &mut impl FnMut(&Self, Element<'_>) -> Result<(), StorageError>,
+        visit_element: &mut impl FnMut(&Self, Element<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let mut above: Vec<(Page, usize)> = Vec::new();
+        let mut stack: Vec<(Page, usize)> = Vec::new();
         let mut next = Some(root);
         loop {
             if let Some(id) = next.take() {
@@ -188,30 +181,30 @@ impl<S: ReadAt> BoltFile<S> {
                     if page.header.count == 0 {
                         return Err(self.corrupt_page(page.id, "is a branch without children"));
                     }
-                    if above.len() == DEPTH_MAX {
-                        return Err(self.corrupt_page(page.id, "lies too deep"));
+                    if stack.len() == DEPTH_MAX {
+                        return Err(self.corrupt_page(page.id, "exceeds the maximum tree depth"));
                     }
-                    above.push((page, 0));
+                    stack.push((page, 0));
                 } else {
-                    if page.header.count == 0 && !above.is_empty() {
+                    if page.header.count == 0 && !stack.is_empty() {
                         return Err(self.corrupt_page(page.id, "is an empty leaf below a branch"));
                     }
-                    self.leaf(&page, order, show)?;
+                    self.leaf(&page, order, visit_element)?;
                 }
             }
 
-            let Some((branch, index)) = above.last_mut() else {
+            let Some((branch, index)) = stack.last_mut() else {
                 return Ok(());
             };
             if *index == usize::from(branch.header.count) {
-                above.pop();
+                stack.pop();
                 continue;
             }
 
             let (key, child) = self.child(branch, *index)?;
             order
                 .branch(key, *index == 0)
-                .map_err(|what| self.corrupt_page(branch.id, what))?;
+                .map_err(|reason| self.corrupt_page(branch.id, reason))?;
             *index += 1;
             next = Some(child);
         }
@@ -221,15 +214,15 @@ impl<S: ReadAt> BoltFile<S> {
         &self,
         page: &Page,
         order: &mut KeyOrderCheck,
-        show: &mut impl FnMut(&Self, Element<'_>) -> Result<(), StorageError>,
+        visit_element: &mut impl FnMut(&Self, Element<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         for index in 0..usize::from(page.header.count) {
             let element = element(page, index);
             let element = element.ok_or_else(|| self.corrupt_element(page, index))?;
             order
                 .leaf(element.key)
-                .map_err(|what| self.corrupt_page(page.id, what))?;
-            show(self, element)?;
+                .map_err(|reason| self.corrupt_page(page.id, reason))?;
+            visit_element(self, element)?;
         }
         Ok(())
     }
@@ -241,7 +234,7 @@ impl<S: ReadAt> BoltFile<S> {
     /// Reads a page with its overflow pages. Fails if it was read before.
     fn load(&mut self, id: u64) -> Result<Page, StorageError> {
         if id < 2 || id >= self.meta.pages {
-            return Err(self.corrupt_page(id, "is named, but does not exist"));
+            return Err(self.corrupt_page(id, "is referenced but out of range"));
         }
 
         let page_bytes = self.meta.page_bytes;
@@ -252,26 +245,26 @@ impl<S: ReadAt> BoltFile<S> {
 
         let header = Header::read(&head).ok_or_else(|| self.corrupt_page(id, "has no header"))?;
         if header.id != id {
-            let what = format!("calls itself page {}", header.id);
-            return Err(self.corrupt_page(id, what));
+            let reason = format!("has mismatched ID {}", header.id);
+            return Err(self.corrupt_page(id, reason));
         }
         if header.flags != BRANCH && header.flags != LEAF {
-            let what = format!("is neither branch nor leaf (flags {:#x})", header.flags);
-            return Err(self.corrupt_page(id, what));
+            let reason = format!("is neither branch nor leaf (flags {:#x})", header.flags);
+            return Err(self.corrupt_page(id, reason));
         }
 
         let span = u64::from(header.overflow) + 1;
         if span > self.meta.pages - id {
-            return Err(self.corrupt_page(id, "reaches beyond the end of the file"));
+            return Err(self.corrupt_page(id, "extends past the end of the file"));
         }
 
-        let most = if header.flags == BRANCH {
+        let max_bytes = if header.flags == BRANCH {
             BRANCH_BYTES_MAX
         } else {
             SPAN_BYTES_MAX
         };
-        if span * page_bytes > most {
-            return Err(self.corrupt_page(id, "is larger than any request of etcd"));
+        if span * page_bytes > max_bytes {
+            return Err(self.corrupt_page(id, "exceeds the maximum page size"));
         }
 
         self.mark_read(id, span)?;
@@ -289,7 +282,7 @@ impl<S: ReadAt> BoltFile<S> {
                 .and_then(|at| self.pages_read.get_mut(at));
             match word {
                 Some(word) if *word & bit == 0 => *word |= bit,
-                _ => return Err(self.corrupt_page(page, "is used twice")),
+                _ => return Err(self.corrupt_page(page, "is referenced twice")),
             }
         }
         Ok(())
@@ -298,8 +291,8 @@ impl<S: ReadAt> BoltFile<S> {
     fn inline_page(&self, image: &[u8], bucket: &str) -> Result<Page, StorageError> {
         let header = Header::read(image).filter(|h| h.flags == LEAF && h.overflow == 0);
         let Some(header) = header else {
-            let what = format!("bucket {bucket:?} lies in its parent, but not as a leaf");
-            return Err(corrupt(&self.name, what));
+            let reason = format!("inline bucket {bucket:?} is not a leaf");
+            return Err(corrupt(&self.name, reason));
         };
 
         Ok(Page {
@@ -309,44 +302,41 @@ impl<S: ReadAt> BoltFile<S> {
         })
     }
 
-    fn corrupt_page(&self, id: u64, what: impl AsRef<str>) -> StorageError {
+    fn corrupt_page(&self, id: u64, reason: impl AsRef<str>) -> StorageError {
         StorageError::Corrupt {
             file: (&self.name).into(),
             offset: id.checked_mul(self.meta.page_bytes),
             first_missing: None,
-            what: format!("page {id} {}", what.as_ref()),
+            reason: format!("page {id} {}", reason.as_ref()),
             action: ADVICE,
         }
     }
 
     fn corrupt_element(&self, page: &Page, index: usize) -> StorageError {
-        self.corrupt_page(
-            page.id,
-            format!("has an entry {index} that does not lie in it"),
-        )
+        self.corrupt_page(page.id, format!("has out-of-bounds element {index}"))
     }
 }
 
 fn element(page: &Page, index: usize) -> Option<Element<'_>> {
     let at = HEADER_BYTES + index * ELEMENT_BYTES;
     let flags = u32_at(&page.bytes, at)?;
-    let begin = at.checked_add(u32_at(&page.bytes, at + 4)? as usize)?;
-    let middle = begin.checked_add(u32_at(&page.bytes, at + 8)? as usize)?;
-    let end = middle.checked_add(u32_at(&page.bytes, at + 12)? as usize)?;
-    let after = HEADER_BYTES + usize::from(page.header.count) * ELEMENT_BYTES;
-    (begin >= after).then_some(Element {
+    let start = at.checked_add(u32_at(&page.bytes, at + 4)? as usize)?;
+    let key_end = start.checked_add(u32_at(&page.bytes, at + 8)? as usize)?;
+    let end = key_end.checked_add(u32_at(&page.bytes, at + 12)? as usize)?;
+    let data_start = HEADER_BYTES + usize::from(page.header.count) * ELEMENT_BYTES;
+    (start >= data_start).then_some(Element {
         is_bucket: flags & IS_BUCKET != 0,
-        key: page.bytes.get(begin..middle)?,
-        value: page.bytes.get(middle..end)?,
+        key: page.bytes.get(start..key_end)?,
+        value: page.bytes.get(key_end..end)?,
     })
 }
 
 fn branch_element(page: &Page, index: usize) -> Option<(&[u8], u64)> {
     let at = HEADER_BYTES + index * ELEMENT_BYTES;
-    let begin = at.checked_add(u32_at(&page.bytes, at)? as usize)?;
-    let end = begin.checked_add(u32_at(&page.bytes, at + 4)? as usize)?;
-    let after = HEADER_BYTES + usize::from(page.header.count) * ELEMENT_BYTES;
-    let key = page.bytes.get(begin..end).filter(|_| begin >= after)?;
+    let start = at.checked_add(u32_at(&page.bytes, at)? as usize)?;
+    let end = start.checked_add(u32_at(&page.bytes, at + 4)? as usize)?;
+    let data_start = HEADER_BYTES + usize::from(page.header.count) * ELEMENT_BYTES;
+    let key = page.bytes.get(start..end).filter(|_| start >= data_start)?;
     Some((key, u64_at(&page.bytes, at + 8)?))
 }
 
@@ -382,7 +372,7 @@ impl KeyOrderCheck {
             return Err("has keys that are out of order");
         }
         if key < self.floor.as_slice() {
-            return Err("has a key below the one that its branch names");
+            return Err("has a key below its parent's separator key");
         }
 
         let last = self.last.get_or_insert_default();
@@ -392,28 +382,27 @@ impl KeyOrderCheck {
     }
 }
 
-/// Returns the valid meta page with the higher transaction id.
+/// Returns the valid meta page with the higher transaction ID.
 fn find_meta(source: &impl ReadAt, name: &str, bytes: u64) -> Result<Meta, StorageError> {
     let first = read_meta(source, name, bytes, 0);
     let page_bytes = match &first {
         Ok(meta) => vec![meta.page_bytes],
         Err(_) => page_sizes().collect(),
     };
-    let seconds = page_bytes
+    let candidates = page_bytes
         .into_iter()
         .map(|at| read_meta(source, name, bytes, at));
-    let second = seconds
+    let second = candidates
         .reduce(|a, b| a.or(b))
-        .unwrap_or(Err("it is too short"));
+        .unwrap_or(Err("truncated"));
     match (first, second) {
         (Ok(a), Ok(b)) => Ok(if b.txid > a.txid { b } else { a }),
         (Ok(meta), Err(_)) | (Err(_), Ok(meta)) => Ok(meta),
         (Err(first), Err(second)) => {
-            let what = format!(
-                "neither of its two meta pages can be used (the first: {first}; the second: {second}): it is no database \
-                 of etcd, or damaged"
+            let reason = format!(
+                "no valid meta page (first: {first}; second: {second}): the file is corrupt or not an etcd database"
             );
-            Err(corrupt(name, what))
+            Err(corrupt(name, reason))
         }
     }
 }
@@ -428,20 +417,20 @@ fn read_meta(source: &impl ReadAt, name: &str, bytes: u64, at: u64) -> Result<Me
         .checked_add(page.len() as u64)
         .is_none_or(|end| end > bytes)
     {
-        return Err("the file is too short for it");
+        return Err("truncated");
     }
 
-    read_at(source, name, at, &mut page).map_err(|_| "it cannot be read")?;
+    read_at(source, name, at, &mut page).map_err(|_| "read failed")?;
     let meta = Meta::read(&page)?;
     if !meta.page_bytes.is_power_of_two()
         || !(PAGE_BYTES_MIN..=PAGE_BYTES_MAX).contains(&meta.page_bytes)
     {
-        return Err("its page size is none");
+        return Err("invalid page size");
     }
 
     let end = meta.pages.checked_mul(meta.page_bytes);
     if meta.pages < 3 || end.is_none_or(|end| end > bytes) {
-        return Err("the file is shorter than it says");
+        return Err("page count exceeds the file size");
     }
 
     Ok(meta)

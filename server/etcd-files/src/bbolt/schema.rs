@@ -36,10 +36,8 @@ const TOMBSTONE: u8 = b't';
 /// Raft configuration, with the field names of etcd's JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfState {
-    /// Voters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<u64>,
-    /// Learners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub learners: Vec<u64>,
     /// Voters of the outgoing configuration during a joint consensus.
@@ -56,22 +54,17 @@ pub struct ConfState {
 /// Cluster member, with the field names of etcd's JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EtcdMember {
-    /// Member id.
     pub id: u64,
-    /// URLs for peers.
     #[serde(rename = "peerURLs", default)]
     pub peer_urls: Vec<String>,
-    /// True for a learner.
     #[serde(
         rename = "isLearner",
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub is_learner: bool,
-    /// Name of the member.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// URLs for clients.
     #[serde(rename = "clientURLs", default, skip_serializing_if = "Vec::is_empty")]
     pub client_urls: Vec<String>,
 }
@@ -83,7 +76,6 @@ pub struct SnapshotTables {
     pub consistent_index: u64,
     /// Term of the last applied entry.
     pub term: u64,
-    /// Raft configuration.
     pub conf_state: Option<ConfState>,
     /// Revision of the last requested compaction.
     pub scheduled_compact: Option<i64>,
@@ -93,15 +85,13 @@ pub struct SnapshotTables {
     pub storage_version: Option<String>,
     /// Cluster version, such as `3.6.0`.
     pub cluster_version: Option<String>,
-    /// The members.
     pub members: Vec<EtcdMember>,
-    /// Ids of removed members, which must not be reused.
+    /// IDs of removed members, which must not be reused.
     pub members_removed: Vec<u64>,
-    /// Active alarms: member id and alarm type.
+    /// Active alarms: member ID and alarm type.
     pub alarms: Vec<(u64, i32)>,
     /// Auth revision: incremented by each change of users, roles or permissions; 1 initially.
     pub auth_revision: u64,
-    /// True if authentication is on.
     pub auth_enabled: bool,
     /// Users to export. [`super::read_snapshot`] passes users to its callback instead.
     pub users: Vec<User>,
@@ -123,7 +113,8 @@ pub(super) fn revision_key(revision: Revision, tombstone: bool) -> Vec<u8> {
     key
 }
 
-/// Decodes the revision in a key; the flag is true for a tombstone. Revision 0 is valid: one may compact at it.
+/// Decodes the revision in a key; the flag is true for a tombstone. Revision 0 is valid: a compaction at revision 0 is
+/// allowed.
 pub(super) fn read_revision(key: &[u8]) -> Option<(Revision, bool)> {
     let (fixed, mark) = key.split_at_checked(REVISION_BYTES)?;
     let tombstone = match mark {
@@ -146,7 +137,7 @@ pub(super) fn read_revision(key: &[u8]) -> Option<(Revision, bool)> {
 /// Encodes as JSON. Escapes `<`, `>` and `&`, as Go does.
 pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>, StorageError> {
     let text = serde_json::to_string(value).map_err(|e| {
-        StorageError::OutOfOrder(format!("a snapshot cannot say this in JSON: {e}"))
+        StorageError::OutOfOrder(format!("failed to encode snapshot metadata as JSON: {e}"))
     })?;
     let text = text.replace('<', "\\u003c").replace('>', "\\u003e");
     Ok(text.replace('&', "\\u0026").into_bytes())

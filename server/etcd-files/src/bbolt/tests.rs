@@ -1,4 +1,4 @@
-//! Round trips of all sizes; damaged files are rejected without a panic.
+//! Round trips of all sizes; corrupt files are rejected without a panic.
 
 mod damage;
 mod shape;
@@ -80,7 +80,7 @@ fn numbered(count: u32, value_bytes: impl Fn(u32) -> usize) -> Vec<Pair> {
 
 fn with_digest(mut bytes: Vec<u8>) -> Vec<u8> {
     let mut digest = Sha256Hasher::default();
-    digest.feed(&bytes);
+    digest.update(&bytes);
     bytes.extend_from_slice(&digest.finish());
     bytes
 }
@@ -132,12 +132,16 @@ fn snapshot() -> Vec<u8> {
         let put = kv("a", 2, b"1").encode_to_vec();
         out.record(Revision::first_of(2), false, &put)?;
         // kvorum stores tombstones with their revision, which etcd omits.
-        let gone = KeyValue {
+        let tombstone = KeyValue {
             key: Bytes::from_static(b"a"),
             mod_revision: 4,
             ..KeyValue::default()
         };
-        out.record(Revision { main: 4, sub: 1 }, true, &gone.encode_to_vec())
+        out.record(
+            Revision { main: 4, sub: 1 },
+            true,
+            &tombstone.encode_to_vec(),
+        )
     });
     written.expect("written");
 
@@ -165,7 +169,7 @@ fn walk(
 }
 
 #[test]
-fn users_and_roles_come_back_as_they_were() {
+fn users_and_roles_round_trip() {
     let user = User {
         name: Bytes::from_static(b"u"),
         password: Bytes::from_static(b"$2a$10$hash"),
@@ -206,10 +210,10 @@ fn users_and_roles_come_back_as_they_were() {
 }
 
 #[test]
-fn the_cluster_ca_is_an_eleventh_bucket() {
+fn cluster_ca_uses_extra_bucket() {
     let rows = [("trust/head", "h"), ("trust/root/1", "r")];
     let rows = rows.map(|(name, row)| (name.to_owned(), Bytes::from(row)));
-    let with_authority = SnapshotTables {
+    let with_ca = SnapshotTables {
         ca_rows: rows.to_vec(),
         // etcd and kvorum accept a compaction at revision 0.
         finished_compact: Some(0),
@@ -220,10 +224,10 @@ fn the_cluster_ca_is_an_eleventh_bucket() {
     let mut writer = EtcdSnapshotWriter::new(file.clone(), PathBuf::from("f"));
     writer.records(|_| Ok(())).expect("written");
     writer.leases(&[]).expect("written");
-    writer.finish(&with_authority).expect("written");
+    writer.finish(&with_ca).expect("written");
 
     let bytes = with_digest(content(&*file));
-    assert_eq!(read(&bytes).expect("sound").len(), 11);
+    assert_eq!(read(&bytes).expect("valid file").len(), 11);
     let (summary, _) = walk(&bytes, ChecksumPolicy::Required).expect("readable");
-    assert_eq!(summary.tables, with_authority);
+    assert_eq!(summary.tables, with_ca);
 }

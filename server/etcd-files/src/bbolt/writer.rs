@@ -1,6 +1,7 @@
 //! Writes a bbolt file sequentially, from the leaves up.
 //!
-//! Pairs are added in key order, one bucket after the other. Full pages are written at once, so that memory holds only
+//! Pairs are added in key order, one bucket after the other. Full pages are written immediately, so that memory holds
+//! only
 //! one page per tree level. The two meta pages at the front contain the root and the file length and are written last;
 //! without them, the file is not a valid bbolt file.
 
@@ -15,11 +16,11 @@ use super::page::{
     BRANCH, ELEMENT_BYTES, HEADER_BYTES, Header, IS_BUCKET, KEY_BYTES_MAX, LEAF, Meta, PAGE_BYTES,
 };
 
-/// Size of the write buffer, bytes.
+/// Size of the write buffer in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
 /// First data page. Pages 0 and 1 are the meta pages.
 const FIRST_PAGE: u64 = 2;
-/// Transaction id of the first meta page. The second has the id before it, so any number above 1 works.
+/// Transaction ID of the first meta page. The second uses the previous ID, so any number above 1 works.
 const TXID: u64 = 2;
 
 /// Writer of a bbolt file.
@@ -64,13 +65,13 @@ impl BoltWriter {
         }
     }
 
-    /// Returns the total size of the pages so far, bytes.
+    /// Returns the total size of the pages so far in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.out.bytes()
     }
 
-    /// Writes the list of buckets and the meta pages. Returns the length of the file, bytes.
+    /// Writes the list of buckets and the meta pages. Returns the length of the file in bytes.
     ///
     /// # Errors
     /// Returns an error if a write fails or two buckets have the same name.
@@ -111,16 +112,13 @@ impl BucketWriter<'_> {
         self.tree.put(self.out, key, value, 0)
     }
 
-    /// Returns the total size of the pages of the whole file so far, bytes.
+    /// Returns the total size of the pages of the whole file so far in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.out.bytes()
     }
 
     /// Completes the bucket.
-    ///
-    /// # Errors
-    /// Returns an error if a write fails.
     pub fn finish(self) -> Result<(), StorageError> {
         let root = self.tree.finish(self.out)?;
         self.roots.push((self.name, root));
@@ -128,13 +126,13 @@ impl BucketWriter<'_> {
     }
 }
 
-/// Appends pages with ascending ids.
+/// Appends pages with ascending IDs.
 #[derive(Debug)]
 struct PageWriter {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     buffer: Vec<u8>,
-    /// Id of the next page.
+    /// ID of the next page.
     next: u64,
 }
 
@@ -143,14 +141,14 @@ impl PageWriter {
         self.next * PAGE_BYTES as u64
     }
 
-    /// Appends a page with this content after its header. Returns the page id.
+    /// Appends a page with this content after its header. Returns the page ID.
     fn page(&mut self, flags: u16, count: usize, parts: &[&[u8]]) -> Result<u64, StorageError> {
         let length = HEADER_BYTES + parts.iter().map(|part| part.len()).sum::<usize>();
         let pages = length.div_ceil(PAGE_BYTES);
         let numbers = u16::try_from(count).ok().zip(u32::try_from(pages - 1).ok());
         let Some((count, overflow)) = numbers else {
             return Err(StorageError::OutOfOrder(
-                "a page of a snapshot is too large".into(),
+                "snapshot page is too large".into(),
             ));
         };
 
@@ -177,8 +175,8 @@ impl PageWriter {
     }
 
     fn flush(&mut self) -> Result<(), StorageError> {
-        let begin = self.bytes() - self.buffer.len() as u64;
-        self.write_at(begin, &self.buffer)?;
+        let offset = self.bytes() - self.buffer.len() as u64;
+        self.write_at(offset, &self.buffer)?;
         self.buffer.clear();
         // Free the memory of an exceptionally large value.
         self.buffer.shrink_to(BUFFER_BYTES + PAGE_BYTES);
@@ -191,7 +189,7 @@ impl PageWriter {
     }
 }
 
-/// First key and id of a page, as stored in its parent.
+/// First key and ID of a page, as stored in its parent.
 type Child = (Vec<u8>, u64);
 
 /// Tree of one bucket, under construction.
@@ -211,11 +209,11 @@ impl BucketTree {
         flags: u32,
     ) -> Result<(), StorageError> {
         if key.is_empty() || key.len() > KEY_BYTES_MAX || key <= self.last.as_slice() {
-            let what = format!(
-                "a key of {} bytes does not come after the one before it in a snapshot",
+            let reason = format!(
+                "snapshot key of {} bytes is invalid or out of order",
                 key.len()
             );
-            return Err(StorageError::OutOfOrder(what));
+            return Err(StorageError::OutOfOrder(reason));
         }
 
         if !self.leaf.has_space(key, value) {
@@ -285,7 +283,7 @@ struct Leaf {
 }
 
 impl Leaf {
-    /// Returns `true` if the pair belongs into this page: it fits, or it is the first one, which gets as many overflow
+    /// Returns `true` if the pair belongs in this page: it fits, or it is the first one, which gets as many overflow
     /// pages as it needs.
     fn has_space(&self, key: &[u8], value: &[u8]) -> bool {
         let elements = (self.elements.len() + 1) * ELEMENT_BYTES;

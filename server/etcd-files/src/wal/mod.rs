@@ -20,13 +20,10 @@ pub use write::{FIRST_WAL_FILE, encode_snap_file, encode_wal};
 /// Entry of etcd's Raft log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WalEntry {
-    /// Position in the log.
     pub index: u64,
-    /// Term of the leader that created the entry.
     pub term: u64,
     /// True if `data` is a `raftpb.ConfChange`, false if it is a request or empty.
     pub is_conf_change: bool,
-    /// Payload.
     pub data: Bytes,
 }
 
@@ -44,13 +41,11 @@ pub struct WalSnapshot {
 /// Content of a log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EtcdWal {
-    /// Id of the member.
     pub member_id: MemberId,
-    /// Id of the cluster.
     pub cluster_id: ClusterId,
     /// Last term, vote and commit index.
     pub hard_state: HardState,
-    /// Newest snapshot.
+    /// Latest snapshot.
     pub snapshot: WalSnapshot,
     /// Entries in ascending order. [`WalReader`] omits old ones.
     pub entries: Vec<WalEntry>,

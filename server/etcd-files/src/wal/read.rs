@@ -10,6 +10,13 @@ use super::records::{self, HAS_PADDING, PADDING_SHIFT, Record};
 use super::{EtcdWal, WalEntry, WalSnapshot};
 
 const SECTOR_BYTES: usize = 512;
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error(transparent)]
+    Decode(#[from] prost::DecodeError),
+    #[error("checksum mismatch")]
+    ChecksumMismatch,
+}
 
 /// Reads the files of a log in order.
 #[derive(Debug)]
@@ -40,7 +47,7 @@ impl WalReader {
     pub fn read(&mut self, name: &str, file: &[u8], is_last: bool) -> Result<(), StorageError> {
         let mut offset = 0;
         while let Some((length, rest)) = file.get(offset..).and_then(<[u8]>::split_first_chunk) {
-            let corrupt = |what: String| StorageError::corrupt(name, offset as u64, what);
+            let corrupt = |reason: String| StorageError::corrupt(name, offset as u64, reason);
             // Files are preallocated with zeros.
             let length = u64::from_le_bytes(*length);
             if length == 0 {
@@ -53,14 +60,14 @@ impl WalReader {
                 return if is_last {
                     Ok(())
                 } else {
-                    Err(corrupt("the file ends inside a record".into()))
+                    Err(corrupt("truncated record".into()))
                 };
             };
 
             match self.verify(record) {
                 Ok(record) => self.add(record).map_err(|e| corrupt(e.to_string()))?,
                 Err(_) if is_last && is_torn(frame, offset + 8) => break,
-                Err(what) => return Err(corrupt(what)),
+                Err(error) => return Err(corrupt(error.to_string())),
             }
 
             offset += 8 + frame.len();
@@ -69,15 +76,15 @@ impl WalReader {
         Ok(())
     }
 
-    fn verify(&mut self, record: &[u8]) -> Result<Record, String> {
-        let record = Record::decode(record).map_err(|error| error.to_string())?;
+    fn verify(&mut self, record: &[u8]) -> Result<Record, RecordError> {
+        let record = Record::decode(record)?;
         let expected = match record.kind {
-            // Older files have been purged.
+            // If older files were purged, the checksum chain starts at this record.
             records::CHECKSUM if self.checksum == 0 => record.checksum,
             _ => crc32c::crc32c_append(self.checksum, &record.data),
         };
         if expected != record.checksum {
-            return Err("checksum mismatch".to_owned());
+            return Err(RecordError::ChecksumMismatch);
         }
 
         self.checksum = expected;
@@ -112,9 +119,9 @@ impl WalReader {
     fn add_entry(&mut self, data: Bytes) -> Result<(), prost::DecodeError> {
         let entry = records::Entry::decode(data)?;
 
-        // An entry replaces all from its index on: another leader wrote them.
+        // An entry overwrites all entries from its index on, which came from an earlier leader.
         let entries = &mut self.wal.entries;
-        entries.truncate(entries.partition_point(|known| known.index < entry.index));
+        entries.truncate(entries.partition_point(|existing| existing.index < entry.index));
 
         let is_conf_change = entry.kind != 0;
         if is_conf_change || entry.index >= self.first_index {
@@ -142,7 +149,7 @@ impl WalReader {
     }
 }
 
-/// Returns the bytes of a frame's record and of its padding.
+/// Returns the lengths of a frame's record and padding in bytes.
 fn frame_size(length: u64) -> (usize, usize) {
     let padding = match length & HAS_PADDING {
         0 => 0,

@@ -36,14 +36,14 @@ fn read(file: &[u8], is_last: bool) -> Result<EtcdWal, kvorum_storage::StorageEr
 }
 
 #[test]
-fn a_later_leader_replaces_entries() {
+fn later_leader_overwrites_entries() {
     let written = wal(vec![entry(5, 2), entry(6, 2), entry(7, 2), entry(6, 3)]);
     let found = read(&encode_wal(&written), true).expect("valid");
     assert_eq!(found, wal(vec![entry(5, 2), entry(6, 3)]));
 }
 
 #[test]
-fn a_torn_write_ends_the_last_file_and_is_corruption_in_others() {
+fn torn_write_is_allowed_only_in_last_file() {
     let written = wal((5..10).map(|index| entry(index, 2)).collect());
     let file = encode_wal(&written);
 
@@ -51,7 +51,7 @@ fn a_torn_write_ends_the_last_file_and_is_corruption_in_others() {
         let mut torn = file.clone();
         torn[sector * 512..][..512].fill(0);
         for torn in [&torn[..], &file[..sector * 512]] {
-            let found = read(torn, true).expect("a crash is no corruption");
+            let found = read(torn, true).expect("torn tail");
             assert!(written.entries.starts_with(&found.entries));
             assert_eq!(found.entries.len(), (sector * 512 - 64) / 728);
             assert!(read(torn, false).is_err());
@@ -60,7 +60,7 @@ fn a_torn_write_ends_the_last_file_and_is_corruption_in_others() {
 }
 
 #[test]
-fn a_flipped_bit_is_corruption() {
+fn detects_flipped_bit() {
     let mut file = encode_wal(&wal(vec![entry(5, 2), entry(6, 2)]));
     file[400] ^= 1;
     assert!(read(&file, true).is_err());

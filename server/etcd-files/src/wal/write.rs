@@ -1,4 +1,4 @@
-//! Encoding of a log that begins at a snapshot, and of that snapshot's file.
+//! Encoding of a log that starts at a snapshot, and of that snapshot's file.
 
 use prost::Message;
 use serde_json::{Map, Value, json};

@@ -69,7 +69,7 @@ pub(crate) fn conf_state(
         // After a restore or a compaction of the log, replaying that would yield only a part of the data.
         MemberOrigin::Bootstrapped if !identity.members.is_empty() => {
             let file = dir.path().join("state.redb");
-            Err(StorageError::damaged(file, "the file was missing or empty").into())
+            Err(StorageError::corrupt_file(file, "the file was missing or empty").into())
         }
         MemberOrigin::Bootstrapped | MemberOrigin::Bootstrapping => {
             let voters = write_first(state, restored, &identity)?;

@@ -93,10 +93,10 @@ impl Recorder {
                     );
                 }
 
-                if opened.damaged > 0 {
+                if opened.corrupt > 0 {
                     tracing::warn!(
                         file = FILE,
-                        damaged = opened.damaged,
+                        damaged = opened.corrupt,
                         "some recorded figures of the console were damaged and are left out"
                     );
                 }

@@ -94,7 +94,7 @@ impl DefragScheduler {
                     "defragmented the state file"
                 );
             }
-            Err(error) if error.is_damage() => return Err(error),
+            Err(error) if error.is_corruption() => return Err(error),
             Err(error) => {
                 tracing::warn!(%error, "the state file could not be defragmented; trying again later");
                 self.give_up();

@@ -102,7 +102,7 @@ pub(crate) fn send_snapshot(shared: &MemberState, number: u64, wanted: SnapshotR
             return shared.tell_replica(ReplicaInput::Peer(Box::new(failed)));
         }
     };
-    let head = source.head();
+    let head = source.header();
     raft.snapshot = crate::runtime::snapshot_install::snapshot_metadata(head);
     tracing::info!(
         to = format!("{:x}", to.0),

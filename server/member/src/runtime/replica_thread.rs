@@ -352,7 +352,7 @@ impl ReplicaThread {
         };
 
         raft.snapshot = staged
-            .head()
+            .header()
             .and_then(crate::runtime::snapshot_install::snapshot_metadata);
         let snapshot = (raft, staged.summary());
         let store = SharedStore(&self.shared.store);

@@ -59,7 +59,7 @@ impl ScrubScheduler {
                 bytes = totals.bytes,
                 "checked all stored data, no damage found"
             ),
-            ScrubStep::Damaged(damage) => return Err(damage),
+            ScrubStep::Corrupt(damage) => return Err(damage),
             ScrubStep::Failed(error) => {
                 tracing::warn!(%error, "the stored data could not be checked completely");
             }

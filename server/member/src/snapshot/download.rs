@@ -374,7 +374,7 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
         read.map_err(|e| {
             SnapshotError::Storage(format!("a temporary snapshot file cannot be read: {e}"))
         })?;
-        digest.feed(&blob);
+        digest.update(&blob);
         sent += blob.len() as u64;
 
         let chunk = SnapshotChunk {

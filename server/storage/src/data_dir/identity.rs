@@ -7,25 +7,21 @@ use super::FORMAT;
 use crate::disk::{Disk, OpenMode, RealDisk};
 use crate::error::StorageError;
 
-/// Maximum file size, bytes; far more than any cluster needs.
+/// Maximum file size in bytes; far more than any cluster needs.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// Identity of a member, as stored in its data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredIdentity {
-    /// Cluster id.
     pub cluster_id: ClusterId,
-    /// Member id.
     pub member_id: MemberId,
-    /// Name of the member.
     pub name: String,
-    /// Origin of the member.
     pub origin: MemberOrigin,
     /// Last known members, this one included. The fallback for finding peers if the state store is lost.
     pub members: Vec<StoredMember>,
 }
 
-/// Origin of a member: bootstrap or join.
+/// How the member entered its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberOrigin {
     /// Initial member of a new cluster whose initial state may not be durable yet.
@@ -43,11 +39,9 @@ pub enum MemberOrigin {
 /// Last known address of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredMember {
-    /// Member id.
     pub id: MemberId,
-    /// Name of the member; empty if unknown.
+    /// Empty if unknown.
     pub name: String,
-    /// URLs for peers.
     pub peer_urls: Vec<String>,
 }
 
@@ -58,7 +52,7 @@ struct StoredMemberJson {
     peer_urls: Vec<String>,
 }
 
-/// JSON form of the file. Ids are hexadecimal strings, as in etcd, because many JSON readers round a u64.
+/// JSON form of the file. IDs are hexadecimal strings, as in etcd, because many JSON readers round a u64.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct IdentityJson {
@@ -75,18 +69,17 @@ struct IdentityJson {
     checksum: String,
 }
 
-/// Checksum field as it is during the computation; also used to locate the field.
+/// The checksum field while the checksum is computed. Also used to locate the field.
 const NO_CHECKSUM: &str = "\"checksum\": \"00000000\"";
 const CHECKSUM_DIGITS: usize = 8;
 
-/// Inserts the checksum into the text.
-fn seal(text: &str) -> String {
+fn insert_checksum(text: &str) -> String {
     let crc = crc32c::crc32c(text.as_bytes());
     text.replacen(NO_CHECKSUM, &format!("\"checksum\": \"{crc:08x}\""), 1)
 }
 
-/// Returns `true` if the checksum matches or is missing; the first versions wrote none.
-fn is_whole(text: &[u8]) -> bool {
+/// Returns `true` if the checksum matches. Early versions wrote no checksum, so a missing one is accepted.
+fn checksum_matches(text: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(text) else {
         return false;
     };
@@ -96,13 +89,13 @@ fn is_whole(text: &[u8]) -> bool {
         return true;
     };
 
-    let mut bare = text.to_owned();
-    if bare.get(at..at + CHECKSUM_DIGITS).is_none() {
+    let mut zeroed = text.to_owned();
+    if zeroed.get(at..at + CHECKSUM_DIGITS).is_none() {
         return false;
     }
 
-    bare.replace_range(at..at + CHECKSUM_DIGITS, "00000000");
-    seal(&bare) == text
+    zeroed.replace_range(at..at + CHECKSUM_DIGITS, "00000000");
+    insert_checksum(&zeroed) == text
 }
 
 /// Format version, parsed first, as a newer version may have changed all other fields.
@@ -114,57 +107,58 @@ struct Version {
 impl StoredIdentity {
     pub(crate) fn load(disk: &RealDisk, name: &str) -> Result<Option<Self>, StorageError> {
         let path = disk.path(name);
-        let failed = |op, e| StorageError::io(&path, op, e);
-        if !disk.exists(name).map_err(|e| failed("look for", e))? {
+        let io_error = |op, e| StorageError::io(&path, op, e);
+        if !disk.exists(name).map_err(|e| io_error("stat", e))? {
             return Ok(None);
         }
 
         let file = disk
             .open(name, OpenMode::Existing)
-            .map_err(|e| failed("open", e))?;
-        let len = file.len().map_err(|e| failed("read the length of", e))?;
-        let wrong = |what: String| StorageError::damaged(&path, what);
+            .map_err(|e| io_error("open", e))?;
+        let len = file.len().map_err(|e| io_error("read the length of", e))?;
+        let corrupt = |reason: String| StorageError::corrupt_file(&path, reason);
         if len == 0 || len > MAX_BYTES {
-            return Err(wrong(format!("the file has {len} bytes")));
+            return Err(corrupt(format!("invalid file size: {len} bytes")));
         }
 
         let mut text = vec![0; usize::try_from(len).unwrap_or(0)];
-        file.read_at(0, &mut text).map_err(|e| failed("read", e))?;
-        if !is_whole(&text) {
-            return Err(wrong("the checksum is wrong".into()));
+        file.read_at(0, &mut text)
+            .map_err(|e| io_error("read", e))?;
+        if !checksum_matches(&text) {
+            return Err(corrupt("checksum mismatch".into()));
         }
 
-        let version: Version = serde_json::from_slice(&text).map_err(|e| wrong(e.to_string()))?;
+        let version: Version = serde_json::from_slice(&text).map_err(|e| corrupt(e.to_string()))?;
         if version.format > FORMAT {
             return Err(StorageError::UnsupportedVersion {
                 file: path,
                 found: version.format,
-                known: FORMAT,
+                supported: FORMAT,
             });
         }
 
-        let on_disk: IdentityJson =
-            serde_json::from_slice(&text).map_err(|e| wrong(e.to_string()))?;
-        let id = |field: &str, text: &str| {
+        let json: IdentityJson =
+            serde_json::from_slice(&text).map_err(|e| corrupt(e.to_string()))?;
+        let parse_id = |field: &str, text: &str| {
             u64::from_str_radix(text, 16)
-                .map_err(|_| wrong(format!("{field} {text:?} is not hexadecimal")))
+                .map_err(|_| corrupt(format!("{field} {text:?} is not hexadecimal")))
         };
-        let known = |m: StoredMemberJson| {
+        let parse_member = |m: StoredMemberJson| {
             Ok(StoredMember {
-                id: MemberId(id("member_id", &m.member_id)?),
+                id: MemberId(parse_id("member_id", &m.member_id)?),
                 name: m.name,
                 peer_urls: m.peer_urls,
             })
         };
         let members: Result<Vec<_>, StorageError> =
-            on_disk.members.into_iter().map(known).collect();
+            json.members.into_iter().map(parse_member).collect();
 
         Ok(Some(Self {
-            origin: on_disk.origin,
+            origin: json.origin,
             members: members?,
-            cluster_id: ClusterId(id("cluster_id", &on_disk.cluster_id)?),
-            member_id: MemberId(id("member_id", &on_disk.member_id)?),
-            name: on_disk.name,
+            cluster_id: ClusterId(parse_id("cluster_id", &json.cluster_id)?),
+            member_id: MemberId(parse_id("member_id", &json.member_id)?),
+            name: json.name,
         }))
     }
 
@@ -172,37 +166,37 @@ impl StoredIdentity {
     pub(super) fn save(&self, disk: &RealDisk, name: &str) -> Result<(), StorageError> {
         let new = format!("{name}.new");
         let path = disk.path(&new);
-        let failed = |op, e| StorageError::io(&path, op, e);
+        let io_error = |op, e| StorageError::io(&path, op, e);
         let on_disk = IdentityJson {
             format: FORMAT,
             cluster_id: format!("{:x}", self.cluster_id.0),
             member_id: format!("{:x}", self.member_id.0),
             name: self.name.clone(),
             origin: self.origin,
-            members: self.members.iter().map(known_on_disk).collect(),
+            members: self.members.iter().map(member_to_json).collect(),
             checksum: "0".repeat(CHECKSUM_DIGITS),
         };
         let text = serde_json::to_string_pretty(&on_disk)
-            .map_err(|e| failed("encode", std::io::Error::other(e)))?;
+            .map_err(|e| io_error("encode", std::io::Error::other(e)))?;
 
-        let text = seal(&(text + "\n"));
-        if disk.exists(&new).map_err(|e| failed("look for", e))? {
-            disk.remove(&new).map_err(|e| failed("remove", e))?;
+        let text = insert_checksum(&(text + "\n"));
+        if disk.exists(&new).map_err(|e| io_error("stat", e))? {
+            disk.remove(&new).map_err(|e| io_error("remove", e))?;
         }
 
         let file = disk
             .open(&new, OpenMode::New)
-            .map_err(|e| failed("create", e))?;
+            .map_err(|e| io_error("create", e))?;
         file.write_at(0, text.as_bytes())
-            .map_err(|e| failed("write", e))?;
-        file.sync().map_err(|e| failed("sync", e))?;
-        disk.rename(&new, name).map_err(|e| failed("rename", e))?;
+            .map_err(|e| io_error("write", e))?;
+        file.sync().map_err(|e| io_error("sync", e))?;
+        disk.rename(&new, name).map_err(|e| io_error("rename", e))?;
         disk.sync_dir()
-            .map_err(|e| failed("sync the directory of", e))
+            .map_err(|e| io_error("sync the directory of", e))
     }
 }
 
-fn known_on_disk(member: &StoredMember) -> StoredMemberJson {
+fn member_to_json(member: &StoredMember) -> StoredMemberJson {
     StoredMemberJson {
         member_id: format!("{:x}", member.id.0),
         name: member.name.clone(),
@@ -215,20 +209,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flipped_bit_anywhere_is_noticed() {
-        let text = seal(&format!(
+    fn detects_any_flipped_bit() {
+        let text = insert_checksum(&format!(
             "{{\n  \"member_id\": \"8e9e05c5\",\n  {NO_CHECKSUM}\n}}\n"
         ));
-        assert!(is_whole(text.as_bytes()), "{text}");
+        assert!(checksum_matches(text.as_bytes()), "{text}");
 
         for at in 0..text.len() {
             for bit in 0..8 {
                 let mut bytes = text.clone().into_bytes();
                 bytes[at] ^= 1 << bit;
-                let key = text.find("\"checksum").expect("is there");
+                let key = text.find("\"checksum").expect("checksum field");
                 // A changed key name is rejected as an unknown field.
                 let in_key = (key..key + 12).contains(&at);
-                assert!(in_key || !is_whole(&bytes), "byte {at}, bit {bit}");
+                assert!(in_key || !checksum_matches(&bytes), "byte {at}, bit {bit}");
             }
         }
     }

@@ -29,15 +29,15 @@ fn mode(path: &Path) -> u32 {
     fs::metadata(path).expect("metadata").permissions().mode() & 0o7777
 }
 
-fn refused(path: &Path) -> String {
+fn open_error(path: &Path) -> String {
     DataDir::open(path)
         .map(|_| ())
-        .expect_err("must be refused")
+        .expect_err("open should fail")
         .to_string()
 }
 
 #[test]
-fn a_new_directory_is_private_and_has_its_layout() {
+fn creates_private_directory_layout() {
     let temp = TempDir::new("dir");
     let path = temp.path().join("a/b/data");
     let dir = DataDir::open(&path).expect("open");
@@ -48,7 +48,7 @@ fn a_new_directory_is_private_and_has_its_layout() {
 }
 
 #[test]
-fn the_identity_is_kept_and_cannot_become_another() {
+fn identity_persists_and_cannot_change() {
     let temp = TempDir::new("dir");
     let mut dir = DataDir::open(temp.path()).expect("open");
     dir.set_identity(identity()).expect("write");
@@ -62,7 +62,7 @@ fn the_identity_is_kept_and_cannot_become_another() {
         name: "other".into(),
         ..identity()
     };
-    dir.set_identity(renamed).expect("a new name is fine");
+    dir.set_identity(renamed).expect("rename member");
 
     let other = StoredIdentity {
         member_id: MemberId(1),
@@ -79,10 +79,10 @@ fn the_identity_is_kept_and_cannot_become_another() {
 }
 
 #[test]
-fn a_second_open_is_refused_with_the_pid_until_the_first_is_gone() {
+fn second_open_fails_while_locked() {
     let temp = TempDir::new("dir");
     let first = DataDir::open(temp.path()).expect("open");
-    let error = refused(temp.path());
+    let error = open_error(temp.path());
     let expected = format!("another kvorum (pid {}) is using", std::process::id());
     assert!(
         error.contains(&expected) && error.contains("--data-dir"),
@@ -94,7 +94,7 @@ fn a_second_open_is_refused_with_the_pid_until_the_first_is_gone() {
 }
 
 #[test]
-fn the_lock_of_another_process_is_free_once_it_is_killed() {
+fn lock_is_released_when_process_is_killed() {
     let temp = TempDir::new("dir");
     drop(DataDir::open(temp.path()).expect("open"));
     let lock = temp.path().join("lock");
@@ -114,7 +114,7 @@ fn the_lock_of_another_process_is_free_once_it_is_killed() {
     let stdout = child.stdout.as_mut().expect("a pipe");
     std::io::BufRead::read_line(&mut std::io::BufReader::new(stdout), &mut line).expect("read");
     assert_eq!(line, "locked\n");
-    assert!(refused(temp.path()).contains("(pid 4711)"));
+    assert!(open_error(temp.path()).contains("(pid 4711)"));
 
     child.kill().expect("kill -9");
     child.wait().expect("wait");
@@ -122,13 +122,13 @@ fn the_lock_of_another_process_is_free_once_it_is_killed() {
 }
 
 #[test]
-fn directories_of_others_are_refused_and_left_as_they_were() {
+fn rejects_foreign_directory_without_changing_it() {
     let temp = TempDir::new("dir");
     fs::write(temp.path().join("lock"), "theirs").expect("write");
     fs::write(temp.path().join("available"), "").expect("write");
     fs::set_permissions(temp.path(), PermissionsExt::from_mode(0o755)).expect("chmod");
 
-    let error = refused(temp.path());
+    let error = open_error(temp.path());
     assert!(
         error.contains("\"available\"") && error.contains("empty directory"),
         "{error}"
@@ -141,7 +141,7 @@ fn directories_of_others_are_refused_and_left_as_they_were() {
 
     let etcd = TempDir::new("dir");
     fs::create_dir_all(etcd.path().join("member/snap")).expect("mkdir");
-    let error = refused(etcd.path());
+    let error = open_error(etcd.path());
     assert!(
         error.contains("etcd member") && error.contains("kvorum import"),
         "{error}"
@@ -149,18 +149,20 @@ fn directories_of_others_are_refused_and_left_as_they_were() {
 }
 
 #[test]
-fn a_file_in_place_of_the_directory_is_refused() {
+fn rejects_file_as_data_dir() {
     let temp = TempDir::new("dir");
     let file = temp.path().join("file");
     fs::write(&file, "").expect("write");
     for path in [file.clone(), file.join("below")] {
-        let error = DataDir::open(&path).map(|_| ()).expect_err("refused");
+        let error = DataDir::open(&path)
+            .map(|_| ())
+            .expect_err("should be rejected");
         assert!(matches!(error, DataDirError::NotADirectory(_)), "{error}");
     }
 }
 
 #[test]
-fn a_directory_open_to_others_is_tightened_and_said_so() {
+fn restricts_permissions_with_warning() {
     let temp = TempDir::new("dir");
     fs::set_permissions(temp.path(), PermissionsExt::from_mode(0o755)).expect("chmod");
     let dir = DataDir::open(temp.path()).expect("open");
@@ -173,7 +175,7 @@ fn a_directory_open_to_others_is_tightened_and_said_so() {
 }
 
 #[test]
-fn the_directory_may_be_a_link_but_nothing_in_it() {
+fn allows_symlink_only_for_data_dir_itself() {
     let temp = TempDir::new("dir");
     let real = temp.path().join("real");
     let link = temp.path().join("link");
@@ -187,7 +189,7 @@ fn the_directory_may_be_a_link_but_nothing_in_it() {
         let path = real.join(name);
         let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir(&path));
         symlink("/dev/null", &path).expect("link");
-        let error = refused(&real);
+        let error = open_error(&real);
         assert!(
             error.contains(name) && error.contains("a symbolic link"),
             "{error}"
@@ -196,15 +198,15 @@ fn the_directory_may_be_a_link_but_nothing_in_it() {
     }
 
     fs::create_dir(real.join("state.redb")).expect("mkdir");
-    assert!(refused(&real).contains("\"state.redb\", which is a directory"));
+    assert!(open_error(&real).contains("\"state.redb\", which is a directory"));
 }
 
 #[test]
-fn a_damaged_newer_or_missing_identity_is_refused() {
+fn rejects_corrupt_newer_or_missing_identity() {
     let temp = TempDir::new("dir");
     drop(DataDir::open(temp.path()).expect("open"));
     let file = temp.path().join("member.json");
-    let whole = r#"{"format":9,"anything":"else"}"#;
+    let newer = r#"{"format":9,"anything":"else"}"#;
     for text in [
         "",
         "{",
@@ -222,26 +224,26 @@ fn a_damaged_newer_or_missing_identity_is_refused() {
         );
     }
 
-    fs::write(&file, whole).expect("write");
-    let error = refused(temp.path());
+    fs::write(&file, newer).expect("write");
+    let error = open_error(temp.path());
     assert!(
-        error.contains("made by a newer kvorum (format 9, this build knows 1)"),
+        error.contains("written by a newer kvorum (format 9, this build supports 1)"),
         "{error}"
     );
 
     fs::remove_file(&file).expect("remove");
     fs::write(temp.path().join("state.redb"), "x").expect("write");
-    assert!(refused(temp.path()).contains("the file is missing, but state.redb is there"));
+    assert!(open_error(temp.path()).contains("the file is missing, but state.redb exists"));
 }
 
 #[test]
-fn an_identity_without_members_is_that_of_a_founder() {
+fn legacy_identity_defaults_to_bootstrapped() {
     let temp = TempDir::new("dir");
     let text = r#"{"format":1,"cluster_id":"1","member_id":"2","name":"old"}"#;
     fs::create_dir_all(temp.path()).expect("a directory");
     fs::write(temp.path().join("member.json"), text).expect("write");
     let dir = DataDir::open(temp.path()).expect("open");
-    let identity = dir.identity().expect("it is there");
+    let identity = dir.identity().expect("identity");
     assert_eq!(identity.origin, MemberOrigin::Bootstrapped);
     assert!(identity.members.is_empty());
 }

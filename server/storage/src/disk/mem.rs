@@ -1,8 +1,8 @@
-//! Simulated disk in memory. Tracks which writes were synced, loses the others in a crash, and injects errors.
+//! Simulated in-memory disk. Tracks which writes were synced, loses the others in a crash, and injects errors.
 //!
-//! A crash image contains all synced bytes. Of the unsynced writes it contains, depending on the seed, none, all, a
-//! prefix, or any subset of their 512-byte sectors; of the changes of names since the last `sync_dir` it contains a
-//! prefix, as with a journaling file system. The same seed and history produce the same image.
+//! A crash image contains all synced bytes. Depending on the seed, it contains none, all or a prefix of the unsynced
+//! writes, or any subset of their 512-byte sectors. Like a journaling file system, it keeps a prefix of the directory
+//! changes since the last `sync_dir`. The same seed and history produce the same image.
 
 mod faults;
 
@@ -16,7 +16,7 @@ use super::{Disk, DiskFile, OpenMode, SyncMethod};
 use faults::FaultInjection;
 pub use faults::FlippedBit;
 
-/// Unit that a disk writes atomically, bytes.
+/// Unit that a disk writes atomically in bytes.
 const SECTOR: u64 = 512;
 
 /// Simulated disk. Clones share the same content.
@@ -37,7 +37,7 @@ struct State {
     synced_names: BTreeMap<String, usize>,
     name_changes: Vec<NameChange>,
     faults: FaultInjection,
-    /// Number of changes so far.
+    /// Number of mutating operations so far.
     ops: u64,
     reads: u64,
     writes: u64,
@@ -47,7 +47,7 @@ struct State {
 
 #[derive(Default)]
 struct Inode {
-    now: Vec<u8>,
+    current: Vec<u8>,
     synced: Vec<u8>,
     pending: Vec<Change>,
 }
@@ -98,13 +98,13 @@ impl MemDisk {
         self
     }
 
-    /// Returns the number of changes (writes, syncs, changes of names) so far.
+    /// Returns the number of mutating operations (writes, syncs, directory changes) so far.
     #[must_use]
     pub fn ops(&self) -> u64 {
         self.state().ops
     }
 
-    /// Returns the number of syncs so far, of files and of the directory.
+    /// Returns the number of file and directory syncs so far.
     #[must_use]
     pub fn syncs(&self) -> u64 {
         self.state().syncs
@@ -117,7 +117,7 @@ impl MemDisk {
         state
             .names
             .iter()
-            .map(|(name, i)| (name.clone(), state.files[*i].now.clone()))
+            .map(|(name, i)| (name.clone(), state.files[*i].current.clone()))
             .collect()
     }
 
@@ -153,7 +153,7 @@ impl MemDisk {
         })))
     }
 
-    /// Returns the disk as it would be if only the process died now: all completed writes are there.
+    /// Returns the disk as it would be after a process kill: all completed writes are present.
     #[must_use]
     pub fn killed(&self) -> Self {
         let state = self.state();
@@ -184,7 +184,7 @@ impl MemDisk {
 impl Inode {
     fn clone_all(&self) -> Self {
         Self {
-            now: self.now.clone(),
+            current: self.current.clone(),
             synced: self.synced.clone(),
             pending: self.pending.clone(),
         }
@@ -206,7 +206,7 @@ impl Inode {
         }
 
         Self {
-            now: image.clone(),
+            current: image.clone(),
             synced: image,
             pending: Vec::new(),
         }
@@ -286,8 +286,8 @@ impl State {
         power.to_result()
     }
 
-    /// Counts a sync. Returns `true` if this one is to fail.
-    fn failing_sync(&mut self) -> bool {
+    /// Counts a sync. Returns `true` if it is scheduled to fail.
+    fn count_sync(&mut self) -> bool {
         self.syncs += 1;
         self.faults.sync_error_at == Some(self.syncs - 1)
     }
@@ -301,9 +301,9 @@ impl State {
         let used: u64 = self
             .names
             .values()
-            .map(|i| self.files[*i].now.len() as u64)
+            .map(|i| self.files[*i].current.len() as u64)
             .sum();
-        let grown = end.saturating_sub(self.files[inode].now.len() as u64);
+        let grown = end.saturating_sub(self.files[inode].current.len() as u64);
         if grown > 0 && self.faults.capacity.is_some_and(|c| used + grown > c) {
             return full();
         }
@@ -379,7 +379,7 @@ impl Disk for MemDisk {
     fn sync_dir(&self) -> io::Result<()> {
         let mut state = self.state();
         state.begin_change()?.to_result()?;
-        if state.failing_sync() {
+        if state.count_sync() {
             return Err(io::Error::from_raw_os_error(5));
         }
         state.synced_names = state.names.clone();
@@ -396,7 +396,7 @@ impl DiskFile for MemFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
         let mut state = self.disk.state();
         state.check_read()?;
-        let bytes = &state.files[self.inode].now;
+        let bytes = &state.files[self.inode].current;
         let range = usize_of(offset)..usize_of(offset).saturating_add(buf.len());
         buf.copy_from_slice(bytes.get(range).ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
@@ -409,9 +409,9 @@ impl DiskFile for MemFile {
         state.check_write()?;
         state.check_space(self.inode, offset + data.len() as u64)?;
 
-        let failed_sync = self.durable && state.failing_sync();
+        let failed_sync = self.durable && state.count_sync();
         let file = &mut state.files[self.inode];
-        write(&mut file.now, offset, data);
+        write(&mut file.current, offset, data);
         if failed_sync {
             return Err(io::Error::from_raw_os_error(5));
         }
@@ -430,19 +430,19 @@ impl DiskFile for MemFile {
         let power = state.begin_change()?;
         state.check_space(self.inode, len)?;
         let file = &mut state.files[self.inode];
-        file.now.resize(usize_of(len), 0);
+        file.current.resize(usize_of(len), 0);
         file.pending.push(Change::SetLen(len));
         power.to_result()
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.disk.state().files[self.inode].now.len() as u64)
+        Ok(self.disk.state().files[self.inode].current.len() as u64)
     }
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.disk.state();
         state.begin_change()?.to_result()?;
-        let failed = state.failing_sync();
+        let failed = state.count_sync();
         let file = &mut state.files[self.inode];
         if failed {
             // As in Linux, pages become clean after a failed sync: they remain readable, but no later sync writes

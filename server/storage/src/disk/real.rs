@@ -1,4 +1,4 @@
-//! `Disk` implementation for a directory of the operating system.
+//! [`Disk`] implementation for a file system directory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -11,11 +11,10 @@ use rustix::fs::OFlags;
 use super::{Disk, DiskFile, OpenMode, SyncMethod};
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 
-/// Mode of all files: accessible only to the user of the member.
+/// Mode of all files: accessible only to their owner.
 const FILE_MODE: u32 = 0o600;
 
-/// Directory of the operating system. Does not follow symbolic links inside it, as a planted link could redirect
-/// writes.
+/// File system directory. Does not follow symbolic links inside it, because a planted link could redirect writes.
 #[derive(Debug)]
 pub struct RealDisk {
     dir: PathBuf,
@@ -42,7 +41,6 @@ impl RealDisk {
         self
     }
 
-    /// Returns the path of the directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir

@@ -5,21 +5,21 @@
 //! | bytes | field |
 //! |---|---|
 //! | 0..4 | magic `KVFR` |
-//! | 4..8 | CRC-32C of the segment's file id and salt, then bytes 8..48 |
+//! | 4..8 | CRC-32C of the segment's file ID and salt, then bytes 8..48 |
 //! | 8..16 | sequence number, incremented with each frame of the log |
 //! | 16..20 | length of the body |
-//! | 20..24 | CRC-32C of the segment's file id and salt, then the body |
+//! | 20..24 | CRC-32C of the segment's file ID and salt, then the body |
 //! | 24..28 | bytes 4..8 of the previous frame |
 //! | 28..32 | zero |
 //! | 32..48 | index and term of the last entry before this frame |
 //!
-//! The file id in the checksums invalidates the old content of a recycled file. The salt prevents a client from
+//! The file ID in the checksums invalidates the old content of a recycled file. The salt prevents a client from
 //! storing a value that looks like a frame. The body is a list of records, each with a kind byte and its fields.
 
 use bytes::{Buf, Bytes};
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 
-use super::segment::{SegmentId, blocks_up};
+use super::segment::{SegmentId, round_up_to_block};
 use crate::aligned_buffer::AlignedBuffer;
 
 const MAGIC: &[u8; 4] = b"KVFR";
@@ -33,7 +33,43 @@ const CONF_CHANGE_V2: u8 = 5;
 
 const HARD_STATE_LEN: usize = 1 + 3 * 8;
 const RESET_LEN: usize = 1 + 2 * 8;
-const ENTRY_HEAD_LEN: usize = 1 + 2 * 8 + 4;
+const ENTRY_HEADER_LEN: usize = 1 + 2 * 8 + 4;
+
+/// Defect in a frame whose checksums are valid. Indicates a bug in the writer, or segments from different logs.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FrameError {
+    #[error("truncated record")]
+    TruncatedRecord,
+    #[error("unknown record kind {0}")]
+    UnknownRecordKind(u8),
+    #[error("entry {index} has a length of {len} bytes, but only {remaining} remain")]
+    TruncatedEntry {
+        index: u64,
+        len: usize,
+        remaining: usize,
+    },
+    #[error("frame {found} follows frame {previous}")]
+    SequenceGap { found: u64, previous: u64 },
+    #[error("frame {0} does not match the checksum of the previous frame")]
+    BrokenChain(u64),
+    #[error(
+        "frame {sequence} continues after index {} term {}, but the log ends at index {} term {}",
+        found.index, found.term, expected.index, expected.term
+    )]
+    TailMismatch {
+        sequence: u64,
+        found: LastEntry,
+        expected: LastEntry,
+    },
+    #[error("entry {index} follows entry {previous}")]
+    IndexGap { index: u64, previous: u64 },
+    #[error("entry {index} has term {term}, but the previous entry has term {previous}")]
+    TermRegression {
+        index: u64,
+        term: u64,
+        previous: u64,
+    },
+}
 
 /// Last entry of the log. The next entry has the following index and at least the same term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,7 +78,6 @@ pub(crate) struct LastEntry {
     pub(crate) term: u64,
 }
 
-/// Header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHeader {
     pub(crate) crc: u32,
@@ -54,7 +89,7 @@ pub(crate) struct FrameHeader {
 }
 
 impl FrameHeader {
-    /// Decodes a frame header; `None` if the bytes are not the header of a frame of this segment.
+    /// Decodes a frame header, or `None` if the bytes are not the header of a frame of this segment.
     pub(crate) fn parse(block: &[u8], id: SegmentId) -> Option<Self> {
         if block.len() < HEADER_LEN || &block[0..4] != MAGIC {
             return None;
@@ -78,9 +113,9 @@ impl FrameHeader {
         })
     }
 
-    /// Returns the size of the frame on disk, bytes.
+    /// Returns the size of the frame on disk in bytes.
     pub(crate) fn disk_len(&self) -> u64 {
-        blocks_up(HEADER_LEN + self.body_len as usize) as u64
+        round_up_to_block(HEADER_LEN + self.body_len as usize) as u64
     }
 
     pub(crate) fn body_matches(&self, id: SegmentId, body: &[u8]) -> bool {
@@ -97,7 +132,7 @@ pub(crate) enum LogRecord {
     Entry(Entry),
 }
 
-/// Writer that collects records in a buffer and completes them as a frame.
+/// Encodes records into a buffer and seals them as a frame.
 pub(crate) struct FrameWriter<'a>(&'a mut AlignedBuffer);
 
 impl<'a> FrameWriter<'a> {
@@ -122,29 +157,29 @@ impl<'a> FrameWriter<'a> {
         self.0.push(&record);
     }
 
-    pub(crate) fn group(&mut self, group: &LogBatch) {
-        for entry in &group.entries {
+    pub(crate) fn batch(&mut self, batch: &LogBatch) {
+        for entry in &batch.entries {
             self.entry(entry);
         }
-        if let Some(state) = &group.hard_state {
+        if let Some(state) = &batch.hard_state {
             self.hard_state(state);
         }
     }
 
     fn entry(&mut self, entry: &Entry) {
-        let mut head = [0; ENTRY_HEAD_LEN];
-        head[0] = match entry.kind {
+        let mut header = [0; ENTRY_HEADER_LEN];
+        header[0] = match entry.kind {
             EntryKind::Normal => NORMAL,
             EntryKind::ConfChange => CONF_CHANGE,
             EntryKind::ConfChangeV2 => CONF_CHANGE_V2,
         };
-        head[1..9].copy_from_slice(&entry.index.to_le_bytes());
-        head[9..17].copy_from_slice(&entry.term.to_le_bytes());
+        header[1..9].copy_from_slice(&entry.index.to_le_bytes());
+        header[9..17].copy_from_slice(&entry.term.to_le_bytes());
 
         let len =
             u32::try_from(entry.data.len()).expect("`check_order` limits the size of a batch");
-        head[17..21].copy_from_slice(&len.to_le_bytes());
-        self.0.push(&head);
+        header[17..21].copy_from_slice(&len.to_le_bytes());
+        self.0.push(&header);
         self.0.push(&entry.data);
     }
 
@@ -158,7 +193,7 @@ impl<'a> FrameWriter<'a> {
     ) -> u32 {
         let body_len = self.0.len() - HEADER_LEN;
         let body_crc = crc_from(id, &self.0.as_slice()[HEADER_LEN..]);
-        self.0.resize(blocks_up(HEADER_LEN + body_len));
+        self.0.resize(round_up_to_block(HEADER_LEN + body_len));
         let header = &mut self.0.as_mut_slice()[..HEADER_LEN];
         header[0..4].copy_from_slice(MAGIC);
         header[8..16].copy_from_slice(&sequence.to_le_bytes());
@@ -176,65 +211,68 @@ impl<'a> FrameWriter<'a> {
     }
 }
 
-/// Returns the size of a log batch in the body, bytes.
-pub(crate) fn group_len(group: &LogBatch) -> usize {
-    let entries: usize = group
+/// Returns the size of a log batch in the body in bytes.
+pub(crate) fn batch_len(batch: &LogBatch) -> usize {
+    let entries: usize = batch
         .entries
         .iter()
-        .map(|e| ENTRY_HEAD_LEN + e.data.len())
+        .map(|e| ENTRY_HEADER_LEN + e.data.len())
         .sum();
-    entries + group.hard_state.map_or(0, |_| HARD_STATE_LEN)
+    entries + batch.hard_state.map_or(0, |_| HARD_STATE_LEN)
 }
 
-/// Maximum size of a frame without its log batches, bytes: the header, and the hard state that opens a segment.
+/// Maximum size of a frame without its log batches in bytes: the header, and the hard state that opens a segment.
 pub(crate) const OVERHEAD: usize = HEADER_LEN + HARD_STATE_LEN;
 
-/// Removes the next record from a body whose checksum is correct.
-///
-/// # Errors
-/// Returns a description of the defect. Only a bug in the writer can cause one.
-pub(crate) fn next_record(body: &mut Bytes) -> Result<LogRecord, String> {
-    let cut = |_| "a record is cut short".to_owned();
-    let kind = body.try_get_u8().map_err(cut)?;
-    let a = body.try_get_u64_le().map_err(cut)?;
-    let b = body.try_get_u64_le().map_err(cut)?;
+/// Decodes and consumes the next record of a body whose checksum was verified.
+pub(crate) fn next_record(body: &mut Bytes) -> Result<LogRecord, FrameError> {
+    let truncated = |_| FrameError::TruncatedRecord;
+    let kind = body.try_get_u8().map_err(truncated)?;
+    let first = body.try_get_u64_le().map_err(truncated)?;
+    let second = body.try_get_u64_le().map_err(truncated)?;
     let kind = match kind {
         HARD_STATE => {
-            let commit = body.try_get_u64_le().map_err(cut)?;
+            let commit = body.try_get_u64_le().map_err(truncated)?;
             return Ok(LogRecord::HardState(HardState {
-                term: a,
-                vote: b,
+                term: first,
+                vote: second,
                 commit,
             }));
         }
-        RESET => return Ok(LogRecord::Reset(LastEntry { index: a, term: b })),
+        RESET => {
+            return Ok(LogRecord::Reset(LastEntry {
+                index: first,
+                term: second,
+            }));
+        }
         NORMAL => EntryKind::Normal,
         CONF_CHANGE => EntryKind::ConfChange,
         CONF_CHANGE_V2 => EntryKind::ConfChangeV2,
-        other => return Err(format!("record kind {other} is unknown")),
+        other => return Err(FrameError::UnknownRecordKind(other)),
     };
 
-    let len = body.try_get_u32_le().map_err(cut)? as usize;
+    let len = body.try_get_u32_le().map_err(truncated)? as usize;
     if len > body.len() {
-        return Err(format!(
-            "entry {a} claims {len} bytes, {} are left",
-            body.len()
-        ));
+        return Err(FrameError::TruncatedEntry {
+            index: first,
+            len,
+            remaining: body.len(),
+        });
     }
 
     Ok(LogRecord::Entry(Entry {
-        index: a,
-        term: b,
+        index: first,
+        term: second,
         kind,
         data: body.split_to(len),
     }))
 }
 
 fn crc_from(id: SegmentId, bytes: &[u8]) -> u32 {
-    let mut own = [0; 16];
-    own[..8].copy_from_slice(&id.file_id.to_le_bytes());
-    own[8..].copy_from_slice(&id.salt.to_le_bytes());
-    crc32c::crc32c_append(crc32c::crc32c(&own), bytes)
+    let mut prefix = [0; 16];
+    prefix[..8].copy_from_slice(&id.file_id.to_le_bytes());
+    prefix[8..].copy_from_slice(&id.salt.to_le_bytes());
+    crc32c::crc32c_append(crc32c::crc32c(&prefix), bytes)
 }
 
 pub(crate) fn array4(bytes: &[u8]) -> [u8; 4] {

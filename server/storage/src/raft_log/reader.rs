@@ -11,11 +11,11 @@ use crate::aligned_buffer::BLOCK;
 use crate::disk::Disk;
 use crate::error::StorageError;
 
-/// One read of the log. Independent of the [`RaftLog`], so that appends need not wait for it.
+/// A single read of the log. Independent of the [`RaftLog`], so that it does not block appends.
 #[derive(Debug)]
 pub struct LogReader {
     disk: Arc<dyn Disk>,
-    /// File ids of the segments that may have the entries, oldest first.
+    /// File IDs of the segments that may contain the entries, oldest first.
     segments: Vec<u64>,
     read: LogRead,
 }
@@ -41,7 +41,7 @@ impl RaftLog {
 }
 
 impl LogReader {
-    /// Returns the leading entries of the range, about `bytes_max` of them; none if the first one was released.
+    /// Returns a prefix of the range of about `bytes_max` bytes, which is empty if the first entry was released.
     ///
     /// # Errors
     /// Returns an error if a segment cannot be read, or was recycled meanwhile.
@@ -56,7 +56,8 @@ impl LogReader {
                 let frame_at = offset;
                 offset += header.disk_len();
 
-                // A header names the last entry before its frame.
+                // A header records the last entry before its frame, so the next header shows whether this frame can be
+                // skipped without reading its body.
                 if segment
                     .header(offset)?
                     .is_some_and(|following| following.tail.index < next)
@@ -65,16 +66,18 @@ impl LogReader {
                 }
 
                 let body = segment.body(frame_at, &header)?;
-                let corrupt = |what| StorageError::corrupt(&segment.path, frame_at, what);
+                let corrupt =
+                    |reason: String| StorageError::corrupt(&segment.path, frame_at, reason);
                 let mut body = body.ok_or_else(|| corrupt("frame checksum mismatch".to_owned()))?;
                 while !body.is_empty() {
-                    let record = next_record(&mut body).map_err(corrupt)?;
+                    let record = next_record(&mut body).map_err(|e| corrupt(e.to_string()))?;
                     // Index and term identify an entry, even if its index was written more than once.
                     if let LogRecord::Entry(entry) = record
                         && (entry.index, entry.term) == (next, self.read.term)
                         && next <= self.read.last
                     {
-                        (bytes, next) = (bytes + size_of::<Entry>() + entry.data.len(), next + 1);
+                        bytes += size_of::<Entry>() + entry.data.len();
+                        next += 1;
                         entries.push(entry);
                     }
                 }

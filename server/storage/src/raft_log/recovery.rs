@@ -1,28 +1,33 @@
-//! Recovery of the log: reads all synced frames, cuts off a torn tail and rejects any other damage.
+//! Log recovery: replays all frames, discards a torn tail and rejects any other corruption.
 //!
-//! A frame is written only after the previous one was synced. A damaged frame followed by a valid one, in the same or
-//! a later segment, was therefore complete once: the log is damaged and is rejected. A damaged frame without a valid
-//! successor may be a write that was interrupted by a crash and never acknowledged: it is cut off. The bytes of the
-//! very last frame do not show if it was acknowledged. The commit index of the hard state,
-//! `RaftLogOptions::must_reach` and the frames of `RaftLog::write_sync_marker` cover that case.
+//! A torn write and bit rot both leave an invalid frame, but need opposite treatment. A torn write was never
+//! acknowledged and can be dropped. Dropping an acknowledged frame would lose entries or a vote that peers rely on.
+//!
+//! Recovery tells them apart by what follows. A frame is written only after the previous one was synced, so an invalid
+//! frame with a valid successor, in the same or a later segment, was once durable: the log is corrupt. An invalid frame
+//! without a successor is treated as a torn write.
+//!
+//! That leaves the very last frame, whose bytes do not show whether it was acknowledged. Three things narrow this gap:
+//! `RaftLog::write_sync_marker` gives the frame a successor when the log is idle, and `LogReplay::check_bounds`
+//! requires the log to reach both its own commit index and the applied index of the state store.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_core::raft_log::{Entry, HardState};
 
-use super::frame::{FrameHeader, HEADER_LEN, LastEntry, LogRecord, next_record};
+use super::frame::{FrameError, FrameHeader, HEADER_LEN, LastEntry, LogRecord, next_record};
 use super::segment::{FileName, SegmentId, name};
 use crate::aligned_buffer::BLOCK;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::StorageError;
 
-/// Size of the read-ahead window, bytes.
+/// Size of the read-ahead window in bytes.
 const WINDOW: usize = 1 << 20;
-/// Size of the replayed entries from which those that are applied are dropped, bytes. A leader may have kept far more of
-/// the log for its peers than fits into memory.
+/// Bytes of entries to replay before dropping those that are already applied. A leader may have retained far more of
+/// the log for its peers than fits in memory.
 const REPLAYED_BYTES_MAX: usize = 64 << 20;
 
 /// Segment file, open for reading.
@@ -40,19 +45,19 @@ impl SegmentReader {
     pub(crate) fn open(disk: &dyn Disk, file_id: u64) -> Result<Self, StorageError> {
         let name = name(file_id);
         let path = disk.path(&name);
-        let failed = |op, e| StorageError::io(&path, op, e);
+        let io_error = |op, e| StorageError::io(&path, op, e);
         let file = disk
             .open(&name, OpenMode::Existing)
-            .map_err(|e| failed("open", e))?;
-        let len = file.len().map_err(|e| failed("read the length of", e))?;
+            .map_err(|e| io_error("open", e))?;
+        let len = file.len().map_err(|e| io_error("read the length of", e))?;
         if len < 2 * BLOCK as u64 {
-            let what = format!("the file ends after {len} bytes, before its first frame");
-            return Err(StorageError::corrupt(&path, len, what));
+            let reason = format!("the file is truncated to {len} bytes");
+            return Err(StorageError::corrupt(&path, len, reason));
         }
 
         let mut header = vec![0; BLOCK];
         file.read_at(0, &mut header)
-            .map_err(|e| failed("read", e))?;
+            .map_err(|e| io_error("read", e))?;
         let id = SegmentId::parse(&header, file_id, len, &path)?;
         let len = len - len % BLOCK as u64;
 
@@ -66,7 +71,8 @@ impl SegmentReader {
         })
     }
 
-    /// Syncs the file, so that a power failure cannot take back bytes that recovery has read.
+    /// Syncs the file. After a process crash, recovery may have read frames that are only in the page cache, and a
+    /// later power failure must not lose them.
     pub(crate) fn sync(&self) -> Result<(), StorageError> {
         self.file
             .sync()
@@ -74,10 +80,10 @@ impl SegmentReader {
     }
 
     fn block(&mut self, offset: u64) -> Result<&[u8], StorageError> {
-        let held = self.window_at..self.window_at + self.window.len() as u64;
-        if !held.contains(&offset) {
-            let left = usize::try_from(self.len - offset).unwrap_or(WINDOW);
-            self.window.resize(left.min(WINDOW), 0);
+        let buffered = self.window_at..self.window_at + self.window.len() as u64;
+        if !buffered.contains(&offset) {
+            let remaining = usize::try_from(self.len - offset).unwrap_or(WINDOW);
+            self.window.resize(remaining.min(WINDOW), 0);
             self.window_at = offset;
             let read = self.file.read_at(offset, &mut self.window);
             read.map_err(|e| StorageError::io(&self.path, "read", e))?;
@@ -95,7 +101,7 @@ impl SegmentReader {
         Ok(FrameHeader::parse(self.block(offset)?, id))
     }
 
-    /// Returns the first block in `offset..end` that is a valid frame header. The body may be damaged.
+    /// Returns the first block in `offset..end` that holds a valid frame header. The body is not verified.
     pub(crate) fn find_header(
         &mut self,
         offset: u64,
@@ -111,7 +117,7 @@ impl SegmentReader {
         Ok(None)
     }
 
-    /// Returns the body, or `None` if it is damaged.
+    /// Returns the body, or `None` if it exceeds the file or fails its checksum.
     pub(crate) fn body(
         &mut self,
         offset: u64,
@@ -171,7 +177,6 @@ impl SegmentListing {
 /// Write that was interrupted by a crash and never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TornTail {
-    /// Segment file.
     pub file: PathBuf,
     /// Offset of the interrupted write.
     pub offset: u64,
@@ -187,41 +192,47 @@ pub(crate) struct LogReplay {
     pub(crate) tail: LastEntry,
     /// Sequence number and checksum of the last frame; `None` before the first one.
     pub(crate) last_frame: Option<(u64, u32)>,
-    /// File id and highest index of each segment.
+    /// File ID and highest index of each segment.
     pub(crate) highest: Vec<(u64, u64)>,
     /// Offset of the last frame in the active segment. Equal to `end` if the segment has no frames.
     pub(crate) last_frame_at: u64,
+    /// Offset after the last valid frame in the active segment.
     pub(crate) end: u64,
     pub(crate) torn: Option<TornTail>,
-    /// Applied index of the state store. The entries before it need not be kept.
+    /// Applied index of the state store. Earlier entries need not be kept in memory.
     pub(crate) applied: u64,
-    /// Size of the entries replayed since the last were dropped, bytes.
+    /// Bytes of entries replayed since the last `drop_applied`.
     replayed_bytes: usize,
 }
 
 impl LogReplay {
-    /// Reads all segments, oldest first. Returns the empty segments after the last frame.
+    /// Replays all segments, oldest first. Returns the empty segments after the last frame.
     pub(crate) fn run(
         &mut self,
         mut segments: Vec<SegmentReader>,
     ) -> Result<Vec<SegmentReader>, StorageError> {
-        let mut at = 0;
-        while at < segments.len() {
-            let reader = &mut segments[at];
-            let later = at + 1;
-            let end = self.replay_segment(reader)?;
-            let damage = (reader.path.clone(), end);
-            self.end = end;
+        let mut current = 0;
+        while current < segments.len() {
+            let reader = &mut segments[current];
+            let later = current + 1;
+            self.end = self.replay_segment(reader)?;
             reader.sync()?;
-            self.reject_later_frames(reader, &damage)?;
 
-            match self.next_segment_with_frames(&mut segments, later, &damage)? {
+            // Replay stops at the first invalid block. That is either unused space, a torn write or corruption, and
+            // only the rest of the log can tell which.
+            self.reject_later_frames(reader)?;
+
+            let path = reader.path.clone();
+            match self.next_segment_with_frames(&mut segments, later, &path)? {
                 Some(next) => {
+                    // The sequence continues without a gap, so a torn frame here was discarded by an earlier recovery,
+                    // and its replacement did not fit into this segment.
                     self.torn = None;
+
                     // Empty segments in between are released together with the earlier ones.
                     self.highest
                         .extend(segments[later..next].iter().map(|s| (s.id.file_id, 0)));
-                    at = next;
+                    current = next;
                 }
                 None => return Ok(segments.split_off(later)),
             }
@@ -230,12 +241,14 @@ impl LogReplay {
         Ok(Vec::new())
     }
 
-    /// Reads the frames of one segment up to the first damaged or missing one. Returns its offset.
+    /// Replays the frames of one segment up to the first invalid or missing one, and returns its offset.
     fn replay_segment(&mut self, reader: &mut SegmentReader) -> Result<u64, StorageError> {
         self.highest.push((reader.id.file_id, 0));
         let mut offset = BLOCK as u64;
         self.last_frame_at = offset;
         while let Some(header) = reader.header(offset)? {
+            // A valid header with an invalid body is tentatively a torn write. The caller rejects the log if a later
+            // frame exists.
             let Some(body) = reader.body(offset, &header)? else {
                 self.torn = Some(TornTail {
                     file: reader.path.clone(),
@@ -244,10 +257,10 @@ impl LogReplay {
                 break;
             };
 
-            let applied = self
-                .check_chain(&header)
-                .and_then(|()| self.replay_frame(&header, body));
-            applied.map_err(|what| StorageError::corrupt(&reader.path, offset, what))?;
+            // The checksums are valid, so a defect from here on cannot be a torn write.
+            self.check_chain(&header)
+                .and_then(|()| self.replay_frame(body))
+                .map_err(|e| StorageError::corrupt(&reader.path, offset, e.to_string()))?;
             self.last_frame_at = offset;
             offset += header.disk_len();
         }
@@ -255,31 +268,31 @@ impl LogReplay {
         Ok(offset)
     }
 
-    /// Rejects the log if the same segment contains a valid frame header after the end.
-    fn reject_later_frames(
-        &self,
-        reader: &mut SegmentReader,
-        (file, offset): &(PathBuf, u64),
-    ) -> Result<(), StorageError> {
-        match reader.find_header(offset + BLOCK as u64, u64::MAX)? {
+    /// Fails if the segment contains a valid frame header after the offset at which replay stopped.
+    ///
+    /// The length of an invalid frame cannot be trusted, so every remaining block is probed. A header alone is proof,
+    /// because its write started only after the previous frame was durable. Leftovers do not match by accident: the
+    /// header checksum covers the file ID, which changes when a file is recycled, and the salt, which clients cannot
+    /// know.
+    fn reject_later_frames(&self, reader: &mut SegmentReader) -> Result<(), StorageError> {
+        match reader.find_header(self.end + BLOCK as u64, u64::MAX)? {
             None => Ok(()),
-            Some((at, _)) => {
-                let what = format!(
-                    "a frame is damaged although a later one, at byte {at}, was written after it"
-                );
-                Err(StorageError::corrupt(file, *offset, what))
+            Some((offset, _)) => {
+                let reason = format!("corrupt frame is followed by a later frame at byte {offset}");
+                Err(StorageError::corrupt(&reader.path, self.end, reason))
             }
         }
     }
 
-    /// Returns the next segment with frames. Fails if its first frame does not follow the last one read.
+    /// Returns the position of the next segment with frames. Fails if its first frame does not directly follow the last
+    /// replayed frame, in `previous_path`.
     fn next_segment_with_frames(
         &self,
         segments: &mut [SegmentReader],
         from: usize,
-        (file, offset): &(PathBuf, u64),
+        previous_path: &Path,
     ) -> Result<Option<usize>, StorageError> {
-        for (at, reader) in segments.iter_mut().enumerate().skip(from) {
+        for (position, reader) in segments.iter_mut().enumerate().skip(from) {
             let Some((first_offset, header)) = reader.find_header(BLOCK as u64, u64::MAX)? else {
                 continue;
             };
@@ -288,51 +301,48 @@ impl LogReplay {
                 .last_frame
                 .is_none_or(|(sequence, _)| header.sequence == sequence + 1);
             if first_offset == BLOCK as u64 && follows {
-                return Ok(Some(at));
+                return Ok(Some(position));
             }
 
+            // Report where the missing frames should be: at the start of this segment, or at the end of the previous.
             let first = BLOCK as u64;
             let (file, offset) = if first_offset > first {
-                (&reader.path, first)
+                (reader.path.as_path(), first)
             } else {
-                (file, *offset)
+                (previous_path, self.end)
             };
 
-            let what = format!(
-                "frames are missing although later ones exist, in {} at byte {first_offset}",
+            let reason = format!(
+                "frames are missing before the frame in {} at byte {first_offset}",
                 reader.path.display()
             );
-            return Err(StorageError::corrupt(file, offset, what));
+            return Err(StorageError::corrupt(file, offset, reason));
         }
         Ok(None)
     }
 
-    fn check_chain(&mut self, header: &FrameHeader) -> Result<(), String> {
+    /// Checks that a frame continues the previous one: by sequence number, by checksum and by the last entry.
+    fn check_chain(&mut self, header: &FrameHeader) -> Result<(), FrameError> {
         if let Some((sequence, crc)) = self.last_frame {
             if header.sequence != sequence + 1 {
-                return Err(format!(
-                    "frame {} follows frame {sequence}",
-                    header.sequence
-                ));
+                return Err(FrameError::SequenceGap {
+                    found: header.sequence,
+                    previous: sequence,
+                });
             }
             if header.previous_crc != crc {
-                return Err(format!(
-                    "frame {} does not continue the frame before",
-                    header.sequence
-                ));
+                return Err(FrameError::BrokenChain(header.sequence));
             }
-
             if header.tail != self.tail {
-                return Err(format!(
-                    "frame {} continues after index {} term {}, the log ends at index {} term {}",
-                    header.sequence,
-                    header.tail.index,
-                    header.tail.term,
-                    self.tail.index,
-                    self.tail.term
-                ));
+                return Err(FrameError::TailMismatch {
+                    sequence: header.sequence,
+                    found: header.tail,
+                    expected: self.tail,
+                });
             }
         } else {
+            // Earlier segments may have been released, so the first frame defines where the log starts. `check_bounds`
+            // detects a start that is too late for the state store.
             self.base = header.tail;
             self.tail = header.tail;
         }
@@ -341,19 +351,20 @@ impl LogReplay {
         Ok(())
     }
 
-    fn replay_frame(&mut self, header: &FrameHeader, mut body: Bytes) -> Result<(), String> {
+    fn replay_frame(&mut self, mut body: Bytes) -> Result<(), FrameError> {
         while !body.is_empty() {
-            let record = next_record(&mut body)
-                .map_err(|what| format!("frame {}: {what}", header.sequence))?;
-            match record {
+            match next_record(&mut body)? {
                 LogRecord::HardState(state) => self.hard_state = state,
                 LogRecord::Reset(tail) => {
                     self.entries.clear();
                     self.base = tail;
                     self.tail = tail;
-                    // All earlier entries are void, whatever their index.
-                    let marks = self.highest.iter_mut();
-                    marks.for_each(|(_, highest)| *highest = tail.index.min(*highest));
+
+                    // The reset invalidates all earlier entries, even those with a higher index, so they must not keep
+                    // their segments from being released.
+                    for (_, highest) in &mut self.highest {
+                        *highest = tail.index.min(*highest);
+                    }
                 }
                 LogRecord::Entry(entry) => self.replay_entry(entry)?,
             }
@@ -361,14 +372,19 @@ impl LogReplay {
         Ok(())
     }
 
-    fn replay_entry(&mut self, entry: Entry) -> Result<(), String> {
+    /// Appends an entry. The log is append-only, so Raft's truncation of a conflicting suffix has no record of its own:
+    /// an entry at an existing index replaces that entry and all later ones.
+    fn replay_entry(&mut self, entry: Entry) -> Result<(), FrameError> {
         let Entry { index, term, .. } = entry;
         if index == 0 || index > self.tail.index.saturating_add(1) {
-            return Err(format!("entry {index} follows entry {}", self.tail.index));
+            return Err(FrameError::IndexGap {
+                index,
+                previous: self.tail.index,
+            });
         }
 
         if index <= self.base.index {
-            // Overwrites entries of segments that were already released. All later entries are void too.
+            // The conflict starts in a segment that was already released, so the term of the new base is unknown.
             self.entries.clear();
             self.base = LastEntry {
                 index: index - 1,
@@ -379,11 +395,13 @@ impl LogReplay {
             self.entries.truncate(keep);
         }
 
-        let before = self.entries.back().map_or(self.base.term, |e| e.term);
-        if term < before {
-            return Err(format!(
-                "entry {index} has term {term}, the entry before it has {before}"
-            ));
+        let previous = self.entries.back().map_or(self.base.term, |e| e.term);
+        if term < previous {
+            return Err(FrameError::TermRegression {
+                index,
+                term,
+                previous,
+            });
         }
 
         self.tail = LastEntry { index, term };

@@ -1,4 +1,4 @@
-//! Creates segment files ahead of need and reuses released ones.
+//! Preallocates segment files and reuses released ones.
 //!
 //! Writing 64 MiB of zeros and syncing a directory take too long for an append, so the store thread calls
 //! `SegmentRecycler::run` after each flush. If no segment is ready, the log creates one itself.
@@ -12,13 +12,13 @@ use crate::aligned_buffer::BLOCK;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::StorageError;
 
-/// Zeros written at once, bytes. Each write is synced, so that concurrent appends never wait for a large flush.
+/// Bytes of zeros per write. Each write is synced, so that concurrent appends never wait for a large flush.
 const FILL: usize = 1 << 20;
 
-/// Maximum size of the first segment of a new log, bytes. Shortens the first start, which writes it in full.
+/// Maximum size of the first segment of a new log in bytes. Shortens the first start, which writes it in full.
 const FIRST_BYTES: u64 = 16 << 20;
 
-/// Size of a segment while the disk is nearly full, bytes.
+/// Size of a segment while the disk is nearly full in bytes.
 const SMALL_BYTES: u64 = 4 << 20;
 
 /// Maximum number of spare files in addition to the ready segment. More exist only after a burst of writes and are
@@ -42,7 +42,7 @@ struct RecyclerState {
 
 #[derive(Debug)]
 struct SegmentPool {
-    /// False while the disk is nearly full. New files are small and made late then, as flushes need the rest.
+    /// False while the disk is nearly full. Segments are then small and created on demand, to leave space for flushes.
     may_grow: bool,
     ready: Option<SegmentId>,
     spares: VecDeque<u64>,
@@ -58,7 +58,7 @@ impl SegmentRecycler {
         spares: VecDeque<u64>,
         ready: Option<SegmentId>,
     ) -> Self {
-        let stock = Mutex::new(SegmentPool {
+        let pool = Mutex::new(SegmentPool {
             may_grow: true,
             ready,
             spares,
@@ -69,12 +69,12 @@ impl SegmentRecycler {
             segment_bytes,
             seed,
             retired: Mutex::default(),
-            pool: stock,
+            pool,
         }))
     }
 
-    /// Recycles released segments and creates the next segment if necessary, from a new file only if `may_grow` is set:
-    /// otherwise the log gets small ones when it needs them. Returns `true` if there was anything to do.
+    /// Recycles released segments and preallocates the next one. Unless `may_grow` is set, it only reuses spare files,
+    /// and the log creates small segments on demand. Returns `true` if there was any work.
     ///
     /// # Errors
     /// Returns an error if the disk fails. No data is lost; after a full disk the call can be retried.
@@ -121,7 +121,7 @@ impl SegmentRecycler {
     }
 
     /// Creates a segment above the normal size. Recycles the ready segment, because segments must be used in the order
-    /// of their file ids.
+    /// of their file IDs.
     fn take_large(&self, bytes: u64) -> Result<SegmentId, StorageError> {
         let mut pool = lock(&self.0.pool);
         if let Some(ready) = pool.ready.take()
@@ -156,17 +156,17 @@ impl SegmentRecycler {
     fn recycle(&self, pool: &mut SegmentPool, file_id: u64) -> Result<(), StorageError> {
         let disk = &self.0.disk;
         let name = super::segment::name(file_id);
-        let failed = |op, e| StorageError::io(disk.path(&name), op, e);
+        let io_error = |op, e| StorageError::io(disk.path(&name), op, e);
         if pool.spares.len() < SPARES && self.reusable(&name)? {
             disk.rename(&name, &spare_name(file_id))
-                .map_err(|e| failed("rename", e))?;
+                .map_err(|e| io_error("rename", e))?;
             pool.spares.push_back(file_id);
         } else {
-            disk.remove(&name).map_err(|e| failed("remove", e))?;
+            disk.remove(&name).map_err(|e| io_error("remove", e))?;
         }
 
         disk.sync_dir()
-            .map_err(|e| failed("sync the directory of", e))
+            .map_err(|e| io_error("sync the directory of", e))
     }
 
     fn reusable(&self, name: &str) -> Result<bool, StorageError> {
@@ -194,17 +194,17 @@ impl SegmentRecycler {
             salt: salt(self.0.seed, file_id),
         };
 
-        // Consumed even if the following steps fail, so that a file id is never used twice.
+        // Consumed even if the following steps fail, so that a file ID is never used twice.
         pool.next_id += 1;
         let new = new_name(file_id);
-        let failed = |op, e| StorageError::io(disk.path(&new), op, e);
+        let io_error = |op, e| StorageError::io(disk.path(&new), op, e);
         let reused = bytes == self.0.segment_bytes && self.reuse(pool, &new)?;
         let mode = if reused {
             OpenMode::Existing
         } else {
             OpenMode::New
         };
-        let file = disk.open(&new, mode).map_err(|e| failed("create", e))?;
+        let file = disk.open(&new, mode).map_err(|e| io_error("create", e))?;
         let filled = if reused { Ok(()) } else { fill(&*file, bytes) };
         let written = filled
             .and_then(|()| file.write_at(0, &id.header(bytes)))
@@ -212,13 +212,13 @@ impl SegmentRecycler {
         if let Err(e) = written {
             // Best effort: the next start removes files with this name.
             let _ = disk.remove(&new);
-            return Err(failed("write", e));
+            return Err(io_error("write", e));
         }
 
         disk.rename(&new, &id.name())
-            .map_err(|e| failed("rename", e))?;
+            .map_err(|e| io_error("rename", e))?;
         disk.sync_dir()
-            .map_err(|e| failed("sync the directory of", e))?;
+            .map_err(|e| io_error("sync the directory of", e))?;
         Ok(id)
     }
 
@@ -253,7 +253,7 @@ fn salt(seed: u64, file_id: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Locks a mutex and ignores poisoning: a panic ends the process anyway, and the files are consistent at each step.
+/// Locks a mutex and ignores poisoning: a panic aborts the process anyway, and the files are consistent at each step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

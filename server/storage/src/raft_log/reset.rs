@@ -16,8 +16,9 @@ use crate::error::StorageError;
 type LogId = (u64, u64);
 
 impl RaftLog {
-    /// Resets the log to start after `index`, after a snapshot was installed: all existing entries are discarded, also
-    /// later ones, which were never committed. The state at `index` must be durable in the state store.
+    /// Resets the log to start after `index` once a snapshot is installed. All existing entries are discarded,
+    /// including those after `index`, which were never committed. The state at `index` must be durable in the state
+    /// store.
     ///
     /// # Errors
     /// Returns `OutOfOrder` if the commit index of the hard state is above `index`, otherwise the same errors as
@@ -30,25 +31,25 @@ impl RaftLog {
     ) -> Result<AppendStats, StorageError> {
         self.check_usable()?;
         if hard_state.commit > index {
-            let what = format!(
-                "commit {} lies behind {index}, where the log begins anew",
+            let reason = format!(
+                "commit index {} is beyond the reset index {index}",
                 hard_state.commit
             );
-            return Err(StorageError::OutOfOrder(what));
+            return Err(StorageError::OutOfOrder(reason));
         }
 
         let mut stats = AppendStats::default();
-        let group = LogBatch {
+        let batch = LogBatch {
             hard_state: Some(hard_state),
             ..LogBatch::default()
         };
         let extra = ExtraRecord::Reset(LastEntry { index, term });
-        let groups = std::slice::from_ref(&group);
-        self.write_frame(groups, extra, 2 * OVERHEAD, &mut stats)?;
+        let batches = std::slice::from_ref(&batch);
+        self.write_frame(batches, extra, 2 * OVERHEAD, &mut stats)?;
         self.is_marker_last = false;
         self.active.highest = index;
 
-        // Release the segments only now that the frame that voids their entries is durable.
+        // Release the segments only now that the frame that invalidates their entries is durable.
         while let Some((file_id, _)) = self.older.pop_front() {
             self.recycler.retire(file_id);
         }
@@ -71,8 +72,8 @@ impl RecoveredLog {
 type LogReset = Option<(LogId, HardState)>;
 
 impl LogReplay {
-    /// Reads the segments, oldest first, and checks the range of the log. Returns the segments without content, and
-    /// the reset that is required. After an error, `self` contains all entries up to the damage.
+    /// Replays the segments, oldest first, and checks the range of the log. Returns the empty segments and the required
+    /// reset, if any. After an error, `self` contains all entries up to the corruption.
     pub(crate) fn open(
         &mut self,
         disk: &dyn Disk,
@@ -93,7 +94,7 @@ impl LogReplay {
         }
 
         let empty = self.run(readers);
-        // Report damage before the unreadable file first.
+        // The segments before the unreadable file were replayed anyway, so that the earliest defect is reported.
         if let Some(error) = open_error {
             return Err(empty.err().unwrap_or(error));
         }
@@ -109,36 +110,42 @@ impl LogReplay {
         disk: &dyn Disk,
         options: &RaftLogOptions,
     ) -> Result<LogReset, StorageError> {
+        // A commit index is never written before its entries, so a log that ends earlier has lost durable frames.
         self.check_reaches(disk, self.hard_state.commit, "the hard state has committed")?;
+
         let applied = options.applied.unwrap_or(0);
         if let Some(base) = options.base.filter(|base| self.needs_reset(*base)) {
+            // Raft installs a snapshot only beyond the commit index, and committed entries never conflict.
             if self.hard_state.commit >= base.0 {
-                let what = format!(
-                    "the log has committed another entry {} than the state store holds",
+                let reason = format!(
+                    "committed entry {} differs between the log and the state store",
                     base.0
                 );
-                return Err(StorageError::damaged(disk.path(""), what));
+                return Err(StorageError::corrupt_file(disk.path(""), reason));
             }
-            // An applied index above the base shows that the log had already been reset to it.
+
+            // The crash happened between the installation and the reset. If entries after the base were applied, the
+            // log had already been reset, and the next check reports it as truncated.
             if applied <= base.0 {
                 return Ok(Some((base, self.hard_state_after_reset(base))));
             }
         }
 
+        // The log must overlap the state store: it must reach the applied index, and contain the entry after it.
         self.check_reaches(disk, applied, "the state store has applied")?;
         if options.applied.is_some() && applied < self.base.index {
             let first = self.base.index + 1;
-            let what = format!(
+            let reason = format!(
                 "the log starts at entry {first}, but the state store has applied only entry {applied}"
             );
-            let damage = StorageError::corrupt(disk.path(""), 0, what);
-            return Err(damage.missing_from(applied + 1));
+            let error = StorageError::corrupt(disk.path(""), 0, reason);
+            return Err(error.missing_from(applied + 1));
         }
 
         Ok(None)
     }
 
-    fn check_reaches(&self, disk: &dyn Disk, index: u64, who: &str) -> Result<(), StorageError> {
+    fn check_reaches(&self, disk: &dyn Disk, index: u64, source: &str) -> Result<(), StorageError> {
         if self.tail.index >= index {
             return Ok(());
         }
@@ -147,11 +154,11 @@ impl LogReplay {
             Some((file_id, _)) => (disk.path(&segment::name(*file_id)), self.end),
             None => (disk.path(""), 0),
         };
-        let what = format!(
-            "the log ends at entry {}, but {who} entry {index}",
+        let reason = format!(
+            "the log ends at entry {}, but {source} entry {index}",
             self.tail.index
         );
-        Err(StorageError::corrupt(&file, offset, what))
+        Err(StorageError::corrupt(&file, offset, reason))
     }
 
     /// Returns `true` if the log ends before `base` or has an entry of another term there. An unknown term counts as
@@ -160,11 +167,11 @@ impl LogReplay {
         if self.tail.index < index {
             return true;
         }
-        let Some(behind) = index.checked_sub(self.base.index) else {
+        let Some(distance) = index.checked_sub(self.base.index) else {
             return false;
         };
 
-        let found = match behind
+        let found = match distance
             .checked_sub(1)
             .and_then(|at| usize::try_from(at).ok())
         {
@@ -174,12 +181,17 @@ impl LogReplay {
         found != 0 && found != term
     }
 
-    /// Returns the hard state after a reset. The vote is kept only if the term stays the same.
+    /// Returns the hard state after a reset. The vote must survive if the term does, or the member could vote twice in
+    /// that term.
     fn hard_state_after_reset(&self, (index, term): LogId) -> HardState {
-        let known = self.hard_state;
+        let current = self.hard_state;
         HardState {
-            term: known.term.max(term),
-            vote: if known.term >= term { known.vote } else { 0 },
+            term: current.term.max(term),
+            vote: if current.term >= term {
+                current.vote
+            } else {
+                0
+            },
             commit: index,
         }
     }

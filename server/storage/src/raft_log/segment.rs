@@ -5,7 +5,7 @@
 //! | 0..8 | magic `KVORUMLG` |
 //! | 8..12 | format version |
 //! | 12..16 | CRC-32C of bytes 0..12 and 16..64 |
-//! | 16..24 | file id, incremented with each segment, also when a file is reused |
+//! | 16..24 | file ID, incremented with each segment, also when a file is reused |
 //! | 24..32 | salt, which prevents a stored value from looking like a frame |
 //! | 32..40 | length of the file, to detect truncation |
 //! | 40..64 | zero |
@@ -19,13 +19,13 @@ use super::frame::{array4, array8};
 use crate::aligned_buffer::BLOCK;
 use crate::error::StorageError;
 
-/// Format version that this build writes, and the newest that it can read.
+/// Format version that this build writes, and the highest that it can read.
 pub(crate) const FORMAT: u32 = 1;
 
 const MAGIC: &[u8; 8] = b"KVORUMLG";
 const HEADER_LEN: usize = 64;
 
-/// File id and salt of a segment. Part of all checksums in it.
+/// File ID and salt of a segment. Part of all checksums in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentId {
     pub(crate) file_id: u64,
@@ -33,7 +33,7 @@ pub(crate) struct SegmentId {
 }
 
 impl SegmentId {
-    /// Returns the file name. Names sort by file id.
+    /// Returns the file name. Names sort by file ID.
     pub(crate) fn name(self) -> String {
         name(self.file_id)
     }
@@ -51,7 +51,7 @@ impl SegmentId {
         block
     }
 
-    /// Decodes and checks the header block of the file with this id and a length of `bytes` bytes.
+    /// Decodes and checks the header block of the file with this ID and a length of `bytes` bytes.
     pub(crate) fn parse(
         block: &[u8],
         file_id: u64,
@@ -62,14 +62,14 @@ impl SegmentId {
             return Err(StorageError::corrupt(
                 path,
                 0,
-                "bad magic: not a kvorum log file, or damaged",
+                "bad magic: not a kvorum log file, or corrupt",
             ));
         }
         if u32::from_le_bytes(array4(&block[12..])) != header_crc(block) {
             return Err(StorageError::corrupt(
                 path,
                 8,
-                "the checksum of the file header is wrong",
+                "file header checksum mismatch",
             ));
         }
 
@@ -78,7 +78,7 @@ impl SegmentId {
             return Err(StorageError::UnsupportedVersion {
                 file: path.to_path_buf(),
                 found: format,
-                known: FORMAT,
+                supported: FORMAT,
             });
         }
 
@@ -87,17 +87,14 @@ impl SegmentId {
             salt: u64::from_le_bytes(array8(&block[24..])),
         };
         if id.file_id != file_id {
-            let what = format!(
-                "the file holds segment {} under another segment's name",
-                id.file_id
-            );
-            return Err(StorageError::corrupt(path, 16, what));
+            let reason = format!("the file name does not match segment ID {}", id.file_id);
+            return Err(StorageError::corrupt(path, 16, reason));
         }
 
-        let made = u64::from_le_bytes(array8(&block[32..]));
-        if bytes != made {
-            let what = format!("the file was made with {made} bytes and has {bytes}");
-            return Err(StorageError::corrupt(path, bytes.min(made), what));
+        let expected = u64::from_le_bytes(array8(&block[32..]));
+        if bytes != expected {
+            let reason = format!("the file has {bytes} bytes, expected {expected}");
+            return Err(StorageError::corrupt(path, bytes.min(expected), reason));
         }
 
         Ok(id)
@@ -123,7 +120,7 @@ pub(crate) fn spare_name(file_id: u64) -> String {
     format!("{file_id:016x}.spare")
 }
 
-/// File of the log directory, by type.
+/// Parsed name of a file in the log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileName {
     Segment(u64),
@@ -156,6 +153,6 @@ impl FileName {
 }
 
 /// Rounds up to whole blocks.
-pub(crate) const fn blocks_up(len: usize) -> usize {
+pub(crate) const fn round_up_to_block(len: usize) -> usize {
     len.div_ceil(BLOCK) * BLOCK
 }

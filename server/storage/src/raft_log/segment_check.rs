@@ -2,6 +2,7 @@
 
 use std::io;
 
+use super::frame::FrameError;
 use super::recovery::SegmentReader;
 use super::segment::name;
 use crate::aligned_buffer::BLOCK;
@@ -12,7 +13,7 @@ use crate::error::StorageError;
 #[derive(Debug)]
 pub(crate) struct SegmentScrubber {
     file_id: u64,
-    /// True if the log appended to this segment when the verification started. It then ends after its last frame.
+    /// True if the log may still append to this segment, so that its last frame may be incomplete.
     in_use: bool,
     reader: SegmentReader,
     offset: u64,
@@ -23,11 +24,12 @@ pub(crate) struct SegmentScrubber {
     pub(crate) frames: u64,
     pub(crate) bytes: u64,
     /// True if the segment was released meanwhile.
-    gone: bool,
+    released: bool,
 }
 
 impl SegmentScrubber {
-    /// Opens a segment; `None` if it was released. Its first frame must continue `last`, the end of the one before.
+    /// Opens a segment, or returns `None` if it was released. Its first frame must continue `last`, the last frame of
+    /// the previous segment.
     pub(crate) fn open(
         disk: &dyn Disk,
         file_id: u64,
@@ -46,14 +48,14 @@ impl SegmentScrubber {
             last,
             frames: 0,
             bytes: 0,
-            gone: false,
+            released: false,
         }))
     }
 
     /// Returns the last frame of a verified segment, which the next segment must continue. `None` if the segment was
     /// released, or if the log may have appended to it since it was read.
     pub(crate) fn end(&self) -> Option<(u64, u32)> {
-        self.last.filter(|_| !self.gone && !self.in_use)
+        self.last.filter(|_| !self.released && !self.in_use)
     }
 
     /// Verifies about `bytes` bytes. Returns `false` at the end of the segment.
@@ -64,7 +66,7 @@ impl SegmentScrubber {
 
         let until = self.offset.saturating_add(bytes);
         while self.offset < until {
-            if self.frame()? {
+            if self.verify_frame()? {
                 continue;
             }
 
@@ -72,7 +74,7 @@ impl SegmentScrubber {
             if !self.refresh(disk)? {
                 return Ok(false);
             }
-            if !self.frame()? {
+            if !self.verify_frame()? {
                 self.searched = Some(self.offset + BLOCK as u64);
                 break;
             }
@@ -82,7 +84,7 @@ impl SegmentScrubber {
     }
 
     /// Verifies the next frame. Returns `false` if there is no intact one.
-    fn frame(&mut self) -> Result<bool, StorageError> {
+    fn verify_frame(&mut self) -> Result<bool, StorageError> {
         let Some(header) = self.reader.header(self.offset)? else {
             return Ok(false);
         };
@@ -94,11 +96,12 @@ impl SegmentScrubber {
             (header.sequence, header.previous_crc) == (sequence + 1, crc)
         });
         if !follows {
-            let what = format!(
-                "frame {} does not continue the frame before",
-                header.sequence
-            );
-            return Err(StorageError::corrupt(&self.reader.path, self.offset, what));
+            let reason = FrameError::BrokenChain(header.sequence).to_string();
+            return Err(StorageError::corrupt(
+                &self.reader.path,
+                self.offset,
+                reason,
+            ));
         }
 
         self.last = Some((header.sequence, header.crc));
@@ -111,13 +114,13 @@ impl SegmentScrubber {
     fn refresh(&mut self, disk: &dyn Disk) -> Result<bool, StorageError> {
         match open(disk, self.file_id)? {
             Some(fresh) => self.reader = fresh,
-            None => self.gone = true,
+            None => self.released = true,
         }
-        Ok(!self.gone)
+        Ok(!self.released)
     }
 
-    /// Searches for a later frame after an offset without an intact frame. A later frame proves damage, unless the log
-    /// has written both frames since the offset was read.
+    /// Searches for a later frame after an offset without an intact frame. A later frame proves corruption, unless the
+    /// log has written both frames since the offset was read.
     fn search(&mut self, disk: &dyn Disk, from: u64, bytes: u64) -> Result<bool, StorageError> {
         let to = from.saturating_add(bytes.div_ceil(BLOCK as u64) * BLOCK as u64);
         let torn = self.reader.header(self.offset)?.is_some() && !self.in_use;
@@ -130,12 +133,16 @@ impl SegmentScrubber {
         if !self.refresh(disk)? {
             return Ok(false);
         }
-        if self.frame()? {
+        if self.verify_frame()? {
             return Ok(true);
         }
 
-        let what = "a frame is damaged although a later one was written after it";
-        Err(StorageError::corrupt(&self.reader.path, self.offset, what))
+        let reason = "corrupt frame is followed by a later frame";
+        Err(StorageError::corrupt(
+            &self.reader.path,
+            self.offset,
+            reason,
+        ))
     }
 }
 
@@ -145,8 +152,8 @@ fn open(disk: &dyn Disk, file_id: u64) -> Result<Option<SegmentReader>, StorageE
         Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
             Ok(None)
         }
-        // The segment was renamed after it was opened, and already contains a new one.
-        Err(error) if error.is_damage() && is_released(disk, file_id)? => Ok(None),
+        // The file was recycled after it was opened, and already contains a new segment.
+        Err(error) if error.is_corruption() && is_released(disk, file_id)? => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -155,6 +162,6 @@ fn is_released(disk: &dyn Disk, file_id: u64) -> Result<bool, StorageError> {
     let name = name(file_id);
     let exists = disk.exists(&name);
     exists
-        .map(|there| !there)
-        .map_err(|e| StorageError::io(disk.path(&name), "look for", e))
+        .map(|exists| !exists)
+        .map_err(|e| StorageError::io(disk.path(&name), "stat", e))
 }

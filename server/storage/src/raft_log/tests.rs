@@ -1,4 +1,4 @@
-//! Tests of the log on a simulated disk: acknowledged entries survive crashes and damage is detected.
+//! Tests of the log on a simulated disk: acknowledged entries survive crashes and corruption is detected.
 
 mod crash;
 mod damage;
@@ -39,7 +39,7 @@ fn entry(index: u64, term: u64, len: usize) -> Entry {
     }
 }
 
-fn group(entries: Vec<Entry>) -> LogBatch {
+fn batch(entries: Vec<Entry>) -> LogBatch {
     LogBatch {
         number: 0,
         entries,
@@ -52,7 +52,7 @@ fn state(term: u64, vote: u64, commit: u64) -> HardState {
 }
 
 fn append_one(log: &mut RaftLog, index: u64, len: usize) {
-    log.append(&[group(vec![entry(index, 1, len)])])
+    log.append(&[batch(vec![entry(index, 1, len)])])
         .expect("append");
 }
 
@@ -61,7 +61,7 @@ fn indices(recovered: &RecoveredLog) -> Vec<u64> {
 }
 
 #[test]
-fn an_empty_disk_gives_an_empty_log() {
+fn empty_disk_yields_empty_log() {
     let (log, recovered) = open(&MemDisk::new()).expect("open");
     assert_eq!(log.last_index(), 0);
     assert!(recovered.entries.is_empty());
@@ -71,14 +71,14 @@ fn an_empty_disk_gives_an_empty_log() {
 }
 
 #[test]
-fn every_group_comes_back_as_it_was_written() {
+fn batches_round_trip() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     let mut kinds = vec![entry(1, 1, 0), entry(2, 1, 5000), entry(3, 2, 17)];
     kinds[1].kind = EntryKind::ConfChange;
     kinds[2].kind = EntryKind::ConfChangeV2;
 
-    let groups = [
+    let batches = [
         LogBatch {
             number: 1,
             entries: kinds.clone(),
@@ -90,7 +90,7 @@ fn every_group_comes_back_as_it_was_written() {
             hard_state: Some(state(2, 9, 4)),
         },
     ];
-    let stats = log.append(&groups).expect("append");
+    let stats = log.append(&batches).expect("append");
     assert_eq!((stats.frames, stats.bytes), (1, 2 * BLOCK as u64));
 
     kinds.push(entry(4, 2, 1));
@@ -103,17 +103,17 @@ fn every_group_comes_back_as_it_was_written() {
 }
 
 #[test]
-fn all_groups_of_one_append_share_one_sync() {
+fn append_syncs_once_for_all_batches() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     let before = disk.syncs();
-    let groups: Vec<LogBatch> = (1..=20).map(|i| group(vec![entry(i, 1, 10)])).collect();
-    log.append(&groups).expect("append");
+    let batches: Vec<LogBatch> = (1..=20).map(|i| batch(vec![entry(i, 1, 10)])).collect();
+    log.append(&batches).expect("append");
     assert_eq!(disk.syncs() - before, 1);
 }
 
 #[test]
-fn an_append_of_nothing_writes_nothing() {
+fn empty_append_writes_nothing() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     let before = disk.ops();
@@ -123,13 +123,13 @@ fn an_append_of_nothing_writes_nothing() {
 }
 
 #[test]
-fn a_lower_index_replaces_the_tail() {
+fn lower_index_replaces_tail() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
-    log.append(&[group((1..=6).map(|i| entry(i, 1, 9)).collect())])
+    log.append(&[batch((1..=6).map(|i| entry(i, 1, 9)).collect())])
         .expect("append");
-    log.append(&[group(vec![entry(4, 2, 9)])]).expect("append");
-    log.append(&[group(vec![entry(5, 2, 9)])]).expect("append");
+    log.append(&[batch(vec![entry(4, 2, 9)])]).expect("append");
+    log.append(&[batch(vec![entry(5, 2, 9)])]).expect("append");
 
     let (_, recovered) = open(&disk.killed()).expect("reopen");
     let terms: Vec<_> = recovered
@@ -141,18 +141,18 @@ fn a_lower_index_replaces_the_tail() {
 }
 
 #[test]
-fn appends_that_do_not_continue_the_log_are_refused_and_change_nothing() {
+fn rejects_out_of_order_append() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
     let before = disk.ops();
     let bad = [
-        group(vec![entry(3, 1, 1)]),
-        group(vec![entry(0, 1, 1)]),
-        group(vec![entry(2, 0, 1)]),
-        group(vec![entry(2, 1, 1), entry(4, 1, 1)]),
-        group(vec![entry(2, 1, 1), entry(2, 1, 1)]),
-        group(vec![entry(2, 3, 1), entry(3, 2, 1)]),
+        batch(vec![entry(3, 1, 1)]),
+        batch(vec![entry(0, 1, 1)]),
+        batch(vec![entry(2, 0, 1)]),
+        batch(vec![entry(2, 1, 1), entry(4, 1, 1)]),
+        batch(vec![entry(2, 1, 1), entry(2, 1, 1)]),
+        batch(vec![entry(2, 3, 1), entry(3, 2, 1)]),
         LogBatch {
             number: 1,
             entries: vec![],
@@ -160,10 +160,10 @@ fn appends_that_do_not_continue_the_log_are_refused_and_change_nothing() {
         },
     ];
 
-    for group in bad {
+    for batch in bad {
         let error = log
-            .append(std::slice::from_ref(&group))
-            .expect_err("must be refused");
+            .append(std::slice::from_ref(&batch))
+            .expect_err("should be rejected");
         assert!(matches!(error, StorageError::OutOfOrder(_)), "{error}");
     }
 
@@ -172,7 +172,7 @@ fn appends_that_do_not_continue_the_log_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn the_log_rolls_over_segments_and_replays_all_of_them() {
+fn replays_multiple_segments() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     (1..=50).for_each(|i| append_one(&mut log, i, 3000));
@@ -182,7 +182,7 @@ fn the_log_rolls_over_segments_and_replays_all_of_them() {
 }
 
 #[test]
-fn a_group_larger_than_a_segment_gets_a_segment_of_its_own() {
+fn oversized_batch_gets_own_segment() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
@@ -206,7 +206,7 @@ fn a_group_larger_than_a_segment_gets_a_segment_of_its_own() {
 }
 
 #[test]
-fn release_frees_whole_segments_and_keeps_the_hard_state() {
+fn release_keeps_hard_state() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     let first = LogBatch {
@@ -216,7 +216,7 @@ fn release_frees_whole_segments_and_keeps_the_hard_state() {
     };
     log.append(&[first]).expect("append");
     (2..=100).for_each(|i| {
-        log.append(&[group(vec![entry(i, 3, 3000)])])
+        log.append(&[batch(vec![entry(i, 3, 3000)])])
             .expect("append");
         log.release(i.saturating_sub(20));
         log.preallocate_segment().expect("prepare");
@@ -234,7 +234,7 @@ fn release_frees_whole_segments_and_keeps_the_hard_state() {
 }
 
 #[test]
-fn a_segment_with_an_entry_above_the_released_index_stays() {
+fn release_keeps_segments_with_later_entries() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     (1..=30).for_each(|i| append_one(&mut log, i, 3000));
@@ -262,12 +262,12 @@ fn recycled_segments_never_replay_old_frames() {
 }
 
 #[test]
-fn a_reset_starts_the_log_behind_a_snapshot() {
+fn reset_starts_log_after_snapshot() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     (1..=30).for_each(|i| append_one(&mut log, i, 3000));
     log.reset(1000, 5, state(5, 2, 1000)).expect("reset");
-    log.append(&[group(vec![entry(1001, 5, 10)])])
+    log.append(&[batch(vec![entry(1001, 5, 10)])])
         .expect("append");
 
     let (log, recovered) = open(&disk.killed()).expect("reopen");
@@ -280,14 +280,14 @@ fn a_reset_starts_the_log_behind_a_snapshot() {
 }
 
 #[test]
-fn a_failed_sync_is_final() {
+fn failed_sync_poisons_log() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
     disk.fail_sync_at(0);
 
     let error = log
-        .append(&[group(vec![entry(2, 1, 10)])])
+        .append(&[batch(vec![entry(2, 1, 10)])])
         .expect_err("EIO");
     assert!(
         matches!(error, StorageError::Io { op: "sync", .. }),
@@ -297,7 +297,7 @@ fn a_failed_sync_is_final() {
 
     for _ in 0..3 {
         let error = log
-            .append(&[group(vec![entry(2, 1, 10)])])
+            .append(&[batch(vec![entry(2, 1, 10)])])
             .expect_err("still failed");
         assert!(matches!(error, StorageError::Poisoned(_)), "{error}");
     }
@@ -309,12 +309,12 @@ fn a_failed_sync_is_final() {
 }
 
 #[test]
-fn recovery_rewrites_the_last_frame_after_a_failed_sync() {
+fn recovery_rewrites_last_frame_after_failed_sync() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
     disk.fail_sync_at(0);
-    log.append(&[group(vec![entry(2, 1, 10)])])
+    log.append(&[batch(vec![entry(2, 1, 10)])])
         .expect_err("EIO");
 
     let restarted = disk.killed();
@@ -327,22 +327,22 @@ fn recovery_rewrites_the_last_frame_after_a_failed_sync() {
 }
 
 #[test]
-fn a_full_disk_refuses_the_append_and_takes_it_once_there_is_space() {
+fn append_can_be_retried_after_full_disk() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     disk.set_capacity(2 * SEGMENT);
     let mut index = 1;
     let error = loop {
-        match log.append(&[group(vec![entry(index, 1, 3000)])]) {
+        match log.append(&[batch(vec![entry(index, 1, 3000)])]) {
             Ok(_) => index += 1,
             Err(error) => break error,
         }
     };
     assert!(error.is_out_of_space(), "{error}");
     assert!(index > 10);
-    assert!(log.append(&[group(vec![entry(index, 1, 3000)])]).is_err());
+    assert!(log.append(&[batch(vec![entry(index, 1, 3000)])]).is_err());
 
-    let (_, recovered) = open(&disk.killed()).expect("a full disk does not stop the start");
+    let (_, recovered) = open(&disk.killed()).expect("open on a full disk");
     assert_eq!(recovered.entries.len() as u64, index - 1);
     disk.clear_faults();
     append_one(&mut log, index, 3000);
@@ -351,7 +351,7 @@ fn a_full_disk_refuses_the_append_and_takes_it_once_there_is_space() {
 }
 
 #[test]
-fn files_of_others_in_the_directory_are_left_alone() {
+fn ignores_unknown_files() {
     let disk = MemDisk::new();
     for name in [
         "state.redb",
@@ -369,7 +369,7 @@ fn files_of_others_in_the_directory_are_left_alone() {
 }
 
 #[test]
-fn another_thread_may_recycle_while_the_log_appends() {
+fn recycles_concurrently_with_appends() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     let recycler = log.recycler();
@@ -395,11 +395,11 @@ fn another_thread_may_recycle_while_the_log_appends() {
 }
 
 #[test]
-fn retained_entries_are_read_back_without_those_that_were_overwritten() {
+fn reader_skips_overwritten_entries() {
     let (mut log, _) = open(&MemDisk::new()).expect("open");
     let overwritten = (1..=30).map(|index| entry(index, 1, 3000));
     for entry in overwritten.chain((21..=40).map(|index| entry(index, 2, 100))) {
-        log.append(&[group(vec![entry])]).expect("append");
+        log.append(&[batch(vec![entry])]).expect("append");
     }
 
     let read = |log: &RaftLog, (first, last, term), bytes_max| {

@@ -20,16 +20,16 @@ pub(super) struct DiskBackend {
 
 impl DiskBackend {
     /// Creates a backend. Once `access_blocked` is set, it rejects all access to the file.
-    pub(super) fn new(file: Arc<dyn DiskFile>, given_up: Arc<AtomicBool>) -> Self {
+    pub(super) fn new(file: Arc<dyn DiskFile>, access_blocked: Arc<AtomicBool>) -> Self {
         Self {
             file,
-            access_blocked: given_up,
+            access_blocked,
         }
     }
 
-    fn in_use(&self) -> io::Result<&dyn DiskFile> {
+    fn file_if_accessible(&self) -> io::Result<&dyn DiskFile> {
         if self.access_blocked.load(Ordering::SeqCst) {
-            Err(io::Error::other("another file has taken its place"))
+            Err(io::Error::other("the file was replaced"))
         } else {
             Ok(&*self.file)
         }
@@ -38,50 +38,49 @@ impl DiskBackend {
 
 impl StorageBackend for DiskBackend {
     fn len(&self) -> io::Result<u64> {
-        self.in_use()?.len()
+        self.file_if_accessible()?.len()
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.in_use()?.read_at(offset, out)
+        self.file_if_accessible()?.read_at(offset, out)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.in_use()?.set_len(len)
+        self.file_if_accessible()?.set_len(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.in_use()?.sync()
+        self.file_if_accessible()?.sync()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.in_use()?.write_at(offset, data)
+        self.file_if_accessible()?.write_at(offset, data)
     }
 }
 
-pub(super) fn describe_open(path: &Path, error: DatabaseError) -> StorageError {
+pub(super) fn convert_open_error(path: &Path, error: DatabaseError) -> StorageError {
     match error {
         DatabaseError::UpgradeRequired(format) => {
-            StorageError::damaged(path, format!("redb file format {format} is not supported"))
+            StorageError::corrupt_file(path, format!("redb file format {format} is not supported"))
         }
-        DatabaseError::Storage(error) => describe_storage(path, "open", error),
-        other => StorageError::damaged(path, other.to_string()),
+        DatabaseError::Storage(error) => convert_storage_error(path, "open", error),
+        other => StorageError::corrupt_file(path, other.to_string()),
     }
 }
 
-pub(super) fn describe(path: &Path, op: &'static str, error: redb::Error) -> StorageError {
+pub(super) fn convert_error(path: &Path, op: &'static str, error: redb::Error) -> StorageError {
     match error {
-        // A damaged length makes redb read after the end. This is corruption and not an I/O error that could be
-        // retried.
+        // A corrupt length makes redb read past the end of the file. That is corruption, not a transient I/O error.
         redb::Error::Io(source) if source.kind() == io::ErrorKind::UnexpectedEof => {
-            StorageError::damaged(path, "the file is shorter than it says")
+            StorageError::corrupt_file(path, "the file is truncated")
         }
         redb::Error::Io(source) => StorageError::io(path, op, source),
         redb::Error::PreviousIo => StorageError::Poisoned(path.to_path_buf()),
-        other => StorageError::damaged(path, format!("{op}: {other}")),
+        other => StorageError::corrupt_file(path, format!("redb error: {other}")),
     }
 }
 
-pub(super) fn describe_storage(
+pub(super) fn convert_storage_error(
     path: &Path,
     op: &'static str,
     error: redb::StorageError,
@@ -92,10 +91,10 @@ pub(super) fn describe_storage(
             StorageError::corrupt(
                 path,
                 0,
-                format!("not a kvorum state store, or damaged ({e})"),
+                format!("not a kvorum state store, or corrupt ({e})"),
             )
         }
-        error => describe(path, op, error.into()),
+        error => convert_error(path, op, error.into()),
     }
 }
 
@@ -104,18 +103,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_end_before_its_time_is_damage_wherever_redb_meets_it() {
+    fn unexpected_eof_is_corruption() {
         let path = Path::new("state.redb");
-        let early = || io::Error::from(io::ErrorKind::UnexpectedEof);
-        let failed = || io::Error::from(io::ErrorKind::PermissionDenied);
+        let eof = || io::Error::from(io::ErrorKind::UnexpectedEof);
+        let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
         for error in [
-            describe(path, "open", redb::Error::Io(early())),
-            describe_storage(path, "read", redb::StorageError::Io(early())),
+            convert_error(path, "open", redb::Error::Io(eof())),
+            convert_storage_error(path, "read", redb::StorageError::Io(eof())),
         ] {
             assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
         }
 
-        let error = describe(path, "open", redb::Error::Io(failed()));
+        let error = convert_error(path, "open", redb::Error::Io(denied()));
         assert!(!matches!(error, StorageError::Corrupt { .. }), "{error}");
     }
 }

@@ -1,8 +1,8 @@
-//! Isolation of panics: redb panics on some damage, which would end the process, as the panic hook of a server aborts.
+//! Panic isolation. redb panics on some corrupt files, which would abort the server through its panic hook.
 //!
-//! The work runs on a separate thread, and the caller receives the panic message as an error. If the program is compiled
-//! to abort at panics, the hook never returns and the thread sleeps until the process ends. Therefore use this only in
-//! tools that run once, and at a start that gives up the file.
+//! The work runs on a separate thread, and the caller receives the panic message as an error. With `panic = "abort"`,
+//! the hook never returns and the thread stays parked until the process exits. Use this only in one-shot commands, and
+//! at startup if the file is discarded after a panic.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -22,14 +22,14 @@ static HOOK: Once = Once::new();
 /// hook.
 fn set_hook() {
     HOOK.call_once(|| {
-        let before = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            let waiting = PANIC_SENDER
+            let sender = PANIC_SENDER
                 .try_with(|c| c.try_borrow().ok().and_then(|c| c.clone()))
                 .ok()
                 .flatten();
-            let Some(waiting) = waiting else {
-                return before(panic);
+            let Some(sender) = sender else {
+                return previous_hook(panic);
             };
 
             let message = panic
@@ -38,7 +38,7 @@ fn set_hook() {
                 .replace('\n', " ");
 
             // The caller keeps the receiver until this thread has sent its result.
-            let _ = waiting.send(message);
+            let _ = sender.send(message);
             if cfg!(panic = "abort") {
                 loop {
                     std::thread::park();
@@ -63,10 +63,10 @@ pub fn catch_panic<T: Send + 'static>(
         .name("contained".into())
         .spawn(move || {
             PANIC_SENDER.with(|c| *c.borrow_mut() = Some(panic_sender));
-            let _inside = RedbCallGuard::enter();
+            let _guard = RedbCallGuard::enter();
             let outcome = work();
             PANIC_SENDER.with(|c| c.borrow_mut().take());
-            // The caller can only be gone if the process is ending.
+            // The caller can only be gone if the process is exiting.
             let _ = done.send(outcome);
         });
     spawned.map_err(|e| StorageError::io(path, "start a thread for", e))?;
@@ -74,12 +74,12 @@ pub fn catch_panic<T: Send + 'static>(
     // Returns an error once the thread has dropped its sender, which it does before it sends the result.
     match panics.recv() {
         Ok(panic) => {
-            let what = format!("its structure makes no sense to redb ({panic})");
-            Err(StorageError::damaged(path, what))
+            let reason = format!("invalid redb structure ({panic})");
+            Err(StorageError::corrupt_file(path, reason))
         }
         Err(_) => result.recv().unwrap_or_else(|_| {
-            let what = "reading it ended without an answer";
-            Err(StorageError::damaged(path, what))
+            let reason = "the reader thread exited without a result";
+            Err(StorageError::corrupt_file(path, reason))
         }),
     }
 }

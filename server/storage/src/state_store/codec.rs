@@ -3,7 +3,7 @@
 //! | table | key | value |
 //! |---|---|---|
 //! | records | `main` (sign bit flipped), `sub`: sorts like revisions | CRC, 1 for a tombstone or 0, `KeyValue` |
-//! | leases, meta | id, name | CRC, bytes |
+//! | leases, meta | ID, name | CRC, bytes |
 //! | marks | name | CRC, little-endian u64 |
 //!
 //! The checksums include the key, so that a value under a wrong key is detected.
@@ -68,7 +68,7 @@ impl Key for RevisionKey {
     }
 }
 
-pub(super) fn seal_record(out: &mut Vec<u8>, revision: Revision, tombstone: bool, kv: &[u8]) {
+pub(super) fn encode_record(out: &mut Vec<u8>, revision: Revision, tombstone: bool, kv: &[u8]) {
     out.clear();
     out.extend_from_slice(&[0; CRC_LEN]);
     out.push(u8::from(tombstone));
@@ -78,12 +78,12 @@ pub(super) fn seal_record(out: &mut Vec<u8>, revision: Revision, tombstone: bool
 
 /// Verifies and decodes a record: tombstone flag and encoded key-value pair. Returns `None` if the checksum does not
 /// match.
-pub(super) fn open_record(revision: Revision, value: &[u8]) -> Option<(bool, &[u8])> {
-    let (tombstone, kv) = open_row(&encode(revision), value)?.split_first()?;
+pub(super) fn decode_record(revision: Revision, value: &[u8]) -> Option<(bool, &[u8])> {
+    let (tombstone, kv) = decode_row(&encode(revision), value)?.split_first()?;
     Some((*tombstone != 0, kv))
 }
 
-pub(super) fn seal_row(out: &mut Vec<u8>, key: &[u8], bytes: &[u8]) {
+pub(super) fn encode_row(out: &mut Vec<u8>, key: &[u8], bytes: &[u8]) {
     out.clear();
     out.extend_from_slice(&[0; CRC_LEN]);
     out.extend_from_slice(bytes);
@@ -91,21 +91,21 @@ pub(super) fn seal_row(out: &mut Vec<u8>, key: &[u8], bytes: &[u8]) {
 }
 
 /// Verifies and decodes a row of the lease or meta table. Returns `None` if the checksum does not match.
-pub(super) fn open_row<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn decode_row<'a>(key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
     let (crc, rest) = value.split_at_checked(CRC_LEN)?;
     (u32::from_le_bytes(array4(crc)) == crc32c::crc32c_append(crc32c::crc32c(key), rest))
         .then_some(rest)
 }
 
-pub(super) fn seal_mark(name: &str, mark: u64) -> Vec<u8> {
+pub(super) fn encode_mark(name: &str, mark: u64) -> Vec<u8> {
     let mut value = Vec::new();
-    seal_row(&mut value, name.as_bytes(), &mark.to_le_bytes());
+    encode_row(&mut value, name.as_bytes(), &mark.to_le_bytes());
     value
 }
 
 /// Verifies and decodes a mark. Returns `None` if the checksum does not match.
-pub(super) fn open_mark(name: &str, value: &[u8]) -> Option<u64> {
-    let bytes = open_row(name.as_bytes(), value)?;
+pub(super) fn decode_mark(name: &str, value: &[u8]) -> Option<u64> {
+    let bytes = decode_row(name.as_bytes(), value)?;
     Some(u64::from_le_bytes(bytes.try_into().ok()?))
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use redb::{Builder, Database, Durability, WriteTransaction};
 
-use super::backend::{DiskBackend, describe, describe_open};
+use super::backend::{DiskBackend, convert_error, convert_open_error};
 use super::full_disk::DeferringFile;
 use super::panic_context::GuardedDatabase;
 use super::{
@@ -30,24 +30,24 @@ impl OpenDatabase {
         options: StateStoreOptions,
     ) -> Result<Self, StorageError> {
         let path = disk.path(name);
-        let failed = |op, e| StorageError::io(&path, op, e);
+        let io_error = |op, e| StorageError::io(&path, op, e);
         let file = disk
             .open(name, OpenMode::Existing)
-            .map_err(|e| failed("open", e))?;
+            .map_err(|e| io_error("open", e))?;
         if file
             .is_empty()
-            .map_err(|e| failed("read the length of", e))?
+            .map_err(|e| io_error("read the length of", e))?
         {
-            let what = "the file is empty: its content was lost";
-            return Err(StorageError::corrupt(&path, 0, what));
+            let reason = "the file is empty";
+            return Err(StorageError::corrupt(&path, 0, reason));
         }
 
         let file = Arc::new(DeferringFile::new(file));
-        let given_up = Arc::new(AtomicBool::new(false));
+        let access_blocked = Arc::new(AtomicBool::new(false));
         let db = builder(options)
-            .create_with_backend(DiskBackend::new(file.clone(), given_up.clone()))
-            .map_err(|e| describe_open(&path, e))?;
-        let db = GuardedDatabase::new(db, given_up);
+            .create_with_backend(DiskBackend::new(file.clone(), access_blocked.clone()))
+            .map_err(|e| convert_open_error(&path, e))?;
+        let db = GuardedDatabase::new(db, access_blocked);
         Ok(Self { db, file })
     }
 
@@ -62,11 +62,11 @@ impl OpenDatabase {
             .open(name, OpenMode::New)
             .map_err(|e| StorageError::io(&path, "create", e))?;
         let file = Arc::new(DeferringFile::new(file));
-        let given_up = Arc::new(AtomicBool::new(false));
+        let access_blocked = Arc::new(AtomicBool::new(false));
         let db = builder(options)
-            .create_with_backend(DiskBackend::new(file.clone(), given_up.clone()))
-            .map_err(|e| describe_open(&path, e))?;
-        let db = GuardedDatabase::new(db, given_up);
+            .create_with_backend(DiskBackend::new(file.clone(), access_blocked.clone()))
+            .map_err(|e| convert_open_error(&path, e))?;
+        let db = GuardedDatabase::new(db, access_blocked);
         Ok(Self { db, file })
     }
 }
@@ -81,17 +81,17 @@ impl StateStore {
         let path = disk.path(FILE);
         let mut opened = OpenDatabase::open(disk, FILE, options)?;
         let clean = opened.db.check_integrity();
-        if clean.map_err(|e| describe_open(&path, e))? {
+        if clean.map_err(|e| convert_open_error(&path, e))? {
             return Ok(());
         }
-        let what = "redb's record of free pages does not fit its trees";
-        Err(StorageError::damaged(&path, what))
+        let reason = "redb's allocator state does not match its trees";
+        Err(StorageError::corrupt_file(&path, reason))
     }
 }
 
 /// Creates the tables of an empty store and sets its format version.
 pub(super) fn create_tables(txn: &WriteTransaction) -> Result<(), redb::Error> {
-    let format = codec::seal_mark(MARK_FORMAT, u64::from(FORMAT));
+    let format = codec::encode_mark(MARK_FORMAT, u64::from(FORMAT));
     txn.open_table(MARKS)?
         .insert(MARK_FORMAT, format.as_slice())?;
     txn.open_table(RECORDS)?;
@@ -138,23 +138,23 @@ pub(super) fn begin_write(
 /// Creates an empty store. Writes it under a temporary name first, so that a crash leaves no incomplete file.
 pub(super) fn create(disk: &dyn Disk, options: StateStoreOptions) -> Result<(), StorageError> {
     let path = disk.path(NEW_FILE);
-    let failed = |op, e| StorageError::io(&path, op, e);
-    if disk.exists(NEW_FILE).map_err(|e| failed("look for", e))? {
-        disk.remove(NEW_FILE).map_err(|e| failed("remove", e))?;
+    let io_error = |op, e| StorageError::io(&path, op, e);
+    if disk.exists(NEW_FILE).map_err(|e| io_error("stat", e))? {
+        disk.remove(NEW_FILE).map_err(|e| io_error("remove", e))?;
     }
 
     let OpenDatabase { db, file } = OpenDatabase::create_new(disk, NEW_FILE, options)?;
-    let made = || -> Result<(), redb::Error> {
+    let initialize = || -> Result<(), redb::Error> {
         let txn = begin_write(&db, Durability::Immediate)?;
         create_tables(&txn)?;
         txn.commit()?;
         Ok(())
     };
-    made().map_err(|e| describe(&path, "create", e))?;
+    initialize().map_err(|e| convert_error(&path, "create", e))?;
     drop(db);
-    file.sync().map_err(|e| failed("sync", e))?;
+    file.sync().map_err(|e| io_error("sync", e))?;
     disk.rename(NEW_FILE, FILE)
-        .map_err(|e| failed("rename", e))?;
+        .map_err(|e| io_error("rename", e))?;
     disk.sync_dir()
-        .map_err(|e| failed("sync the directory of", e))
+        .map_err(|e| io_error("sync the directory of", e))
 }

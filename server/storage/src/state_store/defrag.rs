@@ -1,7 +1,8 @@
 //! Online defragmentation: copies the live data to a new, smaller file that then replaces the old one.
 //!
-//! redb reuses free pages, so a file never exceeds its maximum fill; but after a large compaction most of it may stay
-//! free. The copy runs in steps between flushes. Records never change, so each step copies the records after the last
+//! redb reuses free pages, so a file never grows beyond its peak usage, but after a large compaction most of it may
+//! stay free. The copy runs in steps between flushes. Records never change, so each step copies the records after the
+//! last
 //! copied one from the current state. The store tracks records that are removed after they were copied, and the next
 //! step removes them from the copy. The last step copies the remaining tables, with no flush in between. A crash
 //! leaves either complete file, and the next start removes the other.
@@ -13,7 +14,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use kvorum_core::types::Revision;
 use redb::{Key, ReadableTable, ReadableTableMetadata as _, TableDefinition};
 
-use super::backend::{describe, describe_storage};
+use super::backend::{convert_error, convert_storage_error};
 use super::database_file::OpenDatabase;
 use super::panic_context::RedbCallGuard;
 use super::staging::{StagedDatabase, StagingDatabase};
@@ -27,9 +28,9 @@ pub enum DefragStep {
     More,
     /// The new file is in use.
     Done {
-        /// Length of the old file, bytes.
+        /// Length of the old file in bytes.
         before: u64,
-        /// Length of the new file, bytes.
+        /// Length of the new file in bytes.
         after: u64,
     },
     /// Another file was installed meanwhile, for example from a snapshot.
@@ -44,22 +45,19 @@ pub struct Defragmenter {
     /// Revision of the last copied record.
     copied: Option<Revision>,
     /// Value of `StateStore::replacements` at the start of the copy.
-    swaps: u64,
+    replacements: u64,
 }
 
 impl Defragmenter {
-    /// Starts a defragmentation.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails. The store is unchanged.
+    /// Starts a defragmentation. The store is unchanged if this fails.
     pub fn new(store: Arc<StateStore>) -> Result<Self, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let staging = StagingDatabase::new(store.disk.clone())?;
         *store.removed() = Some(Vec::new());
         Ok(Self {
             staging,
             copied: None,
-            swaps: store.replacements.load(Ordering::SeqCst),
+            replacements: store.replacements.load(Ordering::SeqCst),
             store,
         })
     }
@@ -67,12 +65,12 @@ impl Defragmenter {
     /// Copies about `bytes` more bytes. The last step also installs the copy.
     ///
     /// # Errors
-    /// Returns an error if the disk fails, or `Corrupt` if the store is damaged. The store is unchanged and this copy
-    /// must be dropped. Only if the final rename fails, it is unknown which of the two files the next start would
-    /// open; both are complete, and the store rejects further writes.
+    /// Returns an I/O error, or `Corrupt` if the store is corrupt. The store is then unchanged and this copy must be
+    /// dropped. The exception is a failure of the final rename: both files are complete, but it is unknown which one
+    /// the next start would open, so the store rejects further writes.
     pub fn step(&mut self, bytes: usize) -> Result<DefragStep, StorageError> {
-        let _inside = RedbCallGuard::enter();
-        if self.swaps != self.store.replacements.load(Ordering::SeqCst) {
+        let _guard = RedbCallGuard::enter();
+        if self.replacements != self.store.replacements.load(Ordering::SeqCst) {
             return Ok(DefragStep::Superseded);
         }
 
@@ -105,11 +103,11 @@ impl Defragmenter {
         let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(RECORDS)
-            .map_err(|e| describe(&path, "open", e.into()))?;
+            .map_err(|e| convert_error(&path, "open", e.into()))?;
         for revision in removed.iter().filter(|r| Some(**r) <= self.copied) {
             table
                 .remove(revision)
-                .map_err(|e| describe_storage(&path, "remove", e))?;
+                .map_err(|e| convert_storage_error(&path, "remove", e))?;
         }
 
         Ok(())
@@ -121,29 +119,29 @@ impl Defragmenter {
         let txn = store.begin_read()?;
         let from = txn
             .open_table(RECORDS)
-            .map_err(|e| store.failed("open", e.into()))?;
-        let behind = self.copied.map_or(Bound::Unbounded, Bound::Excluded);
+            .map_err(|e| store.redb_error("open", e.into()))?;
+        let start = self.copied.map_or(Bound::Unbounded, Bound::Excluded);
         let range = from
-            .range::<Revision>((behind, Bound::Unbounded))
+            .range::<Revision>((start, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
         let path = self.staging.path();
         let to = self.staging.txn()?;
         let mut to = to
             .open_table(RECORDS)
-            .map_err(|e| describe(&path, "open", e.into()))?;
+            .map_err(|e| convert_error(&path, "open", e.into()))?;
 
         let mut cursor = to
             .upper_bound_mut(Bound::<Revision>::Unbounded)
-            .map_err(|e| describe_storage(&path, "read", e))?;
+            .map_err(|e| convert_storage_error(&path, "read", e))?;
         let mut written = 0;
         for item in range {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
             let revision = key.value();
             let value = value.value();
-            store.open_record(revision, value)?;
+            store.decode_record(revision, value)?;
             cursor.insert_before(revision, value).map_err(|e| match e {
-                redb::CursorError::Storage(e) => describe_storage(&path, "write", e),
-                _ => StorageError::damaged(&store.path, "records are out of order"),
+                redb::CursorError::Storage(e) => convert_storage_error(&path, "write", e),
+                _ => StorageError::corrupt_file(&store.path, "records are out of order"),
             })?;
             self.copied = Some(revision);
             written += codec::KEY_LEN + value.len();
@@ -154,7 +152,7 @@ impl Defragmenter {
 
         cursor
             .close()
-            .map_err(|e| describe_storage(&path, "write", e))?;
+            .map_err(|e| convert_storage_error(&path, "write", e))?;
         drop(to);
 
         // Sync after each step, so that appends to the log never wait for a large flush.
@@ -171,40 +169,40 @@ impl Defragmenter {
         let txn = store.begin_read()?;
         let from = txn
             .open_table(table)
-            .map_err(|e| store.failed("open", e.into()))?;
+            .map_err(|e| store.redb_error("open", e.into()))?;
         let path = self.staging.path();
         let to = self.staging.txn()?;
         let mut to = to
             .open_table(table)
-            .map_err(|e| describe(&path, "open", e.into()))?;
+            .map_err(|e| convert_error(&path, "open", e.into()))?;
 
         for item in from.iter().map_err(|e| store.storage_error("read", e))? {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
-            if codec::open_row(&encode_key(key.value()), value.value()).is_none() {
-                return Err(store.bad_checksum(&"a small entry"));
+            if codec::decode_row(&encode_key(key.value()), value.value()).is_none() {
+                return Err(store.bad_checksum(&"a metadata row"));
             }
             to.insert(key.value(), value.value())
-                .map_err(|e| describe_storage(&path, "write", e))?;
+                .map_err(|e| convert_storage_error(&path, "write", e))?;
         }
 
         Ok(())
     }
 
-    /// Checks the number of copied records, because damage in the old tree may hide some, which would be lost with the
-    /// old file.
+    /// Checks the number of copied records, because corruption in the old tree may hide some, which would be lost with
+    /// the old file.
     fn check_count(&mut self) -> Result<(), StorageError> {
         let path = self.staging.path();
         let txn = self.staging.txn()?;
         let copied = txn
             .open_table(RECORDS)
-            .map_err(|e| describe(&path, "open", e.into()))?
+            .map_err(|e| convert_error(&path, "open", e.into()))?
             .len()
-            .map_err(|e| describe_storage(&path, "read", e))?;
+            .map_err(|e| convert_storage_error(&path, "read", e))?;
 
         let txn = self.store.begin_read()?;
         let table = txn
             .open_table(RECORDS)
-            .map_err(|e| self.store.failed("open", e.into()))?;
+            .map_err(|e| self.store.redb_error("open", e.into()))?;
         self.store.check_count("records", copied, &table)
     }
 }
@@ -233,7 +231,7 @@ impl StateStore {
         let renamed = staged.rename();
         // The next start may open either file, so reject writes that only one of them would contain.
         if renamed.is_err() {
-            self.failed.store(true, Ordering::SeqCst);
+            self.poisoned.store(true, Ordering::SeqCst);
         }
         renamed?;
         self.replace_database(opened);

@@ -1,8 +1,8 @@
-//! Writes of the state store to a disk that another program has filled.
+//! Keeps the state store usable when another process fills the disk.
 //!
 //! redb rejects all reads and writes after one failed write, so it must not see the error. It holds locks that readers
 //! need while it writes, so the write must not block either. A write that finds no space is therefore kept in memory,
-//! where reads find it, and the next sync waits until all kept writes are in the file. This is safe, as redb assumes
+//! where reads see it, and the next sync waits until all deferred writes are in the file. This is safe, as redb assumes
 //! nothing about writes before a sync.
 
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use crate::disk::DiskFile;
 use crate::error::is_out_of_space;
 
-/// Waits a moment for free disk space. Returns `false` to give up, which makes the write fail.
+/// Waits briefly for free disk space. Returns `false` to give up, which fails the write.
 #[derive(Clone)]
 pub struct FullDiskWait(pub Arc<dyn Fn() -> bool + Send + Sync>);
 
@@ -40,7 +40,7 @@ impl DeferringFile {
         }
     }
 
-    /// Repeats an operation for as long as it finds the disk full.
+    /// Retries an operation while the disk is full.
     fn retry(&self, operation: impl Fn() -> io::Result<()>) -> io::Result<()> {
         loop {
             match operation() {
@@ -120,7 +120,7 @@ impl DiskFile for DeferringFile {
 
     fn sync(&self) -> io::Result<()> {
         self.retry(|| self.write_deferred())?;
-        // Not repeated: after a failed sync the kernel may have dropped the data.
+        // Never retried: after a failed sync the kernel may have dropped the data.
         self.file.sync()
     }
 }

@@ -31,11 +31,11 @@ impl StateStore {
     /// # Errors
     /// Returns the same errors as `record`.
     pub fn record_list(&self, revisions: &[Revision]) -> Result<Vec<Option<Record>>, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = self.begin_read()?;
         let table = txn
             .open_table(RECORDS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         let look_up = |revision: &Revision| {
             let value = table
                 .get(revision)
@@ -62,11 +62,11 @@ impl StateStore {
             return Ok(Vec::new());
         }
 
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = self.begin_read()?;
         let table = txn
             .open_table(RECORDS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         self.check_before(&table, from)?;
 
         let range = table
@@ -89,7 +89,7 @@ impl StateStore {
         Ok(records)
     }
 
-    /// Fails if damage in the tree may hide a record at `revision`.
+    /// Fails if corruption in the tree may hide a record at `revision`.
     pub(super) fn check_absence(
         &self,
         table: &impl ReadableTable<RevisionKey, &'static [u8]>,
@@ -121,11 +121,11 @@ impl StateStore {
         table: &impl ReadableTable<RevisionKey, &'static [u8]>,
         revision: Revision,
     ) -> Result<(), StorageError> {
-        let behind = (Bound::Excluded(revision), Bound::Unbounded);
-        let mut behind = table
-            .range::<Revision>(behind)
+        let after = (Bound::Excluded(revision), Bound::Unbounded);
+        let mut after = table
+            .range::<Revision>(after)
             .map_err(|e| self.storage_error("read", e))?;
-        match behind.next() {
+        match after.next() {
             Some(Err(e)) => Err(self.storage_error("read", e)),
             Some(Ok((key, _))) if key.value() <= revision => Err(self.out_of_order()),
             Some(Ok(_)) | None => Ok(()),
@@ -133,6 +133,6 @@ impl StateStore {
     }
 
     pub(super) fn out_of_order(&self) -> StorageError {
-        StorageError::damaged(&self.path, "records are out of order")
+        StorageError::corrupt_file(&self.path, "records are out of order")
     }
 }

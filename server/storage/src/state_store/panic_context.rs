@@ -1,7 +1,7 @@
-//! Attribution of panics to a damaged state file.
+//! Attribution of panics to a corrupt state file.
 //!
-//! redb trusts the structure of its pages and panics on some damage. If panics abort, this cannot become an error, but
-//! the panic hook can report the damaged file instead of a bug.
+//! redb trusts the structure of its pages and panics on some corruption. If panics abort, this cannot become an error,
+//! but the panic hook can report the corrupt file instead of a bug.
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
@@ -51,11 +51,11 @@ pub(super) struct GuardedDatabase {
 
 impl GuardedDatabase {
     /// Creates the wrapper. `access_blocked` is the flag that blocks the backend's access to the file.
-    pub(super) fn new(db: Database, given_up: Arc<AtomicBool>) -> Self {
+    pub(super) fn new(db: Database, access_blocked: Arc<AtomicBool>) -> Self {
         Self {
             db: Some(db),
             replaced: AtomicBool::new(false),
-            access_blocked: given_up,
+            access_blocked,
         }
     }
 
@@ -65,13 +65,13 @@ impl GuardedDatabase {
         self.replaced.store(true, Ordering::SeqCst);
     }
 
-    /// Prevents redb's final commit to a replaced file. If the file was replaced because of damage, that commit could
-    /// panic.
+    /// Prevents redb's final commit to a replaced file. If the file was replaced because of corruption, that commit
+    /// could panic.
     fn block_final_commit(&mut self) {
         self.access_blocked.store(true, Ordering::SeqCst);
         // redb checks for earlier backend errors before it writes, and this call makes it see one.
         if let Some(db) = &mut self.db {
-            let _refused = db.check_integrity();
+            let _expected_error = db.check_integrity();
         }
     }
 }
@@ -92,7 +92,7 @@ impl DerefMut for GuardedDatabase {
 
 impl Drop for GuardedDatabase {
     fn drop(&mut self) {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         if self.replaced.load(Ordering::SeqCst) {
             self.block_final_commit();
         }
@@ -108,6 +108,6 @@ pub fn panic_as_corruption(panic: &str) -> Option<StorageError> {
     }
     // A panic hook must not block: the panicking thread may hold the lock.
     let file = FILE.try_lock().ok()?.clone()?;
-    let what = format!("its structure makes no sense to redb ({panic})");
-    Some(StorageError::damaged(file, what))
+    let reason = format!("invalid redb structure ({panic})");
+    Some(StorageError::corrupt_file(file, reason))
 }

@@ -1,4 +1,4 @@
-//! Read transactions with a counter of the open ones, because pages that they use cannot be reused.
+//! Counted read transactions. The count matters because redb cannot reuse pages that an open transaction may read.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use redb::ReadTransaction;
 use super::StateStore;
 use super::database_file::OpenDatabase;
 
-/// Open read transaction. Keeps its file open, also after another file has replaced it.
+/// Open read transaction. Keeps its file open, even after another file has replaced it.
 #[derive(Debug)]
 pub(super) struct ReadTxnGuard {
     txn: ReadTransaction,

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use kvorum_core::backend::StateSummary;
 use redb::{Durability, WriteTransaction};
 
-use super::backend::describe;
+use super::backend::convert_error;
 use super::database_file::{OpenDatabase, create_tables};
 use super::panic_context::RedbCallGuard;
 use super::snapshot::SnapshotHeader;
@@ -15,7 +15,7 @@ use super::{FILE, INCOMING_FILE, StateStoreOptions};
 use crate::disk::{Disk, DiskFile as _};
 use crate::error::StorageError;
 
-/// Page cache of a file under construction, bytes.
+/// Page cache of a file under construction in bytes.
 const CACHE_BYTES: usize = 16 << 20;
 
 static NUMBER: AtomicU64 = AtomicU64::new(0);
@@ -26,7 +26,7 @@ pub struct StagedDatabase {
     disk: Arc<dyn Disk>,
     /// File name; empty after the rename.
     name: String,
-    head: Option<SnapshotHeader>,
+    header: Option<SnapshotHeader>,
     summary: StateSummary,
 }
 
@@ -35,13 +35,14 @@ impl StagedDatabase {
         Self {
             disk,
             name,
-            head: None,
+            header: None,
             summary: StateSummary::default(),
         }
     }
 
-    pub(super) fn complete(&mut self, head: SnapshotHeader, summary: StateSummary) {
-        (self.head, self.summary) = (Some(head), summary);
+    pub(super) fn complete(&mut self, header: SnapshotHeader, summary: StateSummary) {
+        self.header = Some(header);
+        self.summary = summary;
     }
 
     pub(super) fn name(&self) -> &str {
@@ -54,8 +55,8 @@ impl StagedDatabase {
 
     /// Returns the header of the snapshot that the file contains; `None` before it is complete.
     #[must_use]
-    pub fn head(&self) -> Option<&SnapshotHeader> {
-        self.head.as_ref()
+    pub fn header(&self) -> Option<&SnapshotHeader> {
+        self.header.as_ref()
     }
 
     /// Returns the revision and the feature level that the received rows contain.
@@ -66,13 +67,13 @@ impl StagedDatabase {
 
     /// Renames the file to the name of the state store, durably.
     pub(super) fn rename(&mut self) -> Result<(), StorageError> {
-        let failed = |op, e| StorageError::io(self.disk.path(FILE), op, e);
+        let io_error = |op, e| StorageError::io(self.disk.path(FILE), op, e);
         self.disk
             .rename(&self.name, FILE)
-            .map_err(|e| failed("rename", e))?;
+            .map_err(|e| io_error("rename", e))?;
         self.disk
             .sync_dir()
-            .map_err(|e| failed("sync the directory of", e))?;
+            .map_err(|e| io_error("sync the directory of", e))?;
         self.name.clear();
         Ok(())
     }
@@ -123,8 +124,8 @@ impl StagingDatabase {
             txn: None,
             pending_bytes: 0,
         };
-        let made = create_tables(staging.txn()?);
-        made.map_err(|e| describe(&staging.path, "create", e))?;
+        let created = create_tables(staging.txn()?);
+        created.map_err(|e| convert_error(&staging.path, "create", e))?;
         Ok(staging)
     }
 
@@ -138,8 +139,8 @@ impl StagingDatabase {
             let Some(opened) = &self.db else {
                 return Err(StorageError::Poisoned(self.path()));
             };
-            let begun = opened.db.begin_write();
-            let txn = begun.map_err(|e| describe(&self.path, "begin to write", e.into()))?;
+            let txn = opened.db.begin_write();
+            let txn = txn.map_err(|e| convert_error(&self.path, "start writing", e.into()))?;
             self.txn = Some(Txn(txn));
         }
 
@@ -176,19 +177,19 @@ impl StagingDatabase {
             return Ok(());
         };
 
-        let failed = |e| describe(&self.path, "commit", e);
+        let io_error = |e| convert_error(&self.path, "commit", e);
         txn.set_durability(Durability::Immediate)
-            .map_err(|e| failed(e.into()))?;
+            .map_err(|e| io_error(e.into()))?;
         txn.set_two_phase_commit(last);
         txn.set_quick_repair(last);
-        txn.commit().map_err(|e| failed(e.into()))
+        txn.commit().map_err(|e| io_error(e.into()))
     }
 }
 
 impl Drop for StagingDatabase {
     fn drop(&mut self) {
-        let _inside = RedbCallGuard::enter();
-        // Before the file is removed, because closing writes to it.
+        let _guard = RedbCallGuard::enter();
+        // Close the database before the file is removed, because closing writes to it.
         drop(self.txn.take());
         drop(self.db.take());
     }

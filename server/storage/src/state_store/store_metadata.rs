@@ -23,22 +23,19 @@ impl StateStore {
     pub fn flush_base(
         &self,
         records: impl Iterator<Item = Record>,
-        mark: &FlushMetadata,
+        metadata: &FlushMetadata,
     ) -> Result<FlushStats, StorageError> {
-        self.flush_with(records, mark, true)
+        self.flush_with(records, metadata, true)
     }
 
     /// Returns index and term of an installed state to which the log may not have been reset yet, for
     /// `RaftLogOptions::base`.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails or a checksum does not match.
     pub fn base(&self) -> Result<Option<(Index, Term)>, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = self.begin_read()?;
         let marks = txn
             .open_table(MARKS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         let Some(index) = self.mark(&marks, MARK_BASE)? else {
             return Ok(None);
         };
@@ -47,21 +44,18 @@ impl StateStore {
         Ok(Some((Index(index), Term(term))))
     }
 
-    /// Clears the base after the log was durably reset to `begins`. From then on the log must reach the applied index.
-    /// A base above `begins` belongs to a state that was installed later, and is kept.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails.
-    pub fn clear_base(&self, begins: Index) -> Result<(), StorageError> {
-        if self.base()?.is_none_or(|(base, _)| base > begins) {
+    /// Clears the base after the log was durably reset to `reset_index`. From then on the log must reach the applied
+    /// index. A base above `reset_index` belongs to a state that was installed later, and is kept.
+    pub fn clear_base(&self, reset_index: Index) -> Result<(), StorageError> {
+        if self.base()?.is_none_or(|(base, _)| base > reset_index) {
             return Ok(());
         }
 
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::Immediate)?;
         let mut marks = txn
             .open_table(MARKS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         for name in [MARK_BASE, MARK_BASE_TERM] {
             marks
                 .remove(name)
@@ -69,20 +63,24 @@ impl StateStore {
         }
 
         drop(marks);
-        txn.commit().map_err(|e| self.failed("commit", e.into()))
+        txn.commit()
+            .map_err(|e| self.redb_error("commit", e.into()))
     }
 
     pub(super) fn set_base(
         &self,
         txn: &WriteTransaction,
-        mark: &FlushMetadata,
+        metadata: &FlushMetadata,
     ) -> Result<(), StorageError> {
         let mut marks = txn
             .open_table(MARKS)
-            .map_err(|e| self.failed("open", e.into()))?;
-        for (name, value) in [(MARK_BASE, mark.applied.0), (MARK_BASE_TERM, mark.term.0)] {
+            .map_err(|e| self.redb_error("open", e.into()))?;
+        for (name, value) in [
+            (MARK_BASE, metadata.applied.0),
+            (MARK_BASE_TERM, metadata.term.0),
+        ] {
             marks
-                .insert(name, codec::seal_mark(name, value).as_slice())
+                .insert(name, codec::encode_mark(name, value).as_slice())
                 .map_err(|e| self.storage_error("write", e))?;
         }
         Ok(())
@@ -91,21 +89,27 @@ impl StateStore {
     pub(super) fn update_applied(
         &self,
         txn: &WriteTransaction,
-        mark: &FlushMetadata,
+        metadata: &FlushMetadata,
     ) -> Result<(), StorageError> {
         let write = |e| self.storage_error("write", e);
         let mut marks = txn
             .open_table(MARKS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         let before = self.mark(&marks, MARK_APPLIED)?.unwrap_or(0);
-        if before > mark.applied.0 {
-            let what = format!("applied index {} after {before}", mark.applied);
-            return Err(StorageError::OutOfOrder(what));
+        if before > metadata.applied.0 {
+            let reason = format!(
+                "applied index {} is below the stored index {before}",
+                metadata.applied
+            );
+            return Err(StorageError::OutOfOrder(reason));
         }
 
-        for (name, value) in [(MARK_APPLIED, mark.applied.0), (MARK_TERM, mark.term.0)] {
+        for (name, value) in [
+            (MARK_APPLIED, metadata.applied.0),
+            (MARK_TERM, metadata.term.0),
+        ] {
             marks
-                .insert(name, codec::seal_mark(name, value).as_slice())
+                .insert(name, codec::encode_mark(name, value).as_slice())
                 .map_err(write)?;
         }
 
@@ -119,7 +123,7 @@ impl StateStore {
     ) -> Result<Option<u64>, StorageError> {
         let value = marks.get(name).map_err(|e| self.storage_error("read", e))?;
         let Some(value) = value else { return Ok(None) };
-        let mark = codec::open_mark(name, value.value());
+        let mark = codec::decode_mark(name, value.value());
         mark.map(Some)
             .ok_or_else(|| self.bad_checksum(&format!("mark {name:?}")))
     }
@@ -132,8 +136,8 @@ impl StateStore {
             file: self.path.clone(),
             offset: None,
             first_missing: None,
-            what: "this is a redb file, but not a kvorum state store".into(),
-            action: "move it away, or use another --data-dir",
+            reason: "this is a redb file, but not a kvorum state store".into(),
+            action: "move it elsewhere or use another --data-dir",
         };
         if !tables.any(|t| t.name() == MARKS.name()) {
             return Err(foreign());
@@ -148,7 +152,7 @@ impl StateStore {
             Some(found) if found > FORMAT => Err(StorageError::UnsupportedVersion {
                 file: self.path.clone(),
                 found,
-                known: FORMAT,
+                supported: FORMAT,
             }),
             _ => Err(foreign()),
         }

@@ -1,4 +1,4 @@
-//! Tests of the state store: flushed data and its applied index survive crashes, and damage is detected.
+//! Tests of the state store: flushed data and its applied index survive crashes, and corruption is detected.
 
 mod defrag;
 mod full_disk;
@@ -16,7 +16,7 @@ use kvorum_core::types::{Index, LeaseId, Revision, Term};
 use redb::{Builder, TableDefinition};
 
 use super::backend::DiskBackend;
-use super::codec::seal_mark;
+use super::codec::encode_mark;
 use super::{FILE, FORMAT, MARK_FORMAT, MARKS, NEW_FILE, StateStore, StateStoreOptions};
 use crate::disk::{Disk, MemDisk, OpenMode, RealDisk};
 use crate::error::StorageError;
@@ -63,7 +63,7 @@ fn all(store: &StateStore) -> Vec<Record> {
 }
 
 #[test]
-fn an_empty_disk_gives_an_empty_store() {
+fn empty_disk_yields_empty_store() {
     let (store, restored) = open(&MemDisk::new()).expect("open");
     assert_eq!((restored.applied, restored.term), (Index(0), Term(0)));
     assert!(restored.leases.is_empty() && restored.meta.is_empty());
@@ -73,7 +73,7 @@ fn an_empty_disk_gives_an_empty_store() {
 }
 
 #[test]
-fn records_come_back_by_revision_and_in_order() {
+fn records_round_trip_in_order() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     let records: Vec<Record> = (2..200)
@@ -106,10 +106,10 @@ fn records_come_back_by_revision_and_in_order() {
 }
 
 #[test]
-fn side_tables_come_back_as_they_were_last_changed() {
+fn leases_and_metadata_round_trip() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
-    let side = vec![
+    let writes = vec![
         MetadataWrite::LeasePut(LeaseId(7), Bytes::from_static(b"seven")),
         MetadataWrite::LeasePut(LeaseId(-1), Bytes::from_static(b"")),
         MetadataWrite::LeasePut(LeaseId(8), Bytes::from_static(b"eight")),
@@ -121,13 +121,7 @@ fn side_tables_come_back_as_they_were_last_changed() {
         MetadataWrite::MetaDelete("gone".into()),
     ];
     store
-        .flush(
-            std::iter::empty(),
-            &FlushMetadata {
-                writes: side,
-                ..mark(9)
-            },
-        )
+        .flush(std::iter::empty(), &FlushMetadata { writes, ..mark(9) })
         .expect("flush");
     drop(store);
 
@@ -147,7 +141,7 @@ fn side_tables_come_back_as_they_were_last_changed() {
 }
 
 #[test]
-fn a_flush_out_of_order_is_refused_and_leaves_nothing() {
+fn rejects_out_of_order_flush() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     store
@@ -155,22 +149,19 @@ fn a_flush_out_of_order_is_refused_and_leaves_nothing() {
         .expect("flush");
 
     let before = all(&store);
-    let side = vec![MetadataWrite::MetaPut("x".into(), Bytes::new())];
-    let refusals = [
+    let writes = vec![MetadataWrite::MetaPut("x".into(), Bytes::new())];
+    let results = [
         store.flush([record(9, 0, 1)].into_iter(), &mark(6)),
         store.flush([record(12, 0, 1), record(11, 0, 1)].into_iter(), &mark(6)),
         store.flush(
             [record(13, 0, 1)].into_iter(),
-            &FlushMetadata {
-                writes: side,
-                ..mark(4)
-            },
+            &FlushMetadata { writes, ..mark(4) },
         ),
     ];
-    for refusal in refusals {
+    for result in results {
         assert!(
-            matches!(refusal, Err(StorageError::OutOfOrder(_))),
-            "{refusal:?}"
+            matches!(result, Err(StorageError::OutOfOrder(_))),
+            "{result:?}"
         );
     }
 
@@ -185,16 +176,16 @@ fn a_flush_out_of_order_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-fn removed_records_are_gone_and_stay_gone_after_the_next_flush() {
+fn removal_is_durable_after_next_flush() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     store
         .flush((2..1000).map(|m| record(m, 0, 100)), &mark(5))
         .expect("flush");
 
-    let gone: Vec<Revision> = (2..900).map(Revision::first_of).collect();
-    store.remove(&gone).expect("remove");
-    store.remove(&gone).expect("removing twice is harmless");
+    let removed: Vec<Revision> = (2..900).map(Revision::first_of).collect();
+    store.remove(&removed).expect("remove");
+    store.remove(&removed).expect("removing twice is harmless");
     assert_eq!(all(&store).len(), 100);
 
     store.flush(std::iter::empty(), &mark(6)).expect("flush");
@@ -203,7 +194,7 @@ fn removed_records_are_gone_and_stay_gone_after_the_next_flush() {
 }
 
 #[test]
-fn readers_see_finished_flushes_and_never_wait_for_the_writer() {
+fn concurrent_readers_see_only_complete_flushes() {
     let (store, _) = open(&MemDisk::new()).expect("open");
     std::thread::scope(|scope| {
         let store = &store;
@@ -252,14 +243,14 @@ impl Model {
 /// Runs one flush or removal. `next` receives the expected result.
 fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<(), StorageError> {
     if rng.below(5) == 0 {
-        let gone: Vec<Revision> = next
+        let removed: Vec<Revision> = next
             .records
             .keys()
             .filter(|_| rng.below(2) == 0)
             .copied()
             .collect();
-        store.remove(&gone)?;
-        gone.iter().for_each(|r| drop(next.records.remove(r)));
+        store.remove(&removed)?;
+        removed.iter().for_each(|r| drop(next.records.remove(r)));
         return Ok(());
     }
 
@@ -272,14 +263,14 @@ fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<()
     next.applied = (last + count) as u64;
 
     let value = Bytes::from(next.applied.to_string());
-    let side = vec![MetadataWrite::MetaPut("applied".into(), value.clone())];
+    let writes = vec![MetadataWrite::MetaPut("applied".into(), value.clone())];
     next.meta.insert("applied".into(), value);
     next.records
         .extend(records.iter().map(|r| (r.revision, r.clone())));
     store.flush(
         records.into_iter(),
         &FlushMetadata {
-            writes: side,
+            writes,
             ..mark(next.applied)
         },
     )?;
@@ -293,7 +284,7 @@ fn history(seed: u64) -> usize {
     // Possible states after a crash: the last flush, the flush in progress, or removals that were not flushed.
     let mut allowed = vec![Model::default()];
     let mut seen = 0;
-    for life in 0..3 {
+    for round in 0..3 {
         let (store, restored) = loop {
             if rng.below(3) == 0 {
                 disk.cut_power_at(rng.below(20));
@@ -307,14 +298,14 @@ fn history(seed: u64) -> usize {
                         disk.crash(rng.next())
                     };
                 }
-                Err(error) => panic!("seed {seed}, life {life}: {error}"),
+                Err(error) => panic!("seed {seed}, round {round}: {error}"),
             }
         };
 
         let mut model = Model::of(&store, restored);
         assert!(
             allowed.contains(&model),
-            "seed {seed}, life {life}: applied {}, {} records; allowed {:?}",
+            "seed {seed}, round {round}: applied {}, {} records; allowed {:?}",
             model.applied,
             model.records.len(),
             allowed
@@ -341,7 +332,7 @@ fn history(seed: u64) -> usize {
             model = next;
         }
 
-        // While the store is still open, so that closing it changes nothing.
+        // Take the image while the store is open, so that the commit on close is not part of it.
         disk = if rng.below(4) == 0 {
             disk.killed()
         } else {
@@ -353,13 +344,13 @@ fn history(seed: u64) -> usize {
 }
 
 #[test]
-fn no_crash_parts_the_records_from_their_applied_index() {
+fn crash_keeps_records_and_applied_index_consistent() {
     let seen: usize = (0..1500).map(history).sum();
-    assert!(seen > 20_000, "only {seen} records were ever at stake");
+    assert!(seen > 20_000, "only {seen} records were recovered");
 }
 
 #[test]
-fn a_full_disk_or_a_failed_sync_is_an_error_and_loses_no_flush() {
+fn disk_error_loses_no_completed_flush() {
     let mut failures = 0;
     for n in 0..40 {
         for full in [true, false] {
@@ -392,7 +383,7 @@ fn a_full_disk_or_a_failed_sync_is_an_error_and_loses_no_flush() {
 }
 
 #[test]
-fn a_record_whose_bytes_changed_is_refused_by_every_read() {
+fn all_reads_detect_corrupt_record() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     store
@@ -414,7 +405,7 @@ fn a_record_whose_bytes_changed_is_refused_by_every_read() {
         .expect("the value is in the file");
     disk.flip_bit(FILE, at as u64 + 450, 2).expect("flip");
 
-    let (store, _) = open(&disk).expect("the tree is whole");
+    let (store, _) = open(&disk).expect("the tree is intact");
     let error = store.get(expected.revision).expect_err("get").to_string();
     assert!(
         error.contains("the record of revision 200.0") && error.contains(FILE),
@@ -423,7 +414,7 @@ fn a_record_whose_bytes_changed_is_refused_by_every_read() {
     assert!(
         store
             .get(Revision::first_of(201))
-            .expect("its neighbour is whole")
+            .expect("the next record is intact")
             .is_some()
     );
 
@@ -435,18 +426,15 @@ fn a_record_whose_bytes_changed_is_refused_by_every_read() {
         .expect_err("scan of everything");
 }
 
-/// redb does not verify the pages that it reads and panics on some damage; the release binary then aborts.
+/// redb does not verify the pages that it reads and panics on some corruption; the release binary then aborts.
 #[test]
-fn a_flipped_bit_never_changes_the_recovered_state() {
+fn bit_flip_never_changes_recovered_state() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
-    let side = (1..20)
+    let writes = (1..20)
         .map(|i| MetadataWrite::LeasePut(LeaseId(i), Bytes::from(vec![1; 50])))
         .collect();
-    let mark = FlushMetadata {
-        writes: side,
-        ..mark(77)
-    };
+    let mark = FlushMetadata { writes, ..mark(77) };
     store
         .flush((2..3000).map(|m| record(m, 0, 60)), &mark)
         .expect("flush");
@@ -465,7 +453,7 @@ fn a_flipped_bit_never_changes_the_recovered_state() {
         .len() as u64;
 
     let mut rng = SplitMix64(1);
-    let mut refused = 0;
+    let mut rejected = 0;
     let mut harmless = 0;
     for _ in 0..600 {
         let offset = rng.below(len.min(400_000));
@@ -494,22 +482,22 @@ fn a_flipped_bit_never_changes_the_recovered_state() {
                     && records == expected;
                 assert!(same, "byte {offset} bit {bit} went unnoticed");
             }
-            Ok(Err(_)) | Err(_) => refused += 1,
+            Ok(Err(_)) | Err(_) => rejected += 1,
         }
     }
 
     assert!(
-        refused > 100 && harmless > 10,
-        "{refused} refused, {harmless} harmless"
+        rejected > 100 && harmless > 10,
+        "{rejected} rejected, {harmless} harmless"
     );
 }
 
 #[test]
-fn a_newer_format_is_rejected_with_advice() {
+fn rejects_newer_format() {
     let disk = MemDisk::new();
     drop(open(&disk).expect("open"));
     edit(&disk, |txn| {
-        let format = seal_mark(MARK_FORMAT, u64::from(FORMAT) + 3);
+        let format = encode_mark(MARK_FORMAT, u64::from(FORMAT) + 3);
         txn.open_table(MARKS)
             .expect("table")
             .insert(MARK_FORMAT, format.as_slice())
@@ -518,7 +506,7 @@ fn a_newer_format_is_rejected_with_advice() {
 
     let error = open(&disk).map(|_| ()).expect_err("newer").to_string();
     assert!(
-        error.contains("made by a newer kvorum (format 4, this build knows 1)"),
+        error.contains("written by a newer kvorum (format 4, this build supports 1)"),
         "{error}"
     );
 }
@@ -534,7 +522,7 @@ fn edit(disk: &MemDisk, f: impl FnOnce(&redb::WriteTransaction)) {
 }
 
 #[test]
-fn files_that_are_no_state_store_are_refused() {
+fn rejects_foreign_files() {
     for bytes in [
         Vec::new(),
         vec![0; 4096],
@@ -544,7 +532,7 @@ fn files_that_are_no_state_store_are_refused() {
         let disk = MemDisk::new();
         let file = disk.open(FILE, OpenMode::New).expect("create");
         file.write_at(0, &bytes).expect("write");
-        let error = open(&disk).map(|_| ()).expect_err("refused");
+        let error = open(&disk).map(|_| ()).expect_err("should be rejected");
         assert!(matches!(error, StorageError::Corrupt { .. }), "{error}");
         assert!(error.to_string().contains(FILE), "{error}");
     }
@@ -559,7 +547,10 @@ fn files_that_are_no_state_store_are_refused() {
             .expect("insert");
     });
 
-    let error = open(&disk).map(|_| ()).expect_err("refused").to_string();
+    let error = open(&disk)
+        .map(|_| ())
+        .expect_err("should be rejected")
+        .to_string();
     assert!(
         error.contains("not a kvorum state store") && error.contains("--data-dir"),
         "{error}"
@@ -567,7 +558,7 @@ fn files_that_are_no_state_store_are_refused() {
 }
 
 #[test]
-fn an_incomplete_new_store_is_replaced() {
+fn replaces_incomplete_new_store() {
     let disk = MemDisk::new();
     let file = disk.open(NEW_FILE, OpenMode::New).expect("create");
     file.write_at(0, b"half").expect("write");
@@ -577,7 +568,7 @@ fn an_incomplete_new_store_is_replaced() {
 }
 
 #[test]
-fn a_store_on_disk_survives_being_dropped() {
+fn store_persists_on_real_disk() {
     let dir = TempDir::new("store");
     let disk = || Arc::new(RealDisk::new(dir.path()));
     let (store, _) = StateStore::open(disk(), StateStoreOptions::default()).expect("open");
@@ -593,7 +584,7 @@ fn a_store_on_disk_survives_being_dropped() {
 
 /// A member starts a flush only if this estimate fits on the disk, as redb does not survive a write that fails.
 #[test]
-fn records_of_any_sizes_take_no_more_space_than_estimated() {
+fn size_estimate_is_upper_bound() {
     let mixes: [&[usize]; 9] = [
         &[10],
         &[100],
@@ -614,16 +605,16 @@ fn records_of_any_sizes_take_no_more_space_than_estimated() {
         };
 
         let count = (4 << 20) / (sizes.iter().sum::<usize>() + 32) * sizes.len();
-        let sizes_in_turn = sizes.iter().copied().cycle().take(count);
-        let estimate: usize = sizes_in_turn.clone().map(stored_bytes_max).sum();
+        let lengths = sizes.iter().copied().cycle().take(count);
+        let estimate: usize = lengths.clone().map(stored_bytes_max).sum();
         let before = allocated();
-        let records = (2..).zip(sizes_in_turn);
+        let records = (2..).zip(lengths);
         let records = records.map(|(main, len)| record(main, 0, len));
         store.flush(records, &mark(1)).expect("flush");
 
-        let taken = allocated() - before;
-        // Each flush also takes a few pages for the lists of tables, which members count apart.
+        let used = allocated() - before;
+        // Each flush also uses a few pages for redb's table lists, which members account for separately.
         let allowed = estimate + (64 << 10);
-        assert!(taken <= allowed, "{sizes:?}: {taken} of {allowed}");
+        assert!(used <= allowed, "{sizes:?}: {used} of {allowed}");
     }
 }

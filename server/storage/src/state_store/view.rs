@@ -20,11 +20,8 @@ pub struct StateView<'a> {
 
 impl StateStore {
     /// Returns a view of the last flushed state.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails.
     pub fn view(&self) -> Result<StateView<'_>, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         Ok(StateView {
             store: self,
             txn: self.begin_read()?,
@@ -34,11 +31,8 @@ impl StateStore {
 
 impl StateView<'_> {
     /// Returns the leases, the metadata, and the applied index and term.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails or a checksum does not match.
     pub fn tables(&self) -> Result<RecoveredState, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         self.store.read_tables(&self.txn)
     }
 
@@ -47,11 +41,11 @@ impl StateView<'_> {
     pub(crate) fn record_count(&self) -> Result<u64, StorageError> {
         use redb::ReadableTableMetadata as _;
 
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let table = self
             .txn
             .open_table(RECORDS)
-            .map_err(|e| self.store.failed("open", e.into()))?;
+            .map_err(|e| self.store.redb_error("open", e.into()))?;
         table.len().map_err(|e| self.store.storage_error("read", e))
     }
 
@@ -59,17 +53,17 @@ impl StateView<'_> {
     ///
     /// # Errors
     /// Returns the error of `f`, or an error if the disk fails, a checksum does not match or records are missing.
-    /// Damage inside redb's tree can hide intact records, so their order and number are checked too.
+    /// Corruption inside redb's tree can hide intact records, so their order and number are checked too.
     pub fn records(
         &self,
         mut f: impl FnMut(Revision, bool, &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let store = self.store;
         let table = self
             .txn
             .open_table(RECORDS)
-            .map_err(|e| store.failed("open", e.into()))?;
+            .map_err(|e| store.redb_error("open", e.into()))?;
         let range = table
             .range::<Revision>(..)
             .map_err(|e| store.storage_error("read", e))?;
@@ -80,7 +74,7 @@ impl StateView<'_> {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
             let revision = key.value();
             let value = value.value();
-            let (tombstone, kv) = store.open_record(revision, value)?;
+            let (tombstone, kv) = store.decode_record(revision, value)?;
             if last >= Some(revision) {
                 return Err(store.out_of_order());
             }
@@ -110,11 +104,11 @@ impl StateStore {
         after: Option<Revision>,
         bytes: u64,
     ) -> Result<CheckedRecords, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = self.begin_read()?;
         let table = txn
             .open_table(RECORDS)
-            .map_err(|e| self.failed("open", e.into()))?;
+            .map_err(|e| self.redb_error("open", e.into()))?;
         if let Some(after) = after {
             self.check_before(&table, after)?;
         }
@@ -129,13 +123,13 @@ impl StateStore {
         for item in range {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let revision = key.value();
-            let (_, kv) = self.open_record(revision, value.value())?;
+            let (_, kv) = self.decode_record(revision, value.value())?;
 
             // A lookup must find each record that the scan returns.
-            let sought = table
+            let found = table
                 .get(&revision)
                 .map_err(|e| self.storage_error("read", e))?;
-            if last >= Some(revision) || sought.is_none() {
+            if last >= Some(revision) || found.is_none() {
                 return Err(self.out_of_order());
             }
 

@@ -19,9 +19,8 @@ pub struct LogSummary {
     pub entries: (u64, u64),
     /// Term of the last entry.
     pub term: u64,
-    /// Latest hard state.
     pub hard_state: HardState,
-    /// Write that was interrupted by a crash and never acknowledged. The next start cuts it off.
+    /// Write that was interrupted by a crash and never acknowledged. The next start discards it.
     pub torn: Option<TornTail>,
 }
 
@@ -30,20 +29,19 @@ impl fmt::Display for LogSummary {
         let (first, last) = self.entries;
         write!(f, "log: {} segments, ", self.segments)?;
         if last < first {
-            write!(f, "no entries behind {last}")?;
+            write!(f, "no entries after {last}")?;
         } else {
             write!(f, "entries {first} to {last} (term {})", self.term)?;
         }
 
         let HardState { term, vote, commit } = self.hard_state;
-        write!(f, ", in term {term} voted {vote:x}, committed {commit}")?;
+        write!(
+            f,
+            ", hard state (term {term}, vote {vote:x}, commit {commit})"
+        )?;
         if let Some(torn) = &self.torn {
             let file = torn.file.display();
-            write!(
-                f,
-                ", an interrupted write at byte {} of {file}",
-                torn.offset
-            )?;
+            write!(f, ", torn write at byte {} of {file}", torn.offset)?;
         }
 
         Ok(())
@@ -90,12 +88,12 @@ pub(super) fn read(
         return None;
     }
 
-    let where_it_lies = disk.path("");
+    let log_dir = disk.path("");
     findings.extend(
         replay
             .entries
             .iter()
-            .filter_map(|entry| check_entry(entry, &where_it_lies)),
+            .filter_map(|entry| check_entry(entry, &log_dir)),
     );
 
     Some(LogSummary {
@@ -129,6 +127,6 @@ fn check_entry(entry: &Entry, file: &std::path::Path) -> Option<StorageError> {
         return None;
     }
     let error = EntryBatch::decode(entry.data.clone()).err()?;
-    let what = format!("entry {} cannot be read: {error}", entry.index);
-    Some(StorageError::damaged(file, what))
+    let reason = format!("failed to decode entry {}: {error}", entry.index);
+    Some(StorageError::corrupt_file(file, reason))
 }

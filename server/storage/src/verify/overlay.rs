@@ -15,7 +15,7 @@ pub(super) struct OverlayDisk(pub(super) Arc<dyn Disk>);
 
 #[derive(Debug)]
 struct Overlay {
-    below: Arc<dyn DiskFile>,
+    base: Arc<dyn DiskFile>,
     written: Mutex<OverlayPages>,
 }
 
@@ -25,7 +25,7 @@ struct OverlayPages {
     len: u64,
     /// Readable length of the underlying file. Truncation lowers it, so that old bytes do not reappear when the file
     /// grows again.
-    below_len: u64,
+    base_len: u64,
 }
 
 fn read_only() -> io::Error {
@@ -38,14 +38,14 @@ impl Disk for OverlayDisk {
             return Err(read_only());
         }
 
-        let below = self.0.open(name, mode)?;
-        let len = below.len()?;
+        let base = self.0.open(name, mode)?;
+        let len = base.len()?;
         let written = Mutex::new(OverlayPages {
             pages: BTreeMap::new(),
             len,
-            below_len: len,
+            base_len: len,
         });
-        Ok(Arc::new(Overlay { below, written }))
+        Ok(Arc::new(Overlay { base, written }))
     }
 
     fn open_log(&self, _: &str) -> io::Result<(Arc<dyn DiskFile>, SyncMethod)> {
@@ -83,13 +83,13 @@ impl Overlay {
     }
 
     /// Returns a page of the underlying file, with zeros after its end.
-    fn below(&self, written: &OverlayPages, page: u64) -> io::Result<Vec<u8>> {
+    fn base(&self, written: &OverlayPages, page: u64) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; PAGE as usize];
         let start = page * PAGE;
-        let len = written.below_len.saturating_sub(start).min(PAGE);
-        let there = &mut bytes[..usize::try_from(len).unwrap_or(0)];
-        if !there.is_empty() {
-            self.below.read_at(start, there)?;
+        let len = written.base_len.saturating_sub(start).min(PAGE);
+        let present = &mut bytes[..usize::try_from(len).unwrap_or(0)];
+        if !present.is_empty() {
+            self.base.read_at(start, present)?;
         }
         Ok(bytes)
     }
@@ -101,12 +101,12 @@ fn pages(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, usize, us
     (offset / PAGE..end.div_ceil(PAGE)).map(move |page| {
         let from = offset.max(page * PAGE);
         let to = end.min((page + 1) * PAGE);
-        let small = |n: u64| usize::try_from(n).unwrap_or(0);
+        let to_usize = |n: u64| usize::try_from(n).unwrap_or(0);
         (
             page,
-            small(from - page * PAGE),
-            small(from - offset),
-            small(to - from),
+            to_usize(from - page * PAGE),
+            to_usize(from - offset),
+            to_usize(to - from),
         )
     })
 }
@@ -117,15 +117,15 @@ impl DiskFile for Overlay {
         if offset.saturating_add(buf.len() as u64) > written.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        if written.pages.is_empty() && written.below_len == written.len {
-            return self.below.read_at(offset, buf);
+        if written.pages.is_empty() && written.base_len == written.len {
+            return self.base.read_at(offset, buf);
         }
 
         for (page, at, to, len) in pages(offset, buf.len()) {
             let target = &mut buf[to..to + len];
             match written.pages.get(&page) {
                 Some(bytes) => target.copy_from_slice(&bytes[at..at + len]),
-                None => target.copy_from_slice(&self.below(&written, page)?[at..at + len]),
+                None => target.copy_from_slice(&self.base(&written, page)?[at..at + len]),
             }
         }
 
@@ -136,8 +136,8 @@ impl DiskFile for Overlay {
         let mut written = self.written();
         for (page, at, from, len) in pages(offset, data.len()) {
             if !written.pages.contains_key(&page) {
-                let below = self.below(&written, page)?;
-                written.pages.insert(page, below);
+                let base = self.base(&written, page)?;
+                written.pages.insert(page, base);
             }
             if let Some(bytes) = written.pages.get_mut(&page) {
                 bytes[at..at + len].copy_from_slice(&data[from..from + len]);
@@ -150,7 +150,7 @@ impl DiskFile for Overlay {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut written = self.written();
-        written.below_len = written.below_len.min(len);
+        written.base_len = written.base_len.min(len);
         written.pages.retain(|page, _| page * PAGE < len);
         if let Some(last) = written.pages.get_mut(&(len / PAGE)) {
             last[usize::try_from(len % PAGE).unwrap_or(0)..].fill(0);
@@ -177,7 +177,7 @@ mod tests {
     use crate::tests::SplitMix64;
 
     #[test]
-    fn an_overlay_reads_as_if_it_were_the_file_and_never_changes_it() {
+    fn overlay_matches_model_and_leaves_file_unchanged() {
         let disk = MemDisk::new();
         let file = disk.open("f", OpenMode::New).expect("create");
         let content: Vec<u8> = (0..40_000_u32).map(|i| (i % 251) as u8).collect();
@@ -185,7 +185,7 @@ mod tests {
 
         let before = disk.dump();
         let overlay = OverlayDisk(Arc::new(disk.clone()));
-        let over = overlay.open("f", OpenMode::Existing).expect("open");
+        let overlay_file = overlay.open("f", OpenMode::Existing).expect("open");
         let mut model = content;
         let mut rng = SplitMix64(4);
         for round in 0..2000 {
@@ -194,28 +194,29 @@ mod tests {
             match rng.below(5) {
                 0 => {
                     let data = vec![round as u8; len];
-                    over.write_at(at, &data).expect("write");
+                    overlay_file.write_at(at, &data).expect("write");
                     model.resize(model.len().max(at as usize + len), 0);
                     model[at as usize..at as usize + len].copy_from_slice(&data);
                 }
                 1 if round % 7 == 0 => {
                     let len = rng.below(60_000) + 1;
-                    over.set_len(len).expect("cut");
+                    overlay_file.set_len(len).expect("cut");
                     model.resize(len as usize, 0);
                 }
                 _ => {
                     let len = len.min(model.len() - at as usize);
                     let mut bytes = vec![0; len];
-                    over.read_at(at, &mut bytes).expect("read");
+                    overlay_file.read_at(at, &mut bytes).expect("read");
                     assert_eq!(bytes, model[at as usize..at as usize + len]);
                 }
             }
 
-            assert_eq!(over.len().expect("length"), model.len() as u64);
+            assert_eq!(overlay_file.len().expect("length"), model.len() as u64);
         }
 
-        over.read_at(model.len() as u64, &mut [0])
-            .expect_err("behind the end");
+        overlay_file
+            .read_at(model.len() as u64, &mut [0])
+            .expect_err("past the end");
         assert_eq!(disk.dump(), before);
     }
 }

@@ -28,11 +28,11 @@ pub struct ScrubStats {
 pub enum ScrubStep {
     /// More data remains to be verified.
     More,
-    /// The pass is complete and found no damage.
+    /// The pass is complete and found no corruption.
     Done(ScrubStats),
-    /// Damage was found. The pass ends here.
-    Damaged(StorageError),
-    /// A read failed, which does not prove damage.
+    /// Corruption was found. The pass ends here.
+    Corrupt(StorageError),
+    /// A read failed, which does not prove corruption.
     Failed(StorageError),
 }
 
@@ -47,7 +47,7 @@ enum ScrubPosition {
 /// Remaining segments.
 #[derive(Debug, Default)]
 struct Segments {
-    /// File ids, oldest last.
+    /// File IDs, oldest last.
     ids: Vec<u64>,
     current: Option<SegmentScrubber>,
     /// Sequence number and checksum of the last frame in the previous segment, which the next segment must continue;
@@ -72,22 +72,22 @@ impl Segments {
         bytes: u64,
         totals: &mut ScrubStats,
     ) -> Result<bool, StorageError> {
-        let Some(check) = &mut self.current else {
+        let Some(scrubber) = &mut self.current else {
             let Some(id) = self.ids.pop() else {
                 return Ok(false);
             };
-            // The log appends to the newest segment, or to the one before it if the newest is ready but empty.
+            // The log appends to the last segment, or to the previous one if the last is preallocated and still empty.
             let in_use = self.ids.len() <= 1;
             self.current = SegmentScrubber::open(disk, id, in_use, self.last.take())?;
             return Ok(true);
         };
 
-        let before = (check.frames, check.bytes);
-        let more = check.step(disk, bytes)?;
-        totals.frames += check.frames - before.0;
-        totals.bytes += check.bytes - before.1;
+        let before = (scrubber.frames, scrubber.bytes);
+        let more = scrubber.step(disk, bytes)?;
+        totals.frames += scrubber.frames - before.0;
+        totals.bytes += scrubber.bytes - before.1;
         if !more {
-            self.last = check.end();
+            self.last = scrubber.end();
             self.current = None;
         }
 
@@ -100,7 +100,7 @@ impl Segments {
 pub struct Scrubber {
     store: Arc<StateStore>,
     log: Arc<dyn Disk>,
-    place: ScrubPosition,
+    position: ScrubPosition,
     totals: ScrubStats,
 }
 
@@ -111,7 +111,7 @@ impl Scrubber {
         Self {
             store,
             log,
-            place: ScrubPosition::Tables,
+            position: ScrubPosition::Tables,
             totals: ScrubStats::default(),
         }
     }
@@ -124,13 +124,13 @@ impl Scrubber {
 
     /// Verifies about `bytes` more bytes.
     pub fn step(&mut self, bytes: usize) -> ScrubStep {
-        match self.look(bytes as u64) {
+        match self.try_step(bytes as u64) {
             Ok(true) => ScrubStep::More,
             Ok(false) => ScrubStep::Done(self.totals),
             Err(error) => {
-                self.place = ScrubPosition::End;
-                if error.is_damage() {
-                    ScrubStep::Damaged(error)
+                self.position = ScrubPosition::End;
+                if error.is_corruption() {
+                    ScrubStep::Corrupt(error)
                 } else {
                     ScrubStep::Failed(error)
                 }
@@ -138,24 +138,24 @@ impl Scrubber {
         }
     }
 
-    fn look(&mut self, bytes: u64) -> Result<bool, StorageError> {
-        match &mut self.place {
+    fn try_step(&mut self, bytes: u64) -> Result<bool, StorageError> {
+        match &mut self.position {
             ScrubPosition::Tables => {
                 self.store.view()?.tables()?;
-                self.place = ScrubPosition::Records(None);
+                self.position = ScrubPosition::Records(None);
             }
             ScrubPosition::Records(after) => {
                 let seen = self.store.check_records(*after, bytes)?;
                 self.totals.records += seen.records;
                 self.totals.bytes += seen.bytes;
-                self.place = match seen.last {
+                self.position = match seen.last {
                     Some(last) => ScrubPosition::Records(Some(last)),
                     None => ScrubPosition::Log(Segments::list(&*self.log)?),
                 };
             }
             ScrubPosition::Log(segments) => {
                 if !segments.step(&*self.log, bytes, &mut self.totals)? {
-                    self.place = ScrubPosition::End;
+                    self.position = ScrubPosition::End;
                     return Ok(false);
                 }
             }

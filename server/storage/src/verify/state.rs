@@ -39,7 +39,7 @@ pub struct StateSummary {
     pub leases: u64,
     /// Number of metadata rows: members, alarms, sessions.
     pub meta: u64,
-    /// Length of the file, bytes.
+    /// Length of the file in bytes.
     pub file_bytes: u64,
 }
 
@@ -47,7 +47,7 @@ impl fmt::Display for StateSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "state: applied entry {} (term {}), revision {}, {} records, {} leases, {} small entries, {} bytes",
+            "state: applied entry {} (term {}), revision {}, {} records, {} leases, {} metadata rows, {} bytes",
             self.applied,
             self.term,
             self.revision,
@@ -57,7 +57,7 @@ impl fmt::Display for StateSummary {
             self.file_bytes
         )?;
         match self.base {
-            Some((index, _)) => write!(f, ", the log begins anew behind entry {index}"),
+            Some((index, _)) => write!(f, ", log reset pending at entry {index}"),
             None => Ok(()),
         }
     }
@@ -65,15 +65,15 @@ impl fmt::Display for StateSummary {
 
 type StateCheck = (StateSummary, RecoveredState, Vec<StorageError>);
 
-/// Reads the whole store; `None` if there is none. Rows that are intact but invalid are reported with the result.
+/// Reads the whole store, or `None` if there is none. Rows that are intact but invalid are reported with the result.
 pub(super) fn read(disk: Arc<dyn Disk>) -> Result<Option<StateCheck>, StorageError> {
     let path = disk.path(FILE);
     let exists = disk.exists(FILE);
-    if !exists.map_err(|e| StorageError::io(&path, "look for", e))? {
+    if !exists.map_err(|e| StorageError::io(&path, "stat", e))? {
         return Ok(None);
     }
-    let over: Arc<dyn Disk> = Arc::new(OverlayDisk(disk));
-    catch_panic(&path, move || read_all(over)).map(Some)
+    let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk(disk));
+    catch_panic(&path, move || read_all(overlay)).map(Some)
 }
 
 fn read_all(disk: Arc<dyn Disk>) -> Result<StateCheck, StorageError> {
@@ -108,32 +108,35 @@ fn read_all(disk: Arc<dyn Disk>) -> Result<StateCheck, StorageError> {
 
 fn invalid_record(store: &StateStore, at: Revision, created: Option<i64>) -> StorageError {
     let Revision { main, sub } = at;
-    let what = match created {
-        Some(later) => format!("the record of revision {main}.{sub} is of a key made in {later}"),
+    let reason = match created {
+        Some(later) => {
+            format!("the record of revision {main}.{sub} has the later create revision {later}")
+        }
         None => format!("the record of revision {main}.{sub} is not a key-value pair"),
     };
-    StorageError::damaged(store.path(), what)
+    StorageError::corrupt_file(store.path(), reason)
 }
 
 /// Checks that leases and the Raft configuration can be decoded.
 fn check_tables(store: &StateStore, restored: &RecoveredState) -> Vec<StorageError> {
     let mut findings = Vec::new();
-    let mut wrong = |what: String| findings.push(StorageError::damaged(store.path(), what));
+    let mut report =
+        |reason: String| findings.push(StorageError::corrupt_file(store.path(), reason));
     for (id, bytes) in &restored.leases {
         match Lease::decode(bytes.clone()) {
             Ok(lease) if lease.id == id.0 => {}
-            Ok(lease) => wrong(format!("lease {:x} says that it is {:x}", id.0, lease.id)),
-            Err(e) => wrong(format!("lease {:x} cannot be read: {e}", id.0)),
+            Ok(lease) => report(format!("lease {:x} has mismatched ID {:x}", id.0, lease.id)),
+            Err(e) => report(format!("failed to decode lease {:x}: {e}", id.0)),
         }
     }
 
     let conf_state = restored.meta.iter().find(|(key, _)| key == "conf_state");
     match conf_state.map(|(_, bytes)| decode_conf_state(bytes)) {
-        Some(Err(e)) => wrong(format!("the Raft configuration cannot be decoded: {e}")),
+        Some(Err(e)) => report(format!("failed to decode the Raft configuration: {e}")),
         Some(Ok(state)) if state.voters.is_empty() => {
-            wrong("the Raft configuration has no voters".into())
+            report("the Raft configuration has no voters".into())
         }
-        None if restored.applied > Index(0) => wrong("the Raft configuration is missing".into()),
+        None if restored.applied > Index(0) => report("the Raft configuration is missing".into()),
         _ => {}
     }
 

@@ -1,4 +1,4 @@
-//! Verification changes no files and finds all damage.
+//! Verification changes no files and finds all corruption.
 
 mod scrub;
 
@@ -48,22 +48,22 @@ fn record(main: i64) -> Record {
     }
 }
 
-fn lease(id: i64, says: i64) -> MetadataWrite {
+fn lease(id: i64, encoded_id: i64) -> MetadataWrite {
     let lease = Lease {
-        id: says,
+        id: encoded_id,
         ttl: 60,
         remaining_ttl: 0,
     };
     MetadataWrite::LeasePut(LeaseId(id), lease.encode_to_vec().into())
 }
 
-fn side() -> Vec<MetadataWrite> {
-    let mut side = vec![MetadataWrite::MetaPut(
+fn metadata_writes() -> Vec<MetadataWrite> {
+    let mut metadata_writes = vec![MetadataWrite::MetaPut(
         "conf_state".into(),
         encode_conf_state(&[7]),
     )];
-    side.extend((1..40).map(|id| lease(id, id)));
-    side
+    metadata_writes.extend((1..40).map(|id| lease(id, id)));
+    metadata_writes
 }
 
 fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
@@ -71,7 +71,7 @@ fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
     let mark = FlushMetadata {
         applied: Index(20),
         term: Term(1),
-        writes: side(),
+        writes: metadata_writes(),
     };
     store.flush(records, &mark).expect("flush");
 
@@ -91,7 +91,7 @@ fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
         };
 
         if index % 2 == 1 {
-            let group = LogBatch {
+            let batch = LogBatch {
                 number: 0,
                 entries: vec![entry, padding],
                 hard_state: Some(HardState {
@@ -100,11 +100,11 @@ fn fill(store: &StateStore, log: &mut RaftLog, records: i64) {
                     commit: index,
                 }),
             };
-            log.append(&[group]).expect("append");
+            log.append(&[batch]).expect("append");
         }
     }
 
-    log.write_sync_marker().expect("settle");
+    log.write_sync_marker().expect("write");
 }
 
 fn member(records: i64) -> (MemDisk, MemDisk) {
@@ -117,7 +117,7 @@ fn member(records: i64) -> (MemDisk, MemDisk) {
     (state.killed(), log_disk.killed())
 }
 
-fn look(state: &MemDisk, log: &MemDisk) -> VerifyReport {
+fn run_verify(state: &MemDisk, log: &MemDisk) -> VerifyReport {
     verify_disks(Arc::new(state.clone()), Arc::new(log.clone()))
 }
 
@@ -129,10 +129,10 @@ fn segments(log: &MemDisk) -> Vec<String> {
 }
 
 #[test]
-fn a_healthy_member_is_described_and_left_as_it_is() {
+fn reports_healthy_member_without_changes() {
     let (state, log) = member(500);
     let before = (state.dump(), log.dump(), state.ops(), log.ops());
-    let report = look(&state, &log);
+    let report = run_verify(&state, &log);
     assert!(report.is_clean(), "{report}");
 
     let found = report.state.expect("state");
@@ -149,7 +149,7 @@ fn a_healthy_member_is_described_and_left_as_it_is() {
 }
 
 #[test]
-fn all_defects_are_reported() {
+fn reports_all_defects() {
     let (state, log) = member(500);
     let names = segments(&log);
     assert!(names.len() > 3, "{names:?}");
@@ -157,8 +157,8 @@ fn all_defects_are_reported() {
     log.flip_bit(&names[0], 2 * 4096 + 100, 1).expect("flip");
     log.flip_bit(&names[2], 4096 + 100, 1).expect("flip");
     let (store, _) = StateStore::open(Arc::new(state.clone()), OPTIONS).expect("open");
-    let mut odd = record(900);
-    odd.kv = Bytes::from_static(b"no pair");
+    let mut invalid = record(900);
+    invalid.kv = Bytes::from_static(b"no pair");
 
     let mark = FlushMetadata {
         applied: Index(21),
@@ -169,18 +169,18 @@ fn all_defects_are_reported() {
             MetadataWrite::MetaPut("conf_state".into(), Bytes::from_static(b"\xff")),
         ],
     };
-    store.flush([odd].into_iter(), &mark).expect("flush");
+    store.flush([invalid].into_iter(), &mark).expect("flush");
     drop(store);
 
-    let text = look(&state, &log).to_string();
+    let text = run_verify(&state, &log).to_string();
     for expected in [
         &format!("{} at byte 8192", names[0]),
-        "so entries from 3 on cannot be read",
+        "so entries from index 3 are unreadable",
         &names[2],
         "revision 900.0 is not a key-value pair",
-        "lease 3 says that it is 4",
-        "lease 5 cannot be read",
-        "the Raft configuration cannot be decoded",
+        "lease 3 has mismatched ID 4",
+        "failed to decode lease 5",
+        "failed to decode the Raft configuration",
         "6 findings",
     ] {
         assert!(text.contains(expected), "{expected} is not in\n{text}");
@@ -188,20 +188,20 @@ fn all_defects_are_reported() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_applied_index_is_reported() {
+fn reports_log_ending_before_applied_index() {
     let (state, log) = member(5);
-    let report = look(&state, &MemDisk::new());
+    let report = run_verify(&state, &MemDisk::new());
     assert!(!report.is_clean());
     assert_eq!(report.findings[0].first_missing_index(), Some(1));
 
     let names = segments(&log);
     let copy = log.killed();
     copy.remove(&names[1]).expect("remove");
-    assert!(!look(&state, &copy).is_clean());
+    assert!(!run_verify(&state, &copy).is_clean());
 
     log.remove(&names[0]).expect("remove");
     log.remove(&names[1]).expect("remove");
-    assert!(!look(&state, &log).is_clean());
+    assert!(!run_verify(&state, &log).is_clean());
 }
 
 /// Returns the recovered records and entries, if a start succeeds.
@@ -228,7 +228,7 @@ fn start(state: &MemDisk, log: &MemDisk) -> Option<(Vec<Record>, Vec<Entry>)> {
 }
 
 #[test]
-fn no_flipped_bit_that_matters_goes_unseen() {
+fn detects_every_harmful_bit_flip() {
     let (state, log) = member(900);
     let expected = start(&state, &log).expect("start");
     let mut rng = SplitMix64(8);
@@ -244,7 +244,7 @@ fn no_flipped_bit_that_matters_goes_unseen() {
         disk.flip_bit(&flipped.name, flipped.offset, flipped.bit)
             .expect("flip");
 
-        let report = look(&state, &log);
+        let report = run_verify(&state, &log);
         if report.is_clean() {
             harmless += 1;
             assert_eq!(start(&state, &log).as_ref(), Some(&expected), "{flipped:?}");
@@ -260,7 +260,7 @@ fn no_flipped_bit_that_matters_goes_unseen() {
 }
 
 #[test]
-fn a_directory_is_looked_at_under_its_lock_and_not_written_to() {
+fn takes_lock_and_writes_nothing() {
     let dir = TempDir::new("verify");
     let path = dir.path().join("member");
     let mut data = DataDir::open(&path).expect("open");

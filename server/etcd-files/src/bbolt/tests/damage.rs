@@ -1,51 +1,48 @@
-//! Damaged and malicious files.
+//! Corrupt and malicious files.
 
 use super::*;
 use crate::bbolt::page::{HEADER_BYTES, PAGE_BYTES};
 
-fn refused(bytes: &[u8], trailer: ChecksumPolicy) -> String {
+fn read_error(bytes: &[u8], trailer: ChecksumPolicy) -> String {
     walk(bytes, trailer)
-        .expect_err("must be refused")
+        .expect_err("should be rejected")
         .to_string()
 }
 
 #[test]
-fn each_way_to_be_no_snapshot_is_named() {
-    let sound = snapshot();
-    let mut damaged = sound.clone();
-    damaged[9000] ^= 1;
-    let text = refused(&damaged, ChecksumPolicy::Required);
+fn describes_invalid_snapshots() {
+    let valid = snapshot();
+    let mut corrupt = valid.clone();
+    corrupt[9000] ^= 1;
+    let text = read_error(&corrupt, ChecksumPolicy::Required);
     assert!(
         text.contains("expected sha256") && text.contains("take another snapshot"),
         "{text}"
     );
 
-    for length in [0, 31, 32, 33, 4096, sound.len() - 1, sound.len() - 32] {
-        let text = refused(&sound[..length], ChecksumPolicy::Required);
-        assert!(text.contains("cut short"), "{length}: {text}");
+    for length in [0, 31, 32, 33, 4096, valid.len() - 1, valid.len() - 32] {
+        let text = read_error(&valid[..length], ChecksumPolicy::Required);
+        assert!(text.contains("truncated"), "{length}: {text}");
     }
 
-    let text = refused(b"", ChecksumPolicy::Optional);
-    assert!(
-        text.contains("neither of its two meta pages can be used"),
-        "{text}"
-    );
+    let text = read_error(b"", ChecksumPolicy::Optional);
+    assert!(text.contains("no valid meta page"), "{text}");
 
-    let text = refused(&[7; 8192], ChecksumPolicy::Optional);
-    assert!(text.contains("it is no database of etcd"), "{text}");
-    let text = refused(&written(&[("other", Vec::new())]), ChecksumPolicy::Optional);
+    let text = read_error(&[7; 8192], ChecksumPolicy::Optional);
+    assert!(text.contains("not an etcd database"), "{text}");
+    let text = read_error(&written(&[("other", Vec::new())]), ChecksumPolicy::Optional);
     assert!(text.contains("no bucket \"key\""), "{text}");
-    assert!(walk(&sound[..sound.len() - 32], ChecksumPolicy::Optional).is_ok());
+    assert!(walk(&valid[..valid.len() - 32], ChecksumPolicy::Optional).is_ok());
 }
 
 #[test]
-fn a_damaged_meta_page_is_stood_in_for_by_the_other() {
-    for (at, sound) in [(20, true), (PAGE_BYTES + 20, true)] {
+fn falls_back_to_other_meta_page() {
+    for (at, valid) in [(20, true), (PAGE_BYTES + 20, true)] {
         let mut bytes = snapshot();
         bytes[at] ^= 1;
         assert_eq!(
             walk(&bytes, ChecksumPolicy::Ignored).is_ok(),
-            sound,
+            valid,
             "byte {at}"
         );
     }
@@ -53,8 +50,8 @@ fn a_damaged_meta_page_is_stood_in_for_by_the_other() {
     let mut bytes = snapshot();
     bytes[20] ^= 1;
     bytes[PAGE_BYTES + 20] ^= 1;
-    let text = refused(&bytes, ChecksumPolicy::Ignored);
-    assert!(text.contains("another format version"), "{text}");
+    let text = read_error(&bytes, ChecksumPolicy::Ignored);
+    assert!(text.contains("unsupported format version"), "{text}");
 }
 
 /// Returns a tree with two levels, and the offset of its branch page.
@@ -64,63 +61,59 @@ fn tree() -> (Vec<u8>, usize) {
 }
 
 #[test]
-fn circles_and_pages_used_twice_are_refused() {
+fn rejects_cycles_and_shared_pages() {
     let child = |index: usize| HEADER_BYTES + index * 16 + 8;
     for (target, expected) in [
-        (5u64, "page 5 is used twice"),
-        (3, "page 3 is used twice"),
-        (6, "page 6 is used twice"),
-        (1, "page 1 is named, but does not exist"),
-        (7, "page 7 is named, but does not exist"),
-        (u64::MAX, "is named, but does not exist"),
+        (5u64, "page 5 is referenced twice"),
+        (3, "page 3 is referenced twice"),
+        (6, "page 6 is referenced twice"),
+        (1, "page 1 is referenced but out of range"),
+        (7, "page 7 is referenced but out of range"),
+        (u64::MAX, "is referenced but out of range"),
     ] {
         let (mut bytes, branch) = tree();
         let at = branch + child(2);
         bytes[at..at + 8].copy_from_slice(&target.to_le_bytes());
-        let text = read(&bytes).expect_err("refused").to_string();
+        let text = read(&bytes).expect_err("should be rejected").to_string();
         assert!(text.contains(expected), "{target}: {text}");
     }
 }
 
 #[test]
-fn lengths_that_lie_are_refused_before_anything_is_made_for_them() {
+fn rejects_invalid_lengths_before_allocating() {
     for (at, value, expected) in [
         (
             12,
             [0xff, 0xff, 0xff, 0x7f],
-            "reaches beyond the end of the file",
+            "extends past the end of the file",
         ),
         (
             HEADER_BYTES + 8,
             [0xff, 0xff, 0xff, 0xff],
-            "an entry 0 that does not lie in it",
+            "out-of-bounds element 0",
         ),
         (
             HEADER_BYTES + 12,
             [0xff, 0xff, 0xff, 0xff],
-            "an entry 0 that does not lie in it",
+            "out-of-bounds element 0",
         ),
-        (
-            HEADER_BYTES + 4,
-            [0, 0, 0, 0],
-            "an entry 0 that does not lie in it",
-        ),
+        (HEADER_BYTES + 4, [0, 0, 0, 0], "out-of-bounds element 0"),
         (8, [4, 0, 1, 0], "neither branch nor leaf"),
     ] {
         let (mut bytes, _) = tree();
         let at = 2 * PAGE_BYTES + at;
         bytes[at..at + 4].copy_from_slice(&value);
-        let text = read(&bytes).expect_err("refused").to_string();
+        let text = read(&bytes).expect_err("should be rejected").to_string();
         assert!(text.contains(expected) && text.contains("page 2"), "{text}");
     }
 }
 
 #[test]
-fn keys_out_of_order_are_refused() {
+fn rejects_unordered_keys() {
     let mut bytes = written(&[("b", numbered(3, |_| 0))]);
     let key = 2 * PAGE_BYTES + HEADER_BYTES + 3 * 16;
     bytes[key + 4..key + 8].copy_from_slice(&9u32.to_be_bytes());
-    let text = read(&bytes).expect_err("refused").to_string();
+    let text = read(&bytes).expect_err("should be rejected").to_string();
     assert!(
         text.contains("page 2 has keys that are out of order"),
         "{text}"
@@ -128,19 +121,14 @@ fn keys_out_of_order_are_refused() {
 }
 
 #[test]
-fn entries_that_etcd_never_has_are_refused() {
+fn rejects_invalid_entries() {
     let revision =
         |main: u8, mark: u8| [0, 0, 0, 0, 0, 0, 0, main, mark, 0, 0, 0, 0, 0, 0, 0, 0].to_vec();
     let pair = |revision| kv("k", revision, b"v").encode_to_vec();
     for (bucket, key, value, expected) in [
         ("key", revision(2, b'-'), pair(2), "is not a revision"),
         ("key", revision(0, b'_'), pair(0), "is not a revision"),
-        (
-            "key",
-            revision(3, b'_'),
-            pair(2),
-            "is a change of another revision",
-        ),
+        ("key", revision(3, b'_'), pair(2), "mismatched mod revision"),
         (
             "key",
             revision(2, b'_'),
@@ -151,44 +139,44 @@ fn entries_that_etcd_never_has_are_refused() {
             "key",
             revision(2, b'_'),
             kv("", 2, b"").encode_to_vec(),
-            "without a key",
+            "has an empty key",
         ),
-        ("lease", vec![0; 8], Vec::new(), "is another lease"),
+        ("lease", vec![0; 8], Vec::new(), "mismatched lease ID"),
         (
             "meta",
             b"term".to_vec(),
             vec![1],
-            "is not a number of 8 bytes",
+            "is not an 8-byte integer",
         ),
         (
             "meta",
             b"confState".to_vec(),
             b"{".to_vec(),
-            "is not the JSON",
+            "is not valid JSON",
         ),
-        ("members", b"xyz".to_vec(), b"{}".to_vec(), "id of a member"),
+        ("members", b"xyz".to_vec(), b"{}".to_vec(), "member ID"),
     ] {
         let names = ["key", "lease", "members", "meta"];
         let buckets = names.map(|name| {
-            let here = name == bucket;
+            let is_target = name == bucket;
             (
                 name,
-                if here {
+                if is_target {
                     vec![(key.clone(), value.clone())]
                 } else {
                     Vec::new()
                 },
             )
         });
-        let text = refused(&written(&buckets), ChecksumPolicy::Optional);
+        let text = read_error(&written(&buckets), ChecksumPolicy::Optional);
         assert!(text.contains(expected), "{text}");
         assert!(text.contains(&format!("in bucket \"{bucket}\"")), "{text}");
     }
 }
 
 #[test]
-fn no_change_of_any_byte_makes_the_reader_panic() {
-    let sound = snapshot();
+fn reader_never_panics_on_corrupt_input() {
+    let valid = snapshot();
     let many = written(&[
         ("key", numbered(2000, |n| n as usize % 50)),
         ("meta", Vec::new()),
@@ -201,11 +189,11 @@ fn no_change_of_any_byte_makes_the_reader_panic() {
         let mut bytes = if round % 4 == 0 {
             many.clone()
         } else {
-            sound.clone()
+            valid.clone()
         };
 
         for _ in 0..=below(3) {
-            // Page headers contain the structure, so damage them more often than the rest.
+            // Page headers contain the structure, so corrupt them more often than the rest.
             let page = below(bytes.len() / PAGE_BYTES);
             let at = match below(3) {
                 0 => below(bytes.len()),

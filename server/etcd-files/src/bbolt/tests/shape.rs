@@ -10,8 +10,8 @@ fn round_trip(buckets: &[(&str, Vec<Pair>)]) -> Vec<u8> {
         .map(|(name, pairs)| ((*name).to_owned(), pairs.clone()))
         .collect();
     expected.sort();
-    let found = read(&bytes).expect("sound");
-    assert!(found == expected, "what was read is not what was written");
+    let found = read(&bytes).expect("valid file");
+    assert!(found == expected, "round trip mismatch");
     bytes
 }
 
@@ -34,7 +34,7 @@ fn branches(bytes: &[u8]) -> Vec<u16> {
 }
 
 #[test]
-fn empty_and_tiny_buckets_are_read_back() {
+fn empty_and_tiny_buckets_round_trip() {
     round_trip(&[("a", Vec::new())]);
     round_trip(&[
         ("b", numbered(1, |_| 0)),
@@ -44,11 +44,14 @@ fn empty_and_tiny_buckets_are_read_back() {
 }
 
 #[test]
-fn any_number_of_leaves_makes_a_tree_whose_branches_have_two_children_or_more() {
+fn branches_have_at_least_two_children() {
     // One pair per leaf, so that the number of pairs equals the number of children.
     for leaves in (1..=420).step_by(1) {
         let bytes = written(&[("b", numbered(leaves, |_| 4000))]);
-        assert_eq!(read(&bytes).expect("sound")[0].1.len(), leaves as usize);
+        assert_eq!(
+            read(&bytes).expect("valid file")[0].1.len(),
+            leaves as usize
+        );
         let branches = branches(&bytes);
         assert_eq!(branches.is_empty(), leaves == 1);
         assert!(
@@ -59,16 +62,16 @@ fn any_number_of_leaves_makes_a_tree_whose_branches_have_two_children_or_more() 
 }
 
 #[test]
-fn several_levels_of_branches_are_read_back() {
+fn deep_tree_round_trips() {
     // 170 children per branch, so 60,000 leaves have three levels above them.
     let bytes = written(&[("b", numbered(60_000, |_| 2100))]);
     assert!(branches(&bytes).iter().all(|children| *children >= 2));
-    let read = read(&bytes).expect("sound");
+    let read = read(&bytes).expect("valid file");
     assert!(read[0].1 == numbered(60_000, |_| 2100));
 }
 
 #[test]
-fn values_of_any_length_are_read_back() {
+fn values_of_any_length_round_trip() {
     let around_a_page = |n: u32| match n % 7 {
         0 => 0,
         1 => 4000 + (n as usize % 130),
@@ -81,7 +84,7 @@ fn values_of_any_length_are_read_back() {
 }
 
 #[test]
-fn the_longest_keys_make_branches_of_more_than_a_page() {
+fn longest_keys_round_trip() {
     let key = |n: u8| {
         let mut key = vec![b'k'; 32_768];
         key[0] = n;
@@ -93,7 +96,7 @@ fn the_longest_keys_make_branches_of_more_than_a_page() {
 }
 
 #[test]
-fn keys_out_of_order_are_never_written() {
+fn writer_rejects_unordered_keys() {
     for keys in [[b"b", b"a"], [b"a", b"a"]] {
         let mut writer = BoltWriter::new(file(), PathBuf::from("f"));
         let mut bucket = writer.bucket(b"b");
@@ -111,9 +114,9 @@ fn keys_out_of_order_are_never_written() {
 }
 
 #[test]
-fn a_snapshot_has_etcds_ten_buckets_with_etcds_bytes() {
+fn snapshot_matches_etcd_buckets() {
     let bytes = snapshot();
-    let all = read(&bytes).expect("sound");
+    let all = read(&bytes).expect("valid file");
     let names: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).collect();
     let ten = [
         "alarm",
@@ -129,7 +132,7 @@ fn a_snapshot_has_etcds_ten_buckets_with_etcds_bytes() {
     ];
     assert_eq!(names, ten);
 
-    let shown: Vec<String> = all
+    let dump: Vec<String> = all
         .iter()
         .flat_map(|(name, pairs)| {
             pairs.iter().map(move |(key, value)| {
@@ -155,12 +158,12 @@ fn a_snapshot_has_etcds_ten_buckets_with_etcds_bytes() {
         r"meta storageVersion 3.6.0",
         r"meta term \x00\x00\x00\x00\x00\x00\x00\x03",
     ];
-    assert_eq!(shown, expected);
+    assert_eq!(dump, expected);
 }
 
 #[test]
-fn a_snapshot_is_read_back_entry_by_entry() {
-    let (summary, items) = walk(&snapshot(), ChecksumPolicy::Required).expect("sound");
+fn snapshot_round_trips() {
+    let (summary, items) = walk(&snapshot(), ChecksumPolicy::Required).expect("valid file");
     assert_eq!(summary.tables, tables());
     assert_eq!(
         (summary.revision, summary.records, summary.leases),

@@ -1,4 +1,4 @@
-//! Fault injection for the simulated disk: power cuts, failed calls, no space, flipped bits.
+//! Fault injection for the simulated disk: power cuts, I/O errors, full disk, flipped bits.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use super::{Inode, MemDisk, SplitMix64, State, usize_of};
 
 const EIO: i32 = 5;
 
-/// Faults that are scheduled.
+/// Scheduled faults.
 #[derive(Clone, Copy, Default)]
 pub(super) struct FaultInjection {
     pub(super) power_cut_at: Option<u64>,
@@ -20,7 +20,6 @@ pub(super) struct FaultInjection {
 /// Position of a flipped bit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlippedBit {
-    /// File name.
     pub name: String,
     /// Offset of the byte.
     pub offset: u64,
@@ -85,7 +84,10 @@ impl MemDisk {
         let inode = state.find(name)?;
         let at = usize::try_from(offset).unwrap_or(usize::MAX);
         let file = &mut state.files[inode];
-        let byte = file.now.get_mut(at).ok_or(io::ErrorKind::InvalidInput)?;
+        let byte = file
+            .current
+            .get_mut(at)
+            .ok_or(io::ErrorKind::InvalidInput)?;
         *byte ^= 1 << (bit & 7);
         if let Some(byte) = file.synced.get_mut(at) {
             *byte ^= 1 << (bit & 7);
@@ -114,18 +116,20 @@ impl MemDisk {
         let mut at = rng.below(total);
         let found = state.names.iter().find(|(_, inode)| {
             let len = synced(**inode);
-            let here = at < len;
-            if !here {
+            let contains_offset = at < len;
+            if !contains_offset {
                 at -= len;
             }
-            here
+            contains_offset
         });
         let (name, inode) = found.map(|(name, inode)| (name.clone(), *inode))?;
         let bit = u8::try_from(rng.below(8)).unwrap_or(0);
 
         // After an unsynced truncation the current content may be shorter than the synced one.
-        let Inode { now, synced, .. } = &mut state.files[inode];
-        for bytes in [now, synced] {
+        let Inode {
+            current, synced, ..
+        } = &mut state.files[inode];
+        for bytes in [current, synced] {
             if let Some(byte) = bytes.get_mut(usize_of(at)) {
                 *byte ^= 1 << bit;
             }
@@ -140,20 +144,20 @@ impl MemDisk {
 }
 
 impl State {
-    /// Counts a read. Fails if this one is scheduled to.
+    /// Counts a read, and fails if it is scheduled to fail.
     pub(super) fn check_read(&mut self) -> io::Result<()> {
         self.reads += 1;
         fail_if(self.faults.read_error_at == Some(self.reads - 1))
     }
 
-    /// Fails if the last counted write is scheduled to.
+    /// Fails if the last counted write is scheduled to fail.
     pub(super) fn check_write(&self) -> io::Result<()> {
         fail_if(self.faults.write_error_at == Some(self.writes - 1))
     }
 }
 
-fn fail_if(now: bool) -> io::Result<()> {
-    if now {
+fn fail_if(condition: bool) -> io::Result<()> {
+    if condition {
         Err(io::Error::from_raw_os_error(EIO))
     } else {
         Ok(())
@@ -165,14 +169,14 @@ mod tests {
     use crate::disk::{Disk as _, MemDisk, OpenMode};
 
     #[test]
-    fn a_call_fails_once_and_changes_nothing() {
+    fn injected_error_affects_one_call() {
         let disk = MemDisk::new();
         let file = disk.open("f", OpenMode::New).expect("create");
         file.write_at(0, b"before").expect("write");
         disk.fail_write_at(1);
-        file.write_at(0, b"B").expect("the one before");
+        file.write_at(0, b"B").expect("write before the fault");
         file.write_at(1, b"X").expect_err("EIO");
-        file.write_at(5, b"E").expect("the one behind");
+        file.write_at(5, b"E").expect("write after the fault");
         disk.fail_read_at(0);
 
         let mut bytes = [0; 6];
@@ -185,8 +189,8 @@ mod tests {
     }
 
     #[test]
-    fn rot_turns_bits_of_synced_content_and_the_same_ones_for_a_seed() {
-        let make = || {
+    fn random_bit_flips_are_deterministic() {
+        let new_disk = || {
             let disk = MemDisk::new();
             for (name, len) in [("a", 100), ("b", 900)] {
                 let file = disk.open(name, OpenMode::New).expect("create");
@@ -196,8 +200,8 @@ mod tests {
             }
             disk
         };
-        let one = make();
-        let two = make();
+        let one = new_disk();
+        let two = new_disk();
 
         let flipped = one.flip_random_bits(7, 40);
         assert_eq!(flipped, two.flip_random_bits(7, 40));

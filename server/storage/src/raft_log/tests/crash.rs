@@ -20,13 +20,13 @@ struct Model {
 }
 
 impl Model {
-    fn apply(&mut self, groups: &[LogBatch]) {
-        for group in groups {
-            for entry in &group.entries {
+    fn apply(&mut self, batches: &[LogBatch]) {
+        for batch in batches {
+            for entry in &batch.entries {
                 self.entries.truncate(entry.index as usize - 1);
                 self.entries.push(entry.clone());
             }
-            self.hard_state = group.hard_state.unwrap_or(self.hard_state);
+            self.hard_state = batch.hard_state.unwrap_or(self.hard_state);
         }
     }
 
@@ -42,7 +42,7 @@ impl Model {
     }
 }
 
-fn random_groups(rng: &mut SplitMix64, model: &Model) -> Vec<LogBatch> {
+fn random_batches(rng: &mut SplitMix64, model: &Model) -> Vec<LogBatch> {
     let mut next = model.clone();
     let count = 1 + rng.below(3);
     (0..count)
@@ -60,21 +60,21 @@ fn random_groups(rng: &mut SplitMix64, model: &Model) -> Vec<LogBatch> {
             let entries = (0..rng.below(4) + u64::from(overwrite))
                 .map(|i| entry(first + i, term, rng.below(5000) as usize))
                 .collect();
-            let mut group = LogBatch {
+            let mut batch = LogBatch {
                 number,
                 entries,
                 hard_state: None,
             };
-            next.apply(std::slice::from_ref(&group));
+            next.apply(std::slice::from_ref(&batch));
 
             if rng.below(3) == 0 {
                 let floor = next.hard_state.commit;
                 let commit = floor + rng.below(next.entries.len() as u64 - floor + 1);
-                group.hard_state = Some(state(term, rng.below(4), commit));
-                next.apply(std::slice::from_ref(&group));
+                batch.hard_state = Some(state(term, rng.below(4), commit));
+                next.apply(std::slice::from_ref(&batch));
             }
 
-            group
+            batch
         })
         .collect()
 }
@@ -83,9 +83,14 @@ fn reopen(disk: &MemDisk, seed: u64) -> Result<(RaftLog, RecoveredLog), StorageE
     RaftLog::open(Arc::new(disk.clone()), RaftLogOptions { seed, ..options() })
 }
 
-/// Runs random operations until the power is cut. Returns the model with the interrupted append, which recovery may
-/// find or not.
-fn work(log: &mut RaftLog, rng: &mut SplitMix64, model: &mut Model, steps: u64) -> Option<Model> {
+/// Runs random operations until the power is cut. Returns the model including the interrupted append, which may or may
+/// not be recovered.
+fn run_workload(
+    log: &mut RaftLog,
+    rng: &mut SplitMix64,
+    model: &mut Model,
+    steps: u64,
+) -> Option<Model> {
     for _ in 0..steps {
         let failed = match rng.below(8) {
             0 => {
@@ -97,10 +102,10 @@ fn work(log: &mut RaftLog, rng: &mut SplitMix64, model: &mut Model, steps: u64) 
             1 => log.preallocate_segment().is_err(),
             2 => log.write_sync_marker().is_err(),
             _ => {
-                let groups = random_groups(rng, model);
+                let batches = random_batches(rng, model);
                 let mut attempted = model.clone();
-                attempted.apply(&groups);
-                if log.append(&groups).is_err() {
+                attempted.apply(&batches);
+                if log.append(&batches).is_err() {
                     return Some(attempted);
                 }
                 *model = attempted;
@@ -135,7 +140,7 @@ fn recover(disk: &mut MemDisk, rng: &mut SplitMix64, context: &str) -> (RaftLog,
 }
 
 /// Runs several rounds of work, power cut and recovery. Returns the number of recovered entries.
-fn history(seed: u64) -> usize {
+fn run_history(seed: u64) -> usize {
     let mut rng = SplitMix64(seed);
     let mut disk = MemDisk::new();
     if rng.below(2) == 0 {
@@ -145,8 +150,8 @@ fn history(seed: u64) -> usize {
     let mut model = Model::default();
     let mut attempted = None;
     let mut seen = 0;
-    for life in 0..4 {
-        let context = format!("seed {seed}, life {life}");
+    for round in 0..4 {
+        let context = format!("seed {seed}, round {round}");
         let (mut log, recovered) = recover(&mut disk, &mut rng, &context);
         if let Some(attempt) = attempted.take()
             && !model.matches(&recovered)
@@ -170,7 +175,7 @@ fn history(seed: u64) -> usize {
         }
 
         let steps = 5 + rng.below(40);
-        attempted = work(&mut log, &mut rng, &mut model, steps);
+        attempted = run_workload(&mut log, &mut rng, &mut model, steps);
         disk = if rng.below(4) == 0 {
             disk.killed()
         } else {
@@ -182,19 +187,19 @@ fn history(seed: u64) -> usize {
 }
 
 #[test]
-fn no_crash_loses_an_acknowledged_group_or_invents_one() {
-    let seen: usize = (0..4000).map(history).sum();
-    assert!(seen > 100_000, "only {seen} entries were ever at stake");
+fn crash_preserves_exactly_acknowledged_batches() {
+    let seen: usize = (0..4000).map(run_history).sum();
+    assert!(seen > 100_000, "only {seen} entries were recovered");
 }
 
 #[test]
-fn the_same_seed_gives_the_same_crash_image() {
+fn crash_image_is_deterministic() {
     let image = |seed| {
         let disk = MemDisk::new();
         let (mut log, _) = reopen(&disk, 1).expect("open");
         disk.cut_power_at(9);
         let mut model = Model::default();
-        work(&mut log, &mut SplitMix64(seed), &mut model, 50);
+        run_workload(&mut log, &mut SplitMix64(seed), &mut model, 50);
         disk.crash(seed).dump()
     };
     (0..20).for_each(|seed| assert_eq!(image(seed), image(seed)));

@@ -1,11 +1,11 @@
-//! Damaged, truncated, foreign and newer files are rejected with position and recommended action, or are harmless. No
-//! panics.
+//! Corrupt, truncated, foreign and newer files either recover correctly or are rejected with a position and a
+//! recommended action. None causes a panic.
 
 use std::sync::Arc;
 
 use kvorum_core::raft_log::LogBatch;
 
-use super::{BLOCK, SEGMENT, append_one, entry, group, indices, open, options, state};
+use super::{BLOCK, SEGMENT, append_one, batch, entry, indices, open, options, state};
 use crate::aligned_buffer::AlignedBuffer;
 use crate::disk::{Disk, MemDisk, OpenMode};
 use crate::error::StorageError;
@@ -20,7 +20,7 @@ fn small_log() -> MemDisk {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     (1..=3).for_each(|i| append_one(&mut log, i, 100 + i as usize));
-    log.write_sync_marker().expect("settle");
+    log.write_sync_marker().expect("write");
     disk.killed()
 }
 
@@ -54,8 +54,8 @@ fn bytes_of(disk: &MemDisk, name: &str) -> Vec<u8> {
     bytes
 }
 
-fn refused(disk: &MemDisk) -> String {
-    let error = open(disk).map(|_| ()).expect_err("must be refused");
+fn open_error(disk: &MemDisk) -> String {
+    let error = open(disk).map(|_| ()).expect_err("should be rejected");
     assert!(!matches!(error, StorageError::Io { .. }), "{error}");
     error.to_string()
 }
@@ -67,7 +67,7 @@ fn id_of(disk: &MemDisk) -> SegmentId {
 }
 
 /// Writes a valid frame after the first one.
-fn put_frame(disk: &MemDisk, groups: &[LogBatch], sequence: u64, tail: LastEntry) {
+fn put_frame(disk: &MemDisk, batches: &[LogBatch], sequence: u64, tail: LastEntry) {
     let id = id_of(disk);
     let file = disk
         .open(&name(id.file_id), OpenMode::Existing)
@@ -78,16 +78,16 @@ fn put_frame(disk: &MemDisk, groups: &[LogBatch], sequence: u64, tail: LastEntry
     let previous = u32::from_le_bytes(first[4..].try_into().expect("four bytes"));
     let mut buffer = AlignedBuffer::new();
     let mut frame = FrameWriter::new(&mut buffer);
-    groups.iter().for_each(|g| frame.group(g));
+    batches.iter().for_each(|g| frame.batch(g));
     frame.seal(id, sequence, previous, tail);
     file.write_at(2 * PAGE, buffer.as_slice()).expect("write");
 }
 
 #[test]
-fn no_flipped_bit_ever_shortens_a_settled_log_in_silence() {
+fn bit_flip_never_truncates_log_silently() {
     let disk = small_log();
     let file = &segments(&disk)[0];
-    let mut refusals = 0;
+    let mut rejections = 0;
     for offset in 0..SEGMENT {
         let copy = disk.killed();
         copy.flip_bit(file, offset, (offset % 8) as u8)
@@ -99,7 +99,7 @@ fn no_flipped_bit_ever_shortens_a_settled_log_in_silence() {
                 offset: Some(at),
                 ..
             }) => {
-                refusals += 1;
+                rejections += 1;
                 assert_eq!(named, disk.path(file), "byte {offset}");
                 assert!(
                     at <= offset && offset < at + 256,
@@ -111,18 +111,18 @@ fn no_flipped_bit_ever_shortens_a_settled_log_in_silence() {
     }
 
     // Header block and three frames, without padding.
-    assert!(refusals > 64 + 3 * (48 + 21 + 100), "{refusals}");
+    assert!(rejections > 64 + 3 * (48 + 21 + 100), "{rejections}");
 }
 
 #[test]
-fn every_bit_of_a_frame_header_counts() {
+fn detects_any_bit_flip_in_frame_header() {
     let disk = small_log();
     let file = &segments(&disk)[0];
     for bit in 0..48 * 8 {
         let copy = disk.killed();
         copy.flip_bit(file, 2 * PAGE + bit / 8, (bit % 8) as u8)
             .expect("flip");
-        let error = refused(&copy);
+        let error = open_error(&copy);
         assert!(
             error.contains("at byte 8192") && error.contains("restore this member"),
             "{error}"
@@ -131,7 +131,7 @@ fn every_bit_of_a_frame_header_counts() {
 }
 
 #[test]
-fn a_file_cut_anywhere_is_refused() {
+fn rejects_truncated_segment() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     (1..=3).for_each(|i| append_one(&mut log, i, 100));
@@ -149,7 +149,7 @@ fn a_file_cut_anywhere_is_refused() {
 }
 
 #[test]
-fn a_log_that_lost_its_end_is_refused_when_the_state_store_knows_better() {
+fn rejects_log_ending_before_applied_index() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     (1..=3).for_each(|i| append_one(&mut log, i, 100));
@@ -158,16 +158,21 @@ fn a_log_that_lost_its_end_is_refused_when_the_state_store_knows_better() {
     bytes[3 * BLOCK..].fill(0);
 
     let cut = copy_with(&disk.killed(), file, &bytes);
-    let reach = |applied| {
+    let open_with_applied = |applied| {
         let options = RaftLogOptions {
             applied: Some(applied),
             ..options()
         };
         RaftLog::open(Arc::new(cut.killed()), options).map(|(_, r)| indices(&r))
     };
-    assert_eq!(reach(2).expect("nothing applied is missing"), [1, 2]);
+    assert_eq!(
+        open_with_applied(2).expect("nothing applied is missing"),
+        [1, 2]
+    );
 
-    let error = reach(3).expect_err("entry 3 was applied").to_string();
+    let error = open_with_applied(3)
+        .expect_err("entry 3 was applied")
+        .to_string();
     assert!(error.contains("the log ends at entry 2"), "{error}");
     let empty = RaftLogOptions {
         applied: Some(1),
@@ -179,23 +184,23 @@ fn a_log_that_lost_its_end_is_refused_when_the_state_store_knows_better() {
 }
 
 #[test]
-fn a_log_that_ends_before_its_own_commit_is_refused() {
+fn rejects_log_ending_before_commit_index() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
 
     // Encoded manually, because the log rejects such a batch.
-    let lying = LogBatch {
+    let invalid = LogBatch {
         hard_state: Some(state(1, 1, 9)),
         ..LogBatch::default()
     };
-    put_frame(&disk, &[lying], 2, LastEntry { index: 1, term: 1 });
-    let error = refused(&disk);
+    put_frame(&disk, &[invalid], 2, LastEntry { index: 1, term: 1 });
+    let error = open_error(&disk);
     assert!(error.contains("has committed entry 9"), "{error}");
 }
 
 #[test]
-fn entries_out_of_order_are_refused_even_in_a_valid_frame() {
+fn rejects_out_of_order_entries_in_valid_frame() {
     let tail = LastEntry { index: 1, term: 1 };
     let cases = [
         (vec![entry(3, 1, 1)], 2, tail, "entry 3 follows entry 1"),
@@ -217,8 +222,8 @@ fn entries_out_of_order_are_refused_even_in_a_valid_frame() {
         let disk = MemDisk::new();
         let (mut log, _) = open(&disk).expect("open");
         append_one(&mut log, 1, 10);
-        put_frame(&disk, &[group(entries)], sequence, tail);
-        let error = refused(&disk);
+        put_frame(&disk, &[batch(entries)], sequence, tail);
+        let error = open_error(&disk);
         assert!(
             error.contains(expected) && error.contains("at byte 8192"),
             "{error}"
@@ -227,12 +232,12 @@ fn entries_out_of_order_are_refused_even_in_a_valid_frame() {
 }
 
 #[test]
-fn a_frame_of_absurd_length_is_never_believed() {
+fn handles_oversized_frame_length() {
     let disk = small_log();
     let file = &segments(&disk)[0];
     let mut bytes = bytes_of(&disk, file);
     bytes[2 * BLOCK + 16..2 * BLOCK + 20].fill(0xff);
-    refused(&copy_with(&disk, file, &bytes));
+    open_error(&copy_with(&disk, file, &bytes));
 
     // The same after the last frame, with a valid header checksum.
     let id = id_of(&disk);
@@ -241,11 +246,11 @@ fn a_frame_of_absurd_length_is_never_believed() {
 
     let frame = buffer.as_mut_slice();
     frame[16..20].fill(0xff);
-    let mut own = id.file_id.to_le_bytes().to_vec();
-    own.extend(id.salt.to_le_bytes());
-    own.extend(&frame[8..48]);
+    let mut covered = id.file_id.to_le_bytes().to_vec();
+    covered.extend(id.salt.to_le_bytes());
+    covered.extend(&frame[8..48]);
 
-    let crc = crc32c::crc32c(&own);
+    let crc = crc32c::crc32c(&covered);
     frame[4..8].copy_from_slice(&crc.to_le_bytes());
     bytes = bytes_of(&disk, file);
     bytes[5 * BLOCK..6 * BLOCK].copy_from_slice(frame);
@@ -256,13 +261,13 @@ fn a_frame_of_absurd_length_is_never_believed() {
 }
 
 #[test]
-fn a_missing_segment_is_noticed() {
+fn detects_missing_segment() {
     let disk = long_log();
     let names = segments(&disk);
-    for gone in &names[1..names.len() - 1] {
+    for missing in &names[1..names.len() - 1] {
         let copy = disk.killed();
-        copy.remove(gone).expect("remove");
-        let error = refused(&copy);
+        copy.remove(missing).expect("remove");
+        let error = open_error(&copy);
         assert!(error.contains("frames are missing"), "{error}");
     }
 
@@ -282,14 +287,14 @@ fn a_missing_segment_is_noticed() {
 }
 
 #[test]
-fn damage_in_any_older_segment_is_refused_with_its_name_and_place() {
+fn reports_file_and_offset_of_corrupt_frame() {
     let disk = long_log();
     let names = segments(&disk);
     for name in &names[..names.len() - 1] {
         for block in 1..SEGMENT / PAGE {
             let copy = disk.killed();
             copy.flip_bit(name, block * PAGE + 700, 3).expect("flip");
-            let error = refused(&copy);
+            let error = open_error(&copy);
             assert!(error.contains(name.as_str()), "{error}");
             assert!(
                 error.contains(&format!("at byte {}", block * PAGE)),
@@ -300,7 +305,7 @@ fn damage_in_any_older_segment_is_refused_with_its_name_and_place() {
 }
 
 #[test]
-fn a_newer_format_is_rejected_with_advice() {
+fn rejects_newer_format() {
     let disk = small_log();
     let file = &segments(&disk)[0];
     let mut bytes = bytes_of(&disk, file);
@@ -308,27 +313,27 @@ fn a_newer_format_is_rejected_with_advice() {
 
     let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &bytes[16..64]);
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
-    let error = refused(&copy_with(&disk, file, &bytes));
+    let error = open_error(&copy_with(&disk, file, &bytes));
     assert!(
-        error.contains("made by a newer kvorum (format 5, this build knows 1)"),
+        error.contains("written by a newer kvorum (format 5, this build supports 1)"),
         "{error}"
     );
 }
 
 #[test]
-fn a_foreign_or_misnamed_segment_is_refused() {
+fn rejects_foreign_or_misnamed_segment() {
     let disk = small_log();
     let file = &segments(&disk)[0];
-    let error = refused(&copy_with(&disk, file, &vec![b'x'; 3 * BLOCK]));
+    let error = open_error(&copy_with(&disk, file, &vec![b'x'; 3 * BLOCK]));
     assert!(error.contains("bad magic"), "{error}");
     let copy = disk.killed();
     copy.rename(file, &name(77)).expect("rename");
-    let error = refused(&copy);
-    assert!(error.contains("another segment's name"), "{error}");
+    let error = open_error(&copy);
+    assert!(error.contains("does not match segment ID"), "{error}");
 }
 
 #[test]
-fn a_value_that_looks_like_a_frame_is_not_taken_for_one() {
+fn ignores_forged_frame_in_value() {
     let disk = MemDisk::new();
     let (mut log, _) = open(&disk).expect("open");
     append_one(&mut log, 1, 10);
@@ -343,25 +348,25 @@ fn a_value_that_looks_like_a_frame_is_not_taken_for_one() {
     value.extend_from_slice(buffer.as_slice());
     let mut big = entry(2, 1, 0);
     big.data = value.into();
-    log.append(&[group(vec![big])]).expect("append");
+    log.append(&[batch(vec![big])]).expect("append");
 
     let copy = disk.killed();
     copy.flip_bit(&segments(&disk)[0], 2 * PAGE + 9, 0)
         .expect("flip");
-    let (_, recovered) = open(&copy).expect("a torn tail, whatever the value says");
+    let (_, recovered) = open(&copy).expect("torn tail");
     assert_eq!(indices(&recovered), [1]);
 }
 
 #[test]
-fn damage_names_the_first_entry_that_is_lost_with_it() {
+fn corruption_error_reports_first_lost_entry() {
     let disk = long_log();
     let names = segments(&disk);
-    let lost = |damage: &dyn Fn(&MemDisk, &str)| -> Vec<Option<u64>> {
+    let lost = |corrupt: &dyn Fn(&MemDisk, &str)| -> Vec<Option<u64>> {
         let cases = names[..names.len() - 1].iter().map(|name| {
             let copy = disk.killed();
-            damage(&copy, name);
-            let error = open(&copy).map(|_| ()).expect_err("damaged");
-            assert!(error.is_damage(), "{error}");
+            corrupt(&copy, name);
+            let error = open(&copy).map(|_| ()).expect_err("corruption");
+            assert!(error.is_corruption(), "{error}");
             error.first_missing_index()
         });
         cases.collect()
@@ -377,9 +382,9 @@ fn damage_names_the_first_entry_that_is_lost_with_it() {
     let copy = disk.killed();
     copy.flip_bit(&names[1], PAGE, 1).expect("flip");
 
-    let text = refused(&copy);
+    let text = open_error(&copy);
     assert!(
-        text.contains("so entries from 8 on cannot be read"),
+        text.contains("so entries from index 8 are unreadable"),
         "{text}"
     );
 }

@@ -8,7 +8,7 @@ use crate::raft_log::{RaftLog, RaftLogOptions};
 use crate::tests::TempDir;
 
 #[test]
-fn a_log_on_disk_survives_being_dropped() {
+fn log_persists_on_real_disk() {
     for direct in [true, false] {
         let dir = TempDir::new("log");
         let open = || {

@@ -7,14 +7,14 @@ use super::Digest;
 use crate::raft_log::{array4, array8};
 
 const MAGIC: &[u8; 4] = b"KVSC";
-const CRC_FROM: usize = 8;
-const BODY_FROM: usize = 25;
-const ROW_HEAD: usize = 6;
+const CRC_START: usize = 8;
+const BODY_START: usize = 25;
+const ROW_HEADER_LEN: usize = 6;
 
 /// Content of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ChunkKind {
-    Head = 1,
+    Header = 1,
     Records = 2,
     Leases = 3,
     Meta = 4,
@@ -24,7 +24,7 @@ pub(super) enum ChunkKind {
 impl ChunkKind {
     fn parse(byte: u8) -> Option<Self> {
         [
-            Self::Head,
+            Self::Header,
             Self::Records,
             Self::Leases,
             Self::Meta,
@@ -46,19 +46,19 @@ pub(super) struct Chunk<'a> {
 
 impl<'a> Chunk<'a> {
     pub(super) fn parse(bytes: &'a [u8]) -> Result<Self, &'static str> {
-        if bytes.len() < BODY_FROM || &bytes[..4] != MAGIC {
-            return Err("this is no chunk of a snapshot");
+        if bytes.len() < BODY_START || &bytes[..4] != MAGIC {
+            return Err("bad magic");
         }
-        if u32::from_le_bytes(array4(&bytes[4..])) != crc32c::crc32c(&bytes[CRC_FROM..]) {
-            return Err("its checksum is wrong");
+        if u32::from_le_bytes(array4(&bytes[4..])) != crc32c::crc32c(&bytes[CRC_START..]) {
+            return Err("checksum mismatch");
         }
 
-        let kind = ChunkKind::parse(bytes[24]).ok_or("its kind is unknown")?;
+        let kind = ChunkKind::parse(bytes[24]).ok_or("unknown chunk kind")?;
         Ok(Self {
             id: u64::from_le_bytes(array8(&bytes[8..])),
             number: u64::from_le_bytes(array8(&bytes[16..])),
             kind,
-            body: &bytes[BODY_FROM..],
+            body: &bytes[BODY_START..],
         })
     }
 }
@@ -68,7 +68,7 @@ pub(super) struct ChunkWriter(pub(super) Vec<u8>);
 
 impl ChunkWriter {
     pub(super) fn new(id: u64, number: u64, kind: ChunkKind) -> Self {
-        let mut bytes = Vec::with_capacity(BODY_FROM);
+        let mut bytes = Vec::with_capacity(BODY_START);
         bytes.put_slice(MAGIC);
         bytes.put_u32_le(0);
         bytes.put_u64_le(id);
@@ -78,7 +78,7 @@ impl ChunkWriter {
     }
 
     pub(super) fn row(&mut self, key: &[u8], value: &[u8]) {
-        // Keys are revisions, lease ids or short names. Values are bounded by the request size limit.
+        // Keys are revisions, lease IDs or short names. Values are bounded by the request size limit.
         self.0
             .put_u16_le(u16::try_from(key.len()).unwrap_or(u16::MAX));
         self.0
@@ -88,7 +88,7 @@ impl ChunkWriter {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.len() <= BODY_FROM
+        self.0.len() <= BODY_START
     }
 
     pub(super) fn len(&self) -> usize {
@@ -96,17 +96,17 @@ impl ChunkWriter {
     }
 
     pub(super) fn seal(mut self) -> Bytes {
-        let crc = crc32c::crc32c(&self.0[CRC_FROM..]);
+        let crc = crc32c::crc32c(&self.0[CRC_START..]);
         self.0[4..8].copy_from_slice(&crc.to_le_bytes());
         self.0.into()
     }
 }
 
 /// Returns the digest of all chunks up to this one, from the digest of the previous ones.
-pub(super) fn chain(before: &Digest, chunk: &[u8]) -> Digest {
+pub(super) fn chain(previous: &Digest, chunk: &[u8]) -> Digest {
     let digest = Sha256::new()
-        .chain_update(before)
-        .chain_update(&chunk[CRC_FROM.min(chunk.len())..]);
+        .chain_update(previous)
+        .chain_update(&chunk[CRC_START.min(chunk.len())..]);
     digest.finalize().into()
 }
 
@@ -131,9 +131,9 @@ impl<'a> Iterator for RowIter<'a> {
 
 impl<'a> RowIter<'a> {
     fn take(&mut self) -> Option<(&'a [u8], &'a [u8])> {
-        let (head, rest) = self.0.split_at_checked(ROW_HEAD)?;
-        let key_len = usize::from(u16::from_le_bytes([head[0], head[1]]));
-        let value_len = usize::try_from(u32::from_le_bytes(array4(&head[2..]))).ok()?;
+        let (header, rest) = self.0.split_at_checked(ROW_HEADER_LEN)?;
+        let key_len = usize::from(u16::from_le_bytes([header[0], header[1]]));
+        let value_len = usize::try_from(u32::from_le_bytes(array4(&header[2..]))).ok()?;
         let (key, rest) = rest.split_at_checked(key_len)?;
         let (value, rest) = rest.split_at_checked(value_len)?;
         self.0 = rest;

@@ -8,7 +8,7 @@ use super::{FORMAT, SnapshotChunkError};
 /// Header of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotHeader {
-    /// Id of the snapshot, unique per view.
+    /// ID of the snapshot, unique per view.
     pub id: u64,
     /// Index of the last applied entry.
     pub index: Index,
@@ -23,9 +23,7 @@ pub struct SnapshotHeader {
 /// Number of rows per table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RowCounts {
-    /// Rows of the record table.
     pub records: u64,
-    /// Leases.
     pub leases: u64,
     /// Rows of the meta table: members, alarms, sessions, digests.
     pub meta: u64,
@@ -40,7 +38,7 @@ impl SnapshotHeader {
         out.put_slice(&self.conf_state);
     }
 
-    /// Decodes the header; `None` if it is truncated.
+    /// Decodes the header, or `None` if it is truncated.
     pub(super) fn decode(id: u64, mut body: &[u8]) -> Result<Option<Self>, SnapshotChunkError> {
         let Ok(found) = body.try_get_u32_le() else {
             return Ok(None);
@@ -48,7 +46,7 @@ impl SnapshotHeader {
         if found > FORMAT {
             return Err(SnapshotChunkError::UnsupportedVersion {
                 found,
-                known: FORMAT,
+                supported: FORMAT,
             });
         }
 

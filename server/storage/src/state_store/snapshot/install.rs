@@ -18,25 +18,25 @@ impl StateStore {
     /// Returns `OutOfOrder` if the snapshot is incomplete or older than the stored state; nothing changed. After any
     /// other error it is unknown which of the two files the next start will open; both are complete.
     pub fn install(&self, mut staged: StagedDatabase) -> Result<RecoveredState, StorageError> {
-        let _inside = RedbCallGuard::enter();
-        let Some(head) = staged.head().cloned() else {
+        let _guard = RedbCallGuard::enter();
+        let Some(header) = staged.header().cloned() else {
             return Err(StorageError::OutOfOrder(
-                "a snapshot is not complete".into(),
+                "the snapshot is incomplete".into(),
             ));
         };
 
-        let applied = self.restore()?.applied;
-        if head.index < applied {
-            let what = format!(
-                "a snapshot of entry {} behind applied entry {applied}",
-                head.index
+        let applied = self.read_state()?.applied;
+        if header.index < applied {
+            let reason = format!(
+                "snapshot index {} is below applied index {applied}",
+                header.index
             );
-            return Err(StorageError::OutOfOrder(what));
+            return Err(StorageError::OutOfOrder(reason));
         }
 
         staged.rename()?;
         let opened = OpenDatabase::open(&*self.disk, FILE, self.options)?;
         self.replace_database(opened);
-        self.restore()
+        self.read_state()
     }
 }

@@ -15,10 +15,10 @@ use crate::state_store::panic_context::RedbCallGuard;
 use crate::state_store::read_guard::ReadTxnGuard;
 use crate::state_store::{LEASES, META, RECORDS, StateStore, codec};
 
-/// Content with which the next chunk starts.
+/// Position at which the next chunk starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Position {
-    Head,
+    Header,
     Records(Option<Revision>),
     Leases(Option<i64>),
     Meta(Option<String>),
@@ -32,31 +32,28 @@ enum Position {
 pub struct SnapshotReader {
     store: Arc<StateStore>,
     txn: ReadTxnGuard,
-    head: SnapshotHeader,
-    at: Position,
+    header: SnapshotHeader,
+    position: Position,
     /// Start position of each chunk produced so far, and the digest of the chunks before it.
-    made: Vec<(Position, Digest)>,
+    checkpoints: Vec<(Position, Digest)>,
     number: usize,
     digest: Digest,
 }
 
 impl SnapshotReader {
     /// Opens a view of the last flushed state. `id` must be unique among the snapshots that a member sends.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails or a checksum does not match.
     pub fn new(store: Arc<StateStore>, id: u64) -> Result<Self, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let txn = store.begin_read()?;
         let restored = store.read_tables(&txn)?;
         let records = txn
             .open_table(RECORDS)
-            .map_err(|e| store.failed("open", e.into()))?
+            .map_err(|e| store.redb_error("open", e.into()))?
             .len()
             .map_err(|e| store.storage_error("read", e))?;
 
         let conf_state = restored.meta.iter().find(|(key, _)| key == META_CONF_STATE);
-        let head = SnapshotHeader {
+        let header = SnapshotHeader {
             id,
             index: restored.applied,
             term: restored.term,
@@ -71,18 +68,17 @@ impl SnapshotReader {
         Ok(Self {
             store,
             txn,
-            head,
-            at: Position::Head,
-            made: Vec::new(),
+            header,
+            position: Position::Header,
+            checkpoints: Vec::new(),
             number: 0,
             digest: [0; DIGEST_LEN],
         })
     }
 
-    /// Returns the header of the snapshot.
     #[must_use]
-    pub fn head(&self) -> &SnapshotHeader {
-        &self.head
+    pub fn header(&self) -> &SnapshotHeader {
+        &self.header
     }
 
     /// Returns the number of the next chunk.
@@ -92,30 +88,27 @@ impl SnapshotReader {
     }
 
     /// Returns the next chunk; `None` after the last one. Verifies the checksum of each row.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails or a checksum does not match.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, StorageError> {
-        let _inside = RedbCallGuard::enter();
-        let begin = (self.at.clone(), self.digest);
+        let _guard = RedbCallGuard::enter();
+        let checkpoint = (self.position.clone(), self.digest);
         let chunk = loop {
-            let (kind, next) = match &self.at {
+            let (kind, next) = match &self.position {
                 Position::Done => return Ok(None),
-                Position::Head => (ChunkKind::Head, Position::Records(None)),
+                Position::Header => (ChunkKind::Header, Position::Records(None)),
                 Position::Records(_) => (ChunkKind::Records, Position::Leases(None)),
                 Position::Leases(_) => (ChunkKind::Leases, Position::Meta(None)),
                 Position::Meta(_) => (ChunkKind::Meta, Position::End),
                 Position::End => (ChunkKind::End, Position::Done),
             };
-            let mut out = ChunkWriter::new(self.head.id, self.number(), kind);
+            let mut out = ChunkWriter::new(self.header.id, self.number(), kind);
             let more = self.fill(&mut out)?;
-            self.at = more.unwrap_or(next);
+            self.position = more.unwrap_or(next);
             if !out.is_empty() {
                 break out.seal();
             }
         };
-        if self.number == self.made.len() {
-            self.made.push(begin);
+        if self.number == self.checkpoints.len() {
+            self.checkpoints.push(checkpoint);
         }
 
         self.digest = chain(&self.digest, &chunk);
@@ -130,23 +123,24 @@ impl SnapshotReader {
             return true;
         }
 
-        let made = usize::try_from(number)
+        let checkpoint = usize::try_from(number)
             .ok()
-            .and_then(|at| self.made.get(at));
-        let Some((at, digest)) = made.cloned() else {
+            .and_then(|index| self.checkpoints.get(index));
+        let Some((position, digest)) = checkpoint.cloned() else {
             return false;
         };
 
-        (self.at, self.digest) = (at, digest);
+        self.position = position;
+        self.digest = digest;
         self.number = usize::try_from(number).unwrap_or(self.number);
         true
     }
 
     /// Fills a chunk. Returns the position in the table after it, or `None` at the end of the table.
     fn fill(&self, out: &mut ChunkWriter) -> Result<Option<Position>, StorageError> {
-        match &self.at {
-            Position::Head => {
-                self.head.encode(&mut out.0);
+        match &self.position {
+            Position::Header => {
+                self.header.encode(&mut out.0);
                 Ok(None)
             }
             Position::Records(after) => {
@@ -163,7 +157,7 @@ impl SnapshotReader {
                 Ok(last.map(|key| Position::Meta(Some(key))))
             }
             Position::End => {
-                self.head.counts.encode(&mut out.0);
+                self.header.counts.encode(&mut out.0);
                 out.0.extend_from_slice(&self.digest);
                 Ok(None)
             }
@@ -177,7 +171,7 @@ impl SnapshotReader {
         table: TableDefinition<K, &'static [u8]>,
         after: Option<&K::SelfType<'_>>,
         out: &mut ChunkWriter,
-        keep: impl Fn(K::SelfType<'_>) -> T,
+        to_owned: impl Fn(K::SelfType<'_>) -> T,
     ) -> Result<Option<T>, StorageError>
     where
         K: Key + TableKey + 'static,
@@ -186,20 +180,20 @@ impl SnapshotReader {
         let table = self
             .txn
             .open_table(table)
-            .map_err(|e| store.failed("open", e.into()))?;
+            .map_err(|e| store.redb_error("open", e.into()))?;
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = table
             .range::<&K::SelfType<'_>>((from, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
         for row in range {
             let (key, value) = row.map_err(|e| store.storage_error("read", e))?;
-            let sealed = K::sealed(&key.value());
-            if codec::open_row(&sealed, value.value()).is_none() {
-                return Err(store.bad_checksum(&K::named(&key.value())));
+            let encoded_key = K::encode(&key.value());
+            if codec::decode_row(&encoded_key, value.value()).is_none() {
+                return Err(store.bad_checksum(&K::describe_row(&key.value())));
             }
-            out.row(&sealed, value.value());
+            out.row(&encoded_key, value.value());
             if out.len() >= CHUNK_BYTES {
-                return Ok(Some(keep(key.value())));
+                return Ok(Some(to_owned(key.value())));
             }
         }
 
@@ -209,36 +203,36 @@ impl SnapshotReader {
 
 /// Key of a table, as encoded in checksums and chunks.
 pub(super) trait TableKey: Value {
-    fn sealed(key: &Self::SelfType<'_>) -> Vec<u8>;
-    fn named(key: &Self::SelfType<'_>) -> String;
+    fn encode(key: &Self::SelfType<'_>) -> Vec<u8>;
+    fn describe_row(key: &Self::SelfType<'_>) -> String;
 }
 
 impl TableKey for codec::RevisionKey {
-    fn sealed(key: &Revision) -> Vec<u8> {
+    fn encode(key: &Revision) -> Vec<u8> {
         Self::as_bytes(key).to_vec()
     }
 
-    fn named(key: &Revision) -> String {
+    fn describe_row(key: &Revision) -> String {
         format!("the record of revision {}.{}", key.main, key.sub)
     }
 }
 
 impl TableKey for i64 {
-    fn sealed(key: &i64) -> Vec<u8> {
+    fn encode(key: &i64) -> Vec<u8> {
         key.to_be_bytes().to_vec()
     }
 
-    fn named(key: &i64) -> String {
+    fn describe_row(key: &i64) -> String {
         format!("lease {key:x}")
     }
 }
 
 impl TableKey for &'static str {
-    fn sealed(key: &&str) -> Vec<u8> {
+    fn encode(key: &&str) -> Vec<u8> {
         key.as_bytes().to_vec()
     }
 
-    fn named(key: &&str) -> String {
+    fn describe_row(key: &&str) -> String {
         format!("meta {key:?}")
     }
 }

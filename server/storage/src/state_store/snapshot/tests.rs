@@ -1,4 +1,4 @@
-//! Snapshots between members: complete transfer, rejection of damaged chunks, and crashes at any point.
+//! Snapshots between members: complete transfer, rejection of corrupt chunks, and crashes at any point.
 
 mod crash;
 mod damage;
@@ -30,11 +30,11 @@ fn record(main: i64, len: usize) -> Record {
     }
 }
 
-fn mark(applied: u64, side: Vec<MetadataWrite>) -> FlushMetadata {
+fn mark(applied: u64, writes: Vec<MetadataWrite>) -> FlushMetadata {
     FlushMetadata {
         applied: Index(applied),
         term: Term(3),
-        writes: side,
+        writes,
     }
 }
 
@@ -42,32 +42,32 @@ fn mark(applied: u64, side: Vec<MetadataWrite>) -> FlushMetadata {
 fn store_with(records: i64, len: usize) -> (MemDisk, Arc<StateStore>) {
     let disk = MemDisk::new();
     let (store, _) = open(&disk);
-    let mut side: Vec<MetadataWrite> = (-3..20)
+    let mut writes: Vec<MetadataWrite> = (-3..20)
         .map(|id| MetadataWrite::LeasePut(LeaseId(id), Bytes::from(vec![id as u8; 30])))
         .collect();
-    side.push(MetadataWrite::MetaPut(
+    writes.push(MetadataWrite::MetaPut(
         "conf_state".into(),
         Bytes::from_static(b"voters"),
     ));
-    side.push(MetadataWrite::MetaPut("session/7".into(), Bytes::new()));
+    writes.push(MetadataWrite::MetaPut("session/7".into(), Bytes::new()));
 
     let records = (2..2 + records).map(|main| record(main, len));
-    store.flush(records, &mark(50, side)).expect("flush");
+    store.flush(records, &mark(50, writes)).expect("flush");
     (disk, store)
 }
 
-fn chunks(source: &mut SnapshotReader) -> Vec<Bytes> {
-    std::iter::from_fn(|| source.next_chunk().expect("read")).collect()
+fn chunks(reader: &mut SnapshotReader) -> Vec<Bytes> {
+    std::iter::from_fn(|| reader.next_chunk().expect("read")).collect()
 }
 
 fn stage(disk: &MemDisk, chunks: &[Bytes]) -> StagedDatabase {
-    let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");
+    let mut writer = SnapshotWriter::new(Arc::new(disk.clone())).expect("writer");
     let (last, before) = chunks.split_last().expect("chunks");
     for chunk in before {
-        assert!(!sink.write_chunk(chunk).expect("take"));
+        assert!(!writer.write_chunk(chunk).expect("write chunk"));
     }
-    assert!(sink.write_chunk(last).expect("take"));
-    sink.finish().expect("finish")
+    assert!(writer.write_chunk(last).expect("write chunk"));
+    writer.finish().expect("finish")
 }
 
 /// Returns the whole content of a store.
@@ -99,24 +99,24 @@ fn incoming(disk: &MemDisk) -> Vec<String> {
 }
 
 #[test]
-fn everything_arrives_as_it_was_when_the_snapshot_began() {
+fn transfers_point_in_time_state() {
     let (_, sender) = store_with(3000, 700);
-    let mut source = SnapshotReader::new(sender.clone(), 9).expect("source");
+    let mut reader = SnapshotReader::new(sender.clone(), 9).expect("reader");
     let expected = content(&sender);
-    assert_eq!(source.head().conf_state, Bytes::from_static(b"voters"));
+    assert_eq!(reader.header().conf_state, Bytes::from_static(b"voters"));
 
-    let mut sent = vec![source.next_chunk().expect("read").expect("the head")];
+    let mut sent = vec![reader.next_chunk().expect("read").expect("the head")];
     // Writes and compactions continue.
     let more = (5000..5400).map(|main| record(main, 900));
-    let side = vec![MetadataWrite::LeaseDelete(LeaseId(3))];
-    sender.flush(more, &mark(60, side)).expect("flush");
+    let writes = vec![MetadataWrite::LeaseDelete(LeaseId(3))];
+    sender.flush(more, &mark(60, writes)).expect("flush");
 
-    let gone: Vec<Revision> = (2..2000).map(|main| record(main, 0).revision).collect();
-    sender.remove(&gone).expect("remove");
+    let removed: Vec<Revision> = (2..2000).map(|main| record(main, 0).revision).collect();
+    sender.remove(&removed).expect("remove");
     sender
         .flush(std::iter::empty(), &mark(61, Vec::new()))
         .expect("flush");
-    sent.extend(chunks(&mut source));
+    sent.extend(chunks(&mut reader));
     assert!(sent.len() > 8, "{} chunks", sent.len());
     assert!(sent.iter().all(|c| c.len() < CHUNK_BYTES + 1000));
 
@@ -142,10 +142,10 @@ fn everything_arrives_as_it_was_when_the_snapshot_began() {
         "nothing more is written to a file that was replaced"
     );
 
-    receiver.clear_base(Index(50)).expect("settle");
+    receiver.clear_base(Index(50)).expect("write");
     receiver
         .flush([record(9000, 5)].into_iter(), &mark(51, Vec::new()))
-        .expect("the store goes on");
+        .expect("the store is usable");
 
     let (again, _) = open(&disk.crash(3));
     assert_eq!(content(&again).1.len(), expected.1.len() + 1);
@@ -153,9 +153,9 @@ fn everything_arrives_as_it_was_when_the_snapshot_began() {
 }
 
 #[test]
-fn an_empty_state_travels_too() {
+fn transfers_empty_state() {
     let (sender, _) = open(&MemDisk::new());
-    let sent = chunks(&mut SnapshotReader::new(sender, 1).expect("source"));
+    let sent = chunks(&mut SnapshotReader::new(sender, 1).expect("reader"));
     assert_eq!(sent.len(), 2);
     let disk = MemDisk::new();
     let (receiver, _) = open(&disk);
@@ -164,44 +164,44 @@ fn an_empty_state_travels_too() {
 }
 
 #[test]
-fn a_lost_connection_goes_on_at_any_chunk() {
+fn resumes_at_any_chunk() {
     let (_, sender) = store_with(2000, 700);
-    let mut source = SnapshotReader::new(sender.clone(), 9).expect("source");
-    let whole = chunks(&mut source);
-    for at in 0..whole.len() {
-        assert!(source.resume(at as u64));
-        assert_eq!(source.number(), at as u64);
-        assert_eq!(chunks(&mut source), whole[at..], "from {at}");
+    let mut reader = SnapshotReader::new(sender.clone(), 9).expect("reader");
+    let all_chunks = chunks(&mut reader);
+    for at in 0..all_chunks.len() {
+        assert!(reader.resume(at as u64));
+        assert_eq!(reader.number(), at as u64);
+        assert_eq!(chunks(&mut reader), all_chunks[at..], "from {at}");
     }
 
-    assert!(!source.resume(whole.len() as u64 + 1));
-    let mut again = SnapshotReader::new(sender, 9).expect("source");
-    assert!(!again.resume(1), "chunks that were never made");
+    assert!(!reader.resume(all_chunks.len() as u64 + 1));
+    let mut again = SnapshotReader::new(sender, 9).expect("reader");
+    assert!(!again.resume(1), "chunk 1 was not produced yet");
     assert!(again.resume(0));
 }
 
 #[test]
-fn a_snapshot_that_is_given_up_leaves_nothing() {
+fn aborted_snapshot_leaves_no_files() {
     let (_, sender) = store_with(100, 700);
-    let sent = chunks(&mut SnapshotReader::new(sender, 9).expect("source"));
+    let sent = chunks(&mut SnapshotReader::new(sender, 9).expect("reader"));
     let disk = MemDisk::new();
-    let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");
-    sink.write_chunk(&sent[0]).expect("take");
+    let mut writer = SnapshotWriter::new(Arc::new(disk.clone())).expect("writer");
+    writer.write_chunk(&sent[0]).expect("write chunk");
     assert_eq!(incoming(&disk).len(), 1);
 
-    drop(sink);
+    drop(writer);
     assert!(incoming(&disk).is_empty());
-    let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");
-    sink.write_chunk(&sent[0]).expect("take");
-    sink.finish().map(drop).expect_err("it is not complete");
+    let mut writer = SnapshotWriter::new(Arc::new(disk.clone())).expect("writer");
+    writer.write_chunk(&sent[0]).expect("write chunk");
+    writer.finish().map(drop).expect_err("incomplete snapshot");
     drop(stage(&disk, &sent));
     assert!(incoming(&disk).is_empty());
 }
 
 #[test]
-fn a_snapshot_older_than_the_applied_index_is_rejected() {
+fn rejects_snapshot_below_applied_index() {
     let (_, sender) = store_with(100, 700);
-    let sent = chunks(&mut SnapshotReader::new(sender, 9).expect("source"));
+    let sent = chunks(&mut SnapshotReader::new(sender, 9).expect("reader"));
     let disk = MemDisk::new();
     let (receiver, _) = open(&disk);
     receiver
@@ -215,9 +215,9 @@ fn a_snapshot_older_than_the_applied_index_is_rejected() {
 }
 
 #[test]
-fn all_parts_may_move_to_other_threads() {
-    fn moves<T: Send + 'static>() {}
-    moves::<SnapshotReader>();
-    moves::<SnapshotWriter>();
-    moves::<StagedDatabase>();
+fn snapshot_types_are_send() {
+    fn assert_send<T: Send + 'static>() {}
+    assert_send::<SnapshotReader>();
+    assert_send::<SnapshotWriter>();
+    assert_send::<StagedDatabase>();
 }

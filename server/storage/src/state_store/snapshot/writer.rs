@@ -15,7 +15,7 @@ use super::{DIGEST_LEN, Digest, SnapshotChunkError};
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::raft_log::array8;
-use crate::state_store::backend::{describe, describe_storage};
+use crate::state_store::backend::{convert_error, convert_storage_error};
 use crate::state_store::panic_context::RedbCallGuard;
 use crate::state_store::staging::{StagedDatabase, StagingDatabase};
 use crate::state_store::{
@@ -24,11 +24,12 @@ use crate::state_store::{
 
 /// Bytes of rows per transaction of the staged file.
 const COMMIT_BYTES: usize = 8 << 20;
+
 /// Incoming snapshot. Dropping it removes the received data.
 #[derive(Debug)]
 pub struct SnapshotWriter {
     staging: StagingDatabase,
-    head: Option<SnapshotHeader>,
+    header: Option<SnapshotHeader>,
     next_number: u64,
     kind: ChunkKind,
     counts: RowCounts,
@@ -40,16 +41,13 @@ pub struct SnapshotWriter {
 
 impl SnapshotWriter {
     /// Creates the file for the received data.
-    ///
-    /// # Errors
-    /// Returns an error if the disk fails.
     pub fn new(disk: Arc<dyn Disk>) -> Result<Self, StorageError> {
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         Ok(Self {
             staging: StagingDatabase::new(disk)?,
-            head: None,
+            header: None,
             next_number: 0,
-            kind: ChunkKind::Head,
+            kind: ChunkKind::Header,
             counts: RowCounts::default(),
             summary: StateSummary::default(),
             digest: [0; DIGEST_LEN],
@@ -57,13 +55,13 @@ impl SnapshotWriter {
         })
     }
 
-    /// Returns the header; `None` before the first chunk.
+    /// Returns the header, or `None` before the first chunk.
     #[must_use]
-    pub fn head(&self) -> Option<&SnapshotHeader> {
-        self.head.as_ref()
+    pub fn header(&self) -> Option<&SnapshotHeader> {
+        self.header.as_ref()
     }
 
-    /// Returns the number of the expected chunk, at which the sender continues after a lost connection.
+    /// Returns the number of the expected chunk, at which the sender resumes after a lost connection.
     #[must_use]
     pub fn next_chunk_number(&self) -> u64 {
         self.next_number
@@ -78,14 +76,14 @@ impl SnapshotWriter {
     /// Verifies and writes a chunk. Returns `true` if it was the last one, after which `finish` must be called.
     ///
     /// # Errors
-    /// Returns `Chunk` if the chunk is damaged or not the expected one; the state is unchanged. After any other error
+    /// Returns `Chunk` if the chunk is corrupt or not the expected one; the state is unchanged. After any other error
     /// the snapshot is unusable.
     pub fn write_chunk(&mut self, bytes: &[u8]) -> Result<bool, SnapshotChunkError> {
         if let Some(failed) = &self.failed {
             return Err(failed.clone());
         }
 
-        let _inside = RedbCallGuard::enter();
+        let _guard = RedbCallGuard::enter();
         let chunk = self.parse(bytes)?;
         let applied = self.apply(chunk);
         if let Err(failed) = &applied {
@@ -110,62 +108,66 @@ impl SnapshotWriter {
     /// # Errors
     /// Returns `Inconsistent` if chunks are missing, or an error if the disk fails.
     pub fn finish(mut self) -> Result<StagedDatabase, SnapshotChunkError> {
-        let _inside = RedbCallGuard::enter();
-        let Some(head) = self.head.clone().filter(|_| self.is_complete()) else {
-            let what = "it is not complete";
+        let _guard = RedbCallGuard::enter();
+        let Some(header) = self.header.clone().filter(|_| self.is_complete()) else {
+            let reason = "chunks are missing";
             return Err(self
                 .failed
                 .take()
-                .unwrap_or_else(|| SnapshotChunkError::Inconsistent(what.into())));
+                .unwrap_or_else(|| SnapshotChunkError::Inconsistent(reason.into())));
         };
 
-        self.write_marks(&head)?;
+        self.write_marks(&header)?;
         let mut staged = self.staging.finish()?;
-        staged.complete(head, self.summary);
+        staged.complete(header, self.summary);
         Ok(staged)
     }
 
-    fn reject(&self, what: impl Into<String>) -> SnapshotChunkError {
+    fn reject(&self, reason: impl Into<String>) -> SnapshotChunkError {
         SnapshotChunkError::Chunk {
-            due: self.next_number,
-            what: what.into(),
+            expected: self.next_number,
+            reason: reason.into(),
         }
     }
 
     /// Decodes a chunk and performs all checks that need no write.
     fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Chunk<'a>, SnapshotChunkError> {
-        let chunk = Chunk::parse(bytes).map_err(|what| self.reject(what))?;
+        let chunk = Chunk::parse(bytes).map_err(|reason| self.reject(reason))?;
         if chunk.number != self.next_number {
-            return Err(self.reject(format!("chunk {} came", chunk.number)));
+            return Err(self.reject(format!("received chunk {} instead", chunk.number)));
         }
-        if self.head.as_ref().is_some_and(|head| head.id != chunk.id) {
-            return Err(self.reject("it belongs to another snapshot"));
+        if self
+            .header
+            .as_ref()
+            .is_some_and(|header| header.id != chunk.id)
+        {
+            return Err(self.reject("the chunk belongs to another snapshot"));
         }
 
         let follows = match chunk.kind {
-            ChunkKind::Head => self.head.is_none(),
-            kind => self.head.is_some() && self.kind != ChunkKind::End && kind >= self.kind,
+            ChunkKind::Header => self.header.is_none(),
+            kind => self.header.is_some() && self.kind != ChunkKind::End && kind >= self.kind,
         };
         if !follows {
-            let what = format!("{:?} cannot follow {:?}", chunk.kind, self.kind);
-            return Err(self.reject(what));
+            let reason = format!("{:?} cannot follow {:?}", chunk.kind, self.kind);
+            return Err(self.reject(reason));
         }
 
         Ok(chunk)
     }
 
     fn apply(&mut self, chunk: Chunk<'_>) -> Result<(), SnapshotChunkError> {
-        let cut = || SnapshotChunkError::Inconsistent("a chunk is cut short".into());
+        let truncated = || SnapshotChunkError::Inconsistent("truncated header".into());
         match chunk.kind {
-            ChunkKind::Head => {
-                let head = SnapshotHeader::decode(chunk.id, chunk.body)?;
-                self.head = Some(head.ok_or_else(cut)?);
+            ChunkKind::Header => {
+                let header = SnapshotHeader::decode(chunk.id, chunk.body)?;
+                self.header = Some(header.ok_or_else(truncated)?);
                 return Ok(());
             }
             ChunkKind::End => return self.check_end(chunk.body),
-            ChunkKind::Records => self.records(chunk.body)?,
-            ChunkKind::Leases => self.leases(chunk.body)?,
-            ChunkKind::Meta => self.metas(chunk.body)?,
+            ChunkKind::Records => self.write_records(chunk.body)?,
+            ChunkKind::Leases => self.write_leases(chunk.body)?,
+            ChunkKind::Meta => self.write_meta(chunk.body)?,
         }
 
         Ok(self.staging.count_written(chunk.body.len(), COMMIT_BYTES)?)
@@ -173,38 +175,38 @@ impl SnapshotWriter {
 
     fn check_end(&self, mut body: &[u8]) -> Result<(), SnapshotChunkError> {
         let counts = RowCounts::decode(&mut body);
-        let expected = self.head.as_ref().map(|head| head.counts);
-        let what = if counts.is_none() || body != self.digest {
-            "the digest at its end is another"
+        let expected = self.header.as_ref().map(|header| header.counts);
+        let reason = if counts.is_none() || body != self.digest {
+            "digest mismatch"
         } else if counts != Some(self.counts) || expected != counts {
-            "the number of its rows is another"
+            "row count mismatch"
         } else {
             return Ok(());
         };
-        Err(SnapshotChunkError::Inconsistent(what.into()))
+        Err(SnapshotChunkError::Inconsistent(reason.into()))
     }
 
-    fn records(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
+    fn write_records(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
         let path = self.staging.path();
         let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(RECORDS)
-            .map_err(|e| describe(&path, "open", e.into()))?;
+            .map_err(|e| convert_error(&path, "open", e.into()))?;
         let mut cursor = table
             .upper_bound_mut(std::ops::Bound::<Revision>::Unbounded)
-            .map_err(|e| describe_storage(&path, "read", e))?;
+            .map_err(|e| convert_storage_error(&path, "read", e))?;
         let mut count = 0;
 
         for row in RowIter(body) {
             let (key, value) = check_row(row)?;
             if key.len() != codec::KEY_LEN || value.len() <= codec::RECORD_HEAD_LEN {
-                return Err(inconsistent("a record is cut short"));
+                return Err(inconsistent("truncated record"));
             }
 
             let revision = codec::RevisionKey::from_bytes(key);
             self.summary.revision = self.summary.revision.max(revision.main);
             cursor.insert_before(revision, value).map_err(|e| match e {
-                redb::CursorError::Storage(e) => describe_storage(&path, "write", e).into(),
+                redb::CursorError::Storage(e) => convert_storage_error(&path, "write", e).into(),
                 _ => inconsistent("records are out of order"),
             })?;
             count += 1;
@@ -212,32 +214,32 @@ impl SnapshotWriter {
 
         cursor
             .close()
-            .map_err(|e| describe_storage(&path, "write", e))?;
+            .map_err(|e| convert_storage_error(&path, "write", e))?;
         drop(table);
         self.counts.records += count;
         Ok(())
     }
 
-    fn leases(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
+    fn write_leases(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
         let path = self.staging.path();
         let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(LEASES)
-            .map_err(|e| describe(&path, "open", e.into()))?;
+            .map_err(|e| convert_error(&path, "open", e.into()))?;
         let mut count = 0;
 
         for row in RowIter(body) {
             let (key, value) = check_row(row)?;
             if key.len() != size_of::<i64>() {
-                return Err(inconsistent("a lease is cut short"));
+                return Err(inconsistent("truncated lease"));
             }
 
             let id = i64::from_be_bytes(array8(key));
             let old = table
                 .insert(id, value)
-                .map_err(|e| describe_storage(&path, "write", e))?;
+                .map_err(|e| convert_storage_error(&path, "write", e))?;
             if old.is_some() {
-                return Err(inconsistent("a lease came twice"));
+                return Err(inconsistent("duplicate lease"));
             }
 
             count += 1;
@@ -248,29 +250,29 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    fn metas(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
+    fn write_meta(&mut self, body: &[u8]) -> Result<(), SnapshotChunkError> {
         let path = self.staging.path();
         let txn = self.staging.txn()?;
         let mut table = txn
             .open_table(META)
-            .map_err(|e| describe(&path, "open", e.into()))?;
+            .map_err(|e| convert_error(&path, "open", e.into()))?;
         let mut count = 0;
 
         for row in RowIter(body) {
             let (key, value) = check_row(row)?;
             let name = str::from_utf8(key);
-            let name = name.map_err(|_| inconsistent("a name is not UTF-8"))?;
+            let name = name.map_err(|_| inconsistent("metadata key is not UTF-8"))?;
             summarize_row(
                 &mut self.summary,
                 name,
-                codec::open_row(key, value).unwrap_or_default(),
+                codec::decode_row(key, value).unwrap_or_default(),
             );
 
             let old = table
                 .insert(name, value)
-                .map_err(|e| describe_storage(&path, "write", e))?;
+                .map_err(|e| convert_storage_error(&path, "write", e))?;
             if old.is_some() {
-                return Err(inconsistent("an entry came twice"));
+                return Err(inconsistent("duplicate metadata key"));
             }
 
             count += 1;
@@ -282,14 +284,14 @@ impl SnapshotWriter {
     }
 
     /// Sets the applied index, and the base to which the receiver's log must be reset.
-    fn write_marks(&mut self, head: &SnapshotHeader) -> Result<(), SnapshotChunkError> {
+    fn write_marks(&mut self, header: &SnapshotHeader) -> Result<(), SnapshotChunkError> {
         let path = self.staging.path();
         let txn = self.staging.txn()?;
         let mut marks = txn
             .open_table(MARKS)
-            .map_err(|e| describe(&path, "open", e.into()))?;
-        let index = head.index.0;
-        let term = head.term.0;
+            .map_err(|e| convert_error(&path, "open", e.into()))?;
+        let index = header.index.0;
+        let term = header.term.0;
 
         let values = [
             (MARK_APPLIED, index),
@@ -299,8 +301,8 @@ impl SnapshotWriter {
         ];
         for (name, value) in values {
             marks
-                .insert(name, codec::seal_mark(name, value).as_slice())
-                .map_err(|e| describe_storage(&path, "write", e))?;
+                .insert(name, codec::encode_mark(name, value).as_slice())
+                .map_err(|e| convert_storage_error(&path, "write", e))?;
         }
 
         Ok(())
@@ -311,14 +313,14 @@ impl SnapshotWriter {
 fn check_row<'a>(
     row: Option<(&'a [u8], &'a [u8])>,
 ) -> Result<(&'a [u8], &'a [u8]), SnapshotChunkError> {
-    let (key, value) = row.ok_or_else(|| inconsistent("a row is cut short"))?;
-    codec::open_row(key, value)
+    let (key, value) = row.ok_or_else(|| inconsistent("truncated row"))?;
+    codec::decode_row(key, value)
         .map(|_| (key, value))
-        .ok_or_else(|| inconsistent("the checksum of a row is wrong"))
+        .ok_or_else(|| inconsistent("row checksum mismatch"))
 }
 
-fn inconsistent(what: &str) -> SnapshotChunkError {
-    SnapshotChunkError::Inconsistent(what.into())
+fn inconsistent(reason: &str) -> SnapshotChunkError {
+    SnapshotChunkError::Inconsistent(reason.into())
 }
 
 fn summarize_row(summary: &mut StateSummary, name: &str, row: &[u8]) {

@@ -18,38 +18,35 @@ use crate::tests::SplitMix64;
 fn sparse() -> (MemDisk, Arc<StateStore>) {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
-    let side = vec![
+    let writes = vec![
         MetadataWrite::LeasePut(LeaseId(7), Bytes::from_static(b"seven")),
         MetadataWrite::MetaPut("m".into(), Bytes::from_static(b"x")),
     ];
-    let mark = FlushMetadata {
-        writes: side,
-        ..mark(40)
-    };
+    let mark = FlushMetadata { writes, ..mark(40) };
     store
         .flush((2..4002).map(|m| record(m, 0, 900)), &mark)
         .expect("flush");
 
-    let gone: Vec<Revision> = (2..4002)
+    let removed: Vec<Revision> = (2..4002)
         .filter(|m| m % 10 != 0)
         .map(Revision::first_of)
         .collect();
-    store.remove(&gone).expect("remove");
+    store.remove(&removed).expect("remove");
     store
         .flush(std::iter::empty(), &super::mark(41))
         .expect("flush");
     (disk, Arc::new(store))
 }
 
-fn left_overs(disk: &MemDisk) -> Vec<String> {
+fn leftovers(disk: &MemDisk) -> Vec<String> {
     let mut names = disk.list().expect("list");
     names.retain(|name| is_incoming(name));
     names
 }
 
-fn run(shrink: &mut Defragmenter, bytes: usize) -> Result<DefragStep, StorageError> {
+fn run(defrag: &mut Defragmenter, bytes: usize) -> Result<DefragStep, StorageError> {
     loop {
-        match shrink.step(bytes)? {
+        match defrag.step(bytes)? {
             DefragStep::More => {}
             end => return Ok(end),
         }
@@ -57,32 +54,29 @@ fn run(shrink: &mut Defragmenter, bytes: usize) -> Result<DefragStep, StorageErr
 }
 
 #[test]
-fn the_file_gets_smaller_while_the_store_is_used() {
+fn shrinks_file_during_concurrent_use() {
     let (disk, store) = sparse();
     let view = store.view().expect("view");
-    let mut shrink = Defragmenter::new(store.clone()).expect("begin");
-    assert_eq!(shrink.step(20_000).expect("step"), DefragStep::More);
+    let mut defrag = Defragmenter::new(store.clone()).expect("begin");
+    assert_eq!(defrag.step(20_000).expect("step"), DefragStep::More);
 
     // One record that was copied and one that was not.
-    let gone = [Revision::first_of(10), Revision::first_of(4000)];
-    store.remove(&gone).expect("remove");
-    let side = vec![MetadataWrite::MetaPut("m".into(), Bytes::from_static(b"y"))];
+    let removed = [Revision::first_of(10), Revision::first_of(4000)];
+    store.remove(&removed).expect("remove");
+    let writes = vec![MetadataWrite::MetaPut("m".into(), Bytes::from_static(b"y"))];
     store
         .flush(
             [record(5000, 0, 10)].into_iter(),
-            &FlushMetadata {
-                writes: side,
-                ..mark(50)
-            },
+            &FlushMetadata { writes, ..mark(50) },
         )
         .expect("flush");
 
     let expected = all(&store);
-    let DefragStep::Done { before, after } = run(&mut shrink, 20_000).expect("shrink") else {
-        panic!("overtaken")
+    let DefragStep::Done { before, after } = run(&mut defrag, 20_000).expect("shrink") else {
+        panic!("superseded")
     };
 
-    drop(shrink);
+    drop(defrag);
     assert!(after * 3 < before, "{before} to {after}");
     assert_eq!(store.file_bytes().expect("length"), after);
     assert_eq!(all(&store), expected);
@@ -99,41 +93,41 @@ fn the_file_gets_smaller_while_the_store_is_used() {
     assert_eq!((restored.applied.0, restored.leases.len()), (51, 1));
     assert_eq!(restored.meta[0].1, Bytes::from_static(b"y"));
     assert_eq!(all(&store).len(), expected.len());
-    assert!(left_overs(&disk).is_empty());
+    assert!(leftovers(&disk).is_empty());
 }
 
 #[test]
-fn a_copy_that_is_given_up_or_overtaken_leaves_nothing() {
+fn canceled_or_superseded_copy_leaves_no_files() {
     let (disk, store) = sparse();
-    let mut shrink = Defragmenter::new(store.clone()).expect("begin");
-    shrink.step(20_000).expect("step");
-    assert_eq!(left_overs(&disk).len(), 1);
+    let mut defrag = Defragmenter::new(store.clone()).expect("begin");
+    defrag.step(20_000).expect("step");
+    assert_eq!(leftovers(&disk).len(), 1);
 
-    drop(shrink);
-    assert!(left_overs(&disk).is_empty());
-    let mut shrink = Defragmenter::new(store.clone()).expect("begin");
-    shrink.step(20_000).expect("step");
+    drop(defrag);
+    assert!(leftovers(&disk).is_empty());
+    let mut defrag = Defragmenter::new(store.clone()).expect("begin");
+    defrag.step(20_000).expect("step");
 
-    let mut source = SnapshotReader::new(store.clone(), 1).expect("source");
-    let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");
-    while let Some(chunk) = source.next_chunk().expect("read") {
-        sink.write_chunk(&chunk).expect("take");
+    let mut reader = SnapshotReader::new(store.clone(), 1).expect("reader");
+    let mut writer = SnapshotWriter::new(Arc::new(disk.clone())).expect("writer");
+    while let Some(chunk) = reader.next_chunk().expect("read") {
+        writer.write_chunk(&chunk).expect("write chunk");
     }
 
     store
-        .install(sink.finish().expect("finish"))
+        .install(writer.finish().expect("finish"))
         .expect("install");
-    assert_eq!(shrink.step(20_000).expect("step"), DefragStep::Superseded);
+    assert_eq!(defrag.step(20_000).expect("step"), DefragStep::Superseded);
 
-    drop(shrink);
+    drop(defrag);
     assert_eq!(all(&store).len(), 400);
-    assert!(left_overs(&disk).is_empty());
+    assert!(leftovers(&disk).is_empty());
 }
 
 #[test]
-fn a_disk_that_fails_or_fills_gives_up_the_copy_alone() {
+fn disk_error_fails_only_defragmentation() {
     let mut failures = 0;
-    let mut retired = 0;
+    let mut poisoned = 0;
     for n in 0..20 {
         for fault in 0..3 {
             let (disk, store) = sparse();
@@ -145,40 +139,40 @@ fn a_disk_that_fails_or_fills_gives_up_the_copy_alone() {
 
             let done = Defragmenter::new(store.clone()).and_then(|mut s| run(&mut s, 60_000));
             disk.clear_faults();
-            let names_failed = matches!(
+            let dir_sync_failed = matches!(
                 &done,
                 Err(StorageError::Io { op, .. }) if op.contains("directory")
             );
             failures += u32::from(done.is_err());
             assert_eq!(all(&store).len(), 400, "n {n} fault {fault}");
-            assert!(left_overs(&disk).is_empty(), "n {n} fault {fault}");
+            assert!(leftovers(&disk).is_empty(), "n {n} fault {fault}");
 
             let more = store.flush([record(5000, 0, 10)].into_iter(), &mark(50));
-            if names_failed {
-                retired += 1;
+            if dir_sync_failed {
+                poisoned += 1;
                 more.expect_err("either file may be found");
                 assert_eq!(all(&open(&disk.crash(n)).expect("reopen").0).len(), 400);
                 continue;
             }
 
-            more.expect("the store goes on");
+            more.expect("the store is usable");
             drop(store);
             let (store, restored) = open(&disk.crash(n)).expect("reopen");
             assert_eq!((all(&store).len(), restored.applied.0), (401, 50));
         }
     }
 
-    assert!(failures > 25 && retired > 0, "{failures}, {retired}");
+    assert!(failures > 25 && poisoned > 0, "{failures}, {poisoned}");
 }
 
 #[test]
-fn damage_is_never_copied() {
+fn does_not_copy_corrupt_records() {
     let (disk, store) = sparse();
     drop(store);
     let bytes = disk.dump().remove(0).1;
     let expected = record(2000, 0, 900);
-    let places = bytes.windows(900).enumerate();
-    for (at, _) in places
+    let windows = bytes.windows(900).enumerate();
+    for (at, _) in windows
         .filter(|(_, w)| *w == expected.kv)
         .collect::<Vec<_>>()
     {
@@ -188,9 +182,9 @@ fn damage_is_never_copied() {
 
     let (store, _) = open(&disk).expect("open");
     let store = Arc::new(store);
-    let mut shrink = Defragmenter::new(store).expect("begin");
-    let error = run(&mut shrink, 20_000).expect_err("damage");
-    assert!(error.is_damage(), "{error}");
+    let mut defrag = Defragmenter::new(store).expect("begin");
+    let error = run(&mut defrag, 20_000).expect_err("corruption");
+    assert!(error.is_corruption(), "{error}");
 }
 
 type Model = BTreeMap<Revision, Bytes>;
@@ -201,13 +195,13 @@ fn model_of(store: &StateStore) -> Model {
 
 /// Runs one step of a defragmentation and starts it if necessary. Returns `true` if the copy was installed, `None` if
 /// the step failed.
-fn copy_step(store: &Arc<StateStore>, shrink: &mut Option<Defragmenter>) -> Option<bool> {
-    let mut copy = match shrink.take() {
+fn copy_step(store: &Arc<StateStore>, defrag: &mut Option<Defragmenter>) -> Option<bool> {
+    let mut copy = match defrag.take() {
         Some(copy) => copy,
         None => Defragmenter::new(store.clone()).ok()?,
     };
     let more = copy.step(12_000).ok()? == DefragStep::More;
-    *shrink = Some(copy).filter(|_| more);
+    *defrag = Some(copy).filter(|_| more);
     Some(!more)
 }
 
@@ -228,19 +222,19 @@ fn history(seed: u64) -> bool {
     let mut allowed = vec![model.clone()];
     let mut next = 200;
     let mut replaced = false;
-    let mut shrink = None;
+    let mut defrag = None;
 
     for turn in 3..80 {
         let mut after = model.clone();
         let (done, durable) = match rng.below(6) {
             0 => {
-                let gone: Vec<Revision> = after
+                let removed: Vec<Revision> = after
                     .keys()
                     .filter(|_| rng.below(4) == 0)
                     .copied()
                     .collect();
-                gone.iter().for_each(|r| drop(after.remove(r)));
-                (store.remove(&gone).is_ok(), false)
+                removed.iter().for_each(|r| drop(after.remove(r)));
+                (store.remove(&removed).is_ok(), false)
             }
             1 | 2 => {
                 let new = record(next, 0, rng.below(900) as usize);
@@ -249,7 +243,7 @@ fn history(seed: u64) -> bool {
                 (store.flush([new].into_iter(), &mark(turn)).is_ok(), true)
             }
             _ => {
-                let stepped = copy_step(&store, &mut shrink);
+                let stepped = copy_step(&store, &mut defrag);
                 replaced |= stepped == Some(true);
                 (stepped.is_some(), stepped == Some(true))
             }
@@ -273,18 +267,18 @@ fn history(seed: u64) -> bool {
     let (found, _) = open(&image).unwrap_or_else(|e| panic!("seed {seed}: {e}"));
     let found = model_of(&found);
     assert!(allowed.contains(&found), "seed {seed}: {}", found.len());
-    assert!(left_overs(&image).is_empty(), "seed {seed}");
+    assert!(leftovers(&image).is_empty(), "seed {seed}");
     replaced
 }
 
 #[test]
-fn a_crash_during_defragmentation_loses_no_flushed_data() {
+fn crash_loses_no_flushed_data() {
     let replaced = (0..400).filter(|seed| history(*seed)).count();
-    assert!(replaced > 40, "only {replaced} copies took the place");
+    assert!(replaced > 40, "only {replaced} copies were installed");
 }
 
 #[test]
-fn churn_uses_freed_pages_again_and_does_not_grow_the_file() {
+fn churn_reuses_free_pages() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     let mut sizes = Vec::new();
@@ -297,10 +291,10 @@ fn churn_uses_freed_pages_again_and_does_not_grow_the_file() {
 
         // Keep five rounds.
         let old = first - 2500;
-        let gone: Vec<Revision> = (old.max(2)..(old + 500).max(2))
+        let removed: Vec<Revision> = (old.max(2)..(old + 500).max(2))
             .map(Revision::first_of)
             .collect();
-        store.remove(&gone).expect("remove");
+        store.remove(&removed).expect("remove");
         sizes.push(store.file_bytes().expect("length"));
     }
 

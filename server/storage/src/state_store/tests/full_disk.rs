@@ -1,4 +1,4 @@
-//! A disk that fills up during a flush.
+//! Flushes on a disk that fills up.
 
 use std::sync::{Mutex, mpsc};
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::FullDiskWait;
 
 #[test]
-fn a_flush_waits_for_space_while_reads_continue() {
+fn flush_waits_for_space_while_reads_continue() {
     let mut interrupted = 0;
     for writes in (0..60).step_by(3) {
         let disk = MemDisk::new();
@@ -24,7 +24,7 @@ fn a_flush_waits_for_space_while_reads_continue() {
         let (resume, resumed) = mpsc::channel();
         let resumed = Mutex::new(resumed);
         store.set_full_disk_wait(FullDiskWait(Arc::new(move || {
-            waits.send(true).expect("the test listens");
+            waits.send(true).expect("send");
             resumed.lock().expect("not poisoned").recv() == Ok(())
         })));
         disk.fill_at_write(writes);
@@ -34,7 +34,7 @@ fn a_flush_waits_for_space_while_reads_continue() {
                 store
                     .flush((200..400).map(|m| record(m, 0, 300)), &mark(2))
                     .expect("flush");
-                events.send(false).expect("the test listens");
+                events.send(false).expect("send");
             });
             if received.recv() == Ok(true) {
                 interrupted += 1;
@@ -51,6 +51,6 @@ fn a_flush_waits_for_space_while_reads_continue() {
 
     assert!(
         interrupted >= 5,
-        "only {interrupted} flushes met a full disk"
+        "only {interrupted} flushes hit a full disk"
     );
 }

@@ -59,7 +59,7 @@ impl Disks {
     }
 }
 
-fn first_state() -> FlushMetadata {
+fn initial_state() -> FlushMetadata {
     FlushMetadata {
         applied: Index(1),
         term: Term(1),
@@ -70,7 +70,7 @@ fn first_state() -> FlushMetadata {
     }
 }
 
-fn group(first: u64, count: u64, term: u64, vote: u64, commit: u64) -> LogBatch {
+fn batch(first: u64, count: u64, term: u64, vote: u64, commit: u64) -> LogBatch {
     let entries = (first..first + count).map(|index| Entry {
         term,
         index,
@@ -85,32 +85,32 @@ fn group(first: u64, count: u64, term: u64, vote: u64, commit: u64) -> LogBatch 
 }
 
 #[test]
-fn a_new_cluster_begins_behind_its_first_state_whatever_crashes() {
-    let begin = |disks: &Disks| -> Result<(), StorageError> {
+fn bootstrap_survives_any_crash() {
+    let bootstrap = |disks: &Disks| -> Result<(), StorageError> {
         let (store, restored) = open(&disks.state)?;
         if restored.applied == Index(0) {
-            store.flush_base(std::iter::empty(), &first_state())?;
+            store.flush_base(std::iter::empty(), &initial_state())?;
         }
         drop(store);
         let (_, mut log, _) = disks.start()?;
-        log.append(&[group(2, 1, 1, 9, 2)])?;
+        log.append(&[batch(2, 1, 1, 9, 2)])?;
         Ok(())
     };
 
-    let whole = Disks::new();
-    begin(&whole).expect("no faults");
-    let ops = whole.state.ops().max(whole.log.ops());
+    let reference = Disks::new();
+    bootstrap(&reference).expect("no faults");
+    let ops = reference.state.ops().max(reference.log.ops());
     for op in 0..ops {
         for seed in 0..6 {
             for cut_log in [true, false] {
                 let disks = Disks::new();
                 let cut = if cut_log { &disks.log } else { &disks.state };
                 cut.cut_power_at(op);
-                let done = begin(&disks).is_ok();
+                let done = bootstrap(&disks).is_ok();
                 let after = disks.crash(seed);
                 if open(&after.state).expect("state").1.applied == Index(0) {
                     assert!(!done, "op {op} seed {seed}");
-                    begin(&after).expect("the cluster is begun again");
+                    bootstrap(&after).expect("bootstrap again");
                 }
 
                 let (store, _, recovered) = after
@@ -131,9 +131,9 @@ fn a_new_cluster_begins_behind_its_first_state_whatever_crashes() {
 
 /// Moves a member with 30 entries of term 3, 10 of them applied, to term 6 with a vote for 4, and installs the state
 /// at index 20 of term 5.
-fn behind(store: &StateStore, log: &mut RaftLog) -> Result<(), StorageError> {
+fn install_over_conflicting_log(store: &StateStore, log: &mut RaftLog) -> Result<(), StorageError> {
     for index in (1..=30).step_by(3) {
-        log.append(&[group(index, 3, 3, 2, 10.min(index))])?;
+        log.append(&[batch(index, 3, 3, 2, 10.min(index))])?;
         if index % 2 == 0 {
             log.preallocate_segment()?;
         }
@@ -161,7 +161,7 @@ fn behind(store: &StateStore, log: &mut RaftLog) -> Result<(), StorageError> {
 }
 
 /// Resets the log after the installation of a state, as a member does.
-fn begin_anew(store: &StateStore, log: &mut RaftLog) -> Result<(), StorageError> {
+fn reset_log(store: &StateStore, log: &mut RaftLog) -> Result<(), StorageError> {
     let hard_state = HardState {
         term: 6,
         vote: 4,
@@ -170,28 +170,28 @@ fn begin_anew(store: &StateStore, log: &mut RaftLog) -> Result<(), StorageError>
     log.reset(20, 5, hard_state)?;
     log.recycler().run(true)?;
     store.clear_base(Index(20))?;
-    log.append(&[group(21, 1, 6, 4, 20)])?;
+    log.append(&[batch(21, 1, 6, 4, 20)])?;
     Ok(())
 }
 
 #[test]
-fn a_log_of_another_past_never_survives_behind_an_installed_state() {
+fn conflicting_log_is_reset_after_any_crash() {
     let prepared = Disks::new();
     {
         let (store, mut log, _) = prepared.start().expect("start");
-        behind(&store, &mut log).expect("no faults");
+        install_over_conflicting_log(&store, &mut log).expect("no faults");
     }
 
-    let whole = prepared.copy();
+    let reference = prepared.copy();
     {
-        let (store, mut log, recovered) = whole.start().expect("start");
+        let (store, mut log, recovered) = reference.start().expect("start");
         assert!(recovered.was_reset && recovered.entries.is_empty());
         assert_eq!(recovered.hard_state.vote, 4);
         assert_eq!(all(&store).len(), 38);
-        begin_anew(&store, &mut log).expect("no faults");
+        reset_log(&store, &mut log).expect("no faults");
     }
 
-    let ops = whole.log.ops().max(whole.state.ops());
+    let ops = reference.log.ops().max(reference.state.ops());
     assert!(ops > 8, "{ops}");
     for op in 0..ops {
         for seed in 0..8 {
@@ -201,7 +201,7 @@ fn a_log_of_another_past_never_survives_behind_an_installed_state() {
                 cut.cut_power_at(op);
                 let done = disks
                     .start()
-                    .and_then(|(store, mut log, _)| begin_anew(&store, &mut log))
+                    .and_then(|(store, mut log, _)| reset_log(&store, &mut log))
                     .is_ok();
 
                 let (_, log, recovered) = disks
@@ -223,10 +223,10 @@ fn a_log_of_another_past_never_survives_behind_an_installed_state() {
 }
 
 #[test]
-fn a_log_that_contains_the_base_keeps_later_entries() {
+fn log_containing_base_keeps_later_entries() {
     let disks = Disks::new();
     let (store, mut log, _) = disks.start().expect("start");
-    log.append(&[group(1, 9, 3, 2, 4)]).expect("append");
+    log.append(&[batch(1, 9, 3, 2, 4)]).expect("append");
     let mark = FlushMetadata {
         applied: Index(5),
         term: Term(3),
@@ -241,11 +241,11 @@ fn a_log_that_contains_the_base_keeps_later_entries() {
 }
 
 #[test]
-fn a_log_that_vanished_is_refused_once_it_had_begun() {
+fn rejects_missing_log_after_first_start() {
     let disks = Disks::new();
     let (store, _) = open(&disks.state).expect("open");
     store
-        .flush_base(std::iter::empty(), &first_state())
+        .flush_base(std::iter::empty(), &initial_state())
         .expect("flush");
     drop(store);
     drop(disks.start().expect("start"));
@@ -259,10 +259,10 @@ fn a_log_that_vanished_is_refused_once_it_had_begun() {
 }
 
 #[test]
-fn a_log_that_committed_something_else_than_the_state_is_refused() {
+fn rejects_committed_entry_conflicting_with_base() {
     let disks = Disks::new();
     let (store, mut log, _) = disks.start().expect("start");
-    log.append(&[group(1, 9, 3, 2, 9)]).expect("append");
+    log.append(&[batch(1, 9, 3, 2, 9)]).expect("append");
     let mark = FlushMetadata {
         applied: Index(5),
         term: Term(4),
@@ -270,19 +270,28 @@ fn a_log_that_committed_something_else_than_the_state_is_refused() {
     };
     store.flush_base(std::iter::empty(), &mark).expect("flush");
 
-    let error = disks.copy().start().map(|_| ()).expect_err("refused");
-    assert!(error.to_string().contains("another entry 5"), "{error}");
+    let error = disks
+        .copy()
+        .start()
+        .map(|_| ())
+        .expect_err("should be rejected");
+    assert!(
+        error.to_string().contains("committed entry 5 differs"),
+        "{error}"
+    );
     let hard_state = HardState {
         term: 4,
         vote: 0,
         commit: 9,
     };
-    let error = log.reset(5, 4, hard_state).expect_err("commit is behind");
+    let error = log
+        .reset(5, 4, hard_state)
+        .expect_err("commit index is beyond the reset");
     assert!(matches!(error, StorageError::OutOfOrder(_)), "{error}");
 }
 
 #[test]
-fn a_log_that_begins_behind_an_older_state_settles_no_newer_one() {
+fn clear_base_keeps_later_base() {
     let disks = Disks::new();
     let (store, mut log, _) = disks.start().expect("start");
     for index in [20, 30] {
@@ -299,14 +308,15 @@ fn a_log_that_begins_behind_an_older_state_settles_no_newer_one() {
         vote: 0,
         commit: 20,
     };
-    log.reset(20, 5, hard_state).expect("behind the first");
-    store.clear_base(Index(20)).expect("settle");
+    log.reset(20, 5, hard_state)
+        .expect("reset to the first base");
+    store.clear_base(Index(20)).expect("write");
     assert_eq!(store.base().expect("base"), Some((Index(30), Term(5))));
 
     // The crash came before the log was reset to the second state.
     let after = disks.copy();
     drop((store, log));
-    let (store, _, recovered) = after.start().expect("it begins there now");
+    let (store, _, recovered) = after.start().expect("start");
     assert_eq!((recovered.base, recovered.entries.len()), ((30, 5), 0));
     assert_eq!(store.base().expect("base"), None);
 }

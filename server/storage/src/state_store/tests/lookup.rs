@@ -1,4 +1,4 @@
-//! Damage inside redb's tree hides intact records. Lookups must report an error instead of a missing record.
+//! Corruption inside redb's tree hides intact records. Lookups must report an error instead of a missing record.
 
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
@@ -13,8 +13,8 @@ const LAST: i64 = 3000;
 
 fn filled(disk: &MemDisk) -> BTreeMap<Revision, Record> {
     let (store, _) = open(disk).expect("open");
-    for (number, begin) in (FIRST..=LAST).step_by(100).enumerate() {
-        let records = begin..(begin + 100).min(LAST + 1);
+    for (number, start) in (FIRST..=LAST).step_by(100).enumerate() {
+        let records = start..(start + 100).min(LAST + 1);
         let records = records.map(|m| record(m, 0, 60));
         store
             .flush(records, &mark(number as u64 + 1))
@@ -32,30 +32,30 @@ fn state_len(disk: &MemDisk) -> u64 {
 }
 
 #[derive(Debug, Default)]
-struct Counted {
-    right: u32,
-    refused: u32,
+struct Outcomes {
+    correct: u32,
+    errors: u32,
     /// Results with missing records, which a caller that knows the history can detect.
     gaps: u32,
 }
 
-impl Counted {
+impl Outcomes {
     fn add(&mut self, other: &Self) {
-        self.right += other.right;
-        self.refused += other.refused;
+        self.correct += other.correct;
+        self.errors += other.errors;
         self.gaps += other.gaps;
     }
 }
 
 /// Reads single records and ranges, also at positions without a record.
-fn ask(
+fn run_lookups(
     store: &StateStore,
-    truth: &BTreeMap<Revision, Record>,
+    model: &BTreeMap<Revision, Record>,
     around: i64,
     rng: &mut SplitMix64,
     context: &str,
-) -> Counted {
-    let mut counted = Counted::default();
+) -> Outcomes {
+    let mut outcomes = Outcomes::default();
     let span = (LAST + 200) as u64;
     let near = (around - 3..around + 3).filter(|m| *m >= 0);
     let mains: Vec<i64> = near
@@ -64,41 +64,38 @@ fn ask(
     for main in mains {
         let at = Revision::first_of(main);
         match store.record(at) {
-            Ok(got) if got.as_ref() == truth.get(&at) => counted.right += 1,
+            Ok(got) if got.as_ref() == model.get(&at) => outcomes.correct += 1,
             // A missing record is detected by the caller, because the key index contains only existing records.
             Ok(got) => {
-                assert!(
-                    got.is_none(),
-                    "{context}: the record of {main} is another one"
-                );
-                counted.gaps += 1;
+                assert!(got.is_none(), "{context}: wrong record at revision {main}");
+                outcomes.gaps += 1;
             }
-            Err(_) => counted.refused += 1,
+            Err(_) => outcomes.errors += 1,
         }
 
         let to = Revision::last_of(main + rng.below(300) as i64);
-        let expected: Vec<Record> = truth.range(at..=to).map(|(_, r)| r.clone()).collect();
+        let expected: Vec<Record> = model.range(at..=to).map(|(_, r)| r.clone()).collect();
         match store.records(at, to, 1000) {
-            Ok(got) if got == expected => counted.right += 1,
+            Ok(got) if got == expected => outcomes.correct += 1,
             Ok(got) => {
                 let page = HistoryPage::from_scan(got, 1000, to.main.min(LAST));
                 assert!(page.has_gap(main, 0), "{context}: {main}..={}", to.main);
-                counted.gaps += 1;
+                outcomes.gaps += 1;
             }
-            Err(_) => counted.refused += 1,
+            Err(_) => outcomes.errors += 1,
         }
     }
 
-    counted
+    outcomes
 }
 
 #[test]
-fn no_flipped_bit_in_the_state_file_makes_a_lookup_miss_a_record() {
+fn bit_flip_never_hides_record_silently() {
     let disk = MemDisk::new();
-    let truth = filled(&disk);
+    let model = filled(&disk);
     let len = state_len(&disk);
     let mut rng = SplitMix64(5);
-    let mut total = Counted::default();
+    let mut total = Outcomes::default();
     let mut not_opened = 0;
 
     for _ in 0..400 {
@@ -109,65 +106,77 @@ fn no_flipped_bit_in_the_state_file_makes_a_lookup_miss_a_record() {
 
         let context = format!("bit {bit} of byte {offset}");
         let seed = rng.below(u64::MAX);
-        let asked = catch_unwind(|| {
+        let result = catch_unwind(|| {
             let (store, _) = open(&copy).ok()?;
-            Some(ask(&store, &truth, 0, &mut SplitMix64(seed), &context))
+            Some(run_lookups(
+                &store,
+                &model,
+                0,
+                &mut SplitMix64(seed),
+                &context,
+            ))
         });
-        match asked {
-            Ok(Some(counted)) => total.add(&counted),
+        match result {
+            Ok(Some(outcomes)) => total.add(&outcomes),
             Ok(None) => not_opened += 1,
-            Err(panic) => assert!(is_of_redb(&*panic), "{context}"),
+            Err(panic) => assert!(is_redb_panic(&*panic), "{context}"),
         }
     }
 
     assert!(
-        total.right > 1000 && total.refused > 100 && total.gaps > 0,
+        total.correct > 1000 && total.errors > 100 && total.gaps > 0,
         "{total:?}, {not_opened} not opened"
     );
 }
 
 /// Returns `true` if redb panicked, and `false` for a failed assertion of this file.
-fn is_of_redb(panic: &(dyn std::any::Any + Send)) -> bool {
+fn is_redb_panic(panic: &(dyn std::any::Any + Send)) -> bool {
     let text = panic.downcast_ref::<String>().map_or("", String::as_str);
     !text.contains("bit ")
 }
 
 #[test]
-fn a_wrong_branch_key_is_detected_by_lookups() {
+fn lookups_detect_wrong_branch_key() {
     let disk = MemDisk::new();
-    let truth = filled(&disk);
+    let model = filled(&disk);
     let bytes = disk.dump().into_iter().find(|(n, _)| n == FILE);
     let bytes = bytes.expect("the state file").1;
-    let mut total = Counted::default();
+    let mut total = Outcomes::default();
     let mut rng = SplitMix64(9);
-    let mut astray = 0;
+    let mut detected = 0;
 
     // Replace each encoded revision by another one, in leaves as well as in branches.
     for main in (FIRST..=LAST).step_by(7) {
         let expected = (main.cast_unsigned() ^ (1 << 63)).to_be_bytes();
-        let places = bytes.windows(8).enumerate().filter(|(_, w)| *w == expected);
-        for (at, _) in places {
+        let matches = bytes.windows(8).enumerate().filter(|(_, w)| *w == expected);
+        for (at, _) in matches {
             let copy = disk.killed();
             copy.flip_bit(FILE, at as u64 + 6, 1).expect("flip");
             let seed = rng.below(u64::MAX);
             let context = format!("bit 1 of byte {}", at + 6);
-            let asked = catch_unwind(|| {
+            let result = catch_unwind(|| {
                 let (store, _) = open(&copy).ok()?;
-                Some(ask(&store, &truth, main, &mut SplitMix64(seed), &context))
+                Some(run_lookups(
+                    &store,
+                    &model,
+                    main,
+                    &mut SplitMix64(seed),
+                    &context,
+                ))
             });
-            match asked {
-                Ok(Some(counted)) => {
-                    astray += u32::from(counted.refused > 0);
-                    total.add(&counted);
+            match result {
+                Ok(Some(outcomes)) => {
+                    detected += u32::from(outcomes.errors > 0);
+                    total.add(&outcomes);
                 }
                 Ok(None) => {}
-                Err(panic) => assert!(is_of_redb(&*panic), "{context}"),
+                Err(panic) => assert!(is_redb_panic(&*panic), "{context}"),
             }
         }
     }
 
     assert!(
-        total.right > 1000 && astray > 50,
-        "{total:?}, {astray} led astray"
+        total.correct > 1000 && detected > 50,
+        "{total:?}, {detected} detected"
     );
 }

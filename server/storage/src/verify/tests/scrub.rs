@@ -1,4 +1,4 @@
-//! Background verification of a running member: finds all damage and reports nothing else, whatever runs concurrently.
+//! The scrubber finds all corruption and reports no false positives under concurrent writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,17 +14,17 @@ use crate::raft_log::RaftLog;
 use crate::state_store::StateStore;
 use crate::verify::{ScrubStats, ScrubStep, Scrubber};
 
-fn round(state: &MemDisk, log: &MemDisk, bytes: usize) -> Result<ScrubStats, String> {
+fn run_pass(state: &MemDisk, log: &MemDisk, bytes: usize) -> Result<ScrubStats, String> {
     let (store, _) = StateStore::open(Arc::new(state.clone()), OPTIONS).expect("open");
     let mut scrub = Scrubber::new(Arc::new(store), Arc::new(log.clone()));
     loop {
         match scrub.step(bytes) {
             ScrubStep::More => {}
             ScrubStep::Done(totals) => return Ok(totals),
-            ScrubStep::Damaged(error) | ScrubStep::Failed(error) => {
+            ScrubStep::Corrupt(error) | ScrubStep::Failed(error) => {
                 assert!(
                     matches!(scrub.step(bytes), ScrubStep::Done(_)),
-                    "the round is over"
+                    "the pass has ended"
                 );
                 return Err(error.to_string());
             }
@@ -33,25 +33,25 @@ fn round(state: &MemDisk, log: &MemDisk, bytes: usize) -> Result<ScrubStats, Str
 }
 
 #[test]
-fn a_round_looks_at_every_record_and_every_frame_in_steps_of_any_size() {
+fn pass_covers_everything_at_any_step_size() {
     let (state, log) = member(700);
-    let whole = round(&state, &log, 1 << 30).expect("whole");
-    assert_eq!(whole.records, 700);
+    let totals = run_pass(&state, &log, 1 << 30).expect("scrub");
+    assert_eq!(totals.records, 700);
     // Thirty log batches and the sync marker.
-    assert_eq!(whole.frames, 31);
+    assert_eq!(totals.frames, 31);
     for bytes in [1, 1000, 50_000] {
-        assert_eq!(round(&state, &log, bytes), Ok(whole));
+        assert_eq!(run_pass(&state, &log, bytes), Ok(totals));
     }
 }
 
 #[test]
-fn flipped_bits_are_found_in_each_segment() {
+fn detects_bit_flip_in_each_segment() {
     let (state, log) = member(10);
     for name in segments(&log) {
         for block in [0, 1, 3] {
             let copy = log.killed();
             copy.flip_bit(&name, block * 4096 + 20, 1).expect("flip");
-            let found = round(&state, &copy, 9000);
+            let found = run_pass(&state, &copy, 9000);
 
             // The last segment may have fewer than three frames.
             if found.is_ok() {
@@ -60,25 +60,25 @@ fn flipped_bits_are_found_in_each_segment() {
                 continue;
             }
 
-            let text = found.expect_err("damage");
+            let text = found.expect_err("corruption");
             assert!(text.contains("KVORUM") || text.contains(".log"), "{text}");
         }
     }
 }
 
 #[test]
-fn a_round_finds_a_record_that_turned() {
+fn detects_corrupt_record() {
     let (state, log) = member(3000);
     let bytes = state.dump().remove(0).1;
     let at = bytes.windows(200).position(|w| w == [77; 200]);
     let at = at.expect("the value is in the file") as u64;
     state.flip_bit("state.redb", at + 40, 1).expect("flip");
-    let text = round(&state, &log, 5000).expect_err("damage");
-    assert!(text.contains("the checksum of the record"), "{text}");
+    let text = run_pass(&state, &log, 5000).expect_err("corruption");
+    assert!(text.contains("checksum mismatch in the record"), "{text}");
 }
 
 #[test]
-fn a_disk_that_cannot_be_read_is_not_taken_for_damage() {
+fn read_error_is_not_corruption() {
     let (state, log) = member(10);
     let (store, _) = StateStore::open(Arc::new(state), OPTIONS).expect("open");
     let mut scrub = Scrubber::new(Arc::new(store), Arc::new(log.clone()));
@@ -87,7 +87,7 @@ fn a_disk_that_cannot_be_read_is_not_taken_for_damage() {
         match scrub.step(5000) {
             ScrubStep::More => {}
             ScrubStep::Failed(error) => {
-                assert!(!error.is_damage(), "{error}");
+                assert!(!error.is_corruption(), "{error}");
                 return;
             }
             other => panic!("{other:?}"),
@@ -112,7 +112,7 @@ fn append(log: &mut RaftLog, index: u64, bytes: usize) {
 }
 
 #[test]
-fn what_is_appended_behind_the_scrubber_is_no_damage() {
+fn appends_during_pass_are_not_corruption() {
     for steps in 0..12 {
         let state = MemDisk::new();
         let disk = MemDisk::new();
@@ -146,7 +146,7 @@ fn what_is_appended_behind_the_scrubber_is_no_damage() {
 }
 
 #[test]
-fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
+fn concurrent_writes_are_not_corruption() {
     let state = MemDisk::new();
     let log_disk = MemDisk::new();
     let (store, _) = StateStore::open(Arc::new(state), OPTIONS).expect("open");
@@ -155,12 +155,12 @@ fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
     let done = AtomicBool::new(false);
 
     std::thread::scope(|scope| {
-        let rounds = &store;
+        let shared_store = &store;
         let done = &done;
         let scrubs = scope.spawn(move || {
             let mut count = 0;
             while !done.load(Ordering::Relaxed) || count < 5 {
-                let mut scrub = Scrubber::new(rounds.clone(), Arc::new(log_disk.clone()));
+                let mut scrub = Scrubber::new(shared_store.clone(), Arc::new(log_disk.clone()));
                 loop {
                     match scrub.step(3000) {
                         ScrubStep::More => {}
@@ -188,9 +188,9 @@ fn appends_flushes_compactions_and_let_go_segments_are_no_damage() {
 
                 let records = (main..main + 10).map(record);
                 store.flush(records, &mark).expect("flush");
-                let gone: Vec<Revision> =
+                let removed: Vec<Revision> =
                     (main - 500..main - 490).map(Revision::first_of).collect();
-                store.remove(&gone).expect("remove");
+                store.remove(&removed).expect("remove");
             }
         }
 

@@ -37,7 +37,7 @@ fn hard_state(commit: u64) -> HardState {
 }
 
 /// Returns a member that has applied 8 of its 60 entries. The last 40 entries are not in the leader's log.
-fn behind() -> (MemDisk, MemDisk) {
+fn lagging_member() -> (MemDisk, MemDisk) {
     let state = MemDisk::new();
     let log_disk = MemDisk::new();
     let (store, mut log, _) = start(&state, &log_disk).expect("start");
@@ -49,12 +49,12 @@ fn behind() -> (MemDisk, MemDisk) {
             data: Bytes::from(vec![1; 500]),
         };
 
-        let group = LogBatch {
+        let batch = LogBatch {
             number: 0,
             entries: (first..first + 4).map(entry).collect(),
             hard_state: Some(hard_state(first.min(8))),
         };
-        log.append(&[group]).expect("append");
+        log.append(&[batch]).expect("append");
     }
 
     store
@@ -71,12 +71,12 @@ fn catch_up(
     log: &mut RaftLog,
     sent: &[Bytes],
 ) -> Result<(), SnapshotChunkError> {
-    let mut sink = SnapshotWriter::new(Arc::new(state.clone()))?;
+    let mut writer = SnapshotWriter::new(Arc::new(state.clone()))?;
     for chunk in sent {
-        sink.write_chunk(chunk)?;
+        writer.write_chunk(chunk)?;
     }
 
-    let staged = sink.finish()?;
+    let staged = writer.finish()?;
     let restored = store.install(staged)?;
     log.reset(restored.applied.0, restored.term.0, hard_state(50))?;
     store.clear_base(restored.applied)?;
@@ -89,29 +89,29 @@ fn catch_up(
         data: Bytes::new(),
     };
 
-    let group = LogBatch {
+    let batch = LogBatch {
         number: 1,
         entries: vec![next],
         hard_state: None,
     };
-    log.append(&[group])?;
+    log.append(&[batch])?;
     Ok(())
 }
 
 #[test]
-fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits() {
+fn install_is_atomic_across_crashes() {
     let (_, sender) = store_with(400, 300);
-    let sent = chunks(&mut SnapshotReader::new(sender, 7).expect("source"));
-    let (state, log_disk) = behind();
-    let whole_state = state.killed();
-    let whole_log = log_disk.killed();
-    let (store, mut log, _) = start(&whole_state, &whole_log).expect("start");
-    let before = whole_state.ops();
-    let before_log = whole_log.ops();
-    catch_up(&whole_state, &store, &mut log, &sent).expect("no faults");
+    let sent = chunks(&mut SnapshotReader::new(sender, 7).expect("reader"));
+    let (state, log_disk) = lagging_member();
+    let reference_state = state.killed();
+    let reference_log = log_disk.killed();
+    let (store, mut log, _) = start(&reference_state, &reference_log).expect("start");
+    let before = reference_state.ops();
+    let before_log = reference_log.ops();
+    catch_up(&reference_state, &store, &mut log, &sent).expect("no faults");
 
     let expected = content(&store).1;
-    let ops = (whole_state.ops() - before).max(whole_log.ops() - before_log);
+    let ops = (reference_state.ops() - before).max(reference_log.ops() - before_log);
     assert!(ops > 15, "{ops}");
 
     let mut old = 0;
@@ -155,10 +155,10 @@ fn a_crash_at_any_moment_leaves_the_old_state_or_the_new_one_and_a_log_that_fits
 }
 
 #[test]
-fn an_incomplete_snapshot_is_removed_by_the_next_start() {
+fn open_removes_incomplete_snapshot() {
     let (_, sender) = store_with(40, 300);
-    let sent = chunks(&mut SnapshotReader::new(sender, 7).expect("source"));
-    let (state, log_disk) = behind();
+    let sent = chunks(&mut SnapshotReader::new(sender, 7).expect("reader"));
+    let (state, log_disk) = lagging_member();
     let staged = stage(&state, &sent);
     let after = state.killed();
     drop(staged);

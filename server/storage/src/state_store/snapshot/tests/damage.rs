@@ -16,19 +16,21 @@ fn seal(chunk: &mut [u8]) {
 
 fn sent(records: i64) -> Vec<Bytes> {
     let (_, sender) = store_with(records, 300);
-    chunks(&mut SnapshotReader::new(sender, 9).expect("source"))
+    chunks(&mut SnapshotReader::new(sender, 9).expect("reader"))
 }
 
 #[test]
-fn no_damaged_chunk_is_taken_and_the_right_one_may_follow() {
+fn rejects_corrupt_chunk_and_accepts_retry() {
     let sent = sent(6);
     let disk = MemDisk::new();
-    let mut sink = SnapshotWriter::new(Arc::new(disk.clone())).expect("sink");
-    let refused = |sink: &mut SnapshotWriter, bytes: &[u8], what: &str| {
-        let due = sink.next_chunk_number();
-        match sink.write_chunk(bytes) {
-            Err(SnapshotChunkError::Chunk { due: at, .. }) => assert_eq!(at, due, "{what}"),
-            other => panic!("{what}: {other:?}"),
+    let mut writer = SnapshotWriter::new(Arc::new(disk.clone())).expect("writer");
+    let assert_rejected = |writer: &mut SnapshotWriter, bytes: &[u8], reason: &str| {
+        let expected = writer.next_chunk_number();
+        match writer.write_chunk(bytes) {
+            Err(SnapshotChunkError::Chunk {
+                expected: number, ..
+            }) => assert_eq!(number, expected, "{reason}"),
+            other => panic!("{reason}: {other:?}"),
         }
     };
 
@@ -36,89 +38,92 @@ fn no_damaged_chunk_is_taken_and_the_right_one_may_follow() {
         for at in 0..chunk.len() {
             let mut flipped = chunk.to_vec();
             flipped[at] ^= 1 << (at % 8);
-            refused(&mut sink, &flipped, &format!("byte {at} of {number}"));
-            refused(&mut sink, &chunk[..at], &format!("{number} cut at {at}"));
+            assert_rejected(&mut writer, &flipped, &format!("byte {at} of {number}"));
+            assert_rejected(&mut writer, &chunk[..at], &format!("{number} cut at {at}"));
         }
 
         for more in [1, 100, 5000] {
             let mut longer = chunk.to_vec();
             longer.resize(chunk.len() + more, 0);
-            refused(&mut sink, &longer, "longer");
+            assert_rejected(&mut writer, &longer, "longer");
         }
 
         for (other, chunk) in sent.iter().enumerate() {
             if other != number {
-                refused(&mut sink, chunk, "out of turn");
+                assert_rejected(&mut writer, chunk, "out of order");
             }
         }
 
-        sink.write_chunk(chunk).expect("the right one");
+        writer.write_chunk(chunk).expect("valid chunk");
     }
 
-    refused(&mut sink, &sent[0], "behind the end");
+    assert_rejected(&mut writer, &sent[0], "after the last chunk");
     let (receiver, _) = open(&disk);
 
     // Opening removed the staged file, like a start after a crash, so stage it again.
-    drop(sink);
+    drop(writer);
     receiver.install(stage(&disk, &sent)).expect("install");
     assert_eq!(content(&receiver).1.len(), 6);
 }
 
 #[test]
-fn chunks_of_two_snapshots_never_mix() {
+fn rejects_chunk_of_other_snapshot() {
     let (_, sender) = store_with(2000, 300);
-    let one = chunks(&mut SnapshotReader::new(sender.clone(), 1).expect("source"));
-    let two = chunks(&mut SnapshotReader::new(sender, 2).expect("source"));
-    let mut sink = SnapshotWriter::new(Arc::new(MemDisk::new())).expect("sink");
-    sink.write_chunk(&one[0]).expect("take");
+    let one = chunks(&mut SnapshotReader::new(sender.clone(), 1).expect("reader"));
+    let two = chunks(&mut SnapshotReader::new(sender, 2).expect("reader"));
+    let mut writer = SnapshotWriter::new(Arc::new(MemDisk::new())).expect("writer");
+    writer.write_chunk(&one[0]).expect("write chunk");
 
-    let error = sink
+    let error = writer
         .write_chunk(&two[1])
         .expect_err("another id")
         .to_string();
     assert!(error.contains("another snapshot"), "{error}");
-    sink.write_chunk(&one[1]).expect("its own");
+    writer.write_chunk(&one[1]).expect("matching ID");
 }
 
 /// Defects that a checksum cannot show: a faulty sender, or bytes that changed before the checksum was computed.
 #[test]
-fn a_snapshot_that_contradicts_itself_is_never_complete() {
+fn inconsistent_snapshot_never_completes() {
     let sent = sent(6);
-    let mut taken = 0;
+    let mut accepted = 0;
     for number in 0..sent.len() {
         for at in 16..sent[number].len() {
-            let sink = SnapshotWriter::new(Arc::new(MemDisk::new()));
-            let mut sink = sink.expect("sink");
+            let writer = SnapshotWriter::new(Arc::new(MemDisk::new()));
+            let mut writer = writer.expect("writer");
             let mut all = sent.clone();
             let mut forged = all[number].to_vec();
             forged[at] ^= 1 << (at % 8);
             seal(&mut forged);
             all[number] = forged.into();
 
-            let result = all.iter().try_for_each(|c| sink.write_chunk(c).map(drop));
-            taken += u32::from(result.is_ok());
+            let result = all.iter().try_for_each(|c| writer.write_chunk(c).map(drop));
+            accepted += u32::from(result.is_ok());
             assert!(result.is_err(), "byte {at} of chunk {number}");
-            assert!(!sink.is_complete());
-            sink.finish().map(drop).expect_err("of no use");
+            assert!(!writer.is_complete());
+            writer
+                .finish()
+                .map(drop)
+                .expect_err("inconsistent snapshot");
         }
     }
 
-    assert_eq!(taken, 0);
+    assert_eq!(accepted, 0);
 }
 
 #[test]
-fn a_newer_sender_is_named() {
+fn rejects_newer_format() {
     let sent = sent(6);
     let mut newer = sent[0].to_vec();
     newer[25] = 7;
     seal(&mut newer);
-    let mut sink = SnapshotWriter::new(Arc::new(MemDisk::new())).expect("sink");
-    let error = sink.write_chunk(&newer).expect_err("newer").to_string();
-    assert!(error.contains("format 7, this build knows 1"), "{error}");
+    let mut writer = SnapshotWriter::new(Arc::new(MemDisk::new())).expect("writer");
+    let error = writer.write_chunk(&newer).expect_err("newer").to_string();
+    assert!(error.contains("format 7, this build supports 1"), "{error}");
 }
 
 #[test]
-fn a_sender_never_ships_a_row_that_rotted() {
+fn sender_detects_corrupt_row() {
     let (disk, sender) = store_with(50, 9000);
     drop(sender);
     let file = disk.open("state.redb", OpenMode::Existing).expect("open");
@@ -129,10 +134,10 @@ fn a_sender_never_ships_a_row_that_rotted() {
     let at = at.expect("the value is in the file") as u64;
     disk.flip_bit("state.redb", at + 4000, 1).expect("flip");
     let (sender, _) = open(&disk);
-    let mut source = SnapshotReader::new(sender, 1).expect("source");
+    let mut reader = SnapshotReader::new(sender, 1).expect("reader");
     let error = loop {
-        match source.next_chunk() {
-            Ok(chunk) => assert!(chunk.is_some(), "all was sent"),
+        match reader.next_chunk() {
+            Ok(chunk) => assert!(chunk.is_some(), "the corrupt row was sent"),
             Err(error) => break error.to_string(),
         }
     };
@@ -140,7 +145,7 @@ fn a_sender_never_ships_a_row_that_rotted() {
 }
 
 #[test]
-fn a_disk_that_fails_or_fills_harms_only_the_snapshot() {
+fn disk_error_fails_only_snapshot() {
     let sent = sent(9000);
     let disk = MemDisk::new();
     let (receiver, _) = open(&disk);
@@ -157,10 +162,10 @@ fn a_disk_that_fails_or_fills_harms_only_the_snapshot() {
 
             let staged = SnapshotWriter::new(Arc::new(disk.clone()))
                 .map_err(SnapshotChunkError::from)
-                .and_then(|mut sink| {
+                .and_then(|mut writer| {
                     sent.iter()
-                        .try_for_each(|c| sink.write_chunk(c).map(drop))?;
-                    sink.finish()
+                        .try_for_each(|c| writer.write_chunk(c).map(drop))?;
+                    writer.finish()
                 });
             failures += u32::from(staged.is_err());
             drop(staged);
