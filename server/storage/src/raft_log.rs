@@ -21,8 +21,8 @@ mod reader;
 mod recovery;
 mod recycler;
 mod reset;
+mod scrubber;
 mod segment;
-mod segment_check;
 
 #[cfg(test)]
 mod tests;
@@ -38,7 +38,7 @@ pub use reader::LogReader;
 pub use recovery::TornTail;
 pub(crate) use recovery::{LogReplay, SegmentListing, SegmentReader};
 pub use recycler::SegmentRecycler;
-pub(crate) use segment_check::SegmentScrubber;
+pub(crate) use scrubber::SegmentScrubber;
 
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 use crate::disk::{Disk, DiskFile, SyncMethod};

@@ -1,6 +1,6 @@
 //! Round trips of all sizes; corrupt files are rejected without a panic.
 
-mod damage;
+mod corruption;
 mod shape;
 
 use std::path::PathBuf;

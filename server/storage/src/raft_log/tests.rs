@@ -1,7 +1,7 @@
 //! Tests of the log on a simulated disk: acknowledged entries survive crashes and corruption is detected.
 
+mod corruption;
 mod crash;
-mod damage;
 mod real;
 
 use std::sync::Arc;

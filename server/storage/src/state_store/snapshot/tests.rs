@@ -1,7 +1,7 @@
 //! Snapshots between members: complete transfer, rejection of corrupt chunks, and crashes at any point.
 
+mod corruption;
 mod crash;
-mod damage;
 
 use std::sync::Arc;
 
