@@ -1,7 +1,6 @@
-//! `cargo xtask dist`: packs the server as Debian and RPM packages, as a tarball with an installer and as a container
-//! image, each with manual pages and completions where they have a place, and lists all libraries in it.
+//! `cargo xtask dist`: builds the Debian and RPM packages, a tarball with an installer, container images and an SBOM.
 //!
-//! The same sources and the same binary give the same bytes, in any directory.
+//! The output is reproducible: the same sources and binary produce the same bytes in any directory.
 
 mod architecture;
 mod container_image;
@@ -16,17 +15,18 @@ use serde_json::Value;
 
 use crate::build;
 use crate::console::ConsoleProfile;
-use crate::workspace::{Workspace, create_empty_dir, execute, remove_dir};
+use crate::install;
+use crate::workspace::{Workspace, create_empty_dir, execute, remove_dir, write};
 
 pub(crate) use architecture::Architecture;
 use container_image::Image;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// Tools and their versions, which decide on the bytes of the packages.
+/// Packaging tools. Their versions are pinned because they affect the bytes of the packages.
 const CARGO_DEB: (&str, &str) = ("cargo-deb", "3.8.0");
 const CARGO_GENERATE_RPM: (&str, &str) = ("cargo-generate-rpm", "0.21.1");
 const CARGO_CYCLONEDX: (&str, &str) = ("cargo-cyclonedx", "0.5.9");
-/// Files of the tarball from `packaging/`, beside the binary.
+/// Files from `packaging/` that go into the tarball next to the binary.
 const FILES: [&str; 8] = [
     "alerts.yaml",
     "grafana.json",
@@ -43,7 +43,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "_kvorum"),
     ("fish", "kvorum.fish"),
 ];
-/// Highest accepted exposure of the unit, in tenths.
+/// Highest accepted `systemd-analyze security` exposure score of the unit, in tenths.
 const EXPOSURE_MAX: &str = "--threshold=15";
 
 #[derive(Debug, Args)]
@@ -63,15 +63,16 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         None => build_binary(repo, &Architecture::named(&options.arch)?)?,
     };
     let architecture = Architecture::of(&binary)?;
-    let tools = [CARGO_DEB, CARGO_GENERATE_RPM, CARGO_CYCLONEDX].map(|tool| cargo_tool(repo, tool));
+    let tools = [CARGO_DEB, CARGO_GENERATE_RPM, CARGO_CYCLONEDX]
+        .map(|tool| install::cargo_tool(repo, tool));
     let [cargo_deb, cargo_generate_rpm, cargo_cyclonedx] = tools;
     let out = repo.target("packages").join(architecture.name);
     create_empty_dir(&out)?;
 
-    // There the tools look for a built server.
+    // The packaging tools expect the binary in this directory.
     let build = out.join(architecture.target);
     let files = build.join("release");
-    lay_out(repo, &binary, &files)?;
+    stage_files(repo, &binary, &files)?;
 
     let epoch = source_date_epoch(repo)?;
     let target = ["--target", architecture.target];
@@ -91,10 +92,10 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     execute(rpm.args(target).arg("--output").arg(&out))?;
 
     let name = format!("kvorum-{VERSION}-{}", architecture.name);
-    let libraries = out.join(format!("{name}.cdx.json"));
+    let sbom = out.join(format!("{name}.cdx.json"));
     let mut cyclonedx = pack(cargo_cyclonedx?);
     cyclonedx.arg("cyclonedx").args(target);
-    list_libraries(cyclonedx, &libraries)?;
+    write_sbom(cyclonedx, &sbom)?;
 
     let mut tar = Command::new("tar");
     tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"])
@@ -105,7 +106,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         .args(["--create", "release"]);
     execute(tar.current_dir(&build))?;
 
-    let modified = epoch.parse().context("SOURCE_DATE_EPOCH")?;
+    let modified = epoch.parse().context("invalid SOURCE_DATE_EPOCH")?;
     for (kind, suffix) in [(Image::Kvorum, "oci"), (Image::Etcd, "etcd.oci")] {
         let image = out.join(format!("{name}.{suffix}.tar"));
         container_image::write(kind, &files.join("kvorum"), VERSION, modified, &image)?;
@@ -160,30 +161,9 @@ fn build_static(
     Ok(binary)
 }
 
-/// Returns the path of a tool of cargo, and installs it if it is missing.
-fn cargo_tool(repo: &Workspace, (name, version): (&str, &str)) -> Result<PathBuf> {
-    let root = repo.target(&format!("tools/{name}-{version}"));
-    let program = root.join("bin").join(name);
-    if !program.exists() {
-        eprintln!(
-            "packages: installing {name} {version} into target/tools; this takes some minutes"
-        );
-        let mut install = repo.cargo(&["install", "--locked", "--version", version, name]);
-
-        // Without a target directory, cargo removes what it has built.
-        install
-            .arg("--root")
-            .arg(root)
-            .env_remove("CARGO_TARGET_DIR");
-        execute(&mut install)?;
-    }
-
-    Ok(program)
-}
-
-/// Writes the list of all libraries in the server, with versions and licences (SBOM), in the CycloneDX format.
-fn list_libraries(mut cyclonedx: Command, to: &Path) -> Result<()> {
-    // The tool writes beside each manifest of the workspace.
+/// Writes the server's SBOM in the CycloneDX format.
+fn write_sbom(mut cyclonedx: Command, to: &Path) -> Result<()> {
+    // The tool writes next to every manifest in the workspace, so run it on a copy of the sources.
     let sources = to.with_extension("sources");
     create_empty_dir(&sources)?;
     let mut export = Command::new("sh");
@@ -193,30 +173,30 @@ fn list_libraries(mut cyclonedx: Command, to: &Path) -> Result<()> {
     execute(export.arg(&sources).current_dir(repo))?;
     cyclonedx.args(["--format=json", "--override-filename=libraries"]);
 
-    // Otherwise cargo leaves a file of its own beside the packages.
+    // Otherwise cargo leaves a stray file next to the packages.
     cyclonedx.env_remove("CARGO_TARGET_DIR");
     execute(cyclonedx.current_dir(&sources))?;
     let list = fs::read_to_string(sources.join("server/kvorum/libraries.json"));
-    let list = without_own_path(&list.context("the list of libraries")?)?;
-    fs::write(to, list).with_context(|| format!("write {}", to.display()))?;
+    let list = normalize_paths(&list.context("failed to read the SBOM")?)?;
+    write(to, list)?;
     remove_dir(&sources)
 }
 
-/// Replaces the directory in which our own crates lay on this machine, which the tool takes for a part of their names.
-fn without_own_path(list: &str) -> Result<String> {
-    let parsed: Value = serde_json::from_str(list).context("the list of libraries")?;
+/// Replaces the local source directory, which the tool includes in the references to our own crates.
+fn normalize_paths(list: &str) -> Result<String> {
+    let parsed: Value = serde_json::from_str(list).context("failed to parse the SBOM")?;
     let server = parsed["metadata"]["component"]["bom-ref"].as_str();
     let (dir, _) = server
         .and_then(|name| name.rsplit_once("/server/kvorum"))
-        .context("the list of libraries is not that of the server")?;
+        .context("the SBOM does not describe the server")?;
     Ok(list.replace(dir, "path+file:///kvorum"))
 }
 
 /// Copies all files of the tarball to a new directory.
-fn lay_out(repo: &Workspace, binary: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to).with_context(|| format!("make {}", to.display()))?;
+fn stage_files(repo: &Workspace, binary: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to).with_context(|| format!("failed to create {}", to.display()))?;
     let copy = |from: &Path, name: &str| {
-        fs::copy(from, to.join(name)).with_context(|| format!("copy {}", from.display()))
+        fs::copy(from, to.join(name)).with_context(|| format!("failed to copy {}", from.display()))
     };
     copy(binary, "kvorum")?;
     for name in FILES {
@@ -235,25 +215,29 @@ fn lay_out(repo: &Workspace, binary: &Path, to: &Path) -> Result<()> {
     create_empty_dir(&completions)?;
     for (shell, name) in COMPLETIONS {
         let path = completions.join(name);
-        let file = fs::File::create(&path).with_context(|| format!("write {}", path.display()))?;
-        let mut write = architecture.command(repo, binary)?;
-        execute(write.args(["completions", shell]).stdout(file))?;
+        let file = fs::File::create(&path)
+            .with_context(|| format!("failed to create {}", path.display()))?;
+        let mut command = architecture.command(repo, binary)?;
+        execute(command.args(["completions", shell]).stdout(file))?;
     }
 
     Ok(())
 }
 
-/// Returns the time that all packed files get: that of the last commit, unless the environment has one.
+/// Returns the timestamp for all packaged files: `SOURCE_DATE_EPOCH` if set, otherwise the time of the last commit.
 fn source_date_epoch(repo: &Workspace) -> Result<String> {
-    if let Ok(given) = std::env::var("SOURCE_DATE_EPOCH") {
-        return Ok(given);
+    if let Ok(epoch) = std::env::var("SOURCE_DATE_EPOCH") {
+        return Ok(epoch);
     }
 
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%ct"]);
-    let output = git.current_dir(repo.path()).output().context("start git")?;
+    let output = git
+        .current_dir(repo.path())
+        .output()
+        .context("failed to start git")?;
     if !output.status.success() {
-        bail!("git does not know the time of the last commit: set SOURCE_DATE_EPOCH");
+        bail!("failed to get the time of the last commit from git; set SOURCE_DATE_EPOCH");
     }
 
     Ok(String::from_utf8(output.stdout)?.trim().to_owned())
@@ -266,23 +250,23 @@ pub(crate) fn check_installation(repo: &Workspace, binary: &Path) -> Result<()> 
     let files = dir.join("files");
     let root = dir.join("root");
     let units = root.join("usr/lib/systemd/system");
-    fs::create_dir_all(&units).with_context(|| format!("make {}", units.display()))?;
+    fs::create_dir_all(&units).with_context(|| format!("failed to create {}", units.display()))?;
 
-    // Every service depends on this one, and the directory is all that systemd sees.
-    fs::write(units.join("sysinit.target"), "[Unit]\n").context("write sysinit.target")?;
+    // Every service depends on this target, and systemd sees only this root directory.
+    write(&units.join("sysinit.target"), "[Unit]\n")?;
 
-    // The unit's only other program.
-    fs::create_dir_all(root.join("bin")).context("make bin")?;
-    fs::copy("/bin/sh", root.join("bin/sh")).context("copy sh")?;
+    // The only other executable that the unit refers to.
+    fs::create_dir_all(root.join("bin")).context("failed to create bin")?;
+    fs::copy("/bin/sh", root.join("bin/sh")).context("failed to copy /bin/sh")?;
 
-    lay_out(repo, binary, &files)?;
+    stage_files(repo, binary, &files)?;
     let mut install = Command::new("sh");
     execute(install.arg(files.join("install.sh")).env("DESTDIR", &root))?;
 
-    let analyze = |words: &[&str]| {
+    let analyze = |arguments: &[&str]| {
         let mut analyze = Command::new("systemd-analyze");
         analyze
-            .args(words)
+            .args(arguments)
             .arg("--root")
             .arg(&root)
             .arg("kvorum.service");

@@ -1,23 +1,36 @@
-//! `cargo xtask fuzz`: builds the targets of `tests/fuzz` with coverage and runs each in libFuzzer for a while.
-
-mod engine;
+//! `cargo xtask fuzz`: runs the targets of `tests/fuzz` with cargo-fuzz, one after the other.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
+use std::path::{self, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, value_parser};
 
 use crate::install::{self, Tool};
-use crate::workspace::{Workspace, execute};
-use engine::{Ended, Run};
+use crate::workspace::{Workspace, create_empty_dir, execute, read, write};
 
-/// Compiler flags for libFuzzer's coverage feedback. The same as in cargo-fuzz, but for the stable toolchain.
-const COVERAGE: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
-    -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
-    -Cllvm-args=-sanitizer-coverage-trace-compares";
+const CARGO_FUZZ: (&str, &str) = ("cargo-fuzz", "0.13.1");
+
+/// The cargo-fuzz package, which is not a member of the workspace.
+const PACKAGE: &str = "tests/fuzz/libfuzzer";
+
+const BUILD_FLAGS: [&str; 4] = [
+    // Sanitizers need a nightly toolchain, and find little in safe Rust.
+    "--sanitizer=none",
+    // The package's release profile enables assertions in our own crates only.
+    "--release",
+    // Dependencies such as redb behave differently under `cfg(fuzzing)`.
+    "--no-cfg-fuzzing",
+    "--codegen-units=16",
+];
+
+const LIBFUZZER_FLAGS: [&str; 3] = [
+    "-rss_limit_mb=512",
+    // Seconds per input; far above the normal time, even on a loaded host.
+    "-timeout=25",
+    "-print_final_stats=1",
+];
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -31,182 +44,117 @@ pub(crate) struct Options {
     replay: Option<PathBuf>,
 }
 
-/// Runs the given targets, or all. Fails if one of them crashes.
+/// Runs the selected targets. Fails if any of them crashes.
 pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     ensure!(
         options.replay.is_none() || options.targets.len() == 1,
         "--replay needs exactly one target"
     );
 
-    let program = build(repo)?;
-    let known = targets(&program)?;
-    let unknown = |name: &&String| known.iter().all(|target| target.name != **name);
-    if let Some(unknown) = options.targets.iter().find(unknown) {
-        let names: Vec<&str> = known.iter().map(|target| target.name.as_str()).collect();
+    let fuzzer = CargoFuzz::install(repo)?;
+    let mut targets = fuzzer.list()?;
+    if let Some(unknown) = options.targets.iter().find(|name| !targets.contains(name)) {
         bail!(
-            "there is no target {unknown:?}: there are {}",
-            names.join(", ")
+            "unknown target {unknown:?}: use one of {}",
+            targets.join(", ")
         );
     }
-    if let (Some(file), [target]) = (&options.replay, options.targets.as_slice()) {
-        return replay(&program, target, file);
+    targets.retain(|name| options.targets.is_empty() || options.targets.contains(name));
+
+    if let Some(input) = &options.replay {
+        return execute(
+            fuzzer
+                .command("run", &targets[0])
+                .arg(path::absolute(input)?),
+        );
     }
 
-    let chosen: Vec<&Target> = known
-        .iter()
-        .filter(|target| options.targets.is_empty() || options.targets.contains(&target.name))
-        .collect();
-    let mut crashed = 0;
+    let mut crashed = Vec::new();
+    for target in &targets {
+        // A separate step, so that a build error is not reported as a crash.
+        execute(&mut fuzzer.command("build", target))?;
 
-    for target in &chosen {
-        let run = Run {
-            program: &program,
-            target: &target.name,
-            input_bytes_max: target.input_bytes_max,
-            folder: folder(repo),
-            time: Duration::from_secs(options.seconds),
-        };
-        let ended = run.to_the_end()?;
-        report(&target.name, &ended);
-        crashed += usize::from(ended.crashed());
+        eprintln!("\n==> {target} for {} s", options.seconds);
+        if !fuzzer.fuzz(target, options.seconds)? {
+            crashed.push(target.as_str());
+        }
     }
 
-    eprintln!("fuzz: {} targets, {crashed} crashed", chosen.len());
-    ensure!(crashed == 0, "a fuzz target crashed");
+    ensure!(
+        crashed.is_empty(),
+        "crashed: {}\nThe inputs are in {PACKAGE}/artifacts. Reproduce with `cargo xtask fuzz TARGET --replay FILE`.",
+        crashed.join(", ")
+    );
+    eprintln!("fuzzed {} targets without a crash", targets.len());
     Ok(())
 }
 
-fn folder(repo: &Workspace) -> PathBuf {
-    repo.target("fuzz")
+struct CargoFuzz<'a> {
+    repo: &'a Workspace,
+    program: PathBuf,
+    package: PathBuf,
 }
 
-/// Builds the program with all targets. It has its own target directory, as its flags would make cargo recompile
-/// everything.
-fn build(repo: &Workspace) -> Result<PathBuf> {
-    install::required(repo, &[Tool::debian("g++", "g++")])?;
+impl<'a> CargoFuzz<'a> {
+    fn install(repo: &'a Workspace) -> Result<Self> {
+        install::required(repo, &[Tool::debian("g++", "g++")])?;
+        let program = install::cargo_tool(repo, CARGO_FUZZ)?;
 
-    eprintln!("fuzz: building with coverage; the first time takes some minutes");
-    let mut cargo = repo.cargo(&["build", "--profile", "checked", "-p", "kvorum-fuzz"]);
-    cargo
-        .args(["--features", "libfuzzer", "--bin", "kvorum-fuzz"])
-        .args([
-            "--message-format",
-            "json-render-diagnostics",
-            "--target-dir",
-        ])
-        .arg(folder(repo))
-        // With an explicit target, the flags do not apply to build scripts, which have no libFuzzer.
-        .args(["--target", "host-tuple"])
-        .env("RUSTFLAGS", COVERAGE)
-        .stderr(std::process::Stdio::inherit());
+        // Start from the workspace's lock file, so that the fuzzers test the dependency versions that we ship.
+        let package = repo.path().join(PACKAGE);
+        let lock_file = read(&repo.path().join("Cargo.lock"))?;
+        write(&package.join("Cargo.lock"), lock_file)?;
 
-    let output = cargo.output().context("start cargo")?;
-    if !output.status.success() {
-        bail!("the fuzz targets do not build ({})", output.status);
-    }
-
-    let printed = String::from_utf8_lossy(&output.stdout);
-    executable(&printed).context("cargo built the fuzz targets, but does not say where")
-}
-
-/// Finds the path of the program in cargo's JSON output.
-fn executable(printed: &str) -> Option<PathBuf> {
-    let mut paths = printed.lines().filter_map(|line| {
-        let (_, rest) = line.split_once("\"executable\":\"")?;
-        let (path, _) = rest.split_once('"')?;
-        Some(PathBuf::from(path))
-    });
-    paths.next_back()
-}
-
-/// Fuzz target, as listed by the program.
-#[derive(Debug)]
-struct Target {
-    name: String,
-    input_bytes_max: u64,
-}
-
-/// Lists all targets of the program.
-fn targets(program: &Path) -> Result<Vec<Target>> {
-    let output = Command::new(program)
-        .env("KVORUM_TEST_FUZZ_TARGET", "list")
-        .output()
-        .with_context(|| format!("start {}", program.display()))?;
-    let printed = String::from_utf8_lossy(&output.stdout);
-    let lines = printed
-        .lines()
-        .filter_map(|line| line.strip_prefix("target "));
-    let targets: Option<Vec<Target>> = lines
-        .map(|line| {
-            let (name, bytes) = line.split_once(' ')?;
-            Some(Target {
-                name: name.to_owned(),
-                input_bytes_max: bytes.parse().ok()?,
-            })
+        Ok(Self {
+            repo,
+            program,
+            package,
         })
-        .collect();
-    targets
-        .filter(|targets| !targets.is_empty())
-        .with_context(|| format!("{} lists no targets", program.display()))
-}
-
-fn replay(program: &Path, target: &str, file: &Path) -> Result<()> {
-    let mut replay = Command::new(program);
-    replay
-        .env("KVORUM_TEST_FUZZ_TARGET", target)
-        .env("RUST_BACKTRACE", "1");
-    execute(replay.arg(file))
-}
-
-/// Prints one line per target on standard output; after a crash also its cause and the command that reproduces it.
-#[expect(
-    clippy::print_stdout,
-    reason = "the figures are what this program is run for"
-)]
-fn report(target: &str, ended: &Ended) {
-    let Ended {
-        executions,
-        coverage,
-        corpus,
-        peak_mib,
-        first_mib,
-        last_mib,
-        seconds,
-        ..
-    } = ended;
-
-    let verdict = if ended.crashed() { "CRASHED" } else { "ok" };
-    println!(
-        "{target}: {verdict}, {executions} executions in {seconds} s, coverage {coverage}, corpus {corpus}, \
-         RSS {first_mib} MiB at the start, {last_mib} MiB at the end, {peak_mib} MiB at most"
-    );
-
-    if ended.crashed() {
-        for file in &ended.inputs {
-            println!(
-                "  input: {}\n  again: cargo xtask fuzz {target} --replay {}",
-                file.display(),
-                file.display()
-            );
-        }
-
-        println!("  all of it: {}", ended.log.display());
-        let log = fs::read_to_string(&ended.log).unwrap_or_default();
-        for line in log.lines().filter(|line| engine::tells_why(line)) {
-            println!("  {line}");
-        }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    fn subcommand(&self, name: &str) -> Command {
+        let mut command = self.repo.command(&self.program);
+        command.current_dir(&self.package);
+        command.arg(name).arg("--fuzz-dir").arg(&self.package);
+        command
+    }
 
-    #[test]
-    fn the_program_is_found_in_what_cargo_prints() {
-        let printed = "{\"reason\":\"compiler-artifact\",\"executable\":null}\n\
-                       {\"reason\":\"compiler-artifact\",\"executable\":\"/x/kvorum-fuzz\",\"fresh\":true}\n\
-                       {\"reason\":\"build-finished\",\"success\":true}";
-        assert_eq!(executable(printed), Some("/x/kvorum-fuzz".into()));
+    /// Creates a `build` or `run` command. Instrumented builds have their own target directory.
+    fn command(&self, subcommand: &str, target: &str) -> Command {
+        let mut command = self.subcommand(subcommand);
+        command.args(BUILD_FLAGS).env("RUST_BACKTRACE", "1");
+        command.arg("--target-dir").arg(self.repo.target("fuzz"));
+        command.arg(target);
+        command
+    }
+
+    fn list(&self) -> Result<Vec<String>> {
+        let output = self.subcommand("list").stderr(Stdio::inherit()).output();
+        let output = output.context("failed to start cargo-fuzz")?;
+        ensure!(output.status.success(), "failed to list the fuzz targets");
+
+        let names = String::from_utf8(output.stdout)?;
+        Ok(names.lines().map(str::to_owned).collect())
+    }
+
+    /// Fuzzes one target. Returns `false` if it crashed.
+    fn fuzz(&self, target: &str, seconds: u64) -> Result<bool> {
+        let dir = |kind: &str| self.repo.target("fuzz").join(kind).join(target);
+
+        // The corpus grows from run to run. The target writes its current seeds at startup.
+        let corpus = dir("corpus");
+        fs::create_dir_all(&corpus)
+            .with_context(|| format!("failed to create {}", corpus.display()))?;
+        let seeds = dir("seeds");
+        create_empty_dir(&seeds)?;
+
+        let mut command = self.command("run", target);
+        command.env("KVORUM_TEST_FUZZ_SEEDS", &seeds);
+        command.args([&corpus, &seeds]);
+        command.arg("--").args(LIBFUZZER_FLAGS);
+        command.arg(format!("-max_total_time={seconds}"));
+
+        let status = command.status().context("failed to start cargo-fuzz")?;
+        Ok(status.success())
     }
 }

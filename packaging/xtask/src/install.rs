@@ -95,6 +95,25 @@ pub(crate) fn rust_target(repo: &Workspace, target: &str) -> Result<()> {
         .with_context(|| format!("the Rust standard library for {target} is missing"))
 }
 
+/// Returns the path of a cargo subcommand at a pinned version. Builds it in `target/tools` if it is missing.
+pub(crate) fn cargo_tool(repo: &Workspace, (name, version): (&str, &str)) -> Result<PathBuf> {
+    let root = repo.target(&format!("tools/{name}-{version}"));
+    let program = root.join("bin").join(name);
+    if !program.exists() {
+        eprintln!("installing {name} {version} in target/tools; this takes a few minutes");
+        let mut install = repo.cargo(&["install", "--locked", "--version", version, name]);
+
+        // Without a target directory, cargo removes its build artifacts afterwards.
+        install
+            .arg("--root")
+            .arg(root)
+            .env_remove("CARGO_TARGET_DIR");
+        execute(&mut install)?;
+    }
+
+    Ok(program)
+}
+
 /// Builds etcd, etcdctl and etcdutl at the version in `tests/etcd/go.mod`, and returns the path of etcd.
 ///
 /// They go to `target/tools/etcd`, where the tests look for them. Go's cache makes every later call quick.

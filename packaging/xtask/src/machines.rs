@@ -1,5 +1,5 @@
-//! `cargo xtask machines`: the Debian package on three machines that systemd boots in containers. Then the commands of the
-//! manual and the portability tests, with the binary that the package has installed there.
+//! `cargo xtask machines`: tests the Debian package on three hosts that systemd boots in containers, then runs the
+//! manual's commands and the portability tests with the installed binary.
 
 use std::fs;
 use std::process::Command;
@@ -18,12 +18,12 @@ const TOOLS: &[Tool] = &[
     Tool::debian("systemd-nspawn", "systemd-container"),
 ];
 
-/// Runs the script with the package that `cargo xtask dist` has made.
+/// Runs the script with the package that `cargo xtask dist` built.
 pub(crate) fn run(repo: &Workspace) -> Result<()> {
     let dir = repo.target("packages").join(std::env::consts::ARCH);
     let files = fs::read_dir(&dir).into_iter().flatten().flatten();
     let mut files = files.map(|file| file.path());
-    let package = files.find(|path| path.extension().is_some_and(|end| end == "deb"));
+    let package = files.find(|path| path.extension().is_some_and(|extension| extension == "deb"));
     let package = package
         .with_context(|| format!("no package in {}: run `cargo xtask dist`", dir.display()))?;
     install::required(repo, TOOLS)?;
@@ -37,10 +37,7 @@ pub(crate) fn run(repo: &Workspace) -> Result<()> {
         .arg(&machines);
 
     let status = script.status().context("failed to start sh")?;
-    ensure!(
-        status.success(),
-        "the test of the package failed ({status})"
-    );
+    ensure!(status.success(), "the package test failed ({status})");
 
     let mut tests = repo.cargo(&[
         "test",

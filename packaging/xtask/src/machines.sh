@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs a Debian package ($1) on three empty machines, which systemd boots in containers below a directory ($2). Makes
-# them a cluster as the manual says. Then cuts the power of one, upgrades all, and purges one.
+# Installs a Debian package ($1) on three fresh hosts, which systemd boots in containers below a directory ($2). Forms
+# a cluster as the manual describes. Then cuts the power of one host, upgrades all, and purges one.
 set -eu
 package=$1 dir=$2 network=10.77.23 bridge=br-kvorum
 base=$dir/base
@@ -10,13 +10,13 @@ if [ ! -e "$base/etc/hostname" ]; then
     debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,iproute2,curl bookworm "$base"
 fi
 
-# Prints the process id of a machine's systemd.
+# Prints the PID of a host's systemd.
 init_of() {
     container=$(cat "$dir/$1.pid")
     tr -d ' ' <"/proc/$container/task/$container/children"
 }
 
-# Runs a shell command as root of a machine.
+# Runs a shell command as root on a host.
 on() {
     nsenter --mount --uts --ipc --net --pid --cgroup --target "$(init_of "$1")" env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -ec "$2"
 }
@@ -33,19 +33,19 @@ boot() {
     done
 }
 
-# Installs package $2 on machine $1.
+# Installs package $2 on host $1.
 install() {
     cp "$2" "$dir/$1/root/kvorum.deb"
     on "$1" 'dpkg --install /root/kvorum.deb'
 }
 
-# All processes of a machine die with its systemd.
+# Killing a host's systemd kills all of its processes.
 cut_power() {
     kill -9 "$(init_of "$1")"
     wait "$(cat "$dir/$1.pid")" || true
 }
 
-end() {
+cleanup() {
     for name in a b c; do
         if [ -e "$dir/$name.pid" ]; then cut_power $name || true; fi
         rm -f "$dir/$name.pid"
@@ -54,7 +54,7 @@ end() {
 }
 
 ip link add $bridge type bridge
-trap end EXIT
+trap cleanup EXIT
 trap 'exit 1' INT TERM
 ip address add $network.1/24 dev $bridge
 ip link set $bridge up
@@ -72,13 +72,13 @@ for name in a b c; do
     boot $name
 done
 
-begin=$(date +%s)
+start=$(date +%s)
 for name in a b c; do install $name "$package"; done
 on b '! systemctl start kvorum && systemctl status kvorum | grep "run .kvorum init"'
 on a 'kvorum init'
 for name in b c; do on $name "$(on a 'kvorum token create')"; done
 on c 'kvorum status'
-took=$(($(date +%s) - begin))
+took=$(($(date +%s) - start))
 echo "machines: three voting members after $took s"
 
 request='cd /var/lib/kvorum/pki && curl -fsS --cacert ca.pem --cert admin.crt --key admin.key https://127.0.0.1:2379/v3/kv'

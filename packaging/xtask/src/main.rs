@@ -44,7 +44,7 @@ enum Task {
     Bench(Forwarded),
 }
 
-/// Arguments for another binary, which also answers `--help`.
+/// Arguments for another binary, which also handles `--help`.
 #[derive(Debug, Args)]
 struct Forwarded {
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -82,8 +82,8 @@ fn perform(task: Task) -> Result<()> {
 /// Builds the servers that the arguments do not name, and replaces this process with the load generator.
 fn bench(repo: &Workspace, arguments: &[String]) -> Result<()> {
     let has_any = |flags: &[&str]| {
-        let mut given = arguments.iter().filter_map(|word| word.split('=').next());
-        given.any(|flag| flags.contains(&flag))
+        let mut passed = arguments.iter().filter_map(|word| word.split('=').next());
+        passed.any(|flag| flags.contains(&flag))
     };
     let needs_servers = !has_any(&["--endpoint", "--help", "-h"]);
 

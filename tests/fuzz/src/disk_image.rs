@@ -1,4 +1,4 @@
-//! Files on an in-memory disk: a valid image that an input damages before it is opened.
+//! Disk images: valid files on an in-memory disk, which an input corrupts before they are opened.
 
 use kvorum_storage::{Disk as _, MemDisk, OpenMode};
 
@@ -7,23 +7,23 @@ use crate::input::Input;
 /// Names and contents.
 pub(crate) type Files = Vec<(String, Vec<u8>)>;
 
-/// A file never grows beyond this: it is the opened code, not the image, that must stay small.
+/// Maximum file size, so that the memory limit measures the code under test and not the image.
 const FILE_BYTES_MAX: usize = 8 << 20;
 
-/// A disk with these files, all of it synced.
-pub(crate) fn disk_of(files: &Files) -> MemDisk {
+/// Returns a disk with these files, fully synced.
+pub(crate) fn disk_with_files(files: &Files) -> MemDisk {
     let disk = MemDisk::new();
     for (name, bytes) in files {
-        let file = disk.open(name, OpenMode::New).expect("names differ");
-        file.write_at(0, bytes).expect("memory does not fail");
-        file.sync().expect("memory does not fail");
+        let file = disk.open(name, OpenMode::New).expect("unique file names");
+        file.write_at(0, bytes).expect("in-memory I/O");
+        file.sync().expect("in-memory I/O");
     }
-    disk.sync_dir().expect("memory does not fail");
+    disk.sync_dir().expect("in-memory I/O");
     disk
 }
 
-/// One change that the input names, to a file that it chooses. What it does not name is left as it is.
-pub(crate) fn damage(files: &mut Files, input: &mut Input<'_>) {
+/// Applies one corruption. The input selects the file, the kind and the position.
+pub(crate) fn corrupt(files: &mut Files, input: &mut Input<'_>) {
     if files.is_empty() {
         return;
     }
@@ -37,7 +37,7 @@ pub(crate) fn damage(files: &mut Files, input: &mut Input<'_>) {
             files.swap_remove(chosen);
         }
         8 => {
-            // A file under another one's name.
+            // Replace a file's content with that of another.
             let other = count % files.len();
             if chosen != other {
                 let bytes = files[chosen].1.clone();
@@ -74,7 +74,7 @@ fn change(
             let zeros = vec![0; count];
             overwrite(bytes, offset, &zeros);
         }
-        // A block of some file in the place of another, as a disk that mistakes an address writes it.
+        // A misdirected write: a block of any file overwrites another block.
         4 => {
             let to = offset / BLOCK * BLOCK;
             let block = usize::from(input.u8()) * BLOCK;
@@ -97,7 +97,7 @@ fn change(
 
 const BLOCK: usize = 4096;
 
-/// Writes as far as the file goes.
+/// Overwrites bytes at `offset` without extending the file.
 pub(crate) fn overwrite(bytes: &mut [u8], offset: usize, piece: &[u8]) {
     for (byte, new) in bytes.iter_mut().skip(offset).zip(piece) {
         *byte = *new;

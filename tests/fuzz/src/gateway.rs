@@ -1,4 +1,4 @@
-//! Bodies of the JSON gateway: parsed as the message of their path, written, and parsed again.
+//! JSON gateway: request bodies are parsed as the message of their path, serialized, and parsed again.
 
 use kvorum_v3rpc::gateway::transcode::round_trip;
 
@@ -12,22 +12,18 @@ pub(crate) fn run(bytes: &[u8]) {
         return;
     };
 
-    // What we write is what we read: the same message, in the same words.
-    let together = written.concat();
-    let again = round_trip(path, &together).unwrap_or_else(|error| {
+    // Serializing and parsing again must not change the message.
+    let serialized = written.concat();
+    let again = round_trip(path, &serialized).unwrap_or_else(|error| {
         panic!(
-            "{:?} is refused: {error}",
-            String::from_utf8_lossy(&together)
+            "{:?} was rejected: {error}",
+            String::from_utf8_lossy(&serialized)
         )
     });
-    assert_eq!(
-        again.concat(),
-        together,
-        "written again, it is another text"
-    );
+    assert_eq!(again.concat(), serialized, "round trip mismatch");
 }
 
-/// Bodies by path: with every kind of field, and with what must be refused.
+/// Request bodies by path, covering every field type and some invalid values.
 const BODIES: &[(&str, &[&str])] = &[
     (
         "/v3/kv/range",
@@ -114,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_path_has_a_body_that_is_read() {
+    fn every_path_has_valid_body() {
         for (path, bodies) in BODIES {
             let read = round_trip(path.as_bytes(), bodies[0].as_bytes());
             let written = read.unwrap_or_else(|error| panic!("{path} {}: {error}", bodies[0]));

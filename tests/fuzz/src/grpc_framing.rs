@@ -18,7 +18,7 @@ pub(crate) fn run(bytes: &[u8]) {
             while !input.is_empty() {
                 pairs.push((input.piece(), input.piece()));
             }
-            // Either answer is one; it must not panic.
+            // Any result is acceptable, as long as it does not panic.
             let _ = metadata(&pairs);
         }
         _ => authority(input),
@@ -26,49 +26,49 @@ pub(crate) fn run(bytes: &[u8]) {
 }
 
 fn frames(mut input: Input<'_>) {
-    let pieces = Pieces::of(&mut input);
-    let (whole, refusal) = messages(&[pieces.whole], MESSAGE_BYTES_MAX);
+    let split = SplitInput::of(&mut input);
+    let (decoded, error) = messages(&[split.bytes], MESSAGE_BYTES_MAX);
     assert_eq!(
-        messages(&pieces.cut, MESSAGE_BYTES_MAX),
-        (whole.clone(), refusal),
-        "cut into {:?}",
-        pieces.cut
+        messages(&split.parts, MESSAGE_BYTES_MAX),
+        (decoded.clone(), error),
+        "split into {:?}",
+        split.parts
     );
 
-    let held: usize = whole.iter().map(|message| message.len() + 5).sum();
-    assert!(held <= pieces.whole.len(), "more came out than went in");
+    let consumed: usize = decoded.iter().map(|message| message.len() + 5).sum();
+    assert!(consumed <= split.bytes.len(), "output exceeds input");
 }
 
 fn authority(mut input: Input<'_>) {
-    let pieces = Pieces::of(&mut input);
-    let whole = filter_authority(&[pieces.whole]);
+    let split = SplitInput::of(&mut input);
+    let filtered = filter_authority(&[split.bytes]);
     assert_eq!(
-        filter_authority(&pieces.cut),
-        whole,
-        "cut into {:?}",
-        pieces.cut
+        filter_authority(&split.parts),
+        filtered,
+        "split into {:?}",
+        split.parts
     );
-    assert!(whole.len() <= pieces.whole.len(), "a replacement is longer");
+    assert!(filtered.len() <= split.bytes.len(), "output exceeds input");
 }
 
-/// The rest of an input, whole and cut at places that the input names.
-struct Pieces<'a> {
-    whole: &'a [u8],
-    cut: Vec<&'a [u8]>,
+/// The remaining input, both in one piece and split at positions that the input selects.
+struct SplitInput<'a> {
+    bytes: &'a [u8],
+    parts: Vec<&'a [u8]>,
 }
 
-impl<'a> Pieces<'a> {
+impl<'a> SplitInput<'a> {
     fn of(input: &mut Input<'a>) -> Self {
         let lengths = [input.u8(), input.u8(), input.u8()];
-        let whole = input.rest();
-        let mut rest = Input::new(whole);
-        let mut cut: Vec<&[u8]> = lengths
+        let bytes = input.rest();
+        let mut rest = Input::new(bytes);
+        let mut parts: Vec<&[u8]> = lengths
             .iter()
             .map(|length| rest.bytes(usize::from(*length)))
             .collect();
-        cut.push(rest.rest());
-        cut.retain(|piece| !piece.is_empty());
-        Self { whole, cut }
+        parts.push(rest.rest());
+        parts.retain(|piece| !piece.is_empty());
+        Self { bytes, parts }
     }
 }
 
@@ -97,8 +97,13 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let block = b"\x83\x86\x41\x15http://127.0.0.1:2379\x44\x02/x";
     let named = b"\x83\x40\x0a:authority\x15http://127.0.0.1:2379";
     let padded = [b"\x02".as_slice(), block, b"\0\0"].concat();
-    let ranked = [b"\0\0\0\0\x10".as_slice(), block].concat();
-    for (flags, payload) in [(4, &block[..]), (4, named), (12, &padded), (36, &ranked)] {
+    let with_priority = [b"\0\0\0\0\x10".as_slice(), block].concat();
+    for (flags, payload) in [
+        (4, &block[..]),
+        (4, named),
+        (12, &padded),
+        (36, &with_priority),
+    ] {
         let mut wire = b"\x02\x05\x20\x03\0\0\0\x04\0\0\0\0\0".to_vec();
         wire.extend([0, 0, payload.len() as u8, 1, flags, 0, 0, 0, 1]);
         wire.extend(payload);

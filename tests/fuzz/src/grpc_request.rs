@@ -14,14 +14,19 @@ use crate::input::{Input, put_piece};
 use crate::watchers::Watchers;
 
 const MAX_TXN_OPS: usize = 16;
-/// Requests of one input that are carried out.
+/// Maximum number of requests per input.
 const REQUESTS_MAX: usize = 64;
 
-/// Operations around requests, chosen by byte values above those of the methods.
-const SURROUNDINGS: [Around; 4] = [Around::Flush, Around::Restart, Around::Pass, Around::Read];
+/// Steps other than requests, selected by the byte values after those of the methods.
+const CONTROL_STEPS: [ControlStep; 4] = [
+    ControlStep::Flush,
+    ControlStep::Restart,
+    ControlStep::Pass,
+    ControlStep::Read,
+];
 
 #[derive(Clone, Copy)]
-enum Around {
+enum ControlStep {
     Flush,
     Restart,
     Pass,
@@ -32,26 +37,26 @@ enum Around {
 enum CoreRequest {
     Operation(Operation),
     Watch(pb::WatchRequest),
-    /// Not for the core; that it decodes is all.
+    /// Not handled by the core; only decoding is tested.
     Other,
 }
 
 pub(crate) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
-    let mut world = FuzzState::new(input.u8());
+    let mut state = FuzzState::new(input.u8());
     for _ in 0..REQUESTS_MAX {
         if input.is_empty() {
             break;
         }
-        let choice = usize::from(input.u8()) % (METHODS.len() + SURROUNDINGS.len());
+        let choice = usize::from(input.u8()) % (METHODS.len() + CONTROL_STEPS.len());
         let piece = input.piece();
         match METHODS.get(choice) {
-            Some(method) => world.request(&method.path(), Bytes::copy_from_slice(piece)),
-            None => world.surround(SURROUNDINGS[choice - METHODS.len()], piece),
+            Some(method) => state.request(&method.path(), Bytes::copy_from_slice(piece)),
+            None => state.run_step(CONTROL_STEPS[choice - METHODS.len()], piece),
         }
     }
 
-    world.finish();
+    state.finish();
 }
 
 struct FuzzState {
@@ -79,8 +84,8 @@ impl FuzzState {
 
     fn request(&mut self, path: &str, message: Bytes) {
         self.subject.compact_some();
-        match meaning(path, message) {
-            Some(CoreRequest::Operation(operation)) => self.operate(operation),
+        match decode_request(path, message) {
+            Some(CoreRequest::Operation(operation)) => self.apply(operation),
             Some(CoreRequest::Watch(request)) => {
                 self.watchers.request(request, &self.subject.store)
             }
@@ -88,9 +93,9 @@ impl FuzzState {
         }
     }
 
-    fn operate(&mut self, mut operation: Operation) {
+    fn apply(&mut self, mut operation: Operation) {
         match &mut operation {
-            // A member chooses the id, and refuses what the machine would not understand.
+            // As a member does: assign lease IDs, and reject invalid alarms before they reach the state machine.
             Operation::LeaseGrant(grant) if grant.id == 0 => {
                 self.next_lease += 1;
                 grant.id = self.next_lease;
@@ -105,58 +110,58 @@ impl FuzzState {
         }
     }
 
-    fn surround(&mut self, around: Around, piece: &[u8]) {
-        match around {
-            Around::Flush => self.operate(Operation::Flush),
-            Around::Restart => {
+    fn run_step(&mut self, step: ControlStep, piece: &[u8]) {
+        match step {
+            ControlStep::Flush => self.apply(Operation::Flush),
+            ControlStep::Restart => {
                 self.subject.restart();
                 self.watchers = Watchers::new();
             }
-            Around::Pass => {
+            ControlStep::Pass => {
                 let ms = i64::from(Input::new(piece).u16()) * 10;
                 for id in self.subject.pass(ms) {
                     let (_, applied) = self.subject.expire(id);
                     self.watchers.publish(&applied, &self.subject.store);
                 }
             }
-            Around::Read => self.watchers.read(&self.subject.store),
+            ControlStep::Read => self.watchers.read(&self.subject.store),
         }
     }
 
     /// Checks that a flush and a restart do not change any readable state.
     fn finish(mut self) {
         self.watchers.read(&self.subject.store);
-        let before = self.everything();
-        self.operate(Operation::Flush);
-        assert_eq!(self.everything(), before, "a flush changed something");
+        let before = self.dump_state();
+        self.apply(Operation::Flush);
+        assert_eq!(self.dump_state(), before, "a flush changed the state");
         self.subject.restart();
-        assert_eq!(self.everything(), before, "a restart changed something");
+        assert_eq!(self.dump_state(), before, "a restart changed the state");
     }
 
-    fn everything(&mut self) -> String {
+    fn dump_state(&mut self) -> String {
         let all = pb::RangeRequest {
             key: "\0".into(),
             range_end: "\0".into(),
             ..Default::default()
         };
         let hash = pb::HashKvRequest::default();
-        let asked = [
+        let requests = [
             Operation::Range(all),
             Operation::HashKv(hash),
             Operation::LeaseLeases,
             Operation::Alarm(pb::AlarmRequest::default()),
         ];
-        let answers = asked.map(|operation| self.subject.run(&operation).0);
-        format!("{answers:?}")
+        let responses = requests.map(|operation| self.subject.run(&operation).0);
+        format!("{responses:?}")
     }
 }
 
-/// Decodes a message; what it says must survive being written and read again.
+/// Decodes a message and checks that it survives a round trip.
 fn read<M: Message + Default + PartialEq + std::fmt::Debug>(message: Bytes) -> Option<M> {
     let read = M::decode(message).ok()?;
     let written = read.encode_to_vec();
     assert_eq!(written.len(), read.encoded_len());
-    let again = M::decode(written.as_slice()).expect("it was just written");
+    let again = M::decode(written.as_slice()).expect("decode re-encoded message");
     assert!(again == read, "{read:?} came back as {again:?}");
     Some(read)
 }
@@ -167,8 +172,8 @@ macro_rules! other {
     };
 }
 
-/// `None` if the message is none of that method, or the method is not known here.
-fn meaning(path: &str, message: Bytes) -> Option<CoreRequest> {
+/// Returns `None` if the message does not decode as the method's request, or the method is unknown.
+fn decode_request(path: &str, message: Bytes) -> Option<CoreRequest> {
     let (service, name) = path.trim_start_matches('/').split_once('/')?;
     match service {
         "etcdserverpb.KV" => kv(name, message),
@@ -285,31 +290,31 @@ fn concurrency(name: &str, message: Bytes) -> Option<CoreRequest> {
     }
 }
 
-/// Stories of the model's generator, as inputs, and one empty message for every method.
+/// Returns request histories from the model's generator, and one empty message for every method.
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
-    let mut seeds: Vec<Vec<u8>> = (0..64).map(story).collect();
+    let mut seeds: Vec<Vec<u8>> = (0..64).map(generate_history).collect();
     seeds.extend((0..METHODS.len()).map(|at| vec![0, at as u8, 0, 0]));
     seeds
 }
 
-fn story(seed: u64) -> Vec<u8> {
-    let mut dice = SeededRandom::new(!seed);
+fn generate_history(seed: u64) -> Vec<u8> {
+    let mut rng = SeededRandom::new(!seed);
     let mut generator = Generator::new(seed, MAX_TXN_OPS);
 
-    // The generator looks at a model for revisions that mean something.
+    // The generator uses a model to choose meaningful revisions.
     let mut model = Model::new(Limits {
         max_txn_ops: MAX_TXN_OPS,
         ..Limits::default()
     });
     let streams = vec![WatchStream::new(true); kvorum_tests::harness::generate::STREAMS];
-    let mut bytes = vec![dice.any() as u8];
+    let mut bytes = vec![rng.any() as u8];
 
-    for _ in 0..4 + dice.below(24) {
+    for _ in 0..4 + rng.below(24) {
         let compaction = generator.compaction(&model);
         let operation = compaction.unwrap_or_else(|| generator.next(&model, &streams));
-        // The model's refusals are answers too.
+        // Requests that the model rejects are useful inputs too.
         let _ = crate::response::of_model(&mut model, &operation);
-        if let Some((choice, piece)) = written(&operation) {
+        if let Some((choice, piece)) = encode_operation(&operation) {
             bytes.push(choice);
             put_piece(&mut bytes, &piece);
         }
@@ -318,8 +323,8 @@ fn story(seed: u64) -> Vec<u8> {
     bytes
 }
 
-fn written(operation: &Operation) -> Option<(u8, Vec<u8>)> {
-    let around = |at: usize, piece: Vec<u8>| Some(((METHODS.len() + at) as u8, piece));
+fn encode_operation(operation: &Operation) -> Option<(u8, Vec<u8>)> {
+    let step = |at: usize, piece: Vec<u8>| Some(((METHODS.len() + at) as u8, piece));
     let (name, message) = match operation {
         Operation::Range(request) => ("Range", request.encode_to_vec()),
         Operation::Put(request) => ("Put", request.encode_to_vec()),
@@ -334,13 +339,13 @@ fn written(operation: &Operation) -> Option<(u8, Vec<u8>)> {
         Operation::Alarm(request) => ("Alarm", request.encode_to_vec()),
         Operation::HashKv(request) => ("HashKV", request.encode_to_vec()),
         Operation::Watch(_, request) => ("Watch", request.encode_to_vec()),
-        Operation::Flush => return around(0, Vec::new()),
-        Operation::Restart => return around(1, Vec::new()),
+        Operation::Flush => return step(0, Vec::new()),
+        Operation::Restart => return step(1, Vec::new()),
         Operation::Pass(ms) => {
             let tens = u16::try_from(ms / 10).unwrap_or(u16::MAX);
-            return around(2, tens.to_be_bytes().to_vec());
+            return step(2, tens.to_be_bytes().to_vec());
         }
-        Operation::Deliver(_) => return around(3, Vec::new()),
+        Operation::Deliver(_) => return step(3, Vec::new()),
         Operation::Reconnect(_) => return None,
     };
     let at = METHODS.iter().position(|method| method.name == name)?;
@@ -352,25 +357,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_method_of_the_surface_is_fed() {
+    fn every_method_is_covered() {
         for method in METHODS {
             assert!(
-                meaning(&method.path(), Bytes::new()).is_some(),
-                "{}: name its request in `meaning`",
+                decode_request(&method.path(), Bytes::new()).is_some(),
+                "{}: add its request type to `decode_request`",
                 method.path()
             );
         }
     }
 
     #[test]
-    fn stories_hold_requests_that_decode() {
+    fn seed_requests_decode() {
         for seed in seeds().iter().take(64) {
             let mut input = Input::new(&seed[1..]);
             while !input.is_empty() {
                 let choice = usize::from(input.u8());
                 let piece = Bytes::copy_from_slice(input.piece());
                 if let Some(method) = METHODS.get(choice) {
-                    assert!(meaning(&method.path(), piece).is_some(), "{method:?}");
+                    assert!(
+                        decode_request(&method.path(), piece).is_some(),
+                        "{method:?}"
+                    );
                 }
             }
         }

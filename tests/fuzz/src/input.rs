@@ -32,14 +32,14 @@ impl<'a> Input<'a> {
         u16::from_be_bytes([self.u8(), self.u8()])
     }
 
-    /// A piece behind its length, as `put_piece` writes it.
+    /// Reads a length-prefixed piece, as written by `put_piece`.
     pub(crate) fn piece(&mut self) -> &'a [u8] {
         let length = usize::from(self.u16());
         self.bytes(length)
     }
 }
 
-/// Appends a piece behind its length; what is longer than a length can say is cut.
+/// Appends a length-prefixed piece, truncated to 65,535 bytes.
 pub(crate) fn put_piece(bytes: &mut Vec<u8>, piece: &[u8]) {
     let length = u16::try_from(piece.len()).unwrap_or(u16::MAX);
     bytes.extend(length.to_be_bytes());

@@ -1,23 +1,22 @@
 //! Fuzz targets for all parsers of external data, with seed inputs.
 //!
-//! A target accepts any bytes. It must not panic, must not use memory out of proportion to its input, and must keep
-//! the invariants that it asserts. `cargo xtask fuzz` runs the targets in libFuzzer. The tests in this crate run each
-//! target on its seeds and on a fixed number of mutations, so that a broken target shows in every test run.
+//! A target accepts any bytes. It must not panic, must not use memory out of proportion to its input, and must uphold
+//! the invariants that it asserts. [`TARGETS`] lists them all.
+//!
+//! `cargo xtask fuzz` runs the targets with cargo-fuzz, through the package in `libfuzzer/`. The tests in this crate
+//! run each target on its seeds and on a fixed set of random inputs, so that a broken target fails every test run.
 //!
 //! The state store has no target: by design redb panics on corrupt pages, which libFuzzer finds within seconds. The
 //! tests of the storage crate cover a corrupt state store.
 
-// The core with a log and a state store around it, as the model's tests drive it.
+// Shared with the model tests: the core with a log and a state store.
 #[path = "../../model/core_under_test.rs"]
-#[allow(dead_code, reason = "what only the model's tests ask for")]
+#[allow(dead_code, reason = "some items are used only by the model tests")]
 mod core_under_test;
 #[path = "../../model/disk.rs"]
 mod disk;
 #[path = "../../model/response.rs"]
-#[allow(
-    dead_code,
-    reason = "the comparison with the model is for its own tests"
-)]
+#[allow(dead_code, reason = "some items are used only by the model tests")]
 mod response;
 
 mod disk_image;
@@ -27,8 +26,6 @@ mod grpc_request;
 mod input;
 mod keys;
 mod log_file;
-#[cfg(test)]
-mod mutate;
 mod peer_listener;
 mod pki;
 mod replica;
@@ -38,26 +35,26 @@ mod snapshot_sink;
 mod tests;
 mod watchers;
 
-/// One thing to feed.
+/// A fuzz target. Each one also needs a binary in `libfuzzer/`.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
     /// Name on the command line.
     pub name: &'static str,
     /// Description of the tested code.
     pub about: &'static str,
-    /// Takes one input.
+    /// Runs one input.
     pub run: fn(&[u8]),
-    /// Inputs that mean something, made when asked for.
+    /// Generates the seed corpus.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Longest input worth trying, bytes.
+    /// Maximum useful input length in bytes.
     pub input_bytes_max: usize,
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
     Target {
         name: "replica",
-        about: "Raft messages and forwarded requests of peers that follow no protocol, between ticks and disk writes",
+        about: "Raft messages and forwarded requests from misbehaving peers, interleaved with ticks and disk writes",
         run: replica::run,
         seeds: replica::seeds,
         input_bytes_max: 1 << 10,
@@ -78,35 +75,35 @@ pub const TARGETS: &[Target] = &[
     },
     Target {
         name: "log_file",
-        about: "log segments that were cut, spliced and overwritten: refused, or a prefix",
+        about: "truncated, spliced and overwritten log segments",
         run: log_file::run,
         seeds: log_file::seeds,
         input_bytes_max: 1 << 10,
     },
     Target {
         name: "snapshot_reader",
-        about: "snapshots of etcd that were damaged or forged: refused, or read to their end",
+        about: "corrupt or forged etcd snapshots",
         run: snapshot_reader::run,
         seeds: snapshot_reader::seeds,
         input_bytes_max: 1 << 10,
     },
     Target {
         name: "snapshot_sink",
-        about: "snapshots between members that were damaged or forged: refused, or installed and read",
+        about: "corrupt or forged snapshot chunks from a peer",
         run: snapshot_sink::run,
         seeds: snapshot_sink::seeds,
         input_bytes_max: 1 << 10,
     },
     Target {
         name: "gateway",
-        about: "bodies of the JSON gateway: read as messages, written again",
+        about: "request bodies of the JSON gateway",
         run: gateway::run,
         seeds: gateway::seeds,
         input_bytes_max: 4 << 10,
     },
     Target {
         name: "peer_listener",
-        about: "connections to the peer port: damaged, forged, or with any messages in any call",
+        about: "arbitrary bytes and messages on the peer port",
         run: peer_listener::run,
         seeds: peer_listener::seeds,
         input_bytes_max: 2 << 10,
@@ -120,14 +117,14 @@ pub const TARGETS: &[Target] = &[
     },
     Target {
         name: "pki",
-        about: "tokens, requests, chains, keys and sealed secrets that were damaged or forged: refused",
+        about: "corrupt or forged tokens, CSRs, chains, keys and sealed secrets",
         run: pki::run,
         seeds: pki::seeds,
         input_bytes_max: 4 << 10,
     },
 ];
 
-/// The target of that name.
+/// Returns the target with this name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)

@@ -1,4 +1,4 @@
-//! Damaged Raft logs: opening one must either fail or return entries that were written, and leave a usable log.
+//! Corrupt Raft logs: opening one must either fail or return entries that were written, and leave a usable log.
 //!
 //! Inputs can also forge data, by changing bytes in a frame or segment header and correcting the checksum. The
 //! recovered entries are arbitrary then, but they must be in order, and nothing may panic.
@@ -10,18 +10,18 @@ use bytes::Bytes;
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 use kvorum_storage::{MemDisk, RaftLog, RaftLogOptions};
 
-use crate::disk_image::{Files, damage, disk_of, overwrite};
+use crate::disk_image::{Files, corrupt, disk_with_files, overwrite};
 use crate::input::{Input, put_piece};
 
 const BLOCK: usize = 4096;
 const SEGMENT_BYTES: u64 = 8 * BLOCK as u64;
 const CHANGES_MAX: usize = 12;
-/// Numbers of changes that forge; all below are damage.
+/// Change kinds from these values on forge data; lower ones corrupt it.
 const FORGE_FRAME: u8 = 250;
-const FORGE_HEAD: u8 = 253;
+const FORGE_HEADER: u8 = 253;
 
-/// A log as it was written.
-struct Written {
+/// A valid log and the entries in it.
+struct LogImage {
     files: Files,
     entries: BTreeMap<u64, Entry>,
 }
@@ -47,18 +47,18 @@ pub(crate) fn run(bytes: &[u8]) {
                 forged = true;
                 forge(&mut files, kind, &mut input);
             }
-            _ => damage(&mut files, &mut input),
+            _ => corrupt(&mut files, &mut input),
         }
     }
 
     open(
-        &disk_of(&files),
+        &disk_with_files(&files),
         options,
         (!forged).then_some(&written.entries),
     );
 }
 
-/// Opens the log, goes on with it, and opens it again.
+/// Opens the log, appends an entry, and reopens it.
 fn open(disk: &MemDisk, options: RaftLogOptions, written: Option<&BTreeMap<u64, Entry>>) {
     let Ok((mut log, recovered)) = RaftLog::open(Arc::new(disk.clone()), options) else {
         return;
@@ -79,20 +79,20 @@ fn open(disk: &MemDisk, options: RaftLogOptions, written: Option<&BTreeMap<u64, 
         return;
     };
 
-    let more = entry(next, term.max(1), 10);
-    let group = LogBatch {
-        entries: vec![more.clone()],
+    let appended = entry(next, term.max(1), 10);
+    let batch = LogBatch {
+        entries: vec![appended.clone()],
         ..LogBatch::default()
     };
-    if log.append(&[group]).is_err() {
-        assert!(written.is_none(), "a log that opens goes on");
+    if log.append(&[batch]).is_err() {
+        assert!(written.is_none(), "a recovered log must accept appends");
         return;
     }
 
     drop(log);
     let again = RaftLog::open(Arc::new(disk.clone()), options);
-    let (_, again) = again.unwrap_or_else(|error| panic!("what it wrote itself: {error}"));
-    assert_eq!(again.entries.last(), Some(&more));
+    let (_, again) = again.unwrap_or_else(|error| panic!("failed to reopen: {error}"));
+    assert_eq!(again.entries.last(), Some(&appended));
 }
 
 fn check_order(entries: &[Entry], base: u64) {
@@ -103,7 +103,7 @@ fn check_order(entries: &[Entry], base: u64) {
     }
 }
 
-/// Puts a piece into a block and makes the checksums of the frame, or of the segment's head, right again.
+/// Overwrites part of a block and recomputes the checksums of the frame or segment header.
 fn forge(files: &mut Files, kind: u8, input: &mut Input<'_>) {
     let chosen = usize::from(input.u8()) % files.len();
     let block = usize::from(input.u8());
@@ -113,7 +113,7 @@ fn forge(files: &mut Files, kind: u8, input: &mut Input<'_>) {
         return;
     };
 
-    let start = if kind >= FORGE_HEAD {
+    let start = if kind >= FORGE_HEADER {
         0
     } else {
         BLOCK * (1 + block % (bytes.len() / BLOCK).max(1))
@@ -121,38 +121,40 @@ fn forge(files: &mut Files, kind: u8, input: &mut Input<'_>) {
     overwrite(bytes, start + offset, piece);
 
     if start == 0 {
-        seal_head(bytes);
+        seal_header(bytes);
     } else {
         seal_frame(bytes, start);
     }
 }
 
-/// As the head of `server/storage/src/raft_log/segment.rs` says.
-fn seal_head(bytes: &mut [u8]) {
-    let Some(head) = bytes.get(..64) else { return };
-    let crc = crc32c::crc32c_append(crc32c::crc32c(&head[..12]), &head[16..]);
+/// See `server/storage/src/raft_log/segment.rs` for the format.
+fn seal_header(bytes: &mut [u8]) {
+    let Some(header) = bytes.get(..64) else {
+        return;
+    };
+    let crc = crc32c::crc32c_append(crc32c::crc32c(&header[..12]), &header[16..]);
     overwrite(bytes, 12, &crc.to_le_bytes());
 }
 
-/// As the head of `server/storage/src/raft_log/frame.rs` says.
+/// See `server/storage/src/raft_log/frame.rs` for the format.
 fn seal_frame(bytes: &mut [u8], start: usize) {
-    let (Some(id), Some(head)) = (bytes.get(16..32), bytes.get(start..start + 48)) else {
+    let (Some(id), Some(header)) = (bytes.get(16..32), bytes.get(start..start + 48)) else {
         return;
     };
 
-    let own = crc32c::crc32c(id);
-    let length = u32::from_le_bytes([head[16], head[17], head[18], head[19]]);
+    let prefix_crc = crc32c::crc32c(id);
+    let length = u32::from_le_bytes([header[16], header[17], header[18], header[19]]);
     let body = bytes.get(start + 48..).unwrap_or_default();
     let body = body.get(..length as usize);
     if let Some(body) = body {
-        let crc = crc32c::crc32c_append(own, body);
+        let crc = crc32c::crc32c_append(prefix_crc, body);
         overwrite(bytes, start + 20, &crc.to_le_bytes());
     }
 
     let Some(rest) = bytes.get(start + 8..start + 48) else {
         return;
     };
-    let crc = crc32c::crc32c_append(own, rest);
+    let crc = crc32c::crc32c_append(prefix_crc, rest);
     overwrite(bytes, start + 4, &crc.to_le_bytes());
 }
 
@@ -165,9 +167,9 @@ fn entry(index: u64, term: u64, len: usize) -> Entry {
     }
 }
 
-/// Empty; three frames and a marker; several segments with hard states; one whose first segments were let go.
-fn logs() -> &'static [Written] {
-    static LOGS: OnceLock<Vec<Written>> = OnceLock::new();
+/// Returns four logs: empty, three frames and a marker, several segments, and several with the first ones released.
+fn logs() -> &'static [LogImage] {
+    static LOGS: OnceLock<Vec<LogImage>> = OnceLock::new();
     LOGS.get_or_init(|| {
         vec![
             written(0, 0, false),
@@ -178,7 +180,7 @@ fn logs() -> &'static [Written] {
     })
 }
 
-fn written(count: u64, len: usize, release: bool) -> Written {
+fn written(count: u64, len: usize, release: bool) -> LogImage {
     let disk = MemDisk::new();
     let options = RaftLogOptions {
         segment_bytes: SEGMENT_BYTES,
@@ -193,7 +195,7 @@ fn written(count: u64, len: usize, release: bool) -> Written {
         let term = 1 + index / 10;
         let new = entry(index, term, len);
         entries.insert(index, new.clone());
-        let group = LogBatch {
+        let batch = LogBatch {
             number: 0,
             entries: vec![new],
             hard_state: (index % 4 == 0).then_some(HardState {
@@ -202,16 +204,16 @@ fn written(count: u64, len: usize, release: bool) -> Written {
                 commit: index,
             }),
         };
-        log.append(&[group]).expect("memory does not fail");
+        log.append(&[batch]).expect("in-memory I/O");
     }
 
     if release {
         log.release(count / 2);
-        log.recycler().run(true).expect("memory does not fail");
+        log.recycler().run(true).expect("in-memory I/O");
     }
 
-    log.write_sync_marker().expect("memory does not fail");
-    Written {
+    log.write_sync_marker().expect("in-memory I/O");
+    LogImage {
         files: disk.dump(),
         entries,
     }
@@ -226,7 +228,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             seeds.push(vec![log, 255, 0, kind, 1, 0x00, 0x20, 0x40, 0, 9]);
         }
 
-        // A body that begins with a record of its own, and a sequence that jumps.
+        // A body that starts with a reset record, and a gap in the sequence numbers.
         let mut body = vec![log, 255, FORGE_FRAME, 0, 0, 0, 48];
         put_piece(
             &mut body,
@@ -241,9 +243,9 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         put_piece(&mut length, &[0xff; 4]);
         seeds.push(length);
 
-        let mut head = vec![log, 255, FORGE_HEAD, 0, 0, 0, 16];
-        put_piece(&mut head, &[0xff; 8]);
-        seeds.push(head);
+        let mut header = vec![log, 255, FORGE_HEADER, 0, 0, 0, 16];
+        put_piece(&mut header, &[0xff; 8]);
+        seeds.push(header);
     }
 
     seeds

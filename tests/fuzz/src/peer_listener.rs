@@ -25,12 +25,12 @@ const RAW: u8 = 0;
 const CALL: u8 = 1;
 const CALLS: [&str; 5] = ["Control", "Append", "Snapshot", "Request", "Join"];
 
-/// Bytes of all inputs, and of all messages that came out.
+/// Total bytes sent to the member, and total bytes of the messages that it decoded.
 static BYTES_IN: AtomicUsize = AtomicUsize::new(0);
 static BYTES_OUT: AtomicUsize = AtomicUsize::new(0);
 static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 
-/// Snapshot that nobody needs.
+/// Snapshot receiver that discards its chunks.
 struct Chunks(u64);
 
 impl SnapshotIntake for Chunks {
@@ -40,7 +40,7 @@ impl SnapshotIntake for Chunks {
 
     fn take(&mut self, chunk: &[u8]) -> Result<(), String> {
         self.0 += 1;
-        (chunk.len() != 13).then_some(()).ok_or("damaged".into())
+        (chunk.len() != 13).then_some(()).ok_or("corrupt".into())
     }
 
     fn finish(self: Box<Self>) -> Result<Staged, String> {
@@ -122,28 +122,28 @@ pub(crate) fn run(bytes: &[u8]) {
     };
     BYTES_IN.fetch_add(sent.len(), Ordering::SeqCst);
 
-    let mut socket = TcpStream::connect(address).expect("the member listens");
+    let mut socket = TcpStream::connect(address).expect("connect");
     let timeout = Some(Duration::from_secs(20));
     socket.set_read_timeout(timeout).expect("valid");
 
     // The member may close the connection before it has read everything.
     let _ = socket.write_all(&sent);
     if !sent.is_empty() {
-        // A connection that ends before the member has begun to read it would only test that.
+        // Wait for the first response byte. Closing earlier would only test the handling of a closed connection.
         let _ = socket.read(&mut [0]);
     }
 
     let _ = socket.shutdown(Shutdown::Write);
     if let Err(error) = socket.read_to_end(&mut Vec::new()) {
-        let is_late = error.kind() == std::io::ErrorKind::WouldBlock;
-        assert!(!is_late, "the connection stays open");
+        let timed_out = error.kind() == std::io::ErrorKind::WouldBlock;
+        assert!(!timed_out, "the connection stayed open");
     }
 
-    assert!(!HAS_PANICKED.load(Ordering::SeqCst), "the member panics");
-    let sent = &BYTES_IN;
-    let received = &BYTES_OUT;
-    let is_less = received.load(Ordering::SeqCst) <= sent.load(Ordering::SeqCst);
-    assert!(is_less, "more came out than went in");
+    assert!(!HAS_PANICKED.load(Ordering::SeqCst), "the member panicked");
+    assert!(
+        BYTES_OUT.load(Ordering::SeqCst) <= BYTES_IN.load(Ordering::SeqCst),
+        "output exceeds input"
+    );
 }
 
 /// Returns the bytes of an HTTP/2 connection with one gRPC call.
@@ -190,7 +190,7 @@ fn connection(call: &str, hello: &HandshakeRequest, messages: &[&[u8]]) -> Vec<u
 fn put_frame(bytes: &mut Vec<u8>, kind: u8, flags: u8, body: &[u8]) {
     let length = u32::try_from(body.len()).expect("a short frame");
     bytes.extend(&length.to_be_bytes()[1..]);
-    // Settings are of the connection, all else of the first stream.
+    // SETTINGS frames belong to the connection, all others to stream 1.
     bytes.extend([kind, flags, 0, 0, 0, u8::from(kind != 4)]);
     bytes.extend(body);
 }
@@ -275,7 +275,7 @@ mod tests {
 
     /// Otherwise the target would only test rejections.
     #[test]
-    fn a_message_of_a_seed_arrives() {
+    fn seed_message_is_delivered() {
         let before = BYTES_OUT.load(Ordering::SeqCst);
         kvorum_tests::until::until(|| {
             seeds().iter().for_each(|seed| run(seed));

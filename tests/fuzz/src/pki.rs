@@ -12,23 +12,23 @@ use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer};
 use crate::input::{Input, put_piece};
 
 const KINDS: u8 = 8;
-/// A root, an issuing CA, a client's leaf, and a request. Their keys are gone.
+/// A root CA, an issuing CA, a client certificate and a CSR. Their private keys were discarded.
 const SEEDS: &[u8] = include_bytes!("pki_seeds.pem");
 const DOMAIN: [u8; 16] = [7; 16];
 const TOKEN: &str = "kv1.000g40r40m30e209.000g40r40m30e209185gr38e1w.000g40r40m30e209185gr38e1w8124gk.m6466gr\
                      @a.example:2380,2001:db8::1:2380";
 
-/// Trust store, and a valid chain as the start of inputs.
-struct Known {
+/// A trust store and a chain that it accepts.
+struct Fixture {
     trust: TrustStore,
     chain: Vec<CertificateDer<'static>>,
 }
 
-static KNOWN: LazyLock<Known> = LazyLock::new(|| {
+static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let mut certificates = certificates_from_pem(SEEDS).expect("PEM");
     let leaf = certificates.pop().expect("a leaf");
     let issuing = certificates.pop().expect("an issuing CA");
-    Known {
+    Fixture {
         trust: TrustStore::new(TrustDomain(DOMAIN), certificates),
         chain: vec![leaf, issuing],
     }
@@ -43,7 +43,7 @@ pub(crate) fn run(bytes: &[u8]) {
         3 => {
             if let Ok(chain) = CertificateChain::from_pem(input.rest()) {
                 let again = CertificateChain::from_pem(chain.to_pem().as_bytes());
-                assert_eq!(again.expect("its own text"), chain);
+                assert_eq!(again.expect("round trip"), chain);
             }
         }
         4 => drop(KeyPairChain::from_pem(input.rest())),
@@ -51,7 +51,7 @@ pub(crate) fn run(bytes: &[u8]) {
             let key = seal::SealKey::from_bytes([1; 32]);
             assert!(
                 seal::open(&key, input.rest(), b"").is_none(),
-                "sealed by nobody"
+                "a forged secret was accepted"
             );
         }
         6 => {
@@ -63,7 +63,7 @@ pub(crate) fn run(bytes: &[u8]) {
             let text = String::from_utf8_lossy(input.rest());
             if let Ok(serial) = text.parse::<Serial>() {
                 assert_eq!(
-                    serial.to_string().parse::<Serial>().expect("its own text"),
+                    serial.to_string().parse::<Serial>().expect("round trip"),
                     serial
                 );
             }
@@ -81,12 +81,12 @@ fn token(bytes: &[u8]) {
     };
     if let Ok(token) = JoinToken::parse(text) {
         let plain: String = text.chars().filter(|c| !c.is_ascii_whitespace()).collect();
-        assert_eq!(*token.to_text(), plain, "two texts stand for one token");
+        assert_eq!(*token.to_text(), plain, "non-canonical token was accepted");
         assert!(!token.addresses.is_empty());
     }
 }
 
-/// Checks that no input is accepted as certificate of an administrator or member, as the CA has signed none.
+/// Checks that no input is accepted as an administrator or member certificate, because the CA has issued none.
 fn chain(input: &mut Input<'_>) {
     let mut chain = Vec::new();
     for _ in 0..4 {
@@ -103,7 +103,7 @@ fn chain(input: &mut Input<'_>) {
         CertificatePurpose::Peer,
         CertificatePurpose::Server,
     ] {
-        if let Ok(identity) = KNOWN.trust.verify_chain(&chain, purpose) {
+        if let Ok(identity) = FIXTURE.trust.verify_chain(&chain, purpose) {
             let IdentityKind::Client(user) = &identity.kind else {
                 panic!("{identity:?}")
             };
@@ -114,9 +114,9 @@ fn chain(input: &mut Input<'_>) {
 
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let with = |kind: u8, bytes: &[u8]| [&[kind], bytes].concat();
-    let mut shown = vec![2];
-    for certificate in &KNOWN.chain {
-        put_piece(&mut shown, certificate);
+    let mut chain_seed = vec![2];
+    for certificate in &FIXTURE.chain {
+        put_piece(&mut chain_seed, certificate);
     }
 
     let request = CertificateSigningRequestDer::from_pem_slice(SEEDS).expect("a request");
@@ -124,13 +124,13 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     vec![
         with(0, TOKEN.as_bytes()),
         with(1, &request),
-        shown,
+        chain_seed,
         with(3, SEEDS),
         with(4, SEEDS),
         with(5, &[&[1][..], &[0; 60]].concat()),
         with(6, key.to_text().as_bytes()),
         with(7, b"4a:0b:ff"),
-        with(7, KNOWN.trust.domain.to_string().as_bytes()),
+        with(7, FIXTURE.trust.domain.to_string().as_bytes()),
     ]
 }
 
@@ -139,10 +139,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seeds_mean_something() {
-        let identity = KNOWN
+    fn seeds_are_valid() {
+        let identity = FIXTURE
             .trust
-            .verify_chain(&KNOWN.chain, CertificatePurpose::Client)
+            .verify_chain(&FIXTURE.chain, CertificatePurpose::Client)
             .expect("accepted");
         assert_eq!(identity.user(), Some("alice"));
         JoinToken::parse(TOKEN).expect("a token");

@@ -1,4 +1,5 @@
-//! One replica of three voters, with peers that send anything. No message may reach an assertion, here or in Raft.
+//! One replica in a cluster of three, whose peers send arbitrary messages. None may trigger an assertion in the replica
+//! or in Raft.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Damaged or foreign snapshots: each must be read completely or rejected.
+//! Corrupt or foreign snapshots: each must be read completely or rejected.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -14,11 +14,11 @@ use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::{Disk as _, DiskFile, MemDisk, OpenMode};
 use prost::Message as _;
 
-use crate::disk_image::{Files, damage, overwrite};
+use crate::disk_image::{Files, corrupt, overwrite};
 use crate::input::{Input, put_piece};
 
 const CHANGES_MAX: usize = 12;
-/// Changes from this number on make a meta page's checksum right again.
+/// Change kinds from this value on forge a meta page; lower ones corrupt the file.
 const FORGE: u8 = 240;
 const PAGE_BYTES: usize = 4096;
 const HEADER_BYTES: usize = 16;
@@ -40,12 +40,12 @@ pub(crate) fn run(bytes: &[u8]) {
         }
         match input.u8() {
             FORGE.. => forge(&mut files[0].1, &mut input),
-            _ => damage(&mut files, &mut input),
+            _ => corrupt(&mut files, &mut input),
         }
     }
 
-    if let Some((_, damaged)) = files.first() {
-        read(damaged, trailer);
+    if let Some((_, corrupted)) = files.first() {
+        read(corrupted, trailer);
     }
 }
 
@@ -56,7 +56,7 @@ fn read(bytes: &[u8], trailer: ChecksumPolicy) {
         match item {
             SnapshotItem::Record { revision, .. } => {
                 records += 1;
-                assert!(revision.main > 0, "a change before all changes");
+                assert!(revision.main > 0, "invalid revision");
             }
             SnapshotItem::RevisionBump(_) => records += 1,
             SnapshotItem::Lease(_) => leases += 1,
@@ -66,17 +66,17 @@ fn read(bytes: &[u8], trailer: ChecksumPolicy) {
     });
     let Ok(summary) = summary else { return };
     assert_eq!((summary.records, summary.leases), (records, leases));
-    assert!(summary.bytes <= bytes.len() as u64, "more than there is");
+    assert!(summary.bytes <= bytes.len() as u64, "size exceeds the file");
 }
 
-/// Puts a piece into a meta page and makes its checksum right again.
+/// Overwrites part of a meta page and recomputes its checksum.
 fn forge(bytes: &mut [u8], input: &mut Input<'_>) {
     let start = PAGE_BYTES * usize::from(input.u8() & 1);
     let offset = usize::from(input.u8()) % (HEADER_BYTES + CHECKED_BYTES);
     overwrite(bytes, start + offset, input.piece());
     let from = start + HEADER_BYTES;
     if let Some(checked) = bytes.get(from..from + CHECKED_BYTES) {
-        // FNV-1a of 64 bits.
+        // 64-bit FNV-1a.
         let sum = checked.iter().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| {
             (sum ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
         });
@@ -90,12 +90,12 @@ fn images() -> &'static [Vec<u8>] {
     IMAGES.get_or_init(|| {
         let mut small = snapshot(3, 20);
         let mut digest = Sha256Hasher::default();
-        digest.feed(&small);
+        digest.update(&small);
         small.extend(digest.finish());
         let (file, path) = new_file();
         BoltWriter::new(file.clone(), path)
             .finish()
-            .expect("memory does not fail");
+            .expect("in-memory I/O");
         vec![small, snapshot(300, 150), content(&*file)]
     })
 }
@@ -106,9 +106,9 @@ fn new_file() -> (Arc<dyn DiskFile>, PathBuf) {
 }
 
 fn content(file: &dyn DiskFile) -> Vec<u8> {
-    let length = file.len().expect("memory does not fail");
-    let mut bytes = vec![0; usize::try_from(length).expect("it is small")];
-    file.read_at(0, &mut bytes).expect("memory does not fail");
+    let length = file.len().expect("in-memory I/O");
+    let mut bytes = vec![0; usize::try_from(length).expect("small file")];
+    file.read_at(0, &mut bytes).expect("in-memory I/O");
     bytes
 }
 
@@ -130,7 +130,7 @@ fn snapshot(changes: i64, value_bytes: usize) -> Vec<u8> {
                 records.record(revision, main % 5 == 0, &kv.encode_to_vec())
             })
         })
-        .expect("memory does not fail");
+        .expect("in-memory I/O");
 
     let lease = Lease {
         id: 1,
@@ -139,8 +139,8 @@ fn snapshot(changes: i64, value_bytes: usize) -> Vec<u8> {
     };
     writer
         .leases(&[(LeaseId(1), lease.encode_to_vec().into())])
-        .expect("memory does not fail");
-    writer.finish(&tables()).expect("memory does not fail");
+        .expect("in-memory I/O");
+    writer.finish(&tables()).expect("in-memory I/O");
     content(&*file)
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     for image in 0..3 {
         seeds.extend((0..3).map(|trailer| vec![image, trailer]));
         for page in 0..8 {
-            // A number in a page's head, its elements' places, and a page in another one's place.
+            // Corrupt a page header field or an element offset, or overwrite one page with another.
             for at in [8, 10, 12, 20, 24, 28] {
                 let offset = [0, page << 4, at];
                 let mut change = [&[image, 0, 0, 1, 0], &offset[..], &[0, 0]].concat();
@@ -197,7 +197,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_our_writers_make_is_read() {
+    fn seed_images_are_readable() {
         for (image, expected) in images().iter().zip([Some(3), Some(300), None]) {
             let read = read_snapshot(&image[..], "snapshot", ChecksumPolicy::Ignored, |_| Ok(()));
             assert_eq!(read.ok().map(|summary| summary.records), expected);

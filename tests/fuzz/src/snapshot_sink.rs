@@ -1,7 +1,7 @@
-//! Snapshots between members, damaged or forged in transit: each must be rejected or give a state that can be
+//! Snapshots between members, corrupt or forged in transit: each must be rejected or give a state that can be
 //! installed and read.
 //!
-//! A damaged snapshot must never be accepted with different content. A forged one, with correct checksums, may contain
+//! A corrupt snapshot must never be accepted with different content. A forged one, with correct checksums, may contain
 //! any valid state, but nothing may panic.
 
 use std::sync::{Arc, OnceLock};
@@ -18,11 +18,11 @@ use crate::disk_image::overwrite;
 use crate::input::{Input, put_piece};
 
 const CHANGES_MAX: usize = 12;
-/// Changes from this number on forge; all below are damage.
+/// Change kinds from this value on forge data; lower ones corrupt it.
 const FORGE: u8 = 128;
-const HEAD_BYTES: usize = 25;
+const HEADER_BYTES: usize = 25;
 /// Position and length of the counts in the header.
-const COUNTS_AT: usize = HEAD_BYTES + 20;
+const COUNTS_AT: usize = HEADER_BYTES + 20;
 const COUNTS_BYTES: usize = 24;
 
 type Chunks = Vec<Vec<u8>>;
@@ -38,19 +38,19 @@ fn store() -> (MemDisk, Arc<StateStore>) {
 }
 
 /// Returns an empty snapshot, one with a few rows in every table, and one with two chunks of records.
-fn sent() -> &'static [Chunks] {
-    static SENT: OnceLock<Vec<Chunks>> = OnceLock::new();
-    SENT.get_or_init(|| vec![chunks(0, 0), chunks(4, 50), chunks(300, 1000)])
+fn valid_snapshots() -> &'static [Chunks] {
+    static SNAPSHOTS: OnceLock<Vec<Chunks>> = OnceLock::new();
+    SNAPSHOTS.get_or_init(|| vec![chunks(0, 0), chunks(4, 50), chunks(300, 1000)])
 }
 
 fn chunks(records: i64, len: usize) -> Chunks {
     let (_, store) = store();
-    let mut side = vec![MetadataWrite::MetaPut("conf_state".into(), Bytes::new())];
-    side.extend((0..records.min(3)).map(|id| MetadataWrite::LeasePut(LeaseId(id), Bytes::new())));
-    let mark = FlushMetadata {
+    let mut writes = vec![MetadataWrite::MetaPut("conf_state".into(), Bytes::new())];
+    writes.extend((0..records.min(3)).map(|id| MetadataWrite::LeasePut(LeaseId(id), Bytes::new())));
+    let metadata = FlushMetadata {
         applied: Index(9),
         term: Term(2),
-        writes: side,
+        writes,
     };
 
     let records = (2..2 + records).map(|main| Record {
@@ -58,16 +58,16 @@ fn chunks(records: i64, len: usize) -> Chunks {
         tombstone: false,
         kv: Bytes::from(vec![main as u8; len]),
     });
-    store.flush(records, &mark).expect("memory does not fail");
+    store.flush(records, &metadata).expect("in-memory I/O");
 
-    let mut source = SnapshotReader::new(store, 1).expect("memory does not fail");
-    let next = || source.next_chunk().expect("memory does not fail");
+    let mut reader = SnapshotReader::new(store, 1).expect("in-memory I/O");
+    let next = || reader.next_chunk().expect("in-memory I/O");
     std::iter::from_fn(next).map(|c| c.to_vec()).collect()
 }
 
 pub(crate) fn run(bytes: &[u8]) {
     let mut input = Input::new(bytes);
-    let original = &sent()[usize::from(input.u8()) % sent().len()];
+    let original = &valid_snapshots()[usize::from(input.u8()) % valid_snapshots().len()];
     let mut all = original.clone();
     let mut forged = false;
     for _ in 0..CHANGES_MAX {
@@ -79,47 +79,47 @@ pub(crate) fn run(bytes: &[u8]) {
                 forged = true;
                 forge(&mut all, kind, &mut input);
             }
-            kind => damage(&mut all, kind, &mut input),
+            kind => corrupt(&mut all, kind, &mut input),
         }
     }
 
-    take(&all, (!forged).then_some(original));
+    receive(&all, (!forged).then_some(original));
 }
 
-/// Takes chunks until one is refused, and installs what is complete.
-fn take(all: &Chunks, original: Option<&Chunks>) {
+/// Writes chunks until one is rejected, and installs the snapshot if it is complete.
+fn receive(all: &Chunks, original: Option<&Chunks>) {
     let (disk, store) = store();
-    let sink = SnapshotWriter::new(Arc::new(disk));
-    let mut sink = sink.expect("memory does not fail");
+    let writer = SnapshotWriter::new(Arc::new(disk));
+    let mut writer = writer.expect("in-memory I/O");
     for chunk in all {
-        match sink.write_chunk(chunk) {
+        match writer.write_chunk(chunk) {
             Ok(_) => {}
-            Err(SnapshotChunkError::Storage(error)) => panic!("memory does not fail: {error}"),
+            Err(SnapshotChunkError::Storage(error)) => panic!("unexpected I/O error: {error}"),
             Err(_) => return,
         }
     }
 
-    let Ok(staged) = sink.finish() else { return };
+    let Ok(staged) = writer.finish() else { return };
     if let Some(original) = original {
-        assert_eq!(all, original, "something else arrived");
+        assert_eq!(all, original, "a corrupt snapshot was accepted");
     }
 
-    let promised = staged.head().expect("it is complete").counts;
-    let restored = store.install(staged).expect("what is complete installs");
+    let expected = staged.header().expect("complete snapshot").counts;
+    let restored = store.install(staged).expect("install");
     let mut records = 0;
     let scanned = store.scan_all(|_, _, _| records += 1);
     scanned.expect("every row was checked");
 
     let found = (records, restored.leases.len(), restored.meta.len());
-    let promised = (
-        promised.records,
-        usize::try_from(promised.leases).expect("small"),
-        usize::try_from(promised.meta).expect("small"),
+    let expected = (
+        expected.records,
+        usize::try_from(expected.leases).expect("small"),
+        usize::try_from(expected.meta).expect("small"),
     );
-    assert_eq!(found, promised);
+    assert_eq!(found, expected);
 }
 
-fn damage(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
+fn corrupt(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
     let chosen = usize::from(input.u8()) % all.len();
     let other = usize::from(input.u8()) % all.len();
     let offset = usize::from(input.u16());
@@ -140,8 +140,8 @@ fn damage(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
             all.remove(chosen);
         }
         _ => {
-            let twice = chunk.clone();
-            all.insert(other, twice);
+            let duplicate = chunk.clone();
+            all.insert(other, duplicate);
         }
     }
 }
@@ -158,13 +158,13 @@ fn forge(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
             seal(chunk);
         }
         1 => {
-            // A chunk of one row whose own checksum is right.
+            // Insert a chunk with one row whose checksum is valid.
             let table = 2 + input.u8() % 3;
             let key = input.piece();
             let rest = input.piece();
             let crc = crc32c::crc32c_append(crc32c::crc32c(key), rest);
             let mut chunk = all[chosen].clone();
-            chunk.resize(HEAD_BYTES, 0);
+            chunk.resize(HEADER_BYTES, 0);
             chunk[24] = table;
             chunk.extend_from_slice(&(key.len() as u16).to_le_bytes());
             chunk.extend_from_slice(&(rest.len() as u32 + 4).to_le_bytes());
@@ -172,13 +172,13 @@ fn forge(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
             chunk.extend_from_slice(&crc.to_le_bytes());
             chunk.extend_from_slice(rest);
             all.insert((chosen + 1).min(all.len()), chunk);
-            mend(all);
+            repair(all);
         }
-        _ => mend(all),
+        _ => repair(all),
     }
 }
 
-/// As the head of `server/storage/src/store/snapshot.rs` says.
+/// Recomputes the checksum. See `server/storage/src/state_store/snapshot.rs` for the format.
 fn seal(chunk: &mut [u8]) {
     if let Some(rest) = chunk.get(8..) {
         let crc = crc32c::crc32c(rest);
@@ -186,19 +186,19 @@ fn seal(chunk: &mut [u8]) {
     }
 }
 
-/// Makes numbers, counts, checksums and the digest right again.
-fn mend(all: &mut Chunks) {
+/// Recomputes chunk numbers, row counts, checksums and the digest.
+fn repair(all: &mut Chunks) {
     let mut counts = [0_u64; 3];
     for chunk in all.iter() {
         let table = chunk.get(24).and_then(|kind| kind.checked_sub(2));
         if let Some(count) = table.and_then(|table| counts.get_mut(usize::from(table))) {
-            *count += rows(&chunk[HEAD_BYTES..]);
+            *count += rows(&chunk[HEADER_BYTES..]);
         }
     }
 
     let counts: Vec<u8> = counts.iter().flat_map(|n| n.to_le_bytes()).collect();
-    if let Some(head) = all.first_mut() {
-        overwrite(head, COUNTS_AT, &counts);
+    if let Some(header) = all.first_mut() {
+        overwrite(header, COUNTS_AT, &counts);
     }
 
     let last = all.len().saturating_sub(1);
@@ -206,23 +206,23 @@ fn mend(all: &mut Chunks) {
     for (number, chunk) in all.iter_mut().enumerate() {
         overwrite(chunk, 16, &(number as u64).to_le_bytes());
         if number == last {
-            overwrite(chunk, HEAD_BYTES, &counts);
-            overwrite(chunk, HEAD_BYTES + COUNTS_BYTES, &digest);
+            overwrite(chunk, HEADER_BYTES, &counts);
+            overwrite(chunk, HEADER_BYTES + COUNTS_BYTES, &digest);
         }
 
         seal(chunk);
         let mut sum = Sha256Hasher::default();
-        sum.feed(&digest);
-        sum.feed(chunk.get(8..).unwrap_or_default());
+        sum.update(&digest);
+        sum.update(chunk.get(8..).unwrap_or_default());
         digest = sum.finish();
     }
 }
 
 fn rows(mut body: &[u8]) -> u64 {
     let mut count = 0;
-    while let Some((head, rest)) = body.split_at_checked(6) {
-        let key = usize::from(u16::from_le_bytes([head[0], head[1]]));
-        let value = u32::from_le_bytes([head[2], head[3], head[4], head[5]]) as usize;
+    while let Some((header, rest)) = body.split_at_checked(6) {
+        let key = usize::from(u16::from_le_bytes([header[0], header[1]]));
+        let value = u32::from_le_bytes([header[2], header[3], header[4], header[5]]) as usize;
         let Some(rest) = rest.get(key + value..) else {
             break;
         };
@@ -249,7 +249,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
             seeds.push(seed);
         }
 
-        // A head that says something else, mended.
+        // A modified header with repaired checksums.
         for at in [0, 24, 25, 29, 45] {
             let mut seed = vec![image, FORGE + 1, 0, at, 0];
             put_piece(&mut seed, &[5, 5]);

@@ -1,4 +1,4 @@
-//! Watch stream on the core's hub: gets all applied changes, is read to the end, and its guarantees are checked.
+//! A watch stream on the core's hub that receives all applied changes and checks the responses.
 
 use kvorum_core::ApplyResult;
 use kvorum_core::Term;
@@ -38,17 +38,15 @@ impl Watchers {
             term: Term(0),
             events: applied.events.clone(),
         };
-        self.hub
-            .publish(&batch, store)
-            .expect("memory does not fail");
+        self.hub.publish(&batch, store).expect("in-memory I/O");
     }
 
-    /// Reads all there is: every response decodes, and none is about the future.
+    /// Drains the stream, and checks that every response decodes and has no event above the current revision.
     pub(crate) fn read(&mut self, store: &MvccStore) {
-        while self.hub.sync_watchers(store).expect("memory does not fail") {}
+        while self.hub.sync_watchers(store).expect("in-memory I/O") {}
         while let Some(frame) = self.hub.take_response(self.stream) {
-            let whole = [frame.head.as_ref(), frame.body.as_ref()].concat();
-            let response = WatchResponse::decode(whole.as_slice()).expect("the core wrote it");
+            let encoded = [frame.head.as_ref(), frame.body.as_ref()].concat();
+            let response = WatchResponse::decode(encoded.as_slice()).expect("valid response");
             let last = response.events.iter().filter_map(|event| event.kv.as_ref());
             let last = last.map(|kv| kv.mod_revision).max().unwrap_or(0);
             assert!(last <= store.current(), "an event of revision {last}");

@@ -1,4 +1,4 @@
-//! Processor architectures of the packages, and what a machine of another one needs to build and run the server.
+//! Processor architectures of the packages, and the tools to cross-compile and emulate them.
 
 use std::path::Path;
 use std::process::Command;
@@ -82,7 +82,7 @@ impl Architecture {
         Ok(command)
     }
 
-    /// Installs what the host needs to build for this architecture. Fails with the names of what stays missing.
+    /// Installs what the host needs to build for this architecture. Fails with the names of the missing tools.
     pub(crate) fn install_toolchain(&self, repo: &Workspace) -> Result<()> {
         if self.is_native() {
             install::required(repo, &[MUSL_GCC])?;
@@ -134,8 +134,8 @@ mod tests {
     use super::*;
     use crate::dist::container_image::{self, Image};
 
-    /// Returns a program of only headers, with one segment.
-    fn program(machine: Machine, segment: ProgramType) -> Vec<u8> {
+    /// Returns an ELF file that consists only of headers, with one segment.
+    fn elf_file(machine: Machine, segment: ProgramType) -> Vec<u8> {
         const HEADER: u8 = 64;
         const SEGMENT: u8 = 56;
 
@@ -144,28 +144,30 @@ mod tests {
         bytes[..7].copy_from_slice(b"\x7fELF\x02\x01\x01");
         bytes[18..20].copy_from_slice(&machine.0.to_le_bytes());
 
-        // Place, size and number of the segments' headers.
-        (bytes[32], bytes[54], bytes[56]) = (HEADER, SEGMENT, 1);
+        // Offset, size and number of the program headers.
+        bytes[32] = HEADER;
+        bytes[54] = SEGMENT;
+        bytes[56] = 1;
         bytes[64..68].copy_from_slice(&segment.0.to_le_bytes());
         bytes
     }
 
     #[test]
-    fn packages_are_for_the_processor_of_the_server() {
+    fn image_architecture_matches_binary() {
         let dir = std::env::temp_dir().join(format!("kvorum-dist-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("a directory");
         let server = dir.join("kvorum");
         let image = dir.join("image");
         for (machine, name) in [(EM_X86_64, "amd64"), (EM_AARCH64, "arm64")] {
-            fs::write(&server, program(machine, PT_LOAD)).expect("a server");
+            fs::write(&server, elf_file(machine, PT_LOAD)).expect("a server");
             container_image::write(Image::Kvorum, &server, "1", 0, &image).expect("an image");
             let image = fs::read(&image).expect("the image");
             let entry = format!(r#""architecture":"{name}""#);
             assert!(String::from_utf8_lossy(&image).contains(&entry), "{name}");
         }
 
-        // `ldd` says of any program for another processor that it is not dynamic.
-        fs::write(&server, program(EM_AARCH64, PT_INTERP)).expect("a server");
+        // `ldd` would report any binary for another architecture as not dynamic.
+        fs::write(&server, elf_file(EM_AARCH64, PT_INTERP)).expect("a server");
         Architecture::of(&server).expect_err("a server that needs shared libraries");
         fs::remove_dir_all(&dir).expect("remove the directory");
     }

@@ -1,4 +1,4 @@
-//! Container image in the OCI layout, made without a container engine.
+//! Container image in the OCI layout, built without a container engine.
 //!
 //! Format: <https://github.com/opencontainers/image-spec>.
 
@@ -23,7 +23,7 @@ const USER: u64 = 65532;
 /// Archive with entries in the given order, all modified at the same time.
 struct Archive {
     entries: Builder<Vec<u8>>,
-    /// Modification time, seconds since 1970.
+    /// Modification time as a Unix timestamp.
     modified: u64,
 }
 
@@ -49,7 +49,7 @@ impl Archive {
         header.set_mtime(self.modified);
         header.set_size(data.len() as u64);
         let added = self.entries.append_data(&mut header, path, data);
-        added.with_context(|| format!("pack {path}"))
+        added.with_context(|| format!("failed to archive {path}"))
     }
 
     fn add_link(&mut self, path: &str, target: &str) -> Result<()> {
@@ -59,14 +59,14 @@ impl Archive {
         header.set_mtime(self.modified);
         header.set_size(0);
         let added = self.entries.append_link(&mut header, path, target);
-        added.with_context(|| format!("pack {path}"))
+        added.with_context(|| format!("failed to archive {path}"))
     }
 
     fn add_file(&mut self, path: &str, data: &[u8]) -> Result<()> {
         self.add(path, EntryType::Regular, 0o644, 0, data)
     }
 
-    /// Adds a blob under its digest, and returns its description for the file that refers to it.
+    /// Adds a blob under its digest, and returns its OCI descriptor.
     fn add_blob(&mut self, media_type: &str, data: &[u8]) -> Result<Value> {
         let digest = digest(data);
         self.add_file(&format!("blobs/sha256/{digest}"), data)?;
@@ -78,12 +78,12 @@ impl Archive {
     }
 }
 
-/// Kind of image.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Image {
-    /// Runs kvorum as a user without rights.
+    /// Runs kvorum as an unprivileged user.
     Kvorum,
-    /// Takes the place of an image of etcd: the same programs, as root, who alone can read the keys of kubeadm.
+    /// Drop-in replacement for an etcd image: the same commands, run as root, because only root can read kubeadm's
+    /// keys.
     Etcd,
 }
 
@@ -105,7 +105,7 @@ impl Image {
     }
 }
 
-/// Writes an archive with an image that holds only the server. `modified` is the time of all files, seconds since 1970.
+/// Writes an image archive that contains only the server. `modified` is the Unix timestamp of all files.
 pub(super) fn write(
     kind: Image,
     binary: &Path,
@@ -114,7 +114,8 @@ pub(super) fn write(
     to: &Path,
 ) -> Result<()> {
     let architecture = Architecture::of(binary)?.image_name;
-    let server = fs::read(binary).with_context(|| format!("read {}", binary.display()))?;
+    let server =
+        fs::read(binary).with_context(|| format!("failed to read {}", binary.display()))?;
     let mut files = Archive::new(modified);
     files.add("usr/bin/kvorum", EntryType::Regular, 0o755, 0, &server)?;
     for name in ["etcd", "etcdctl", "etcdutl"] {
@@ -161,7 +162,8 @@ pub(super) fn write(
     let index = json!({"schemaVersion": 2, "manifests": [manifest]});
     image.add_file("index.json", index.to_string().as_bytes())?;
     image.add_file("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
-    fs::write(to, image.entries.into_inner()?).with_context(|| format!("write {}", to.display()))
+    fs::write(to, image.entries.into_inner()?)
+        .with_context(|| format!("failed to write {}", to.display()))
 }
 
 fn digest(data: &[u8]) -> String {
