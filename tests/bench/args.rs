@@ -12,17 +12,17 @@ use crate::{
     workload::{self, Row, TargetMembers, Workload},
 };
 
-/// Puts load on an etcd v3 server, or on etcd and kvorum side by side, and prints what it cost.
+/// Benchmarks an etcd v3 server, or compares etcd and kvorum.
 ///
-/// Without --endpoint the bench starts both servers itself, each with fresh data on the same disk. Every row runs
-/// on both in each round, and they take turns at being first; figures are medians.
+/// Without --endpoint, the benchmark starts both servers with fresh data on the same disk. Each round runs every row on
+/// both servers, in alternating order. Results are medians over the rounds.
 #[derive(Debug, Parser)]
 #[command(name = "kvorum-bench", version)]
 pub(crate) struct Args {
-    /// Measure this running server only: HOST:PORT, plain text, numeric address
+    /// Benchmark only this running server: IP:PORT, without TLS
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) endpoint: Option<SocketAddr>,
-    /// With --endpoint: the server's process id, to read its CPU, memory and bytes written
+    /// With --endpoint: the server's PID, to report its CPU time, memory and bytes written
     #[arg(long, requires = "endpoint")]
     pub(crate) pid: Option<u32>,
     /// The etcd to compare with, or an older kvorum [default: the etcd that the tests use]
@@ -41,70 +41,70 @@ pub(crate) struct Args {
         value_name = "PATH"
     )]
     pub(crate) kvorum: PathBuf,
-    /// Measure only one of the two: etcd or kvorum
+    /// Benchmark only one server: etcd or kvorum
     #[arg(long, value_name = "NAME", conflicts_with = "endpoint")]
     pub(crate) alone: Option<String>,
-    /// Runs of each row per server; an even number is fairer, as the first of a round is faster
+    /// Runs of each row per server; an even number is fairer, because the first run of a round is faster
     #[arg(long, default_value_t = 4)]
     pub(crate) rounds: u32,
-    /// Measured seconds per cell
+    /// Duration of each measurement in seconds
     #[arg(long, default_value_t = 2.5)]
     pub(crate) seconds: f64,
-    /// Seconds of load before the measured ones
+    /// Warm-up before each measurement in seconds
     #[arg(long, default_value_t = 0.5)]
     pub(crate) warmup: f64,
-    /// Keys loaded before measuring; with --footprint 1000000 unless given
+    /// Number of keys to load first [default: 100000, or 1000000 with --footprint]
     #[arg(long)]
     pub(crate) keys: Option<u64>,
-    /// Size of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 256)]
     pub(crate) value_bytes: usize,
-    /// Seed of keys and values
+    /// Random seed for keys and values
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Rows to run: put, get, sget, range100, range1000 (any number), txn, mix, watch, lease
+    /// Workloads to run: put, get, sget, rangeN (such as range100), txn, mix, watch, lease
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Vec<Workload>,
-    /// Members of each cluster; with several, rows go to the leader, unless --via says otherwise
+    /// Cluster size; clients connect to the leader unless --via is set
     #[arg(long, default_value_t = 1, conflicts_with_all = ["endpoint", "footprint"])]
     pub(crate) members: usize,
-    /// Clients speak TLS 1.3 and show certificates, to both servers; members of a cluster go on in plain
+    /// Use mutual TLS 1.3 for client connections; peer connections stay unencrypted
     #[arg(long, conflicts_with = "endpoint")]
     pub(crate) tls: bool,
-    /// With several members: whom clients talk to, leader or all; each row runs once for each that is named
+    /// With several members: whether clients connect to the leader or to all; each row runs once per value
     #[arg(
         long,
         value_delimiter = ',',
-        value_name = "WHOM",
+        value_name = "MEMBERS",
         default_value = "leader"
     )]
     pub(crate) via: Vec<String>,
-    /// Concurrent calls per row; for watch the number of watchers [default: 1,16,256,1000]
+    /// Concurrent requests per row; for watch, the number of watchers [default: 1,16,256,1000]
     #[arg(long, value_delimiter = ',')]
     pub(crate) clients: Vec<u32>,
-    /// Connections per row [default: 1 to 16 clients, 16 for 256, 100 for 1000]
+    /// Connections per row [default: 1 for up to 16 clients, 16 for 256, 100 for 1000]
     #[arg(long)]
     pub(crate) connections: Option<u32>,
     /// Puts in flight in the watch rows
     #[arg(long, default_value_t = 16)]
     pub(crate) putters: u32,
-    /// A short table: put, get, txn, watch at 16 and 256 clients, one round
+    /// Short run: one round of put, get, txn and watch with 16 and 256 clients
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Memory, disk and recovery with many keys instead of the table
+    /// Measure memory, disk usage and recovery time with many keys instead
     #[arg(long, conflicts_with = "endpoint")]
     pub(crate) footprint: bool,
-    /// Decode every reply a second time in full and compare; costs rate
+    /// Verify every response in full; lowers the throughput
     #[arg(long)]
     pub(crate) check: bool,
-    /// Also write the table as markdown
+    /// Also write the table as Markdown
     #[arg(long, value_name = "FILE")]
     pub(crate) markdown: Option<PathBuf>,
-    /// Also write every single cell as comma-separated values
+    /// Also write every measurement as CSV
     #[arg(long, value_name = "FILE")]
     pub(crate) csv: Option<PathBuf>,
-    /// Folder for the servers' data during the run
-    #[arg(long, default_value = "target/bench", value_name = "FOLDER")]
+    /// Directory for the servers' data during the run
+    #[arg(long, default_value = "target/bench", value_name = "DIR")]
     pub(crate) work_dir: PathBuf,
     /// Keep the servers' data and logs
     #[arg(long)]
@@ -112,7 +112,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// The command line, with the short table's settings in place.
+    /// Parses and validates the command line, and applies `--quick`.
     pub(crate) fn read() -> Result<Self> {
         let mut args = Self::parse();
         if args.quick {
@@ -131,26 +131,32 @@ impl Args {
     }
 
     fn check_values(&self) -> Result<()> {
-        ensure!(self.rounds > 0, "--rounds 0: at least 1");
+        ensure!(self.rounds > 0, "--rounds must be at least 1");
         ensure!(
             self.seconds > 0.0 && self.seconds <= 3600.0,
-            "--seconds: above 0, at most 3600"
+            "--seconds must be greater than 0 and at most 3600"
         );
-        ensure!((0.0..=3600.0).contains(&self.warmup), "--warmup: 0 to 3600");
+        ensure!(
+            (0.0..=3600.0).contains(&self.warmup),
+            "--warmup must be between 0 and 3600"
+        );
         ensure!(
             (16..=15_000).contains(&self.value_bytes),
-            "--value-bytes: 16 to 15000"
+            "--value-bytes must be between 16 and 15000"
         );
-        ensure!((1..=1000).contains(&self.putters), "--putters: 1 to 1000");
+        ensure!(
+            (1..=1000).contains(&self.putters),
+            "--putters must be between 1 and 1000"
+        );
         ensure!(
             self.clients.iter().all(|clients| *clients > 0),
-            "--clients 0: at least 1"
+            "--clients must be at least 1"
         );
 
         for row in self.rows() {
             ensure!(
                 (1..=row.clients).contains(&row.connections),
-                "--connections {}: 1 to the {} clients of a row",
+                "--connections {} must be between 1 and the number of clients ({})",
                 row.connections,
                 row.clients
             );
@@ -163,21 +169,24 @@ impl Args {
             }
         }
 
-        let known = self
+        let is_valid = self
             .alone
             .as_deref()
             .is_none_or(|name| ["etcd", "kvorum"].contains(&name));
-        ensure!(known, "--alone: etcd or kvorum");
+        ensure!(is_valid, "--alone must be etcd or kvorum");
         ensure!(
             [1, 3, 5, 7].contains(&self.members),
-            "--members: 1, 3, 5 or 7"
+            "--members must be 1, 3, 5 or 7"
         );
 
-        let known = self
+        let is_valid = self
             .via
             .iter()
-            .all(|whom| ["leader", "all"].contains(&&**whom));
-        ensure!(known && !self.via.is_empty(), "--via: leader, all, or both");
+            .all(|name| ["leader", "all"].contains(&&**name));
+        ensure!(
+            is_valid && !self.via.is_empty(),
+            "--via must be leader, all, or both"
+        );
         Ok(())
     }
 
@@ -193,25 +202,25 @@ impl Args {
             &self.only
         };
         let mut rows = Vec::new();
-        let through = self.through();
-        for (workload, through) in workloads
+        let via = self.via();
+        for (workload, via) in workloads
             .iter()
-            .flat_map(|workload| through.iter().map(move |through| (workload, *through)))
+            .flat_map(|workload| via.iter().map(move |via| (workload, *via)))
         {
             let clients = match &self.clients[..] {
-                // A row that was asked for by name gets every client count.
+                // A workload that was selected by name runs with every client count.
                 [] if self.only.is_empty() => workload.standard_clients(),
                 [] => &[1, 16, 256, 1000],
                 clients => clients,
             };
             rows.extend(clients.iter().map(|clients| {
                 Row {
-                    through,
+                    via,
                     workload: *workload,
                     clients: *clients,
                     connections: self
                         .connections
-                        .unwrap_or_else(|| self.connections_of(through, *clients)),
+                        .unwrap_or_else(|| self.connections_of(via, *clients)),
                 }
             }));
         }
@@ -219,37 +228,37 @@ impl Args {
         rows
     }
 
-    fn through(&self) -> Vec<TargetMembers> {
+    fn via(&self) -> Vec<TargetMembers> {
         if self.members == 1 {
             return vec![TargetMembers::Alone];
         }
-        let whom = self.via.iter().map(|whom| match whom.as_str() {
+        let via = self.via.iter().map(|via| match via.as_str() {
             "all" => TargetMembers::All,
             _ => TargetMembers::Leader,
         });
-        whom.collect()
+        via.collect()
     }
 
     /// Returns the number of connections. With all members as target, each gets at least one if there are enough
     /// clients.
-    fn connections_of(&self, through: TargetMembers, clients: u32) -> u32 {
-        let usual = workload::connections(clients);
-        match through {
-            TargetMembers::Alone | TargetMembers::Leader => usual,
-            TargetMembers::All => usual
+    fn connections_of(&self, via: TargetMembers, clients: u32) -> u32 {
+        let default = workload::connections(clients);
+        match via {
+            TargetMembers::Alone | TargetMembers::Leader => default,
+            TargetMembers::All => default
                 .max(u32::try_from(self.members).unwrap_or(1))
                 .min(clients),
         }
     }
 
-    pub(crate) fn spans(&self) -> Durations {
+    pub(crate) fn durations(&self) -> Durations {
         Durations {
             warm_up: Duration::from_secs_f64(self.warmup),
             measured: Duration::from_secs_f64(self.seconds),
         }
     }
 
-    pub(crate) fn plan(&self, workload: Workload) -> RunOptions {
+    pub(crate) fn options(&self, workload: Workload) -> RunOptions {
         RunOptions {
             workload,
             keys: self.key_count(),
@@ -276,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_pick_rows_and_client_counts() {
+    fn filters_select_rows_and_client_counts() {
         let names = |rows: Vec<Row>| {
             rows.iter()
                 .map(|row| format!("{} {}", row.workload, row.clients))
@@ -286,7 +295,7 @@ mod tests {
         assert_eq!(names(picked), ["put 1", "put 16", "get 1", "get 16"]);
 
         let by_name = rows(&["--only", "range1000"]);
-        assert_eq!(by_name.len(), 4, "asked for by name: every client count");
+        assert_eq!(by_name.len(), 4, "selected by name: every client count");
         assert_eq!(rows(&[]).len(), 32);
 
         let three = [
@@ -301,7 +310,7 @@ mod tests {
         ];
         let shape: Vec<_> = rows(&three)
             .iter()
-            .map(|row| (row.through, row.connections))
+            .map(|row| (row.via, row.connections))
             .collect();
         assert_eq!(shape, [(TargetMembers::Leader, 1), (TargetMembers::All, 3)]);
 
@@ -312,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn values_outside_their_range_are_refused_with_the_flag() {
+    fn rejects_out_of_range_values() {
         for (line, flag) in [
             (["--rounds", "0"], "--rounds"),
             (["--clients", "0"], "--clients"),

@@ -3,18 +3,18 @@
 use anyhow::Result;
 use hdrhistogram::Histogram;
 
-/// Latencies outside these are counted at the edge.
+/// Histogram bounds. Latencies outside them are clamped.
 const LATENCY_MIN_NS: u64 = 1_000;
 const LATENCY_MAX_NS: u64 = 60_000_000_000;
 const DIGITS: u8 = 3;
 const ERRORS_KEPT: usize = 3;
 
-/// Phase of a run: decides if calls are made and counted.
+/// Phase of a run, which determines whether calls are started and counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     WarmUp,
     Measure,
-    /// Calls in flight end; no new ones start.
+    /// Calls in flight complete; no new ones start.
     Drain,
 }
 
@@ -23,8 +23,8 @@ pub(crate) struct CallStats {
     pub(crate) in_flight: u64,
     pub(crate) operations: u64,
     pub(crate) errors: u64,
-    /// The first few, in words.
-    pub(crate) error_texts: Vec<String>,
+    /// The first few distinct error messages.
+    pub(crate) error_messages: Vec<String>,
     latency: Histogram<u64>,
 }
 
@@ -35,12 +35,12 @@ impl CallStats {
             in_flight: 0,
             operations: 0,
             errors: 0,
-            error_texts: Vec::new(),
+            error_messages: Vec::new(),
             latency: Histogram::new_with_bounds(LATENCY_MIN_NS, LATENCY_MAX_NS, DIGITS)?,
         })
     }
 
-    pub(crate) fn issues(&self) -> bool {
+    pub(crate) fn should_continue(&self) -> bool {
         self.phase != Phase::Drain
     }
 
@@ -53,18 +53,19 @@ impl CallStats {
         }
     }
 
-    /// Counts a failure, whatever the phase: a warm-up that fails is no success either.
+    /// Counts a failure in any phase, including the warm-up.
     pub(crate) fn fail(&mut self, text: &str) {
         self.errors += 1;
-        if self.error_texts.len() < ERRORS_KEPT && !self.error_texts.iter().any(|kept| kept == text)
+        if self.error_messages.len() < ERRORS_KEPT
+            && !self.error_messages.iter().any(|message| message == text)
         {
-            self.error_texts.push(text.to_owned());
+            self.error_messages.push(text.to_owned());
         }
     }
 
-    /// The latency that `share` of the calls stayed within, in microseconds.
-    pub(crate) fn latency_us(&self, share: f64) -> f64 {
-        self.latency.value_at_quantile(share) as f64 / 1000.0
+    /// Returns a latency quantile in microseconds.
+    pub(crate) fn latency_us(&self, quantile: f64) -> f64 {
+        self.latency.value_at_quantile(quantile) as f64 / 1000.0
     }
 }
 
@@ -73,21 +74,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_measured_phase_counts_and_every_error_does() {
-        let mut tally = CallStats::new().expect("valid bounds");
-        tally.record(5_000);
-        tally.phase = Phase::Measure;
+    fn counts_operations_only_while_measuring() {
+        let mut stats = CallStats::new().expect("valid bounds");
+        stats.record(5_000);
+        stats.phase = Phase::Measure;
         for latency_us in 1..=1000 {
-            tally.record(latency_us * 1000);
+            stats.record(latency_us * 1000);
         }
 
-        tally.fail("no");
-        tally.phase = Phase::Drain;
-        tally.record(5_000);
-        tally.fail("no");
-        assert_eq!((tally.operations, tally.errors), (1000, 2));
-        assert_eq!(tally.error_texts, ["no"]);
-        assert!((tally.latency_us(0.5) - 500.0).abs() < 1.0);
-        assert!((tally.latency_us(0.999) - 999.0).abs() < 1.0);
+        stats.fail("no");
+        stats.phase = Phase::Drain;
+        stats.record(5_000);
+        stats.fail("no");
+        assert_eq!((stats.operations, stats.errors), (1000, 2));
+        assert_eq!(stats.error_messages, ["no"]);
+        assert!((stats.latency_us(0.5) - 500.0).abs() < 1.0);
+        assert!((stats.latency_us(0.999) - 999.0).abs() < 1.0);
     }
 }

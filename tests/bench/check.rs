@@ -6,30 +6,30 @@ use prost::Message;
 
 use crate::response::{LeaseId, RangeExpectation, Revision};
 
-/// The quick verdict, provided that the full one says the same.
+/// Returns the fast reader's result if the full decoding agrees with it.
 pub(crate) fn compare<T: PartialEq + std::fmt::Debug>(
-    quick: Result<T>,
+    fast: Result<T>,
     full: Result<T>,
 ) -> Result<T> {
-    match (quick, full) {
-        (Ok(quick), Ok(full)) => {
+    match (fast, full) {
+        (Ok(fast), Ok(full)) => {
             ensure!(
-                quick == full,
-                "self-check: quick reader says {quick:?}, full decoding {full:?}"
+                fast == full,
+                "self-check: fast reader says {fast:?}, full decoding {full:?}"
             );
-            Ok(quick)
+            Ok(fast)
         }
         (Err(error), Err(_)) => Err(error),
         (Ok(_), Err(error)) => Err(error).context("self-check: only full decoding found this"),
-        (Err(error), Ok(_)) => Err(error).context("self-check: only the quick reader found this"),
+        (Err(error), Ok(_)) => Err(error).context("self-check: only the fast reader found this"),
     }
 }
 
 fn revision(header: Option<pb::ResponseHeader>) -> Result<Revision> {
-    let header = header.context("reply without a header")?;
+    let header = header.context("response without a header")?;
     ensure!(
         header.cluster_id != 0 && header.member_id != 0,
-        "header without ids: {header:?}"
+        "header without IDs: {header:?}"
     );
     ensure!(header.raft_term > 0, "header without a term: {header:?}");
     Ok(Revision(header.revision))
@@ -39,21 +39,25 @@ pub(crate) fn put(bytes: &[u8]) -> Result<Revision> {
     revision(pb::PutResponse::decode(bytes)?.header)
 }
 
-pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
-    let reply = pb::RangeResponse::decode(bytes)?;
-    ensure!(!reply.more, "more is set");
-    ensure!(reply.count == asked.keys as i64, "count is {}", reply.count);
+pub(crate) fn range(bytes: &[u8], expectation: RangeExpectation) -> Result<Revision> {
+    let response = pb::RangeResponse::decode(bytes)?;
+    ensure!(!response.more, "more is set");
     ensure!(
-        reply.kvs.len() as u64 == asked.keys,
+        response.count == expectation.keys as i64,
+        "count is {}",
+        response.count
+    );
+    ensure!(
+        response.kvs.len() as u64 == expectation.keys,
         "{} keys",
-        reply.kvs.len()
+        response.kvs.len()
     );
 
-    for (at, kv) in (0..).zip(&reply.kvs) {
-        let expected = asked.first.plus(at).key();
+    for (at, kv) in (0..).zip(&response.kvs) {
+        let expected = expectation.first.plus(at).key();
         ensure!(kv.key == expected[..], "key {at} is {:?}", kv.key);
         ensure!(
-            kv.value.len() == asked.value_bytes,
+            kv.value.len() == expectation.value_bytes,
             "value of {} bytes",
             kv.value.len()
         );
@@ -68,25 +72,25 @@ pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
         );
     }
 
-    let revision = revision(reply.header)?;
-    let newest = reply
+    let revision = revision(response.header)?;
+    let latest = response
         .kvs
         .iter()
         .map(|kv| kv.mod_revision)
         .max()
         .unwrap_or(0);
     ensure!(
-        newest <= revision.0,
-        "key at {newest} in a reply at {revision:?}"
+        latest <= revision.0,
+        "key at {latest} in a response at {revision:?}"
     );
     Ok(revision)
 }
 
 pub(crate) fn txn(bytes: &[u8]) -> Result<Revision> {
-    let reply = pb::TxnResponse::decode(bytes)?;
-    ensure!(reply.succeeded, "failure branch taken");
-    let revision = revision(reply.header)?;
-    match &reply.responses[..] {
+    let response = pb::TxnResponse::decode(bytes)?;
+    ensure!(response.succeeded, "failure branch taken");
+    let revision = revision(response.header)?;
+    match &response.responses[..] {
         [
             pb::ResponseOp {
                 response: Some(pb::response_op::Response::ResponsePut(_)),
@@ -97,18 +101,18 @@ pub(crate) fn txn(bytes: &[u8]) -> Result<Revision> {
 }
 
 pub(crate) fn lease_keep_alive(bytes: &[u8], expected: LeaseId) -> Result<()> {
-    let reply = pb::LeaseKeepAliveResponse::decode(bytes)?;
-    ensure!(reply.id == expected.0, "lease {}", reply.id);
-    ensure!(reply.ttl > 0, "TTL {}", reply.ttl);
-    revision(reply.header).map(|_| ())
+    let response = pb::LeaseKeepAliveResponse::decode(bytes)?;
+    ensure!(response.id == expected.0, "lease {}", response.id);
+    ensure!(response.ttl > 0, "TTL {}", response.ttl);
+    revision(response.header).map(|_| ())
 }
 
-/// The values and revisions of all changes in a WatchResponse.
+/// Returns the values and revisions of all events in a `WatchResponse`.
 pub(crate) fn watch(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Revision)>> {
-    let reply = pb::WatchResponse::decode(bytes)?;
-    ensure!(!reply.canceled, "canceled: {}", reply.cancel_reason);
-    let mut changes = Vec::with_capacity(reply.events.len());
-    for event in reply.events {
+    let response = pb::WatchResponse::decode(bytes)?;
+    ensure!(!response.canceled, "canceled: {}", response.cancel_reason);
+    let mut changes = Vec::with_capacity(response.events.len());
+    for event in response.events {
         ensure!(
             event.r#type == mvccpb::event::EventType::Put as i32,
             "event {}",
@@ -118,6 +122,6 @@ pub(crate) fn watch(bytes: &[u8]) -> Result<Vec<(Vec<u8>, Revision)>> {
         changes.push((kv.value.to_vec(), Revision(kv.mod_revision)));
     }
 
-    revision(reply.header)?;
+    revision(response.header)?;
     Ok(changes)
 }

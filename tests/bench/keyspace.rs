@@ -1,6 +1,6 @@
 //! Keys and values of a run: fixed sizes, seeded choice, incompressible values.
 
-/// Every key of the bench starts with this.
+/// Prefix of all benchmark keys.
 pub(crate) const PREFIX: &[u8; 10] = b"bench/key/";
 pub(crate) const KEY_BYTES: usize = 36;
 const POOL_BYTES: usize = 1 << 16;
@@ -22,18 +22,18 @@ impl SplitMix64 {
         mixed ^ (mixed >> 31)
     }
 
-    /// A number below `end`.
+    /// Returns a number below `end`.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(end)) >> 64) as u64
     }
 }
 
-/// One key's place in the keyspace.
+/// Position of a key in the keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyNumber(pub(crate) u64);
 
 impl KeyNumber {
-    /// The key: the prefix and the number in 26 digits, so that byte order is number order.
+    /// Returns the prefix followed by the number in 26 digits, so that keys sort numerically.
     pub(crate) fn key(self) -> [u8; KEY_BYTES] {
         let mut key = [b'0'; KEY_BYTES];
         let (prefix, digits) = key.split_at_mut(PREFIX.len());
@@ -55,7 +55,7 @@ impl KeyNumber {
     }
 }
 
-/// Random bytes that values are cut from.
+/// Pool of random bytes from which values are taken.
 pub(crate) struct Values {
     pool: Vec<u8>,
     value_bytes: usize,
@@ -70,7 +70,7 @@ impl Values {
         Self { pool, value_bytes }
     }
 
-    /// The bytes of one value, from a random place.
+    /// Returns a value from a random offset in the pool.
     pub(crate) fn pick(&self, random: &mut SplitMix64) -> &[u8] {
         let at = random.below(POOL_BYTES as u64) as usize;
         &self.pool[at..at + self.value_bytes]
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_have_one_size_and_sort_by_number() {
+    fn keys_sort_numerically() {
         let keys: Vec<_> = [0, 9, 10, 99_999, 100_000, 1_000_000]
             .map(|n| KeyNumber(n).key())
             .into();
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_gives_one_sequence_within_bounds() {
+    fn random_numbers_are_deterministic_and_bounded() {
         let mut a = SplitMix64::new(7);
         let mut b = SplitMix64::new(7);
         let values = Values::new(256, &mut SplitMix64::new(1));

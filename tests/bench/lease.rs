@@ -22,7 +22,7 @@ struct Holder {
 }
 
 pub(crate) struct Leases {
-    pub(crate) tally: CallStats,
+    pub(crate) stats: CallStats,
     check: bool,
     grant: Path,
     keep_alive: Path,
@@ -32,7 +32,7 @@ pub(crate) struct Leases {
 impl Leases {
     pub(crate) fn new(check: bool, slots: &[u32]) -> Result<Self> {
         Ok(Self {
-            tally: CallStats::new()?,
+            stats: CallStats::new()?,
             check,
             grant: Path::new("/etcdserverpb.Lease/LeaseGrant"),
             keep_alive: Path::new("/etcdserverpb.Lease/LeaseKeepAlive"),
@@ -54,14 +54,14 @@ impl Leases {
         }
 
         holder.sent = now;
-        self.tally.in_flight += 1;
+        self.stats.in_flight += 1;
     }
 }
 
 impl LoadDriver for Leases {
     fn begin(&mut self, _: ConnectionId, slot: SlotId, on: &mut Connection, _: Nanos) {
         on.call(slot, &self.grant, &template::lease_grant(TTL_SECONDS), true);
-        self.tally.in_flight += 1;
+        self.stats.in_flight += 1;
     }
 
     fn take(
@@ -80,19 +80,19 @@ impl LoadDriver for Leases {
                     return Ok(());
                 }
 
-                let mut verdict = response::lease_keep_alive(bytes, holder.lease);
+                let mut result = response::lease_keep_alive(bytes, holder.lease);
                 if self.check {
                     let full = check::lease_keep_alive(bytes, holder.lease);
-                    verdict = check::compare(verdict, full);
+                    result = check::compare(result, full);
                 }
 
-                self.tally.in_flight -= 1;
-                match verdict {
-                    Ok(()) => self.tally.record(now.since(holder.sent)),
-                    Err(error) => self.tally.fail(&format!("{error:#}")),
+                self.stats.in_flight -= 1;
+                match result {
+                    Ok(()) => self.stats.record(now.since(holder.sent)),
+                    Err(error) => self.stats.fail(&format!("{error:#}")),
                 }
 
-                if self.tally.issues() {
+                if self.stats.should_continue() {
                     self.send(at, slot, on, now);
                 }
             }
@@ -103,7 +103,7 @@ impl LoadDriver for Leases {
                     Ok(()) if holder.streaming => bail!("server ended a keep-alive stream"),
                     Ok(()) => {}
                 }
-                self.tally.in_flight -= 1;
+                self.stats.in_flight -= 1;
                 self.send(at, slot, on, now);
             }
         }

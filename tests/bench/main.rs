@@ -1,8 +1,5 @@
 //! `kvorum-bench`: load on any etcd v3 endpoint, or on etcd and kvorum side by side.
-#![allow(
-    clippy::print_stdout,
-    reason = "the table on the terminal is what this program is for"
-)]
+#![allow(clippy::print_stdout, reason = "the report goes to standard output")]
 
 mod args;
 mod call_stats;
@@ -43,56 +40,56 @@ fn main() -> Result<()> {
     let args = Args::read()?;
     if let Some(address) = args.endpoint {
         let target = Target {
-            dials: vec![ConnectOptions::plain(address)],
+            endpoints: vec![ConnectOptions::plain(address)],
             pids: args.server_pid().into_iter().collect(),
         };
         let series = side_by_side::run_endpoint(&args, target)?;
-        let about = about(&args, vec![format!("the server at {address}")]);
-        return finish(&args, &about, &report::table(&series), &series);
+        let header = header(&args, vec![format!("the server at {address}")]);
+        return finish(&args, &header, &report::table(&series), &series);
     }
 
-    let programs = side_by_side::installed(&args)?;
-    let servers = programs.iter().map(name).collect();
+    let binaries = side_by_side::find_binaries(&args)?;
+    let servers = binaries.iter().map(name).collect();
     if args.footprint {
-        let table = footprint::run(&args, &programs)?;
-        return show(&args, &about(&args, servers), &table);
+        let table = footprint::run(&args, &binaries)?;
+        return show(&args, &header(&args, servers), &table);
     }
 
-    let series = side_by_side::run(&args, &programs)?;
-    let mut about = about(&args, servers);
-    about.compares_builds = side_by_side::are_builds(&programs);
-    let table = if about.compares_builds {
+    let series = side_by_side::run(&args, &binaries)?;
+    let mut header = header(&args, servers);
+    header.compares_builds = side_by_side::are_builds(&binaries);
+    let table = if header.compares_builds {
         two_builds::table(&series)
     } else {
         report::table(&series)
     };
-    finish(&args, &about, &table, &series)
+    finish(&args, &header, &table, &series)
 }
 
-fn name(installed: &ServerBinary) -> String {
-    format!("{} {}", installed.brand, installed.version)
+fn name(binary: &ServerBinary) -> String {
+    format!("{} {}", binary.kind, binary.version)
 }
 
-/// Prints and writes everything, and fails when any call failed.
-fn finish(args: &Args, about: &ReportHeader, table: &Table, series: &[Series]) -> Result<()> {
+/// Prints and writes the reports. Fails if any call failed.
+fn finish(args: &Args, header: &ReportHeader, table: &Table, series: &[Series]) -> Result<()> {
     if let Some(path) = &args.csv {
-        write(path, &report::csv(series, &about.servers))?;
+        write(path, &report::csv(series, &header.servers))?;
     }
 
-    show(args, about, table)?;
+    show(args, header, table)?;
     let cells = series
         .iter()
         .flat_map(|series| series.cells.iter().flatten());
     let errors: u64 = cells.map(|cell| cell.errors).sum();
     if errors > 0 {
-        bail!("{errors} errors; they are told above and do not count as operations");
+        bail!("{errors} errors; they are listed above and are not counted as operations");
     }
 
     Ok(())
 }
 
-fn show(args: &Args, about: &ReportHeader, table: &Table) -> Result<()> {
-    let preamble = report::preamble(about);
+fn show(args: &Args, header: &ReportHeader, table: &Table) -> Result<()> {
+    let preamble = report::preamble(header);
     println!("{}\n\n{}", preamble.join("\n"), table.plain());
     if let Some(path) = &args.markdown {
         write(
@@ -104,17 +101,17 @@ fn show(args: &Args, about: &ReportHeader, table: &Table) -> Result<()> {
 }
 
 fn write(path: &Path, text: &str) -> Result<()> {
-    fs::write(path, text).with_context(|| format!("write {}", path.display()))
+    fs::write(path, text).with_context(|| format!("failed to write {}", path.display()))
 }
 
-fn about(args: &Args, servers: Vec<String>) -> ReportHeader {
+fn header(args: &Args, servers: Vec<String>) -> ReportHeader {
     ReportHeader {
         servers,
         compares_builds: false,
         members: args.members,
-        is_secure: args.tls,
+        use_tls: args.tls,
         command: command_line(),
-        machine: machine(),
+        host: host(),
         rounds: args.rounds,
         seconds: (!args.footprint).then_some(args.seconds),
         keys: args.key_count(),
@@ -122,14 +119,14 @@ fn about(args: &Args, servers: Vec<String>) -> ReportHeader {
     }
 }
 
-/// The command as the repository's own task runner takes it.
+/// Returns the `cargo xtask` command that repeats this run.
 fn command_line() -> String {
     let mut words = vec!["cargo xtask bench".to_owned()];
     words.extend(std::env::args().skip(1));
     words.join(" ")
 }
 
-fn machine() -> String {
+fn host() -> String {
     let cores = std::thread::available_parallelism().map_or(0, std::num::NonZero::get);
     let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = text

@@ -1,4 +1,4 @@
-//! Measures one cell of the table: a load on a server for some seconds, and the cost for server and client.
+//! Measures one cell of the table: a workload on one server, with the resource usage of server and client.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::{
     workload::{Row, Workload, spread},
 };
 
-/// Most putters that share a connection.
+/// Maximum number of putters per connection.
 const PUTTERS_PER_CONNECTION: u32 = 16;
 
-/// Longest turn of one target among several. The speed of a shared machine changes within tenths of a second.
+/// Length of a turn when several targets alternate. The speed of a shared host changes within tenths of a second.
 const TURN: Duration = Duration::from_millis(50);
 
 /// Durations of the phases of a cell.
@@ -31,12 +31,12 @@ pub(crate) struct Durations {
     pub(crate) measured: Duration,
 }
 
-/// The server under load, or all members of one. Without pids its costs stay unknown.
+/// The server or cluster under load.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
-    /// Addresses that the clients connect to, in turn.
-    pub(crate) dials: Vec<ConnectOptions>,
-    /// Everyone whose costs count.
+    /// Endpoints that the connections are distributed over.
+    pub(crate) endpoints: Vec<ConnectOptions>,
+    /// Processes whose resource usage is reported; may be empty.
     pub(crate) pids: Vec<Pid>,
 }
 
@@ -48,11 +48,11 @@ pub(crate) struct Measurement {
     pub(crate) p99_us: f64,
     pub(crate) p999_us: f64,
     pub(crate) server: Option<ServerCost>,
-    /// Client CPU per operation, and how much of one core that was.
+    /// Client CPU time per operation, and the same as a number of cores.
     pub(crate) client_cpu_us: f64,
     pub(crate) client_cores: f64,
     pub(crate) errors: u64,
-    pub(crate) error_texts: Vec<String>,
+    pub(crate) error_messages: Vec<String>,
 }
 
 /// Cost per operation on the server.
@@ -61,55 +61,55 @@ pub(crate) struct ServerCost {
     pub(crate) cpu_us: f64,
     pub(crate) written_bytes: f64,
     pub(crate) resident_mib: f64,
-    /// Resident memory without mapped files, such as the program.
+    /// Resident memory without mapped files, such as the binary.
     pub(crate) anonymous_mib: f64,
 }
 
-/// A load with a tally.
+/// A load that collects statistics.
 trait Counted: LoadDriver {
-    fn tally(&mut self) -> &mut CallStats;
+    fn stats(&mut self) -> &mut CallStats;
 }
 
 impl Counted for Unary {
-    fn tally(&mut self) -> &mut CallStats {
-        &mut self.tally
+    fn stats(&mut self) -> &mut CallStats {
+        &mut self.stats
     }
 }
 
 impl Counted for Leases {
-    fn tally(&mut self) -> &mut CallStats {
-        &mut self.tally
+    fn stats(&mut self) -> &mut CallStats {
+        &mut self.stats
     }
 }
 
 impl Counted for Watch {
-    fn tally(&mut self) -> &mut CallStats {
-        &mut self.tally
+    fn stats(&mut self) -> &mut CallStats {
+        &mut self.stats
     }
 }
 
-/// Counters of both sides at one moment.
+/// Snapshot of the server and client counters.
 struct Counters {
     at: Nanos,
     server: Option<Usage>,
     client_cpu_us: f64,
 }
 
-/// Runs one cell on each target. Several targets take short turns, so that all meet the same changes of the machine's speed.
-/// What one of them does in the background then counts for its own CPU time, but delays the calls of all.
+/// Measures one cell on each target. Several targets take short turns, so that changes in the host's speed affect them
+/// equally. Background work of one target counts toward its own CPU time, but delays the calls to all.
 pub(crate) fn measure(
     targets: &[Target],
     row: Row,
-    plan: RunOptions,
+    options: RunOptions,
     putters: u32,
-    spans: Durations,
+    durations: Durations,
 ) -> Result<Vec<Measurement>> {
-    let start = |target| Run::start(target, row, plan, putters);
+    let start = |target| Run::start(target, row, options, putters);
     let mut runs: Vec<Run> = targets.iter().map(start).collect::<Result<_>>()?;
-    take_turns(&mut runs, spans.warm_up)?;
+    take_turns(&mut runs, durations.warm_up)?;
     let before = runs.iter_mut().map(|run| run.enter(Phase::Measure));
     let before: Vec<Counters> = before.collect::<Result<_>>()?;
-    take_turns(&mut runs, spans.measured)?;
+    take_turns(&mut runs, durations.measured)?;
 
     let after = runs.iter_mut().map(|run| run.enter(Phase::Drain));
     let after: Vec<Counters> = after.collect::<Result<_>>()?;
@@ -132,7 +132,7 @@ fn take_turns(runs: &mut [Run], span: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Load on one target. Its clock stands still between its turns.
+/// Load on one target. Its clock is paused between turns.
 struct Run<'a> {
     target: &'a Target,
     pool: Pool,
@@ -143,21 +143,21 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn start(target: &'a Target, row: Row, plan: RunOptions, putters: u32) -> Result<Self> {
+    fn start(target: &'a Target, row: Row, options: RunOptions, putters: u32) -> Result<Self> {
         let slots = spread(row.clients, row.connections);
         let mut all_slots = slots.clone();
         let mut load: Box<dyn Counted> = match row.workload {
             Workload::Watch => {
-                // The load itself starts the putters when the watches stand.
+                // The load starts the putters itself once all watches are created.
                 let putters = spread(putters, putters.div_ceil(PUTTERS_PER_CONNECTION));
                 all_slots.extend(&putters);
-                Box::new(Watch::new(plan, &slots, &putters)?)
+                Box::new(Watch::new(options, &slots, &putters)?)
             }
-            Workload::Lease => Box::new(Leases::new(plan.check, &slots)?),
-            _ => Box::new(Unary::new(plan, &slots)?),
+            Workload::Lease => Box::new(Leases::new(options.check, &slots)?),
+            _ => Box::new(Unary::new(options, &slots)?),
         };
 
-        let mut pool = Pool::connect(&target.dials, &all_slots)?;
+        let mut pool = Pool::connect(&target.endpoints, &all_slots)?;
         begin_all(&mut pool, &mut *load, &slots)?;
         Ok(Self {
             target,
@@ -180,9 +180,9 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Begins a phase, and returns the counters of this moment.
+    /// Enters a phase and returns the current counters.
     fn enter(&mut self, phase: Phase) -> Result<Counters> {
-        self.load.tally().phase = phase;
+        self.load.stats().phase = phase;
         Ok(Counters {
             at: self.paused_at,
             server: Usage::of_all(&self.target.pids)?,
@@ -192,11 +192,11 @@ impl<'a> Run<'a> {
 
     fn finish(mut self, before: &Counters, after: &Counters) -> Result<Measurement> {
         let memory = Memory::of_all(&self.target.pids)?;
-        while self.load.tally().in_flight > 0 {
+        while self.load.stats().in_flight > 0 {
             let deadline = self.pool.now().plus(Duration::from_secs(1));
             self.pool.turn(&mut *self.load, deadline)?;
         }
-        Ok(cell(self.load.tally(), before, after, memory))
+        Ok(cell(self.load.stats(), before, after, memory))
     }
 }
 
@@ -210,12 +210,12 @@ fn begin_all(pool: &mut Pool, load: &mut dyn LoadDriver, slots: &[u32]) -> Resul
 }
 
 fn cell(
-    tally: &CallStats,
+    stats: &CallStats,
     before: &Counters,
     after: &Counters,
     memory: Option<Memory>,
 ) -> Measurement {
-    let operations = tally.operations.max(1) as f64;
+    let operations = stats.operations.max(1) as f64;
     let seconds = after.at.since(before.at) as f64 / 1e9;
     let client_cpu_us = after.client_cpu_us - before.client_cpu_us;
     let server = match (before.server, after.server) {
@@ -229,84 +229,85 @@ fn cell(
     };
 
     Measurement {
-        per_second: tally.operations as f64 / seconds,
-        p50_us: tally.latency_us(0.5),
-        p99_us: tally.latency_us(0.99),
-        p999_us: tally.latency_us(0.999),
+        per_second: stats.operations as f64 / seconds,
+        p50_us: stats.latency_us(0.5),
+        p99_us: stats.latency_us(0.99),
+        p999_us: stats.latency_us(0.999),
         server,
         client_cpu_us: client_cpu_us / operations,
         client_cores: client_cpu_us / 1e6 / seconds,
-        errors: tally.errors,
-        error_texts: tally.error_texts.clone(),
+        errors: stats.errors,
+        error_messages: stats.error_messages.clone(),
     }
 }
 
-/// Puts every key once and checks that they are there. Tells the rate.
-pub(crate) fn fill(dial: &ConnectOptions, plan: RunOptions) -> Result<f64> {
-    let plan = RunOptions {
+/// Puts every key once and verifies the key count. Returns the rate in keys per second.
+pub(crate) fn fill(endpoint: &ConnectOptions, options: RunOptions) -> Result<f64> {
+    let options = RunOptions {
         workload: Workload::Put,
         fill: true,
-        ..plan
+        ..options
     };
     let slots = spread(256, 16);
-    let mut load = Unary::new(plan, &slots)?;
-    let mut pool = Pool::connect(std::slice::from_ref(dial), &slots)?;
-    load.tally.phase = Phase::Measure;
+    let mut load = Unary::new(options, &slots)?;
+    let mut pool = Pool::connect(std::slice::from_ref(endpoint), &slots)?;
+    load.stats.phase = Phase::Measure;
 
     let before = pool.now();
     begin_all(&mut pool, &mut load, &slots)?;
-    while load.tally.in_flight > 0 {
+    while load.stats.in_flight > 0 {
         let deadline = pool.now().plus(Duration::from_secs(1));
         pool.turn(&mut load, deadline)?;
     }
 
     let seconds = pool.now().since(before) as f64 / 1e9;
     ensure!(
-        load.tally.errors == 0,
-        "loading keys: {}",
-        load.tally.error_texts.join("; ")
+        load.stats.errors == 0,
+        "failed to load the keys: {}",
+        load.stats.error_messages.join("; ")
     );
 
-    let counted = count(dial)?;
+    let counted = count(endpoint)?;
     ensure!(
-        counted == plan.keys,
+        counted == options.keys,
         "{counted} keys after loading {}",
-        plan.keys
+        options.keys
     );
-    Ok(plan.keys as f64 / seconds)
+    Ok(options.keys as f64 / seconds)
 }
 
 /// Returns the number of the benchmark's keys on the server, by a linearizable read.
-pub(crate) fn count(dial: &ConnectOptions) -> Result<u64> {
-    let reply = call(dial, "/etcdserverpb.KV/Range", &template::count())?;
-    let reply: kvorum_proto::etcdserverpb::RangeResponse = prost::Message::decode(&reply[..])?;
-    u64::try_from(reply.count).context("a negative count")
+pub(crate) fn count(endpoint: &ConnectOptions) -> Result<u64> {
+    let response = call(endpoint, "/etcdserverpb.KV/Range", &template::count())?;
+    let response: kvorum_proto::etcdserverpb::RangeResponse =
+        prost::Message::decode(&response[..])?;
+    u64::try_from(response.count).context("a negative count")
 }
 
-/// Reads one key, linearizable, whether it exists or not.
-pub(crate) fn read_one(dial: &ConnectOptions) -> Result<()> {
+/// Performs a linearizable read of one key, which need not exist.
+pub(crate) fn read_one(endpoint: &ConnectOptions) -> Result<()> {
     let mut get = RequestTemplate::get(false);
     get.set_keys(KeyNumber(0), 1);
-    call(dial, "/etcdserverpb.KV/Range", get.message()).map(|_| ())
+    call(endpoint, "/etcdserverpb.KV/Range", get.message()).map(|_| ())
 }
 
 /// Returns `true` if this member is the leader.
-pub(crate) fn is_leader(dial: &ConnectOptions) -> Result<bool> {
+pub(crate) fn is_leader(endpoint: &ConnectOptions) -> Result<bool> {
     use kvorum_proto::etcdserverpb as pb;
-    let ask = template::framed(&pb::StatusRequest {});
-    let reply = call(dial, "/etcdserverpb.Maintenance/Status", &ask)?;
-    let status: pb::StatusResponse = prost::Message::decode(&reply[..])?;
-    let own = status.header.unwrap_or_default().member_id;
-    Ok(own != 0 && status.leader == own)
+    let request = template::framed(&pb::StatusRequest {});
+    let response = call(endpoint, "/etcdserverpb.Maintenance/Status", &request)?;
+    let status: pb::StatusResponse = prost::Message::decode(&response[..])?;
+    let member_id = status.header.unwrap_or_default().member_id;
+    Ok(member_id != 0 && status.leader == member_id)
 }
 
-/// One unary call on its own connection.
-fn call(dial: &ConnectOptions, path: &str, message: &[u8]) -> Result<Vec<u8>> {
-    let mut pool = Pool::connect(std::slice::from_ref(dial), &[1])?;
+/// Makes one unary call on a new connection.
+fn call(endpoint: &ConnectOptions, path: &str, message: &[u8]) -> Result<Vec<u8>> {
+    let mut pool = Pool::connect(std::slice::from_ref(endpoint), &[1])?;
     let mut once = Once {
         path: Path::new(path),
         message,
-        reply: None,
+        response: None,
         outcome: None,
     };
     pool.begin(&mut once, ConnectionId(0), SlotId(0))?;
@@ -318,15 +319,15 @@ fn call(dial: &ConnectOptions, path: &str, message: &[u8]) -> Result<Vec<u8>> {
     match once.outcome {
         Some(Err(text)) => anyhow::bail!("{path}: {text}"),
         _ => once
-            .reply
-            .with_context(|| format!("{path}: reply without a message")),
+            .response
+            .with_context(|| format!("{path}: response without a message")),
     }
 }
 
 struct Once<'a> {
     path: Path,
     message: &'a [u8],
-    reply: Option<Vec<u8>>,
+    response: Option<Vec<u8>>,
     outcome: Option<Result<(), String>>,
 }
 
@@ -337,7 +338,7 @@ impl LoadDriver for Once<'_> {
 
     fn take(&mut self, _: ConnectionId, on: &mut Connection, event: Event, _: Nanos) -> Result<()> {
         match event {
-            Event::Message { span, .. } => self.reply = Some(on.bytes(&span).to_vec()),
+            Event::Message { span, .. } => self.response = Some(on.bytes(&span).to_vec()),
             Event::End { outcome, .. } => self.outcome = Some(outcome),
         }
         Ok(())

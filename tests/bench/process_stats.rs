@@ -1,15 +1,14 @@
-//! Resource usage of processes (CPU time, written bytes, memory), and disk usage of folders.
+//! Resource usage of processes (CPU time, written bytes, memory), and disk usage of directories.
 
 use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result};
 use nix::time::ClockId;
 
-/// A process id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pid(pub(crate) u32);
 
-/// A process's counters at one moment.
+/// Snapshot of a process's counters.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) cpu_us: f64,
@@ -17,7 +16,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// The sum over several processes; `None` of none.
+    /// Returns the sum over all processes, or `None` if there are none.
     pub(crate) fn of_all(pids: &[Pid]) -> Result<Option<Self>> {
         let mut sum = None;
         for pid in pids {
@@ -33,7 +32,7 @@ impl Usage {
     }
 }
 
-/// A process's memory at one moment.
+/// Snapshot of a process's memory usage.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Memory {
     pub(crate) resident_mib: f64,
@@ -53,7 +52,7 @@ impl Usage {
 }
 
 impl Memory {
-    /// The sum over several processes; `None` of none.
+    /// Returns the sum over all processes, or `None` if there are none.
     pub(crate) fn of_all(pids: &[Pid]) -> Result<Option<Self>> {
         let mut sum = None;
         for pid in pids {
@@ -80,15 +79,16 @@ impl Memory {
 
 fn read(pid: Pid, file: &str) -> Result<String> {
     let path = format!("/proc/{}/{file}", pid.0);
-    fs::read_to_string(&path).with_context(|| format!("read {path}"))
+    fs::read_to_string(&path).with_context(|| format!("failed to read {path}"))
 }
 
-/// Returns the CPU time of a process in microseconds, from its clock: `/proc` counts in steps of 10 ms, which are
-/// several percent of a short row.
+/// Returns the CPU time of a process in microseconds. Uses its CPU clock, because the 10 ms resolution of `/proc` would
+/// be several percent of a short measurement.
 pub(crate) fn cpu_us(pid: Pid) -> Result<f64> {
     let clock = ClockId::pid_cpu_clock_id(nix::unistd::Pid::from_raw(pid.0.cast_signed()));
     let spent = clock.and_then(ClockId::now);
-    let spent = spent.with_context(|| format!("read the CPU time of process {}", pid.0))?;
+    let spent =
+        spent.with_context(|| format!("failed to read the CPU time of process {}", pid.0))?;
     Ok(Duration::from(spent).as_secs_f64() * 1e6)
 }
 
@@ -97,11 +97,11 @@ fn field(text: &str, name: &str) -> Option<u64> {
     rest.split_ascii_whitespace().next()?.parse().ok()
 }
 
-/// Returns the disk usage of a folder in MiB, without holes in sparse files.
-pub(crate) fn disk_mib(folder: &Path) -> Result<f64> {
-    fn blocks(folder: &Path) -> std::io::Result<u64> {
+/// Returns the disk usage of a directory in MiB, without holes in sparse files.
+pub(crate) fn disk_mib(dir: &Path) -> Result<f64> {
+    fn blocks(dir: &Path) -> std::io::Result<u64> {
         let mut sum = 0;
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(dir)? {
             let entry = entry?;
             sum += if entry.file_type()?.is_dir() {
                 blocks(&entry.path())?
@@ -113,7 +113,7 @@ pub(crate) fn disk_mib(folder: &Path) -> Result<f64> {
         Ok(sum)
     }
 
-    let blocks = blocks(folder).with_context(|| format!("read {}", folder.display()))?;
+    let blocks = blocks(dir).with_context(|| format!("failed to read {}", dir.display()))?;
     Ok(blocks as f64 * 512.0 / f64::from(1 << 20))
 }
 
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_read_by_name() {
+    fn parses_fields_by_name() {
         let io = "rchar: 1\nwchar: 2\nwrite_bytes: 4096\ncancelled_write_bytes: 7\n";
         assert_eq!(field(io, "write_bytes:"), Some(4096));
         assert_eq!(field("VmRSS:\t  2048 kB\n", "VmRSS:"), Some(2048));
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_can_be_read() {
+    fn reads_own_process() {
         let pid = Pid(std::process::id());
         assert!(Usage::of(pid).expect("own counters").cpu_us > 0.0);
         assert!(Memory::of(pid).expect("own memory").resident_mib > 0.0);

@@ -1,4 +1,4 @@
-//! Result table for the terminal, and as markdown for the README.
+//! Result tables for the terminal, Markdown and CSV.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use crate::{
     workload::{Row, TargetMembers},
 };
 
-/// A client that uses this much of its core may be what limits the rate.
+/// A client that uses this much of its core may be the bottleneck.
 const CLIENT_BOUND_CORES: f64 = 0.9;
 
 /// Information about the run at the top of a report.
@@ -20,26 +20,26 @@ pub(crate) struct ReportHeader {
     /// Both servers are kvorum.
     pub(crate) compares_builds: bool,
     pub(crate) command: String,
-    pub(crate) machine: String,
-    /// Of each cluster.
+    pub(crate) host: String,
+    /// Cluster size.
     pub(crate) members: usize,
-    /// Clients spoke TLS.
-    pub(crate) is_secure: bool,
+    /// True if clients used TLS.
+    pub(crate) use_tls: bool,
     pub(crate) rounds: u32,
-    /// Measured in each round; `None` when no rate was.
+    /// Duration of each measurement; `None` for `--footprint`.
     pub(crate) seconds: Option<f64>,
     pub(crate) keys: u64,
     pub(crate) value_bytes: usize,
 }
 
-/// A table of text, first line its heads.
+/// Text table. The first line is the header.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Table {
     pub(crate) lines: Vec<Vec<String>>,
 }
 
 impl Table {
-    /// For the terminal: columns padded, the first one left, others right.
+    /// Formats the table for the terminal: the first column is left-aligned, the others right-aligned.
     pub(crate) fn plain(&self) -> String {
         let columns = self.lines.first().map_or(0, Vec::len);
         let width = |at: usize| {
@@ -89,10 +89,10 @@ fn emphasized(cell: &str) -> String {
     }
 }
 
-/// A table of one or two servers.
+/// Builds the table for one or two servers.
 pub(crate) fn table(series: &[Series]) -> Table {
-    let two = series.first().is_some_and(|series| series.cells.len() == 2);
-    let heads: &[&str] = if two {
+    let is_comparison = series.first().is_some_and(|series| series.cells.len() == 2);
+    let headers: &[&str] = if is_comparison {
         &[
             "load, clients x connections",
             "etcd/s",
@@ -121,7 +121,7 @@ pub(crate) fn table(series: &[Series]) -> Table {
         ]
     };
 
-    let mut lines = vec![heads.iter().map(|head| (*head).to_owned()).collect()];
+    let mut lines = vec![headers.iter().map(|header| (*header).to_owned()).collect()];
     for series in series {
         let summaries: Vec<_> = series
             .cells
@@ -139,13 +139,13 @@ pub(crate) fn table(series: &[Series]) -> Table {
 }
 
 pub(crate) fn name(row: Row) -> String {
-    let whom = match row.through {
+    let suffix = match row.via {
         TargetMembers::Alone => "",
         TargetMembers::Leader => ", leader",
         TargetMembers::All => ", all members",
     };
     format!(
-        "{} {} x {}{whom}",
+        "{} {} x {}{suffix}",
         row.workload, row.clients, row.connections
     )
 }
@@ -154,7 +154,11 @@ fn compared(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
     let rate = Ratio::new(etcd.per_second, kvorum.per_second, Better::Higher);
     let pair = |etcd: f64, kvorum: f64| {
         let ratio = Ratio::new(etcd, kvorum, Better::Lower);
-        format!("{} : {} = {ratio}", figure(etcd), figure(kvorum))
+        format!(
+            "{} : {} = {ratio}",
+            format_number(etcd),
+            format_number(kvorum)
+        )
     };
     let costs = etcd.server.zip(kvorum.server);
     let cost = |read: fn(&crate::measure::ServerCost) -> f64| match &costs {
@@ -164,8 +168,8 @@ fn compared(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
 
     vec![
         name(row),
-        figure(etcd.per_second),
-        figure(kvorum.per_second),
+        format_number(etcd.per_second),
+        format_number(kvorum.per_second),
         rate.to_string(),
         pair(etcd.p50_us / 1e3, kvorum.p50_us / 1e3),
         pair(etcd.p99_us / 1e3, kvorum.p99_us / 1e3),
@@ -179,7 +183,7 @@ fn compared(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
 
 fn alone(row: Row, only: &Summary) -> Vec<String> {
     let cost = |read: fn(&crate::measure::ServerCost) -> f64| match &only.server {
-        Some(server) => figure(read(server)),
+        Some(server) => format_number(read(server)),
         None => "-".to_owned(),
     };
     let mut remarks = Vec::new();
@@ -188,14 +192,14 @@ fn alone(row: Row, only: &Summary) -> Vec<String> {
 
     vec![
         name(row),
-        figure(only.per_second),
-        figure(only.p50_us / 1e3),
-        figure(only.p99_us / 1e3),
-        figure(only.p999_us / 1e3),
+        format_number(only.per_second),
+        format_number(only.p50_us / 1e3),
+        format_number(only.p99_us / 1e3),
+        format_number(only.p999_us / 1e3),
         cost(|cost| cost.cpu_us),
         cost(|cost| cost.written_bytes),
         cost(|cost| cost.resident_mib),
-        figure(only.client_cpu_us),
+        format_number(only.client_cpu_us),
         remarks.join("; "),
     ]
 }
@@ -240,8 +244,8 @@ fn remarks(row: Row, etcd: &Summary, kvorum: &Summary) -> Vec<String> {
     remarks
 }
 
-/// Three digits or so, thousands as k.
-pub(crate) fn figure(value: f64) -> String {
+/// Formats a number with about three significant digits, and `k` for thousands.
+pub(crate) fn format_number(value: f64) -> String {
     match value {
         value if value >= 99_950.0 => format!("{:.0}k", value / 1000.0),
         value if value >= 9_995.0 => format!("{:.1}k", value / 1000.0),
@@ -252,55 +256,56 @@ pub(crate) fn figure(value: f64) -> String {
     }
 }
 
-/// Returns the lines above the table: the command, the machine, the servers, and how to read the table.
-pub(crate) fn preamble(about: &ReportHeader) -> Vec<String> {
+/// Returns the lines above the table: the command, the host, the servers, and how to read the table.
+pub(crate) fn preamble(header: &ReportHeader) -> Vec<String> {
     let mut lines = vec![
-        format!("Command: `{}`", about.command),
-        format!("Machine: {}", about.machine),
+        format!("Command: `{}`", header.command),
+        format!("Host: {}", header.host),
         format!(
             "Servers: {}; {}{}all durable, same disk, one under load at a time",
-            about.servers.join(", "),
-            match about.members {
+            header.servers.join(", "),
+            match header.members {
                 1 => String::new(),
                 members => format!("clusters of {members} members on loopback, plain TCP; "),
             },
-            match about.is_secure {
-                true => "clients by TLS 1.3, with certificates on both sides; ",
-                false => "",
+            if header.use_tls {
+                "clients use mutual TLS 1.3; "
+            } else {
+                ""
             }
         ),
         format!(
             "{} keys of 36 B loaded, values of {} B",
-            about.keys, about.value_bytes
+            header.keys, header.value_bytes
         ),
-        match about.seconds {
-            Some(seconds) => format!("Medians of {} rounds of {seconds} s each", about.rounds),
-            None => format!("Medians of {} rounds", about.rounds),
+        match header.seconds {
+            Some(seconds) => format!("Medians of {} rounds of {seconds} s each", header.rounds),
+            None => format!("Medians of {} rounds", header.rounds),
         },
     ];
 
-    if about
+    if header
         .servers
         .iter()
         .any(|server| server.starts_with("etcd 3.4"))
     {
         lines.push(
-            "etcd 3.4 reads several times slower than 3.5 and 3.6 after a burst of writes: no claim \
-             should rest on it alone"
+            "etcd 3.4 reads several times slower than 3.5 and 3.6 after a burst of writes; do not rely on this \
+             comparison alone"
                 .to_owned(),
         );
     }
 
-    if about.compares_builds {
+    if header.compares_builds {
         lines.push(two_builds::LEGEND.to_owned());
         return lines;
     }
 
-    if about.servers.len() == 2 {
-        lines.push("LOST: kvorum is behind etcd in this figure".to_owned());
+    if header.servers.len() == 2 {
+        lines.push("LOST: kvorum is worse than etcd in this metric".to_owned());
     }
 
-    if about.servers.len() == 2 && about.seconds.is_some() {
+    if header.servers.len() == 2 && header.seconds.is_some() {
         lines.push(
             "Rows alternate between the servers. Pairs are etcd : kvorum = kvorum/etcd; higher is \
              better for the rate, lower for all else. CPU and bytes written are the server's per \
@@ -313,7 +318,7 @@ pub(crate) fn preamble(about: &ReportHeader) -> Vec<String> {
     lines
 }
 
-/// Every cell, for a spreadsheet.
+/// Returns all measurements as CSV.
 pub(crate) fn csv(series: &[Series], servers: &[String]) -> String {
     let mut out = String::from(
         "workload,through,clients,connections,server,round,per_second,p50_us,p99_us,p999_us,cpu_us,\
@@ -328,7 +333,7 @@ pub(crate) fn csv(series: &[Series], servers: &[String]) -> String {
                     out,
                     "{},{:?},{},{},{server},{round},{:.1},{:.1},{:.1},{:.1},{:.3},{:.1},{:.1},{:.3},{:.3},{}",
                     row.workload,
-                    row.through,
+                    row.via,
                     row.clients,
                     row.connections,
                     cell.per_second,

@@ -6,22 +6,20 @@ use anyhow::{Result, bail, ensure};
 
 use crate::keyspace::{KEY_BYTES, KeyNumber};
 
-/// A store revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revision(pub(crate) i64);
 
-/// A lease's number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LeaseId(pub(crate) i64);
 
-/// A field's content.
+/// Value of a protobuf field.
 enum Content<'a> {
     Number(u64),
     Bytes(&'a [u8]),
     Fixed,
 }
 
-/// The fields of one message, in the order sent.
+/// Reader of a message's fields in wire order.
 struct Fields<'a> {
     rest: &'a [u8],
 }
@@ -36,7 +34,7 @@ impl<'a> Fields<'a> {
                 return Ok(value);
             }
         }
-        bail!("protobuf number is cut off or too long")
+        bail!("protobuf varint is truncated or too long")
     }
 
     fn bytes(&mut self, length: usize) -> Result<&'a [u8]> {
@@ -47,7 +45,7 @@ impl<'a> Fields<'a> {
         Ok(bytes)
     }
 
-    /// The next field's number and content.
+    /// Returns the number and value of the next field.
     fn next(&mut self) -> Result<Option<(u64, Content<'a>)>> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -86,7 +84,7 @@ pub(crate) struct RangeExpectation {
     pub(crate) value_bytes: usize,
 }
 
-/// A key-value pair, as far as it is looked at.
+/// The checked fields of a key-value pair.
 #[derive(Default)]
 struct Pair<'a> {
     key: &'a [u8],
@@ -109,17 +107,17 @@ fn pair(bytes: &[u8]) -> Result<Pair<'_>> {
     Ok(pair)
 }
 
-/// A PutResponse's revision.
+/// Returns the revision of a `PutResponse`.
 pub(crate) fn put(bytes: &[u8]) -> Result<Revision> {
     let mut fields = Fields { rest: bytes };
     match fields.next()? {
         Some((1, Content::Bytes(header))) => header_revision(header),
-        _ => bail!("put reply does not start with a header"),
+        _ => bail!("put response does not start with a header"),
     }
 }
 
-/// Checks that a RangeResponse holds exactly the keys asked for.
-pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
+/// Checks that a `RangeResponse` contains exactly the requested keys.
+pub(crate) fn range(bytes: &[u8], expectation: RangeExpectation) -> Result<Revision> {
     let mut fields = Fields { rest: bytes };
     let mut revision = None;
     let mut pairs = 0_u64;
@@ -128,11 +126,11 @@ pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
         match (number, content) {
             (1, Content::Bytes(header)) => revision = Some(header_revision(header)?),
             (2, Content::Bytes(kv)) => {
-                check_pair(&pair(kv)?, asked, pairs)?;
+                check_pair(&pair(kv)?, expectation, pairs)?;
                 pairs += 1;
             }
             (3, Content::Number(more)) => {
-                ensure!(more == 0, "range reply says there are more keys")
+                ensure!(more == 0, "range response says there are more keys")
             }
             (4, Content::Number(number)) => count = number,
             _ => {}
@@ -140,29 +138,29 @@ pub(crate) fn range(bytes: &[u8], asked: RangeExpectation) -> Result<Revision> {
     }
 
     ensure!(
-        pairs == asked.keys,
-        "range reply has {pairs} keys instead of {}",
-        asked.keys
+        pairs == expectation.keys,
+        "range response has {pairs} keys instead of {}",
+        expectation.keys
     );
     ensure!(
-        count == asked.keys,
-        "range reply counts {count} keys instead of {}",
-        asked.keys
+        count == expectation.keys,
+        "range response counts {count} keys instead of {}",
+        expectation.keys
     );
 
     match revision {
         Some(revision) => Ok(revision),
-        None => bail!("range reply without a header"),
+        None => bail!("range response without a header"),
     }
 }
 
-fn check_pair(pair: &Pair<'_>, asked: RangeExpectation, at: u64) -> Result<()> {
-    // The first and the last key are compared; between them the server's order and count must do.
-    if at == 0 || at + 1 == asked.keys {
-        let expected: [u8; KEY_BYTES] = asked.first.plus(at).key();
+fn check_pair(pair: &Pair<'_>, expectation: RangeExpectation, at: u64) -> Result<()> {
+    // Only the first and the last key are compared; the count covers the rest.
+    if at == 0 || at + 1 == expectation.keys {
+        let expected: [u8; KEY_BYTES] = expectation.first.plus(at).key();
         ensure!(
             pair.key == expected,
-            "range reply has {:?} where {:?} belongs",
+            "range response has {:?} instead of {:?}",
             String::from_utf8_lossy(pair.key),
             String::from_utf8_lossy(&expected)
         );
@@ -170,9 +168,9 @@ fn check_pair(pair: &Pair<'_>, asked: RangeExpectation, at: u64) -> Result<()> {
 
     let length = pair.value.len();
     ensure!(
-        length == asked.value_bytes,
+        length == expectation.value_bytes,
         "value of {length} bytes instead of {}",
-        asked.value_bytes
+        expectation.value_bytes
     );
     Ok(())
 }
@@ -189,7 +187,7 @@ pub(crate) fn txn(bytes: &[u8]) -> Result<Revision> {
             (2, Content::Number(flag)) => succeeded = flag == 1,
             (3, Content::Bytes(op)) => match (Fields { rest: op }).next()? {
                 Some((2, Content::Bytes(_))) => puts += 1,
-                _ => bail!("txn reply holds something else than a put"),
+                _ => bail!("txn response contains an operation other than a put"),
             },
             _ => {}
         }
@@ -199,15 +197,15 @@ pub(crate) fn txn(bytes: &[u8]) -> Result<Revision> {
         succeeded,
         "txn took its failure branch although the key exists"
     );
-    ensure!(puts == 1, "txn reply holds {puts} puts instead of 1");
+    ensure!(puts == 1, "txn response holds {puts} puts instead of 1");
 
     match revision {
         Some(revision) => Ok(revision),
-        None => bail!("txn reply without a header"),
+        None => bail!("txn response without a header"),
     }
 }
 
-/// The lease that was granted.
+/// Returns the ID of the granted lease.
 pub(crate) fn lease_grant(bytes: &[u8]) -> Result<LeaseId> {
     let lease = lease(bytes)?;
     ensure!(
@@ -222,16 +220,16 @@ pub(crate) fn lease_keep_alive(bytes: &[u8], expected: LeaseId) -> Result<()> {
     let (id, ttl) = lease(bytes)?;
     ensure!(
         id == expected,
-        "keep-alive reply for lease {id:?} instead of {expected:?}"
+        "keep-alive response for lease {id:?} instead of {expected:?}"
     );
     ensure!(
         ttl > 0,
-        "keep-alive reply with TTL {ttl}: the lease is gone"
+        "keep-alive response with TTL {ttl}: the lease has expired"
     );
     Ok(())
 }
 
-/// Grant and keep-alive replies share their fields.
+/// Grant and keep-alive responses use the same field numbers.
 fn lease(bytes: &[u8]) -> Result<(LeaseId, i64)> {
     let mut fields = Fields { rest: bytes };
     let mut id = LeaseId(0);
@@ -255,17 +253,17 @@ pub(crate) struct Change<'a> {
 }
 
 /// Content of a `WatchResponse`.
-pub(crate) enum WatchReply {
+pub(crate) enum WatchContent {
     Created,
-    /// So many changes.
+    /// Number of events.
     Changes(u64),
 }
 
-/// Reads a WatchResponse and hands every put in it to `take`.
+/// Reads a `WatchResponse` and passes each put event to `take`.
 pub(crate) fn watch<'a>(
     bytes: &'a [u8],
     mut take: impl FnMut(Change<'a>) -> Result<()>,
-) -> Result<WatchReply> {
+) -> Result<WatchContent> {
     let mut fields = Fields { rest: bytes };
     let mut created = false;
     let mut changes = 0;
@@ -282,9 +280,9 @@ pub(crate) fn watch<'a>(
     }
 
     if created {
-        return Ok(WatchReply::Created);
+        return Ok(WatchContent::Created);
     }
-    Ok(WatchReply::Changes(changes))
+    Ok(WatchContent::Changes(changes))
 }
 
 fn change(event: &[u8]) -> Result<Change<'_>> {

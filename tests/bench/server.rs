@@ -20,17 +20,16 @@ use crate::{
     workload::TargetMembers,
 };
 
-/// Neither side shall run into its quota.
+/// High enough that neither server reaches its quota.
 const QUOTA_BYTES: &str = "8589934592";
-/// Far above what any start takes; who gets here hangs.
-const START_MAX: Duration = Duration::from_secs(120);
-/// Between two looks at a server that starts, whose time is a figure of the report.
+/// Startup timeout, far above the normal startup time.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// Poll interval during startup. Short, because the startup time is reported.
 const POLL: Duration = Duration::from_millis(1);
-/// Processes count as idle when they use less than this share of a core between two looks.
+/// Processes are idle if they use less than this share of a core between two polls.
 const IDLE_CORES: f64 = 0.15;
-const LOOK: Duration = Duration::from_millis(100);
+const IDLE_POLL: Duration = Duration::from_millis(100);
 
-/// Which server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ServerKind {
     Etcd,
@@ -46,19 +45,19 @@ impl fmt::Display for ServerKind {
     }
 }
 
-/// A program found on this machine.
+/// A server executable on this host.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerBinary {
-    pub(crate) brand: ServerKind,
-    /// Decides on the flags. An older kvorum may run in the place of etcd.
+    pub(crate) kind: ServerKind,
+    /// Determines the command-line flags. Differs from `kind` if an older kvorum runs in place of etcd.
     flags: ServerKind,
     program: PathBuf,
     pub(crate) version: String,
 }
 
 impl ServerBinary {
-    /// Asks the program for its version.
-    pub(crate) fn find(brand: ServerKind, program: PathBuf) -> Result<Self> {
+    /// Runs the executable to determine its version.
+    pub(crate) fn find(kind: ServerKind, program: PathBuf) -> Result<Self> {
         let output = Command::new(&program)
             .arg("--version")
             .output()
@@ -78,7 +77,7 @@ impl ServerBinary {
         let is_kvorum = text.starts_with("kvorum");
 
         Ok(Self {
-            brand,
+            kind,
             flags: if is_kvorum {
                 ServerKind::Kvorum
             } else {
@@ -89,24 +88,24 @@ impl ServerBinary {
         })
     }
 
-    /// Returns `true` for a kvorum, also in the place of etcd.
+    /// Returns `true` for kvorum, even if it runs in place of etcd.
     pub(crate) fn is_kvorum(&self) -> bool {
         self.flags == ServerKind::Kvorum
     }
 
-    fn arguments(&self, seat: &MemberSlot) -> Vec<String> {
-        let scheme = if seat.certified.is_some() {
+    fn arguments(&self, slot: &MemberSlot) -> Vec<String> {
+        let scheme = if slot.certificates.is_some() {
             "https"
         } else {
             "http"
         };
-        let client = format!("{scheme}://{}", seat.client);
-        let client_http = format!("{scheme}://{}", seat.client_http);
-        let listen = format!("http://{}", seat.peer);
-        let data_dir = seat.data_dir().display().to_string();
+        let client = format!("{scheme}://{}", slot.client);
+        let client_http = format!("{scheme}://{}", slot.client_http);
+        let listen = format!("http://{}", slot.peer);
+        let data_dir = slot.data_dir().display().to_string();
         let mut pairs = vec![
             ("--data-dir", data_dir.as_str()),
-            ("--name", &seat.name),
+            ("--name", &slot.name),
             ("--listen-client-urls", &client),
             ("--advertise-client-urls", &client),
             ("--quota-backend-bytes", QUOTA_BYTES),
@@ -115,7 +114,7 @@ impl ServerBinary {
         let peers = [
             ("--listen-peer-urls", listen.as_str()),
             ("--initial-advertise-peer-urls", &listen),
-            ("--initial-cluster", &seat.cluster),
+            ("--initial-cluster", &slot.cluster),
         ];
 
         match self.flags {
@@ -129,7 +128,7 @@ impl ServerBinary {
                 pairs.extend([
                     (
                         "--client-allow-plain",
-                        if seat.certified.is_some() {
+                        if slot.certificates.is_some() {
                             "false"
                         } else {
                             "true"
@@ -138,14 +137,14 @@ impl ServerBinary {
                     ("--listen-console-url", "none"),
                     ("--listen-metrics-urls", "none"),
                 ]);
-                if seat.has_peers() {
+                if slot.has_peers() {
                     pairs.extend(peers);
                     pairs.push(("--peer-allow-plain", "true"));
                 }
             }
         }
 
-        let files = seat.certified.iter().flat_map(TestCertificates::flags);
+        let files = slot.certificates.iter().flat_map(TestCertificates::flags);
         let files = files.flat_map(|(flag, value)| [flag.to_owned(), value]);
         let command = match self.flags {
             ServerKind::Etcd => None,
@@ -158,7 +157,7 @@ impl ServerBinary {
     }
 }
 
-/// A member's place: its name, addresses and folder, the same for every process that takes it.
+/// A member's name, addresses and directory, which stay the same across restarts.
 #[derive(Clone, Debug)]
 struct MemberSlot {
     name: String,
@@ -166,52 +165,55 @@ struct MemberSlot {
     /// Only etcd listens here.
     client_http: SocketAddr,
     peer: SocketAddr,
-    folder: PathBuf,
+    dir: PathBuf,
     /// All members with their peer URLs, as `--initial-cluster` takes them.
     cluster: String,
     /// Certificates for clients. `None` for plain connections.
-    certified: Option<TestCertificates>,
+    certificates: Option<TestCertificates>,
 }
 
 impl MemberSlot {
-    /// So many of one cluster, on free ports.
+    /// Creates the slots of one cluster on free ports.
     fn free(
         count: usize,
-        folder: &Path,
-        certified: Option<&TestCertificates>,
+        dir: &Path,
+        certificates: Option<&TestCertificates>,
     ) -> Result<Vec<Self>> {
         let ports = free_ports(count * 3)?;
         let at = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let mut seats: Vec<_> = (0..count)
+        let mut slots: Vec<_> = (0..count)
             .map(|number| Self {
                 name: format!("bench{number}"),
                 client: at(ports[number * 3]),
                 client_http: at(ports[number * 3 + 1]),
                 peer: at(ports[number * 3 + 2]),
-                folder: match count {
-                    1 => folder.to_path_buf(),
-                    _ => folder.join(number.to_string()),
+                dir: match count {
+                    1 => dir.to_path_buf(),
+                    _ => dir.join(number.to_string()),
                 },
                 cluster: String::new(),
-                certified: certified.cloned(),
+                certificates: certificates.cloned(),
             })
             .collect();
 
-        let all: Vec<_> = seats
+        let all: Vec<_> = slots
             .iter()
-            .map(|seat| format!("{}=http://{}", seat.name, seat.peer))
+            .map(|slot| format!("{}=http://{}", slot.name, slot.peer))
             .collect();
-        for seat in &mut seats {
-            seat.cluster = all.join(",");
+        for slot in &mut slots {
+            slot.cluster = all.join(",");
         }
 
-        Ok(seats)
+        Ok(slots)
     }
 
-    fn dial(&self) -> ConnectOptions {
+    fn endpoint(&self) -> ConnectOptions {
         ConnectOptions {
             address: self.client,
-            tls: self.certified.as_ref().map(|made| made.client.clone()),
+            tls: self
+                .certificates
+                .as_ref()
+                .map(|certificates| certificates.client.clone()),
         }
     }
 
@@ -220,91 +222,92 @@ impl MemberSlot {
     }
 
     fn data_dir(&self) -> PathBuf {
-        self.folder.join("data")
+        self.dir.join("data")
     }
 
-    fn last_words(&self) -> String {
-        let log = fs::read_to_string(log_path(&self.folder)).unwrap_or_default();
+    fn log_tail(&self) -> String {
+        let log = fs::read_to_string(log_path(&self.dir)).unwrap_or_default();
         let lines: Vec<_> = log.lines().rev().take(5).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
     }
 }
 
-/// A running process; it ends with this value.
+/// A running process, killed on drop.
 struct Process {
-    seat: MemberSlot,
+    slot: MemberSlot,
     child: Child,
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended by itself; either way it is collected.
+        // The process may have exited already; it is reaped either way.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A running server of one or several members; it ends with this value.
+/// A running server or cluster, killed on drop.
 pub(crate) struct Server {
-    pub(crate) installed: ServerBinary,
+    pub(crate) binary: ServerBinary,
     members: Vec<Process>,
 }
 
 impl Server {
-    /// Starts `installed` on free ports with its data in `folder`, and waits until every member answers a read.
+    /// Starts `count` members on free ports with their data in `dir`, and waits until each one serves a read.
     pub(crate) fn start(
-        installed: ServerBinary,
-        folder: &Path,
+        binary: ServerBinary,
+        dir: &Path,
         count: usize,
-        is_secure: bool,
+        use_tls: bool,
     ) -> Result<Self> {
-        let make = || TestCertificates::make(&folder.join("certificates"));
-        let certified = is_secure.then(make).transpose()?;
+        let generate = || TestCertificates::generate(&dir.join("certificates"));
+        let certificates = use_tls.then(generate).transpose()?;
         let mut members = Vec::new();
-        for seat in MemberSlot::free(count, folder, certified.as_ref())? {
-            let folder = &seat.folder;
-            fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
-            let child = spawn(&installed, &seat)?;
-            members.push(Process { seat, child });
+        for slot in MemberSlot::free(count, dir, certificates.as_ref())? {
+            let dir = &slot.dir;
+            fs::create_dir_all(dir)
+                .with_context(|| format!("failed to create {}", dir.display()))?;
+            let child = spawn(&binary, &slot)?;
+            members.push(Process { slot, child });
         }
 
-        let mut server = Self { installed, members };
+        let mut server = Self { binary, members };
         for number in 0..count {
-            server.wait_until_it_answers(number)?;
+            server.wait_until_ready(number)?;
         }
 
         Ok(server)
     }
 
     /// Returns the addresses for the clients of a row, and the processes whose cost is measured.
-    pub(crate) fn target(&self, through: TargetMembers) -> Result<Target> {
-        let dials = match through {
-            TargetMembers::Alone => vec![self.dial()],
+    pub(crate) fn target(&self, via: TargetMembers) -> Result<Target> {
+        let endpoints = match via {
+            TargetMembers::Alone => vec![self.endpoint()],
             TargetMembers::Leader => vec![self.leader()?],
             TargetMembers::All => self
                 .members
                 .iter()
-                .map(|member| member.seat.dial())
+                .map(|member| member.slot.endpoint())
                 .collect(),
         };
         Ok(Target {
-            dials,
+            endpoints,
             pids: self.pids(),
         })
     }
 
     /// Waits until a member is the leader and returns its address.
     pub(crate) fn leader(&self) -> Result<ConnectOptions> {
-        within(START_MAX, POLL, || {
-            let mut dials = self.members.iter().map(|member| member.seat.dial());
-            let leader = dials.find(|dial| measure::is_leader(dial).unwrap_or(false));
-            leader.context("no member leads")
+        within(START_TIMEOUT, POLL, || {
+            let mut endpoints = self.members.iter().map(|member| member.slot.endpoint());
+            let leader = endpoints.find(|endpoint| measure::is_leader(endpoint).unwrap_or(false));
+            leader.context("no leader")
         })
     }
 
     /// Returns the address of the first member.
-    pub(crate) fn dial(&self) -> ConnectOptions {
-        self.members[0].seat.dial()
+    pub(crate) fn endpoint(&self) -> ConnectOptions {
+        self.members[0].slot.endpoint()
     }
 
     pub(crate) fn pids(&self) -> Vec<Pid> {
@@ -317,67 +320,70 @@ impl Server {
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {
-        self.members[0].seat.data_dir()
+        self.members[0].slot.data_dir()
     }
 
-    /// Kills the first member with SIGKILL and starts it on the same data and port. Tells how long it took
-    /// from the start of the new process until it answered a linearizable read.
+    /// Kills the first member with SIGKILL and restarts it with the same data and ports. Returns the time from the
+    /// restart to the first successful linearizable read.
     pub(crate) fn kill_and_restart(&mut self) -> Result<Duration> {
         let member = &mut self.members[0];
-        member.child.kill().context("kill the server")?;
-        member.child.wait().context("wait for the killed server")?;
+        member.child.kill().context("failed to kill the server")?;
+        member
+            .child
+            .wait()
+            .context("failed to wait for the killed server")?;
         let start = Instant::now();
-        member.child = spawn(&self.installed, &member.seat)?;
-        self.wait_until_it_answers(0)?;
+        member.child = spawn(&self.binary, &member.slot)?;
+        self.wait_until_ready(0)?;
         Ok(start.elapsed())
     }
 
-    fn wait_until_it_answers(&mut self, number: usize) -> Result<()> {
-        let dial = self.members[number].seat.dial();
-        let answered = within(START_MAX, POLL, || match self.expect_alive() {
-            Ok(()) => measure::read_one(&dial).map(Ok),
-            // It never answers.
-            ended => Ok(ended),
+    fn wait_until_ready(&mut self, number: usize) -> Result<()> {
+        let endpoint = self.members[number].slot.endpoint();
+        let ready = within(START_TIMEOUT, POLL, || match self.expect_alive() {
+            Ok(()) => measure::read_one(&endpoint).map(Ok),
+            // Stop waiting if a process has exited.
+            exited => Ok(exited),
         });
-        let words = || self.members[number].seat.last_words();
-        answered.with_context(|| format!("no answer after start: {}", words()))?
+        let log_tail = || self.members[number].slot.log_tail();
+        ready.with_context(|| format!("the server did not become ready: {}", log_tail()))?
     }
 
-    /// Fails when a process has ended.
+    /// Fails if a process has exited.
     pub(crate) fn expect_alive(&mut self) -> Result<()> {
         for member in &mut self.members {
             if let Some(status) = member.child.try_wait()? {
-                let words = member.seat.last_words();
-                bail!("{} ended with {status}: {words}", self.installed.brand);
+                let log_tail = member.slot.log_tail();
+                bail!("{} exited with {status}: {log_tail}", self.binary.kind);
             }
         }
         Ok(())
     }
 }
 
-fn log_path(folder: &Path) -> PathBuf {
-    folder.join("log")
+fn log_path(dir: &Path) -> PathBuf {
+    dir.join("log")
 }
 
-fn spawn(installed: &ServerBinary, seat: &MemberSlot) -> Result<Child> {
-    let path = log_path(&seat.folder);
+fn spawn(binary: &ServerBinary, slot: &MemberSlot) -> Result<Child> {
+    let path = log_path(&slot.dir);
     let log = File::options()
         .create(true)
         .append(true)
         .open(&path)
-        .with_context(|| format!("open {}", path.display()))?;
+        .with_context(|| format!("failed to open {}", path.display()))?;
 
-    leashed(&installed.program)
-        .args(installed.arguments(seat))
+    command_with_death_signal(&binary.program)
+        .args(binary.arguments(slot))
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)
         .spawn()
-        .with_context(|| format!("start {}", installed.program.display()))
+        .with_context(|| format!("failed to start {}", binary.program.display()))
 }
 
-/// The program's command, so that the kernel ends it if the bench is killed, where `setpriv` is present.
-fn leashed(program: &Path) -> Command {
+/// Creates a command whose process the kernel kills when the benchmark dies, if `setpriv` is available.
+fn command_with_death_signal(program: &Path) -> Command {
     let setpriv = Path::new("/usr/bin/setpriv");
     if !setpriv.exists() {
         return Command::new(program);
@@ -387,10 +393,10 @@ fn leashed(program: &Path) -> Command {
     command
 }
 
-/// Ports that were free a moment ago, each another one.
+/// Returns distinct ports that were free a moment ago.
 fn free_ports(count: usize) -> Result<Vec<u16>> {
     let listeners: Vec<_> = (0..count)
-        .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("find a free port"))
+        .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port"))
         .collect::<Result<_>>()?;
     let ports = listeners
         .iter()
@@ -398,17 +404,17 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
     ports.collect()
 }
 
-/// Waits until all of `pids` do next to nothing, at most for `limit`. Tells whether they came to rest.
+/// Waits until the processes are idle. Returns `false` if they are still busy after `limit`.
 pub(crate) fn wait_until_idle(pids: &[Pid], limit: Duration) -> bool {
     let used = || -> Result<f64> {
         pids.iter()
             .try_fold(0.0, |sum, pid| Ok(sum + Usage::of(*pid)?.cpu_us))
     };
     let mut before = f64::NEG_INFINITY;
-    let idle = within(limit, LOOK, || {
+    let idle = within(limit, IDLE_POLL, || {
         let now = used()?;
         let spent = now - std::mem::replace(&mut before, now);
-        ensure!(spent / 1e6 <= IDLE_CORES * LOOK.as_secs_f64(), "busy");
+        ensure!(spent / 1e6 <= IDLE_CORES * IDLE_POLL.as_secs_f64(), "busy");
         Ok(())
     });
     idle.is_ok()
@@ -418,70 +424,70 @@ pub(crate) fn wait_until_idle(pids: &[Pid], limit: Duration) -> bool {
 mod tests {
     use super::*;
 
-    fn installed(brand: ServerKind) -> ServerBinary {
+    fn binary(kind: ServerKind) -> ServerBinary {
         ServerBinary {
-            brand,
-            flags: brand,
+            kind,
+            flags: kind,
             program: PathBuf::from("x"),
             version: String::new(),
         }
     }
 
-    fn line(brand: ServerKind, count: usize) -> String {
-        let seats = MemberSlot::free(count, Path::new("d"), None).expect("free ports");
-        installed(brand).arguments(&seats[0]).join(" ")
+    fn line(kind: ServerKind, count: usize) -> String {
+        let slots = MemberSlot::free(count, Path::new("d"), None).expect("free ports");
+        binary(kind).arguments(&slots[0]).join(" ")
     }
 
     #[test]
-    fn both_get_the_same_durable_settings_and_loopback_addresses() {
-        for brand in [ServerKind::Etcd, ServerKind::Kvorum] {
-            let line = line(brand, 1);
-            let begins = "--data-dir d/data --name bench0 --listen-client-urls http://127.0.0.1:";
-            assert!(line.contains(begins), "{line}");
+    fn servers_get_equivalent_flags() {
+        for kind in [ServerKind::Etcd, ServerKind::Kvorum] {
+            let line = line(kind, 1);
+            let prefix = "--data-dir d/data --name bench0 --listen-client-urls http://127.0.0.1:";
+            assert!(line.contains(prefix), "{line}");
             assert!(line.contains("--quota-backend-bytes 8589934592"), "{line}");
             assert!(!line.contains("no-fsync"), "{line}");
-            assert_eq!(line.starts_with("serve "), brand == ServerKind::Kvorum);
+            assert_eq!(line.starts_with("serve "), kind == ServerKind::Kvorum);
 
             let cluster = "--initial-cluster bench0=http://127.0.0.1:";
-            assert_eq!(line.contains(cluster), brand == ServerKind::Etcd, "{line}");
+            assert_eq!(line.contains(cluster), kind == ServerKind::Etcd, "{line}");
             let has_grpc_only_port = line.contains("--listen-client-http-urls");
-            assert_eq!(has_grpc_only_port, brand == ServerKind::Etcd, "{line}");
+            assert_eq!(has_grpc_only_port, kind == ServerKind::Etcd, "{line}");
         }
     }
 
     #[test]
-    fn members_of_one_cluster_know_each_other_and_keep_apart_on_disk() {
-        for brand in [ServerKind::Etcd, ServerKind::Kvorum] {
-            let line = line(brand, 3);
+    fn members_get_initial_cluster_and_separate_dirs() {
+        for kind in [ServerKind::Etcd, ServerKind::Kvorum] {
+            let line = line(kind, 3);
             assert!(line.contains("--data-dir d/0/data"), "{line}");
-            let (_, cluster) = line.split_once("--initial-cluster ").expect("it is there");
+            let (_, cluster) = line.split_once("--initial-cluster ").expect("flag");
             let cluster = cluster.split(' ').next().unwrap_or_default();
             assert_eq!(cluster.matches("=http://127.0.0.1:").count(), 3, "{line}");
         }
     }
 
     #[test]
-    fn a_program_that_ends_at_once_is_reported_with_its_status() {
-        let folder = std::env::temp_dir().join(format!("kvorum-bench-{}", std::process::id()));
+    fn reports_early_exit() {
+        let dir = std::env::temp_dir().join(format!("kvorum-bench-{}", std::process::id()));
         let program = PathBuf::from("/bin/false");
-        let installed = ServerBinary {
-            brand: ServerKind::Etcd,
+        let binary = ServerBinary {
+            kind: ServerKind::Etcd,
             flags: ServerKind::Etcd,
             program,
             version: String::new(),
         };
-        let error = Server::start(installed, &folder, 1, false)
+        let error = Server::start(binary, &dir, 1, false)
             .err()
-            .expect("false never answers");
+            .expect("startup should fail");
         assert!(
-            format!("{error:#}").contains("ended with exit status: 1"),
+            format!("{error:#}").contains("exited with exit status: 1"),
             "{error:#}"
         );
-        fs::remove_dir_all(&folder).expect("own folder");
+        fs::remove_dir_all(&dir).expect("remove directory");
     }
 
     #[test]
-    fn an_idle_process_is_found_idle() {
+    fn detects_idle_process() {
         let mut child = Command::new("sleep")
             .arg("60")
             .spawn()

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Maximum time to wait for background work of the previous cell.
-const REST_MAX: Duration = Duration::from_secs(3);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// All cells of one row: per server, per round.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(crate) struct Series {
     pub(crate) cells: Vec<Vec<Measurement>>,
 }
 
-/// The folder of one run, removed with it.
+/// Working directory of one run, removed on drop.
 pub(crate) struct WorkDir {
     pub(crate) path: PathBuf,
     keep: bool,
@@ -30,19 +30,20 @@ pub(crate) struct WorkDir {
 impl WorkDir {
     pub(crate) fn new(args: &Args) -> Result<Self> {
         let path = args.work_dir.join(format!("run-{}", std::process::id()));
-        fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
+        fs::create_dir_all(&path)
+            .with_context(|| format!("failed to create {}", path.display()))?;
         Ok(Self {
             path,
             keep: args.keep,
         })
     }
 
-    /// Gives back the room of a round that is over.
+    /// Deletes the data of a finished round.
     pub(crate) fn clear(&self) -> Result<()> {
         if self.keep {
             return Ok(());
         }
-        fs::remove_dir_all(&self.path).context("remove the servers' data")
+        fs::remove_dir_all(&self.path).context("failed to remove the servers' data")
     }
 }
 
@@ -53,13 +54,13 @@ impl Drop for WorkDir {
         } else if self.path.exists()
             && let Err(error) = fs::remove_dir_all(&self.path)
         {
-            eprintln!("cannot remove {}: {error}", self.path.display());
+            eprintln!("failed to remove {}: {error}", self.path.display());
         }
     }
 }
 
-/// The programs to measure.
-pub(crate) fn installed(args: &Args) -> Result<Vec<ServerBinary>> {
+/// Returns the executables to benchmark.
+pub(crate) fn find_binaries(args: &Args) -> Result<Vec<ServerBinary>> {
     let mut all = Vec::new();
     if args.alone.as_deref() != Some("kvorum") {
         all.push(ServerBinary::find(ServerKind::Etcd, args.etcd.clone())?);
@@ -70,28 +71,28 @@ pub(crate) fn installed(args: &Args) -> Result<Vec<ServerBinary>> {
     Ok(all)
 }
 
-/// Runs every row on every program, alternating.
-pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>> {
+/// Runs every row on every server, in alternating order.
+pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Vec<Series>> {
     let mut table: Vec<_> = args
         .rows()
         .into_iter()
         .map(|row| Series {
             row,
-            cells: vec![Vec::new(); programs.len()],
+            cells: vec![Vec::new(); binaries.len()],
         })
         .collect();
 
     let work_dir = WorkDir::new(args)?;
     for round in 1..=args.rounds {
         let mut servers = Vec::new();
-        for installed in programs {
-            let folder = work_dir.path.join(format!("{round}-{}", installed.brand));
-            let server = Server::start(installed.clone(), &folder, args.members, args.tls)?;
-            let rate = measure::fill(&server.leader()?, args.plan(Workload::Put))?;
-            let brand = installed.brand;
+        for binary in binaries {
+            let dir = work_dir.path.join(format!("{round}-{}", binary.kind));
+            let server = Server::start(binary.clone(), &dir, args.members, args.tls)?;
+            let rate = measure::fill(&server.leader()?, args.options(Workload::Put))?;
+            let kind = binary.kind;
             let keys = args.key_count();
             eprintln!(
-                "round {round} of {}: {brand} loaded {keys} keys at {rate:.0}/s",
+                "round {round} of {}: {kind} loaded {keys} keys at {rate:.0}/s",
                 args.rounds
             );
             servers.push(server);
@@ -99,20 +100,21 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
 
         let pids: Vec<_> = servers.iter().flat_map(Server::pids).collect();
         let mut rows: Vec<_> = table.iter_mut().collect();
-        if are_builds(programs) {
-            // Rare work, such as a new log file, comes after a fixed amount of data. It must not always meet the same row.
+        if are_builds(binaries) {
+            // Periodic work, such as a new log segment, occurs after a fixed amount of data. Rotate the rows so that it
+            // does not always hit the same one.
             let shift = (round as usize - 1) % rows.len().max(1);
             rows.rotate_left(shift);
         }
 
         for series in rows {
-            // Whoever comes second is about 4 % slower, so they take turns. etcd begins.
+            // The second server is about 4% slower, so the order alternates, starting with etcd.
             let mut order: Vec<_> = servers.iter_mut().zip(&mut series.cells).collect();
-            order.rotate_left((round as usize - 1) % programs.len());
-            // etcd is busy for seconds after a load, so only two kvorums can take short turns.
-            let together = if are_builds(programs) { 2 } else { 1 };
-            for group in order.chunks_mut(together) {
-                wait_until_idle(&pids, REST_MAX);
+            order.rotate_left((round as usize - 1) % binaries.len());
+            // etcd stays busy for seconds after a load, so only two kvorum builds can take short turns.
+            let group_size = if are_builds(binaries) { 2 } else { 1 };
+            for group in order.chunks_mut(group_size) {
+                wait_until_idle(&pids, IDLE_TIMEOUT);
                 measure_group(args, group, series.row, round)?;
             }
         }
@@ -125,11 +127,11 @@ pub(crate) fn run(args: &Args, programs: &[ServerBinary]) -> Result<Vec<Series>>
 }
 
 /// Returns `true` if two builds of kvorum are compared.
-pub(crate) fn are_builds(programs: &[ServerBinary]) -> bool {
-    matches!(programs, [old, _] if old.is_kvorum())
+pub(crate) fn are_builds(binaries: &[ServerBinary]) -> bool {
+    matches!(binaries, [old, _] if old.is_kvorum())
 }
 
-/// Measures a row on these servers in short turns, and adds a cell to those of each.
+/// Measures a row on these servers in short turns, and appends the results to their series.
 fn measure_group(
     args: &Args,
     group: &mut [(&mut Server, &mut Vec<Measurement>)],
@@ -137,39 +139,41 @@ fn measure_group(
     round: u32,
 ) -> Result<()> {
     // Leadership may have moved since the last row.
-    let targets = group.iter().map(|(server, _)| server.target(row.through));
-    let cells = measured(args, &targets.collect::<Result<Vec<_>>>()?, row);
+    let targets = group.iter().map(|(server, _)| server.target(row.via));
+    let cells = measure_or_error(args, &targets.collect::<Result<Vec<_>>>()?, row);
     for ((server, all), cell) in group.iter_mut().zip(cells) {
         server.expect_alive()?;
-        let brand = server.installed.brand;
-        let place = format!("round {round} of {}: {brand}", args.rounds);
-        all.push(told(&place, row, cell));
+        let kind = server.binary.kind;
+        let label = format!("round {round} of {}: {kind}", args.rounds);
+        all.push(print_progress(&label, row, cell));
     }
 
     Ok(())
 }
 
-/// Returns a cell for each target; with only an error if the row could not be measured.
-fn measured(args: &Args, targets: &[Target], row: Row) -> Vec<Measurement> {
-    let plan = args.plan(row.workload);
-    measure::measure(targets, row, plan, args.putters, args.spans()).unwrap_or_else(|error| {
-        let failed = Measurement {
-            errors: 1,
-            error_texts: vec![format!("{error:#}")],
-            ..Measurement::default()
-        };
-        vec![failed; targets.len()]
-    })
+/// Returns a measurement for each target. If the run fails, they contain only the error.
+fn measure_or_error(args: &Args, targets: &[Target], row: Row) -> Vec<Measurement> {
+    let options = args.options(row.workload);
+    measure::measure(targets, row, options, args.putters, args.durations()).unwrap_or_else(
+        |error| {
+            let failed = Measurement {
+                errors: 1,
+                error_messages: vec![format!("{error:#}")],
+                ..Measurement::default()
+            };
+            vec![failed; targets.len()]
+        },
+    )
 }
 
-/// Prints progress.
-fn told(place: &str, row: Row, cell: Measurement) -> Measurement {
+/// Prints a progress line and returns the measurement.
+fn print_progress(label: &str, row: Row, cell: Measurement) -> Measurement {
     let Row {
         workload, clients, ..
     } = row;
     let unit = workload.unit();
     eprintln!(
-        "{place}: {workload} {clients}: {:.0} {unit}/s, p99 {:.2} ms, server CPU {:.1} µs, client \
+        "{label}: {workload} {clients}: {:.0} {unit}/s, p99 {:.2} ms, server CPU {:.1} µs, client \
          CPU {:.2} µs ({:.0} % of a core)",
         cell.per_second,
         cell.p99_us / 1000.0,
@@ -178,9 +182,9 @@ fn told(place: &str, row: Row, cell: Measurement) -> Measurement {
         cell.client_cores * 100.0
     );
 
-    for text in &cell.error_texts {
+    for text in &cell.error_messages {
         eprintln!(
-            "{place}: {workload} {clients}: {} errors: {text}",
+            "{label}: {workload} {clients}: {} errors: {text}",
             cell.errors
         );
     }
@@ -188,19 +192,23 @@ fn told(place: &str, row: Row, cell: Measurement) -> Measurement {
     cell
 }
 
-/// Runs every row on a server that is already there.
+/// Runs every row on a running server.
 pub(crate) fn run_endpoint(args: &Args, target: Target) -> Result<Vec<Series>> {
-    let dial = target.dials.first().context("an address")?;
-    let rate = measure::fill(dial, args.plan(Workload::Put))?;
+    let endpoint = target.endpoints.first().context("no endpoint")?;
+    let rate = measure::fill(endpoint, args.options(Workload::Put))?;
     eprintln!("loaded {} keys at {rate:.0}/s", args.key_count());
     let mut table = Vec::new();
     for row in args.rows() {
         let mut cells = Vec::new();
         for round in 1..=args.rounds {
-            wait_until_idle(&target.pids, REST_MAX);
-            let place = format!("round {round} of {}", args.rounds);
-            let measured = measured(args, std::slice::from_ref(&target), row);
-            cells.extend(measured.into_iter().map(|cell| told(&place, row, cell)));
+            wait_until_idle(&target.pids, IDLE_TIMEOUT);
+            let label = format!("round {round} of {}", args.rounds);
+            let results = measure_or_error(args, std::slice::from_ref(&target), row);
+            cells.extend(
+                results
+                    .into_iter()
+                    .map(|cell| print_progress(&label, row, cell)),
+            );
         }
 
         table.push(Series {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::measure::{Measurement, ServerCost};
 
-/// Marks a figure in which kvorum is behind etcd.
+/// Marks a metric in which kvorum is worse than etcd.
 pub(crate) const LOST: &str = " LOST";
 
 /// The medians of one server in one row.
@@ -20,7 +20,7 @@ pub(crate) struct Summary {
     pub(crate) errors: u64,
 }
 
-/// The middle value, or the mean of the middle two; zero of none.
+/// Returns the median, or zero if there are no values.
 pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<_> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
@@ -34,48 +34,48 @@ pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
 
 impl Summary {
     pub(crate) fn of(cells: &[Measurement]) -> Self {
-        let over = |read: fn(&Measurement) -> f64| median(cells.iter().map(read));
+        let median_of = |read: fn(&Measurement) -> f64| median(cells.iter().map(read));
         let costs: Option<Vec<_>> = cells.iter().map(|cell| cell.server).collect();
         let server = costs.filter(|costs| !costs.is_empty()).map(|costs| {
-            let over = |read: fn(&ServerCost) -> f64| median(costs.iter().map(read));
+            let median_of = |read: fn(&ServerCost) -> f64| median(costs.iter().map(read));
             ServerCost {
-                cpu_us: over(|cost| cost.cpu_us),
-                written_bytes: over(|cost| cost.written_bytes),
-                resident_mib: over(|cost| cost.resident_mib),
-                anonymous_mib: over(|cost| cost.anonymous_mib),
+                cpu_us: median_of(|cost| cost.cpu_us),
+                written_bytes: median_of(|cost| cost.written_bytes),
+                resident_mib: median_of(|cost| cost.resident_mib),
+                anonymous_mib: median_of(|cost| cost.anonymous_mib),
             }
         });
 
         Self {
-            per_second: over(|cell| cell.per_second),
-            p50_us: over(|cell| cell.p50_us),
-            p99_us: over(|cell| cell.p99_us),
-            p999_us: over(|cell| cell.p999_us),
+            per_second: median_of(|cell| cell.per_second),
+            p50_us: median_of(|cell| cell.p50_us),
+            p99_us: median_of(|cell| cell.p99_us),
+            p999_us: median_of(|cell| cell.p999_us),
             server,
-            client_cpu_us: over(|cell| cell.client_cpu_us),
-            client_cores: over(|cell| cell.client_cores),
+            client_cpu_us: median_of(|cell| cell.client_cpu_us),
+            client_cores: median_of(|cell| cell.client_cores),
             errors: cells.iter().map(|cell| cell.errors).sum(),
         }
     }
 }
 
-/// Which way a figure is good.
+/// Direction in which a metric improves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Better {
     Higher,
     Lower,
 }
 
-/// kvorum's figure over etcd's.
+/// kvorum's value divided by etcd's.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Ratio {
-    /// `None` when etcd's figure is zero.
+    /// `None` if etcd's value is zero.
     pub(crate) value: Option<f64>,
     pub(crate) lost: bool,
 }
 
 impl Ratio {
-    /// Lost is decided on the figures themselves, so that a ratio that rounds to 1.00 can be lost too.
+    /// `lost` is computed from the unrounded values, so a ratio that is shown as 1.00 can be lost too.
     pub(crate) fn new(etcd: f64, kvorum: f64, better: Better) -> Self {
         let lost = match better {
             Better::Higher => kvorum < etcd,
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_of_a_row_is_taken_per_figure() {
+    fn summary_takes_median_per_metric() {
         assert_eq!(median([3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median([4.0, 1.0, 2.0, 3.0]), 2.5);
         assert_eq!(median([]), 0.0);
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ratio_knows_when_it_is_lost() {
+    fn ratio_detects_loss() {
         assert!(Ratio::new(100.0, 99.9, Better::Higher).lost);
         assert!(!Ratio::new(100.0, 99.9, Better::Lower).lost);
         assert!(Ratio::new(0.0, 1.0, Better::Lower).lost);

@@ -2,12 +2,12 @@
 
 use crate::workload::{Row, TargetMembers, Workload};
 
-/// From so many clients on, CPU per operation counts.
+/// The CPU target applies from this many clients on.
 const CPU_CLIENTS_MIN: u32 = 16;
 /// Largest share of etcd's CPU per operation.
 pub(crate) const CPU_SHARE_MAX: f64 = 1.0 / 3.0;
 
-/// The lowest ratio of rates for a row; `None` where nothing was promised.
+/// Returns the minimum throughput ratio for a row, or `None` if there is no target.
 pub(crate) fn rate(row: Row) -> Option<f64> {
     let by_clients = |floors: [f64; 4]| match row.clients {
         1 => Some(floors[0]),
@@ -16,8 +16,8 @@ pub(crate) fn rate(row: Row) -> Option<f64> {
         1000 => Some(floors[3]),
         _ => None,
     };
-    match (row.through, row.workload) {
-        (TargetMembers::Leader, workload) => return several(workload, by_clients),
+    match (row.via, row.workload) {
+        (TargetMembers::Leader, workload) => return rate_via_leader(workload, by_clients),
         (TargetMembers::All, Workload::Put) => return Some(3.2),
         (TargetMembers::All, Workload::Get) => return Some(3.1),
         (TargetMembers::All, Workload::SerializableGet) => return Some(3.3),
@@ -36,8 +36,11 @@ pub(crate) fn rate(row: Row) -> Option<f64> {
     }
 }
 
-/// Several members, through their leader.
-fn several(workload: Workload, by_clients: impl Fn([f64; 4]) -> Option<f64>) -> Option<f64> {
+/// Targets for a cluster whose clients connect to the leader.
+fn rate_via_leader(
+    workload: Workload,
+    by_clients: impl Fn([f64; 4]) -> Option<f64>,
+) -> Option<f64> {
     match workload {
         Workload::Put => by_clients([1.2, 2.3, 2.9, 2.4]),
         Workload::Get => by_clients([1.3, 2.0, 2.2, 1.8]),
@@ -47,7 +50,7 @@ fn several(workload: Workload, by_clients: impl Fn([f64; 4]) -> Option<f64>) -> 
     }
 }
 
-/// The highest ratio of p99: never above etcd's, and half of it for the delivery of events.
+/// Returns the maximum p99 ratio: at most etcd's latency, and half of it for watch events.
 pub(crate) fn p99(row: Row) -> f64 {
     match row.workload {
         Workload::Watch => 0.5,
@@ -55,7 +58,7 @@ pub(crate) fn p99(row: Row) -> f64 {
     }
 }
 
-/// The highest ratio of CPU per operation.
+/// Returns the maximum ratio of CPU time per operation.
 pub(crate) fn cpu(row: Row) -> Option<f64> {
     (row.clients >= CPU_CLIENTS_MIN).then_some(CPU_SHARE_MAX)
 }

@@ -9,7 +9,7 @@ use crate::{
     response::LeaseId,
 };
 
-/// Bytes that stand for a key or value while a message is encoded; no other part of it looks so.
+/// Placeholder bytes that locate keys and values in the encoded message. They occur nowhere else in it.
 const KEY_MARK: u8 = 0xf1;
 const END_MARK: u8 = 0xf2;
 const VALUE_MARK: u8 = 0xf3;
@@ -23,28 +23,28 @@ pub(crate) fn framed(message: &impl Message) -> Vec<u8> {
     out
 }
 
-/// A method and a message for it, with the places of what changes.
+/// A method and an encoded request, with the offsets of its variable parts.
 pub(crate) struct RequestTemplate {
     pub(crate) path: Path,
     message: Vec<u8>,
-    keys_at: Vec<usize>,
-    ends_at: Vec<usize>,
-    values_at: Vec<usize>,
+    key_offsets: Vec<usize>,
+    end_offsets: Vec<usize>,
+    value_offsets: Vec<usize>,
 }
 
 impl RequestTemplate {
     fn new(path: &str, message: &impl Message, value_bytes: usize) -> Self {
         let message = framed(message);
-        let keys_at = places(&message, &[KEY_MARK; KEY_BYTES]);
-        let ends_at = places(&message, &[END_MARK; KEY_BYTES]);
-        let values_at = places(&message, &vec![VALUE_MARK; value_bytes]);
+        let key_offsets = offsets(&message, &[KEY_MARK; KEY_BYTES]);
+        let end_offsets = offsets(&message, &[END_MARK; KEY_BYTES]);
+        let value_offsets = offsets(&message, &vec![VALUE_MARK; value_bytes]);
 
         Self {
             path: Path::new(path),
             message,
-            keys_at,
-            ends_at,
-            values_at,
+            key_offsets,
+            end_offsets,
+            value_offsets,
         }
     }
 
@@ -67,7 +67,7 @@ impl RequestTemplate {
         Self::new("/etcdserverpb.KV/Range", &request, 0)
     }
 
-    /// All keys from one key to before another.
+    /// A half-open key range.
     pub(crate) fn range() -> Self {
         let request = pb::RangeRequest {
             key: vec![KEY_MARK; KEY_BYTES].into(),
@@ -104,15 +104,19 @@ impl RequestTemplate {
 
     /// Sets the key, and the end of the range that starts there.
     pub(crate) fn set_keys(&mut self, first: KeyNumber, keys: u64) {
-        fill(&mut self.message, &self.keys_at, &first.key());
-        if !self.ends_at.is_empty() {
-            fill(&mut self.message, &self.ends_at, &first.plus(keys).key());
+        fill(&mut self.message, &self.key_offsets, &first.key());
+        if !self.end_offsets.is_empty() {
+            fill(
+                &mut self.message,
+                &self.end_offsets,
+                &first.plus(keys).key(),
+            );
         }
     }
 
     /// Sets the value; `stamp` overwrites its first bytes.
     pub(crate) fn set_value(&mut self, values: &Values, random: &mut SplitMix64, stamp: &[u8]) {
-        for at in &self.values_at {
+        for at in &self.value_offsets {
             let value = values.pick(random);
             self.message[*at..*at + value.len()].copy_from_slice(value);
             self.message[*at..*at + stamp.len()].copy_from_slice(stamp);
@@ -132,14 +136,14 @@ fn marked_put(value_bytes: usize) -> pb::PutRequest {
     }
 }
 
-fn fill(message: &mut [u8], places: &[usize], bytes: &[u8]) {
-    for at in places {
+fn fill(message: &mut [u8], offsets: &[usize], bytes: &[u8]) {
+    for at in offsets {
         message[*at..*at + bytes.len()].copy_from_slice(bytes);
     }
 }
 
 /// Returns the positions of `mark` in `message`, without overlaps.
-fn places(message: &[u8], mark: &[u8]) -> Vec<usize> {
+fn offsets(message: &[u8], mark: &[u8]) -> Vec<usize> {
     let mut found = Vec::new();
     let mut at = 0;
     while !mark.is_empty() && at + mark.len() <= message.len() {
@@ -154,7 +158,7 @@ fn places(message: &[u8], mark: &[u8]) -> Vec<usize> {
     found
 }
 
-/// Watches everything under the bench's prefix.
+/// Watches all keys with the benchmark's prefix.
 pub(crate) fn watch_create() -> Vec<u8> {
     let mut range_end = PREFIX.to_vec();
     if let Some(last) = range_end.last_mut() {
@@ -202,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_and_values_land_in_their_fields() {
+    fn put_sets_key_and_value() {
         let mut random = SplitMix64::new(3);
         let values = Values::new(256, &mut random);
         let mut put = RequestTemplate::put(256);
@@ -217,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_of_keys_ends_before_the_next_key() {
+    fn range_end_is_exclusive() {
         let mut range = RequestTemplate::range();
         range.set_keys(KeyNumber(900), 100);
         let request: pb::RangeRequest = decoded(&range);
@@ -226,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_txn_names_its_key_in_every_part() {
+    fn txn_uses_same_key_throughout() {
         let mut txn = RequestTemplate::txn(256);
         txn.set_keys(KeyNumber(7), 1);
         let request: pb::TxnRequest = decoded(&txn);

@@ -22,7 +22,7 @@ pub(crate) struct RunOptions {
     pub(crate) keys: u64,
     pub(crate) value_bytes: usize,
     pub(crate) seed: u64,
-    /// Also decode every reply in full and compare.
+    /// Also decode every response in full and compare.
     pub(crate) check: bool,
     /// Put each key once, in order, and stop.
     pub(crate) fill: bool,
@@ -39,16 +39,16 @@ enum Call {
 #[derive(Clone)]
 struct InFlightCall {
     call: Call,
-    asked: RangeExpectation,
+    expectation: RangeExpectation,
     sent: Nanos,
-    verdict: Option<Result<Revision, String>>,
-    /// The newest revision this slot was told of.
+    result: Option<Result<Revision, String>>,
+    /// The latest revision that this slot has seen.
     seen: Revision,
 }
 
 pub(crate) struct Unary {
-    pub(crate) tally: CallStats,
-    plan: RunOptions,
+    pub(crate) stats: CallStats,
+    options: RunOptions,
     random: SplitMix64,
     values: Values,
     put: RequestTemplate,
@@ -57,48 +57,48 @@ pub(crate) struct Unary {
     /// The next key to fill.
     next_key: u64,
     /// Per connection, per slot.
-    flights: Vec<Vec<InFlightCall>>,
+    slot_states: Vec<Vec<InFlightCall>>,
 }
 
 impl Unary {
-    pub(crate) fn new(plan: RunOptions, slots: &[u32]) -> Result<Self> {
-        let mut random = SplitMix64::new(plan.seed);
-        let values = Values::new(plan.value_bytes, &mut random);
-        let asked = RangeExpectation {
+    pub(crate) fn new(options: RunOptions, slots: &[u32]) -> Result<Self> {
+        let mut random = SplitMix64::new(options.seed);
+        let values = Values::new(options.value_bytes, &mut random);
+        let expectation = RangeExpectation {
             first: KeyNumber(0),
             keys: 1,
-            value_bytes: plan.value_bytes,
+            value_bytes: options.value_bytes,
         };
 
-        let flight = InFlightCall {
+        let state = InFlightCall {
             call: Call::Put,
-            asked,
+            expectation,
             sent: Nanos(0),
-            verdict: None,
+            result: None,
             seen: Revision(0),
         };
 
         Ok(Self {
-            tally: CallStats::new()?,
-            plan,
+            stats: CallStats::new()?,
+            options,
             random,
             values,
-            put: RequestTemplate::put(plan.value_bytes),
-            range: match plan.workload {
+            put: RequestTemplate::put(options.value_bytes),
+            range: match options.workload {
                 Workload::Range(_) => RequestTemplate::range(),
                 workload => RequestTemplate::get(workload == Workload::SerializableGet),
             },
-            txn: RequestTemplate::txn(plan.value_bytes),
+            txn: RequestTemplate::txn(options.value_bytes),
             next_key: 0,
-            flights: slots
+            slot_states: slots
                 .iter()
-                .map(|slots| vec![flight.clone(); *slots as usize])
+                .map(|slots| vec![state.clone(); *slots as usize])
                 .collect(),
         })
     }
 
     fn pick_call(&mut self) -> Call {
-        match self.plan.workload {
+        match self.options.workload {
             Workload::Put => Call::Put,
             Workload::Txn => Call::Txn,
             Workload::Mix if self.random.below(100) >= MIX_GETS_PERCENT => Call::Txn,
@@ -106,19 +106,19 @@ impl Unary {
         }
     }
 
-    /// The next keys to use; `None` when the keyspace is filled.
+    /// Returns the first key and the number of keys for the next call, or `None` once the keyspace is filled.
     fn pick_keys(&mut self) -> Option<(KeyNumber, u64)> {
-        if self.plan.fill {
+        if self.options.fill {
             let key = KeyNumber(self.next_key);
             self.next_key += 1;
-            return (key.0 < self.plan.keys).then_some((key, 1));
+            return (key.0 < self.options.keys).then_some((key, 1));
         }
 
-        let keys = match self.plan.workload {
+        let keys = match self.options.workload {
             Workload::Range(keys) => keys,
             _ => 1,
         };
-        let first = self.random.below(self.plan.keys - keys + 1);
+        let first = self.random.below(self.options.keys - keys + 1);
         Some((KeyNumber(first), keys))
     }
 
@@ -137,62 +137,62 @@ impl Unary {
         template.set_value(&self.values, &mut self.random, &[]);
         on.call(slot, &template.path, template.message(), true);
 
-        let flight = &mut self.flights[at.index()][slot.index()];
-        flight.call = call;
-        flight.asked.first = first;
-        flight.asked.keys = keys;
-        flight.sent = now;
-        flight.verdict = None;
-        self.tally.in_flight += 1;
+        let state = &mut self.slot_states[at.index()][slot.index()];
+        state.call = call;
+        state.expectation.first = first;
+        state.expectation.keys = keys;
+        state.sent = now;
+        state.result = None;
+        self.stats.in_flight += 1;
     }
 
     fn finish(&mut self, at: ConnectionId, slot: SlotId, outcome: Result<(), String>, now: Nanos) {
-        self.tally.in_flight -= 1;
-        let flight = &mut self.flights[at.index()][slot.index()];
-        let verdict = flight.verdict.take();
-        let verdict = match (outcome, verdict) {
+        self.stats.in_flight -= 1;
+        let state = &mut self.slot_states[at.index()][slot.index()];
+        let result = state.result.take();
+        let result = match (outcome, result) {
             (Err(text), _) => Err(text),
-            (Ok(()), None) => Err("reply without a message".to_owned()),
-            (Ok(()), Some(verdict)) => verdict,
+            (Ok(()), None) => Err("response without a message".to_owned()),
+            (Ok(()), Some(result)) => result,
         };
-        match verdict.and_then(|revision| in_order(flight, revision)) {
-            Ok(()) => self.tally.record(now.since(flight.sent)),
-            Err(text) => self.tally.fail(&text),
+        match result.and_then(|revision| check_revision(state, revision)) {
+            Ok(()) => self.stats.record(now.since(state.sent)),
+            Err(text) => self.stats.fail(&text),
         }
     }
 }
 
-/// A write gets a revision above all its slot knows of; a linearizable read is never behind it.
-fn in_order(flight: &mut InFlightCall, revision: Revision) -> Result<(), String> {
-    let seen = flight.seen;
-    flight.seen = seen.max(revision);
-    let fits = if flight.call == Call::Range {
+/// Checks that a write has a revision above all that its slot has seen, and that a read is not below them.
+fn check_revision(state: &mut InFlightCall, revision: Revision) -> Result<(), String> {
+    let seen = state.seen;
+    state.seen = seen.max(revision);
+    let is_valid = if state.call == Call::Range {
         revision >= seen
     } else {
         revision > seen
     };
-    if fits {
+    if is_valid {
         return Ok(());
     }
 
     Err(format!(
-        "{:?} answered at {revision:?} after {seen:?}",
-        flight.call
+        "{:?} returned {revision:?} after {seen:?}",
+        state.call
     ))
 }
 
-fn judge(call: Call, asked: RangeExpectation, bytes: &[u8]) -> Result<Revision> {
+fn verify_fast(call: Call, expectation: RangeExpectation, bytes: &[u8]) -> Result<Revision> {
     match call {
         Call::Put => response::put(bytes),
-        Call::Range => response::range(bytes, asked),
+        Call::Range => response::range(bytes, expectation),
         Call::Txn => response::txn(bytes),
     }
 }
 
-fn judge_in_full(call: Call, asked: RangeExpectation, bytes: &[u8]) -> Result<Revision> {
+fn verify_full(call: Call, expectation: RangeExpectation, bytes: &[u8]) -> Result<Revision> {
     match call {
         Call::Put => check::put(bytes),
-        Call::Range => check::range(bytes, asked),
+        Call::Range => check::range(bytes, expectation),
         Call::Txn => check::txn(bytes),
     }
 }
@@ -212,21 +212,21 @@ impl LoadDriver for Unary {
         match event {
             Event::Message { slot, span } => {
                 let bytes = on.bytes(&span);
-                let flight = &mut self.flights[at.index()][slot.index()];
-                let mut verdict = judge(flight.call, flight.asked, bytes);
-                if self.plan.check {
-                    verdict =
-                        check::compare(verdict, judge_in_full(flight.call, flight.asked, bytes));
+                let state = &mut self.slot_states[at.index()][slot.index()];
+                let mut result = verify_fast(state.call, state.expectation, bytes);
+                if self.options.check {
+                    result =
+                        check::compare(result, verify_full(state.call, state.expectation, bytes));
                 }
 
-                flight.verdict = Some(match flight.verdict {
-                    None => verdict.map_err(|error| format!("{error:#}")),
-                    Some(_) => Err("more than one message in a unary reply".to_owned()),
+                state.result = Some(match state.result {
+                    None => result.map_err(|error| format!("{error:#}")),
+                    Some(_) => Err("more than one message in a unary response".to_owned()),
                 });
             }
             Event::End { slot, outcome } => {
                 self.finish(at, slot, outcome, now);
-                if self.tally.issues() {
+                if self.stats.should_continue() {
                     self.send(at, slot, on, now);
                 }
             }

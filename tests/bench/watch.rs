@@ -1,8 +1,8 @@
 //! Fan-out load: every watcher receives every put, and a client puts the next value once all watchers have received
 //! the last one.
 //!
-//! Waiting for delivery bounds the backlog. So the rate is one that the server can sustain, and the latency does not
-//! come from an ever longer queue.
+//! Waiting for delivery bounds the backlog, so the rate is sustainable and the latency does not include a growing
+//! queue.
 
 use anyhow::{Result, bail, ensure};
 
@@ -11,12 +11,12 @@ use crate::{
     check,
     http2_client::{Connection, ConnectionId, Event, LoadDriver, Nanos, Path, SlotId},
     keyspace::{KeyNumber, SplitMix64, Values},
-    response::{self, Change, Revision, WatchReply},
+    response::{self, Change, Revision, WatchContent},
     template::{self, RequestTemplate},
     unary::RunOptions,
 };
 
-/// A put's mark in its value: which putter, and its how-manieth put.
+/// Length of the tag at the start of each value: the putter's number and its sequence number.
 const STAMP_BYTES: usize = 16;
 
 #[derive(Clone)]
@@ -26,19 +26,19 @@ struct Putter {
     round: u64,
     sent: Nanos,
     deliveries_left: u64,
-    answered: bool,
+    completed: bool,
     written: bool,
 }
 
 #[derive(Clone, Default)]
 struct Watcher {
-    /// The newest revision seen.
+    /// The latest revision seen.
     seen: Revision,
 }
 
 pub(crate) struct Watch {
-    pub(crate) tally: CallStats,
-    plan: RunOptions,
+    pub(crate) stats: CallStats,
+    options: RunOptions,
     random: SplitMix64,
     values: Values,
     put: RequestTemplate,
@@ -48,21 +48,21 @@ pub(crate) struct Watch {
     unconfirmed: u64,
     total: u64,
     putters: Vec<Putter>,
-    /// Putters sit on the connections from this one on, in order.
+    /// Indexes into `putters`, by connection and slot. The putters' connections follow those of the watchers.
     putter_slots: Vec<Vec<usize>>,
     free: Vec<usize>,
 }
 
 impl Watch {
-    /// `slots` are those of the watchers' connections, then `putters` those of the putters'.
-    pub(crate) fn new(plan: RunOptions, slots: &[u32], putters: &[u32]) -> Result<Self> {
+    /// `slots` and `putters` are the numbers of watchers and of putters on each connection.
+    pub(crate) fn new(options: RunOptions, slots: &[u32], putters: &[u32]) -> Result<Self> {
         ensure!(
-            plan.value_bytes >= STAMP_BYTES,
+            options.value_bytes >= STAMP_BYTES,
             "watch needs values of at least {STAMP_BYTES} bytes"
         );
 
-        let mut random = SplitMix64::new(plan.seed);
-        let values = Values::new(plan.value_bytes, &mut random);
+        let mut random = SplitMix64::new(options.seed);
+        let values = Values::new(options.value_bytes, &mut random);
         let mut all = Vec::new();
         let mut putter_slots = Vec::new();
         for (at, count) in (slots.len() as u32..).zip(putters) {
@@ -73,7 +73,7 @@ impl Watch {
                 round: 0,
                 sent: Nanos(0),
                 deliveries_left: 0,
-                answered: true,
+                completed: true,
                 written: true,
             }));
             putter_slots.push((first..all.len()).collect());
@@ -81,11 +81,11 @@ impl Watch {
 
         let total = slots.iter().copied().map(u64::from).sum();
         Ok(Self {
-            tally: CallStats::new()?,
-            plan,
+            stats: CallStats::new()?,
+            options,
             random,
             values,
-            put: RequestTemplate::put(plan.value_bytes),
+            put: RequestTemplate::put(options.value_bytes),
             path: Path::new("/etcdserverpb.Watch/Watch"),
             watchers: slots
                 .iter()
@@ -112,30 +112,30 @@ impl Watch {
         putter.round += 1;
         putter.sent = now;
         putter.deliveries_left = self.total;
-        putter.answered = false;
+        putter.completed = false;
         putter.written = false;
 
         let mut stamp = [0; STAMP_BYTES];
         stamp[..8].copy_from_slice(&(number as u64).to_be_bytes());
         stamp[8..].copy_from_slice(&putter.round.to_be_bytes());
         self.put
-            .set_keys(KeyNumber(self.random.below(self.plan.keys)), 1);
+            .set_keys(KeyNumber(self.random.below(self.options.keys)), 1);
         self.put.set_value(&self.values, &mut self.random, &stamp);
         on.call(putter.slot, &self.put.path, self.put.message(), true);
-        self.tally.in_flight += 1;
+        self.stats.in_flight += 1;
     }
 
     fn settle(&mut self, number: usize) {
         let putter = &self.putters[number];
-        if putter.answered && putter.deliveries_left == 0 {
-            self.tally.in_flight -= 1;
-            if self.tally.issues() {
+        if putter.completed && putter.deliveries_left == 0 {
+            self.stats.in_flight -= 1;
+            if self.stats.should_continue() {
                 self.free.push(number);
             }
         }
     }
 
-    fn take_change(
+    fn on_change(
         &mut self,
         at: ConnectionId,
         slot: SlotId,
@@ -163,46 +163,46 @@ impl Watch {
         );
         ensure!(
             putter.deliveries_left > 0,
-            "put {round} was delivered more often than watched"
+            "put {round} was delivered more often than there are watchers"
         );
         putter.deliveries_left -= 1;
-        self.tally.record(now.since(putter.sent));
+        self.stats.record(now.since(putter.sent));
         self.settle(number);
         Ok(())
     }
 
-    fn take_events(
+    fn on_events(
         &mut self,
         at: ConnectionId,
         slot: SlotId,
         bytes: &[u8],
         now: Nanos,
     ) -> Result<()> {
-        if self.plan.check {
-            let mut quick = Vec::new();
+        if self.options.check {
+            let mut fast = Vec::new();
             response::watch(bytes, |change| {
-                quick.push((change.value.to_vec(), change.mod_revision));
+                fast.push((change.value.to_vec(), change.mod_revision));
                 Ok(())
             })?;
-            check::compare(Ok(quick), check::watch(bytes))?;
+            check::compare(Ok(fast), check::watch(bytes))?;
         }
 
-        match response::watch(bytes, |change| self.take_change(at, slot, change, now))? {
-            WatchReply::Created => self.unconfirmed -= 1,
-            WatchReply::Changes(count) => ensure!(count > 0, "watch reply without events"),
+        match response::watch(bytes, |change| self.on_change(at, slot, change, now))? {
+            WatchContent::Created => self.unconfirmed -= 1,
+            WatchContent::Changes(count) => ensure!(count > 0, "watch response without events"),
         }
 
         Ok(())
     }
 
-    fn take_put(&mut self, number: usize, outcome: Result<(), String>) -> Result<()> {
-        // A put that fails is never delivered, so there is nothing to go on with.
+    fn on_put_end(&mut self, number: usize, outcome: Result<(), String>) -> Result<()> {
+        // A failed put is never delivered, so the run cannot continue.
         if let Err(text) = outcome {
             bail!("put under watch failed: {text}");
         }
         let putter = &mut self.putters[number];
-        ensure!(putter.written, "put reply without a message");
-        putter.answered = true;
+        ensure!(putter.written, "put response without a message");
+        putter.completed = true;
         self.settle(number);
         Ok(())
     }
@@ -225,7 +225,7 @@ impl LoadDriver for Watch {
     fn begin(&mut self, at: ConnectionId, slot: SlotId, on: &mut Connection, now: Nanos) {
         if self.is_watcher(at) {
             on.call(slot, &self.path, &template::watch_create(), false);
-        } else if self.tally.issues() {
+        } else if self.stats.should_continue() {
             self.send(self.putter(at, slot), on, now);
         }
     }
@@ -238,9 +238,7 @@ impl LoadDriver for Watch {
         now: Nanos,
     ) -> Result<()> {
         match (event, self.is_watcher(at)) {
-            (Event::Message { slot, span }, true) => {
-                self.take_events(at, slot, on.bytes(&span), now)
-            }
+            (Event::Message { slot, span }, true) => self.on_events(at, slot, on.bytes(&span), now),
             (Event::End { outcome, .. }, true) => bail!("server ended a watch: {outcome:?}"),
             (Event::Message { slot, span }, false) => {
                 response::put(on.bytes(&span))?;
@@ -248,11 +246,13 @@ impl LoadDriver for Watch {
                 self.putters[number].written = true;
                 Ok(())
             }
-            (Event::End { slot, outcome }, false) => self.take_put(self.putter(at, slot), outcome),
+            (Event::End { slot, outcome }, false) => {
+                self.on_put_end(self.putter(at, slot), outcome)
+            }
         }
     }
 
-    /// Putters start, and go on, once every watch is confirmed.
+    /// Putters start once every watch is confirmed.
     fn next_free(&mut self) -> Option<(ConnectionId, SlotId)> {
         if self.unconfirmed > 0 {
             return None;

@@ -1,10 +1,9 @@
-//! Kinds of load, and the rows of the standard table.
+//! Workloads, and the rows of the standard table.
 
 use std::{fmt, str::FromStr};
 
 use anyhow::{Result, bail};
 
-/// One kind of load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Workload {
     /// Overwrites a random key.
@@ -13,11 +12,11 @@ pub(crate) enum Workload {
     Get,
     /// Reads a random key, serializable.
     SerializableGet,
-    /// Reads so many keys in a row from a random one on.
+    /// Reads this many consecutive keys, starting at a random one.
     Range(u64),
     /// Overwrites a random key if it exists.
     Txn,
-    /// 80 % linearizable gets, 20 % txns.
+    /// 80% linearizable gets, 20% transactions.
     Mix,
     /// Puts that every client watches.
     Watch,
@@ -88,35 +87,35 @@ impl FromStr for Workload {
             {
                 Some(keys) if keys > 0 => Ok(Self::Range(keys)),
                 _ => bail!(
-                    "workload {name:?}: use put, get, sget, range100, range1000, txn, mix, watch, lease"
+                    "unknown workload {name:?}: use put, get, sget, range100, range1000, txn, mix, watch, lease"
                 ),
             },
         }
     }
 }
 
-/// Which members clients talk to.
+/// The members that clients connect to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum TargetMembers {
     /// The only member.
     #[default]
     Alone,
-    /// The leader of several.
+    /// The leader of a cluster.
     Leader,
-    /// All of several, each client one of them.
+    /// All members of a cluster, with the connections distributed over them.
     All,
 }
 
 /// One row of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
-    pub(crate) through: TargetMembers,
+    pub(crate) via: TargetMembers,
     pub(crate) workload: Workload,
     pub(crate) clients: u32,
     pub(crate) connections: u32,
 }
 
-/// Connections that so many clients share, unless the command line says otherwise.
+/// Returns the default number of connections for this many clients.
 pub(crate) fn connections(clients: u32) -> u32 {
     match clients {
         0..=16 => 1,
@@ -128,9 +127,9 @@ pub(crate) fn connections(clients: u32) -> u32 {
 /// Distributes `clients` over the connections.
 pub(crate) fn spread(clients: u32, connections: u32) -> Vec<u32> {
     let each = clients / connections;
-    let more = clients % connections;
+    let remainder = clients % connections;
     (0..connections)
-        .map(|at| each + u32::from(at < more))
+        .map(|index| each + u32::from(index < remainder))
         .collect()
 }
 
@@ -139,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_read_back() {
+    fn names_round_trip() {
         for workload in Workload::ALL {
             assert_eq!(
                 workload.to_string().parse::<Workload>().expect("known"),

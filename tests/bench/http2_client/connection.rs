@@ -8,7 +8,7 @@ use std::{collections::VecDeque, io::ErrorKind, net::TcpStream, ops::Range};
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::{
-    frame::{self, HEAD_BYTES, Head, flag, kind, setting},
+    frame::{self, FrameHeader, HEADER_BYTES, flag, kind, setting},
     request::{Path, SharedHeaders},
     response_headers::{HeaderCache, Outcome},
     wire::{ClientIo, ConnectOptions},
@@ -20,10 +20,10 @@ const STREAM_WINDOW_BYTES: u32 = 16 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
 const DEFAULT_WINDOW_BYTES: u32 = 65_535;
 /// Compression flag and length before each gRPC message.
-const MESSAGE_HEAD_BYTES: usize = 5;
+const MESSAGE_PREFIX_BYTES: usize = 5;
 const STREAM_ID_MAX: u32 = 0x7fff_fff0;
 
-/// A call's place on its connection.
+/// Position of a call on its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SlotId(pub(crate) u32);
 
@@ -36,9 +36,9 @@ impl SlotId {
 /// Event on a slot.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// One whole message; read it with [`Connection::bytes`] before the next event.
+    /// A complete message. Read it with [`Connection::bytes`] before the next event.
     Message { slot: SlotId, span: Span },
-    /// The call is over and its slot free.
+    /// The call has ended and its slot is free.
     End { slot: SlotId, outcome: Outcome },
 }
 
@@ -56,8 +56,8 @@ struct Stream {
     send_window: i64,
     /// Received and not yet credited to the peer.
     uncredited_bytes: u32,
-    head_seen: bool,
-    /// A message that came in several frames.
+    headers_seen: bool,
+    /// A message that spans several frames.
     assembled: Vec<u8>,
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct Connection {
     output: Vec<u8>,
     sent: usize,
     streams: Vec<Stream>,
-    /// Slot + 1 of each stream in flight, by the low bits of its number; zero where there is none.
+    /// Slot + 1 of each open stream, indexed by the low bits of the stream ID; zero if unused.
     slots: Vec<u32>,
     open_streams: u32,
     next_id: u32,
@@ -116,9 +116,9 @@ struct Peer {
 }
 
 impl Connection {
-    /// Connects and queues the preface; `slots` is the most calls it will carry at once.
-    pub(crate) fn open(dial: &ConnectOptions, slots: u32) -> Result<Self> {
-        let wire = ClientIo::open(dial)?;
+    /// Connects and queues the preface. `slots` is the maximum number of concurrent calls.
+    pub(crate) fn open(endpoint: &ConnectOptions, slots: u32) -> Result<Self> {
+        let wire = ClientIo::open(endpoint)?;
         let mut output = frame::PREFACE.to_vec();
         let settings = [
             (setting::HEADER_TABLE_SIZE, 0),
@@ -155,7 +155,7 @@ impl Connection {
             delivered: None,
             replies: HeaderCache::default(),
             waiting: VecDeque::new(),
-            shared_headers: SharedHeaders::new(&dial.address.to_string()),
+            shared_headers: SharedHeaders::new(&endpoint.address.to_string()),
         })
     }
 
@@ -168,7 +168,7 @@ impl Connection {
         self.peer.settings_seen && self.peer.settings_acked
     }
 
-    /// Starts a call on a free slot. `message` carries its five-byte head; `last` ends the client's side.
+    /// Starts a call on a free slot. `message` includes the gRPC length prefix; `last` half-closes the stream.
     pub(crate) fn call(&mut self, slot: SlotId, path: &Path, message: &[u8], last: bool) {
         let fits = self.waiting.is_empty()
             && self.open_streams < self.peer.streams_max
@@ -215,18 +215,18 @@ impl Connection {
         self.open_streams += 1;
 
         let at = self.output.len();
-        Head {
+        FrameHeader {
             length: 0,
             kind: kind::HEADERS,
             flags: flag::END_HEADERS,
             stream_id: id,
         }
         .write(&mut self.output);
-        path.write(&mut self.output, self.wire.is_secure());
+        path.write(&mut self.output, self.wire.use_tls());
         self.shared_headers
             .write(&mut self.output, self.peer.header_table_bytes);
 
-        let length = (self.output.len() - at - HEAD_BYTES) as u16;
+        let length = (self.output.len() - at - HEADER_BYTES) as u16;
         self.output[at + 1..at + 3].copy_from_slice(&length.to_be_bytes());
         self.write_data(slot, message, last);
     }
@@ -240,7 +240,7 @@ impl Connection {
             } else {
                 0
             };
-            Head {
+            FrameHeader {
                 length: chunk.len(),
                 kind: kind::DATA,
                 flags,
@@ -254,30 +254,30 @@ impl Connection {
         self.send_window -= message.len() as i64;
     }
 
-    /// The next number whose place among the streams in flight is free.
+    /// Returns the next stream ID whose entry in `slots` is free.
     fn take_stream_id(&mut self, slot: SlotId) -> u32 {
         loop {
             let id = self.next_id;
             self.next_id += 2;
-            let place = self.place(id);
-            if self.slots[place] == 0 {
-                self.slots[place] = slot.0 + 1;
+            let table_index = self.table_index(id);
+            if self.slots[table_index] == 0 {
+                self.slots[table_index] = slot.0 + 1;
                 return id;
             }
         }
     }
 
-    fn place(&self, stream_id: u32) -> usize {
+    fn table_index(&self, stream_id: u32) -> usize {
         (stream_id >> 1) as usize & (self.slots.len() - 1)
     }
 
-    /// The slot of a stream in flight; `None` for one that is over.
+    /// Returns the slot of an open stream, or `None` if the stream has ended.
     fn slot(&self, stream_id: u32) -> Option<SlotId> {
-        let slot = SlotId(self.slots[self.place(stream_id)].checked_sub(1)?);
+        let slot = SlotId(self.slots[self.table_index(stream_id)].checked_sub(1)?);
         (self.streams[slot.index()].id == stream_id).then_some(slot)
     }
 
-    /// Reads what has arrived, once. False when the socket had nothing.
+    /// Reads from the socket once. Returns `false` if no data was available.
     pub(crate) fn fill(&mut self) -> Result<bool> {
         if self.start > 0 {
             self.input.copy_within(self.start..self.end, 0);
@@ -295,39 +295,36 @@ impl Connection {
             {
                 Ok(false)
             }
-            Err(error) => Err(error).context("read from the server"),
+            Err(error) => Err(error).context("failed to read from the server"),
         }
     }
 
-    /// Writes what is queued. True when nothing is left.
+    /// Writes the queued bytes. Returns `true` if none are left.
     pub(crate) fn flush(&mut self) -> Result<bool> {
-        ensure!(
-            self.next_id < STREAM_ID_MAX,
-            "stream numbers of this connection are used up"
-        );
+        ensure!(self.next_id < STREAM_ID_MAX, "stream IDs are exhausted");
         while self.sent < self.output.len() {
             match self.wire.write(&self.output[self.sent..]) {
                 Ok(count) => self.sent += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(error).context("write to the server"),
+                Err(error) => return Err(error).context("failed to write to the server"),
             }
         }
 
         self.output.clear();
         self.sent = 0;
-        self.wire.flush().context("write to the server")
+        self.wire.flush().context("failed to write to the server")
     }
 
-    /// A message's bytes, valid until the next call of [`Self::next_event`].
+    /// Returns a message's bytes, which are valid until the next call of [`Self::next_event`].
     pub(crate) fn bytes(&self, span: &Span) -> &[u8] {
         match span {
             Span::Input(range) => &self.input[range.clone()],
-            Span::Assembled(slot) => &self.streams[slot.index()].assembled[MESSAGE_HEAD_BYTES..],
+            Span::Assembled(slot) => &self.streams[slot.index()].assembled[MESSAGE_PREFIX_BYTES..],
         }
     }
 
-    /// The next event in what was read; `None` when more bytes are needed.
+    /// Parses the next event, or returns `None` if more bytes are needed.
     pub(crate) fn next_event(&mut self) -> Result<Option<Event>> {
         if let Some(slot) = self.delivered.take() {
             self.streams[slot.index()].assembled.clear();
@@ -336,17 +333,17 @@ impl Connection {
             if let Some(event) = self.next_message()? {
                 return Ok(Some(event));
             }
-            let Some(head) = Head::parse(&self.input[self.start..self.end])? else {
+            let Some(head) = FrameHeader::parse(&self.input[self.start..self.end])? else {
                 return Ok(None);
             };
 
-            let at = self.start + HEAD_BYTES;
+            let at = self.start + HEADER_BYTES;
             if self.end < at + head.length {
                 return Ok(None);
             }
 
             self.start = at + head.length;
-            if let Some(event) = self.take_frame(head, at)? {
+            if let Some(event) = self.on_frame(head, at)? {
                 return Ok(Some(event));
             }
         }
@@ -361,17 +358,17 @@ impl Connection {
         let assembled = &mut self.streams[slot.index()].assembled;
         let chunk = &self.input[cursor.at..cursor.end];
         if assembled.is_empty()
-            && let Some(whole) = message_bytes(chunk)?
-            && whole <= chunk.len()
+            && let Some(len) = message_bytes(chunk)?
+            && len <= chunk.len()
         {
-            let span = Span::Input(cursor.at + MESSAGE_HEAD_BYTES..cursor.at + whole);
-            cursor.at += whole;
+            let span = Span::Input(cursor.at + MESSAGE_PREFIX_BYTES..cursor.at + len);
+            cursor.at += len;
             return Ok(Some(Event::Message { slot, span }));
         }
 
         while cursor.at < cursor.end {
-            let wanted = message_bytes(assembled)?.unwrap_or(MESSAGE_HEAD_BYTES);
-            let taken = (wanted - assembled.len()).min(cursor.end - cursor.at);
+            let needed = message_bytes(assembled)?.unwrap_or(MESSAGE_PREFIX_BYTES);
+            let taken = (needed - assembled.len()).min(cursor.end - cursor.at);
             assembled.extend_from_slice(&self.input[cursor.at..cursor.at + taken]);
             cursor.at += taken;
             if message_bytes(assembled)? == Some(assembled.len()) {
@@ -387,7 +384,7 @@ impl Connection {
         Ok(None)
     }
 
-    fn take_frame(&mut self, head: Head, at: usize) -> Result<Option<Event>> {
+    fn on_frame(&mut self, head: FrameHeader, at: usize) -> Result<Option<Event>> {
         let payload = at..at + head.length;
         ensure!(
             self.block.is_none() || head.kind == kind::CONTINUATION,
@@ -396,18 +393,18 @@ impl Connection {
         );
 
         match head.kind {
-            kind::DATA => self.take_data(head, payload)?,
+            kind::DATA => self.on_data(head, payload)?,
             kind::HEADERS => {
                 let content = frame::content(&head, &self.input[payload.clone()])?;
                 let block = at + content.start..at + content.end;
-                return self.take_headers(head, block);
+                return self.on_headers(head, block);
             }
-            kind::CONTINUATION => return self.take_continuation(head, payload),
+            kind::CONTINUATION => return self.on_continuation(head, payload),
             kind::RST_STREAM => {
                 let code = frame::number(&self.input[payload])?;
                 return Ok(self.reset(head.stream_id, code));
             }
-            kind::SETTINGS => self.take_settings(head, payload)?,
+            kind::SETTINGS => self.on_settings(head, payload)?,
             kind::PING if !head.has(flag::ACK) => {
                 frame::write_ping_ack(&mut self.output, &self.input[payload]);
             }
@@ -416,8 +413,8 @@ impl Connection {
                     String::from_utf8_lossy(self.input[payload].get(8..).unwrap_or_default());
                 bail!("server is closing the connection (GOAWAY): {text}");
             }
-            kind::WINDOW_UPDATE => self.take_window_update(head, payload)?,
-            kind::PUSH_PROMISE => bail!("server pushed a stream although that is switched off"),
+            kind::WINDOW_UPDATE => self.on_window_update(head, payload)?,
+            kind::PUSH_PROMISE => bail!("server pushed a stream although push is disabled"),
             // PING acknowledgements, PRIORITY and kinds this client does not know.
             _ => {}
         }
@@ -425,7 +422,7 @@ impl Connection {
         Ok(None)
     }
 
-    fn take_data(&mut self, head: Head, payload: Range<usize>) -> Result<()> {
+    fn on_data(&mut self, head: FrameHeader, payload: Range<usize>) -> Result<()> {
         self.uncredited_bytes += head.length as u32;
         if self.uncredited_bytes > CONNECTION_WINDOW_BYTES / 4 {
             frame::write_window_update(&mut self.output, 0, self.uncredited_bytes);
@@ -438,8 +435,11 @@ impl Connection {
         };
 
         let stream = &mut self.streams[slot.index()];
-        ensure!(stream.head_seen, "DATA before the reply's headers");
-        ensure!(!head.has(flag::END_STREAM), "reply ended without trailers");
+        ensure!(stream.headers_seen, "DATA before the response's headers");
+        ensure!(
+            !head.has(flag::END_STREAM),
+            "response ended without trailers"
+        );
         stream.uncredited_bytes += head.length as u32;
         if stream.uncredited_bytes > STREAM_WINDOW_BYTES / 4 {
             frame::write_window_update(&mut self.output, stream.id, stream.uncredited_bytes);
@@ -452,7 +452,7 @@ impl Connection {
         Ok(())
     }
 
-    fn take_headers(&mut self, head: Head, block: Range<usize>) -> Result<Option<Event>> {
+    fn on_headers(&mut self, head: FrameHeader, block: Range<usize>) -> Result<Option<Event>> {
         let end_stream = head.has(flag::END_STREAM);
         if !head.has(flag::END_HEADERS) {
             let bytes = self.input[block].to_vec();
@@ -468,16 +468,20 @@ impl Connection {
             return Ok(None);
         };
         if end_stream {
-            let outcome = self.replies.end(&self.input[block])?;
+            let outcome = self.replies.check_trailers(&self.input[block])?;
             return Ok(Some(self.end_call(slot, outcome)));
         }
 
-        self.replies.head(&self.input[block])?;
-        self.streams[slot.index()].head_seen = true;
+        self.replies.check_headers(&self.input[block])?;
+        self.streams[slot.index()].headers_seen = true;
         Ok(None)
     }
 
-    fn take_continuation(&mut self, head: Head, payload: Range<usize>) -> Result<Option<Event>> {
+    fn on_continuation(
+        &mut self,
+        head: FrameHeader,
+        payload: Range<usize>,
+    ) -> Result<Option<Event>> {
         let Some(mut open) = self.block.take_if(|open| open.stream_id == head.stream_id) else {
             bail!("CONTINUATION without a header block before it");
         };
@@ -491,19 +495,19 @@ impl Connection {
             return Ok(None);
         };
         if open.end_stream {
-            let outcome = self.replies.end(&open.bytes)?;
+            let outcome = self.replies.check_trailers(&open.bytes)?;
             return Ok(Some(self.end_call(slot, outcome)));
         }
 
-        self.replies.head(&open.bytes)?;
-        self.streams[slot.index()].head_seen = true;
+        self.replies.check_headers(&open.bytes)?;
+        self.streams[slot.index()].headers_seen = true;
         Ok(None)
     }
 
     fn end_call(&mut self, slot: SlotId, outcome: Outcome) -> Event {
-        let cut = !self.streams[slot.index()].assembled.is_empty();
+        let is_truncated = !self.streams[slot.index()].assembled.is_empty();
         let outcome = match outcome {
-            Ok(()) if cut => Err("reply ended inside a message".to_owned()),
+            Ok(()) if is_truncated => Err("response ended inside a message".to_owned()),
             outcome => outcome,
         };
         self.release(slot);
@@ -521,13 +525,13 @@ impl Connection {
         let stream = &mut self.streams[slot.index()];
         stream.open = false;
         stream.assembled.clear();
-        let place = (stream.id >> 1) as usize & (self.slots.len() - 1);
-        self.slots[place] = 0;
+        let table_index = (stream.id >> 1) as usize & (self.slots.len() - 1);
+        self.slots[table_index] = 0;
         self.open_streams -= 1;
         self.send_waiting();
     }
 
-    fn take_settings(&mut self, head: Head, payload: Range<usize>) -> Result<()> {
+    fn on_settings(&mut self, head: FrameHeader, payload: Range<usize>) -> Result<()> {
         if head.has(flag::ACK) {
             self.peer.settings_acked = true;
             return Ok(());
@@ -560,7 +564,7 @@ impl Connection {
         Ok(())
     }
 
-    fn take_window_update(&mut self, head: Head, payload: Range<usize>) -> Result<()> {
+    fn on_window_update(&mut self, head: FrameHeader, payload: Range<usize>) -> Result<()> {
         let bytes = i64::from(frame::number(&self.input[payload])? & 0x7fff_ffff);
         if head.stream_id == 0 {
             self.send_window += bytes;
@@ -571,7 +575,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends what now fits, in order.
+    /// Sends the waiting messages that now fit, in order.
     fn send_waiting(&mut self) {
         while let Some(next) = self.waiting.front() {
             let stream_window = match next.path {
@@ -594,9 +598,9 @@ impl Connection {
     }
 }
 
-/// The length of the message that starts here, head included; `None` while its head is incomplete.
+/// Returns the length of the message at `start` including its prefix, or `None` if the prefix is incomplete.
 fn message_bytes(start: &[u8]) -> Result<Option<usize>> {
-    let Some(&[compressed, a, b, c, d]) = start.first_chunk::<MESSAGE_HEAD_BYTES>() else {
+    let Some(&[compressed, a, b, c, d]) = start.first_chunk::<MESSAGE_PREFIX_BYTES>() else {
         return Ok(None);
     };
 
@@ -605,7 +609,7 @@ fn message_bytes(start: &[u8]) -> Result<Option<usize>> {
         "compressed message, although no compression was offered"
     );
     Ok(Some(
-        MESSAGE_HEAD_BYTES + u32::from_be_bytes([a, b, c, d]) as usize,
+        MESSAGE_PREFIX_BYTES + u32::from_be_bytes([a, b, c, d]) as usize,
     ))
 }
 

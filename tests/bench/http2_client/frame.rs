@@ -1,8 +1,8 @@
-//! Frames of HTTP/2 (RFC 9113 §4, §6): the nine-byte head and the few frames a client sends.
+//! Frames of HTTP/2 (RFC 9113 §4, §6): the nine-byte header and the few frames a client sends.
 
 use anyhow::{Result, ensure};
 
-pub(crate) const HEAD_BYTES: usize = 9;
+pub(crate) const HEADER_BYTES: usize = 9;
 /// The default limit of a payload; this client never announces a larger one.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 16_384;
 pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -35,19 +35,18 @@ pub(crate) mod setting {
     pub(crate) const MAX_FRAME_SIZE: u16 = 5;
 }
 
-/// A frame's head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct FrameHeader {
     pub(crate) length: usize,
     pub(crate) kind: u8,
     pub(crate) flags: u8,
     pub(crate) stream_id: u32,
 }
 
-impl Head {
-    /// The head at the start of `bytes`; `None` while it is incomplete.
+impl FrameHeader {
+    /// Parses the header at the start of `bytes`, or returns `None` if it is incomplete.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Option<Self>> {
-        let Some(&[a, b, c, kind, flags, s0, s1, s2, s3]) = bytes.first_chunk::<HEAD_BYTES>()
+        let Some(&[a, b, c, kind, flags, s0, s1, s2, s3]) = bytes.first_chunk::<HEADER_BYTES>()
         else {
             return Ok(None);
         };
@@ -79,7 +78,7 @@ impl Head {
 }
 
 /// Returns the range of the content of a DATA or HEADERS payload, without padding and priority.
-pub(crate) fn content(head: &Head, payload: &[u8]) -> Result<std::ops::Range<usize>> {
+pub(crate) fn content(head: &FrameHeader, payload: &[u8]) -> Result<std::ops::Range<usize>> {
     let mut start = 0;
     let mut end = payload.len();
     if head.has(flag::PADDED) {
@@ -100,7 +99,7 @@ pub(crate) fn content(head: &Head, payload: &[u8]) -> Result<std::ops::Range<usi
 }
 
 pub(crate) fn write_settings(out: &mut Vec<u8>, settings: &[(u16, u32)]) {
-    Head {
+    FrameHeader {
         length: settings.len() * 6,
         kind: kind::SETTINGS,
         flags: 0,
@@ -114,7 +113,7 @@ pub(crate) fn write_settings(out: &mut Vec<u8>, settings: &[(u16, u32)]) {
 }
 
 pub(crate) fn write_settings_ack(out: &mut Vec<u8>) {
-    Head {
+    FrameHeader {
         length: 0,
         kind: kind::SETTINGS,
         flags: flag::ACK,
@@ -124,7 +123,7 @@ pub(crate) fn write_settings_ack(out: &mut Vec<u8>) {
 }
 
 pub(crate) fn write_ping_ack(out: &mut Vec<u8>, payload: &[u8]) {
-    Head {
+    FrameHeader {
         length: payload.len(),
         kind: kind::PING,
         flags: flag::ACK,
@@ -135,7 +134,7 @@ pub(crate) fn write_ping_ack(out: &mut Vec<u8>, payload: &[u8]) {
 }
 
 pub(crate) fn write_window_update(out: &mut Vec<u8>, stream_id: u32, bytes: u32) {
-    Head {
+    FrameHeader {
         length: 4,
         kind: kind::WINDOW_UPDATE,
         flags: 0,
@@ -174,8 +173,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_head_reads_back_and_waits_for_all_of_its_bytes() {
-        let head = Head {
+    fn header_round_trips() {
+        let head = FrameHeader {
             length: 16_384,
             kind: kind::DATA,
             flags: 1,
@@ -184,26 +183,26 @@ mod tests {
 
         let mut bytes = Vec::new();
         head.write(&mut bytes);
-        assert_eq!(Head::parse(&bytes).expect("valid"), Some(head));
-        assert_eq!(Head::parse(&bytes[..8]).expect("incomplete"), None);
+        assert_eq!(FrameHeader::parse(&bytes).expect("valid"), Some(head));
+        assert_eq!(FrameHeader::parse(&bytes[..8]).expect("incomplete"), None);
 
         bytes[5] |= 0x80;
         assert_eq!(
-            Head::parse(&bytes).expect("valid"),
+            FrameHeader::parse(&bytes).expect("valid"),
             Some(head),
             "the reserved bit is ignored"
         );
     }
 
     #[test]
-    fn a_frame_above_the_announced_size_is_refused() {
-        assert!(Head::parse(&[0, 0x40, 1, 0, 0, 0, 0, 0, 1]).is_err());
+    fn rejects_oversized_frame() {
+        assert!(FrameHeader::parse(&[0, 0x40, 1, 0, 0, 0, 0, 0, 1]).is_err());
     }
 
     #[test]
-    fn padding_and_priority_are_taken_off() {
+    fn strips_padding_and_priority() {
         let flags = flag::PADDED | flag::PRIORITY;
-        let head = Head {
+        let head = FrameHeader {
             length: 10,
             kind: kind::HEADERS,
             flags,
@@ -212,7 +211,7 @@ mod tests {
 
         let payload = [2, 0, 0, 0, 0, 0, b'x', b'y', 0, 0];
         assert_eq!(content(&head, &payload).expect("valid"), 6..8);
-        let data = Head {
+        let data = FrameHeader {
             kind: kind::DATA,
             flags: flag::PADDED,
             ..head
@@ -228,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_read_back() {
+    fn settings_round_trip() {
         let pairs = [
             (setting::HEADER_TABLE_SIZE, 0),
             (setting::INITIAL_WINDOW_SIZE, 1 << 24),
@@ -236,11 +235,11 @@ mod tests {
         let mut bytes = Vec::new();
         write_settings(&mut bytes, &pairs);
         assert_eq!(
-            settings(&bytes[HEAD_BYTES..])
+            settings(&bytes[HEADER_BYTES..])
                 .expect("valid")
                 .collect::<Vec<_>>(),
             pairs
         );
-        assert!(settings(&bytes[HEAD_BYTES + 1..]).is_err());
+        assert!(settings(&bytes[HEADER_BYTES + 1..]).is_err());
     }
 }

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back() {
+    fn headers_round_trip() {
         let long = "x".repeat(5000);
         let headers = [
             (":path", "/etcdserverpb.KV/Put"),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn indexed_huffman_and_every_literal_kind_decode() {
+    fn decodes_all_representations() {
         // Size update to 0; :status 200; content-type (indexed name), then three literal kinds.
         let mut block = vec![0x20, 0x88, 0x5f, 0x03, b'a', b'/', b'b'];
         block.extend([0x40, 0x01, b'n', 0x01, b'1']);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn references_to_a_dynamic_entry_are_refused() {
+    fn rejects_dynamic_table_references() {
         let error = decode(&[0xbe]).expect_err("index 62").to_string();
         assert!(error.contains("index 62"), "{error}");
         assert!(decode(&[0x80]).is_err(), "index 0 means nothing");
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_blocks_are_refused() {
+    fn rejects_truncated_blocks() {
         for block in [
             &[0x00, 0x05, b'a'][..],
             &[0x40],

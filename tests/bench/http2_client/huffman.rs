@@ -55,7 +55,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     table
 });
 
-/// The string behind `coded`; `None` when it is not valid Huffman code.
+/// Decodes a string, or returns `None` if it is not valid Huffman code.
 pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let table = &*TABLE;
     let mut out = Vec::with_capacity(coded.len() * 2);
@@ -68,7 +68,8 @@ pub(super) fn decode(coded: &[u8]) -> Option<Vec<u8>> {
             let (first, count, start) = *table.rows.get(bits)?;
             if count > 0 && code >= first && code - first < count {
                 out.push(*table.symbols.get(start + (code - first) as usize)?);
-                (code, bits) = (0, 0);
+                code = 0;
+                bits = 0;
             }
         }
     }
@@ -82,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn examples_of_the_rfc_decode() {
+    fn decodes_rfc_examples() {
         let host = [
             0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff,
         ];
@@ -103,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_code_is_complete() {
+    fn code_is_complete() {
         let sum: u64 = CODE_BITS.iter().map(|bits| 1_u64 << (30 - bits)).sum();
         assert_eq!(
             sum + 1,
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn padding_that_is_not_all_ones_is_refused() {
+    fn rejects_invalid_padding() {
         assert!(decode(&[0x00, 0x00]).is_none());
         assert!(
             decode(&[0xff, 0xff, 0xff, 0xff]).is_none(),

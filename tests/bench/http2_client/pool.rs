@@ -11,9 +11,9 @@ use rustix::event::epoll;
 use super::{ConnectOptions, Connection, Event, SlotId};
 
 /// Time without any response after which a run is aborted.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time since the pool was made, in nanoseconds.
+/// Nanoseconds since the pool was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Nanos(pub(crate) u64);
 
@@ -39,10 +39,10 @@ impl ConnectionId {
 
 /// Load that decides which calls are made and checks their responses.
 pub(crate) trait LoadDriver {
-    /// Uses a free slot, or leaves it idle.
+    /// Starts a call on a free slot, or leaves it idle.
     fn begin(&mut self, at: ConnectionId, slot: SlotId, on: &mut Connection, now: Nanos);
 
-    /// Judges what came and uses the slot again.
+    /// Checks a response and reuses the slot.
     fn take(
         &mut self,
         at: ConnectionId,
@@ -51,7 +51,7 @@ pub(crate) trait LoadDriver {
         now: Nanos,
     ) -> Result<()>;
 
-    /// A slot, perhaps of another connection, that became free by what was taken.
+    /// Returns a slot, possibly on another connection, that an earlier event has freed.
     fn next_free(&mut self) -> Option<(ConnectionId, SlotId)> {
         None
     }
@@ -60,22 +60,22 @@ pub(crate) trait LoadDriver {
 /// Connections that share a thread.
 pub(crate) struct Pool {
     epoll: OwnedFd,
-    born: Instant,
+    epoch: Instant,
     connections: Vec<Connection>,
     /// Connections whose socket was full and is waited for.
     blocked: Vec<bool>,
     ready: Vec<epoll::Event>,
-    last_heard: Nanos,
+    last_activity: Nanos,
 }
 
 impl Pool {
-    /// Opens one connection per entry of `slots`, to the addresses in turn, and waits until each was accepted.
-    pub(crate) fn connect(dials: &[ConnectOptions], slots: &[u32]) -> Result<Self> {
+    /// Opens one connection per entry of `slots`, round-robin over the endpoints, and waits until each was accepted.
+    pub(crate) fn connect(endpoints: &[ConnectOptions], slots: &[u32]) -> Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).context("create an epoll set")?;
         let mut connections = Vec::with_capacity(slots.len());
-        let dials = dials.iter().cycle();
-        for ((number, slots), dial) in (0_u64..).zip(slots).zip(dials) {
-            let connection = Connection::open(dial, *slots)?;
+        let endpoints = endpoints.iter().cycle();
+        for ((number, slots), endpoint) in (0_u64..).zip(slots).zip(endpoints) {
+            let connection = Connection::open(endpoint, *slots)?;
             let key = epoll::EventData::new_u64(number);
             epoll::add(&epoll, connection.socket(), key, epoll::EventFlags::IN)?;
             connections.push(connection);
@@ -83,29 +83,29 @@ impl Pool {
 
         let mut pool = Self {
             epoll,
-            born: Instant::now(),
+            epoch: Instant::now(),
             blocked: vec![false; connections.len()],
             ready: Vec::with_capacity(connections.len().max(1)),
             connections,
-            last_heard: Nanos(0),
+            last_activity: Nanos(0),
         };
         for number in 0..pool.connections.len() {
             pool.flush(ConnectionId(number as u32))?;
         }
 
         while !pool.connections.iter().all(Connection::is_ready) {
-            pool.turn(&mut NoLoad, pool.now().plus(SILENCE_MAX))?;
+            pool.turn(&mut NoLoad, pool.now().plus(RESPONSE_TIMEOUT))?;
         }
         Ok(pool)
     }
 
     pub(crate) fn now(&self) -> Nanos {
-        Nanos(self.born.elapsed().as_nanos() as u64)
+        Nanos(self.epoch.elapsed().as_nanos() as u64)
     }
 
-    /// Sets the clock back, so that the time since `then` counts for no rate and no latency.
+    /// Sets the clock back, so that the time since `then` affects neither rates nor latencies.
     pub(crate) fn rewind(&mut self, then: Nanos) {
-        self.born += Duration::from_nanos(self.now().since(then));
+        self.epoch += Duration::from_nanos(self.now().since(then));
     }
 
     /// Offers a slot to the load.
@@ -116,23 +116,23 @@ impl Pool {
         slot: SlotId,
     ) -> Result<()> {
         let now = self.now();
-        self.last_heard = now;
+        self.last_activity = now;
         load.begin(at, slot, &mut self.connections[at.index()], now);
         self.flush(at)
     }
 
-    /// Waits for the server, at most until `deadline`, and lets the load take what came.
+    /// Waits for responses until `deadline` at the latest, and passes them to the load.
     pub(crate) fn turn(&mut self, load: &mut dyn LoadDriver, deadline: Nanos) -> Result<Nanos> {
         let now = self.now();
-        let silence = self.last_heard.plus(SILENCE_MAX);
+        let timeout_at = self.last_activity.plus(RESPONSE_TIMEOUT);
         ensure!(
-            now < silence,
-            "no answer from the server for {} s",
-            SILENCE_MAX.as_secs()
+            now < timeout_at,
+            "no response from the server for {} s",
+            RESPONSE_TIMEOUT.as_secs()
         );
 
-        let left = Duration::from_nanos(deadline.min(silence).since(now));
-        let timeout = left.try_into().context("a wait within range")?;
+        let remaining = Duration::from_nanos(deadline.min(timeout_at).since(now));
+        let timeout = remaining.try_into().context("a wait within range")?;
         self.ready.clear();
         match epoll::wait(
             &self.epoll,
@@ -140,7 +140,7 @@ impl Pool {
             Some(&timeout),
         ) {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error).context("wait for the server"),
+            Err(error) => return Err(error).context("failed to wait for the server"),
         }
 
         for at in 0..self.ready.len() {
@@ -157,8 +157,8 @@ impl Pool {
     fn serve(&mut self, load: &mut dyn LoadDriver, at: ConnectionId) -> Result<()> {
         let connection = &mut self.connections[at.index()];
         if connection.fill()? {
-            let now = Nanos(self.born.elapsed().as_nanos() as u64);
-            self.last_heard = now;
+            let now = Nanos(self.epoch.elapsed().as_nanos() as u64);
+            self.last_activity = now;
             while let Some(event) = connection.next_event()? {
                 load.take(at, connection, event, now)?;
             }
@@ -181,13 +181,13 @@ impl Pool {
     }
 }
 
-/// Makes no calls: for the time before the first one.
+/// Load that makes no calls, for use during the handshake.
 struct NoLoad;
 
 impl LoadDriver for NoLoad {
     fn begin(&mut self, _: ConnectionId, _: SlotId, _: &mut Connection, _: Nanos) {}
 
     fn take(&mut self, _: ConnectionId, _: &mut Connection, event: Event, _: Nanos) -> Result<()> {
-        anyhow::bail!("reply without a call: {event:?}")
+        anyhow::bail!("response without a call: {event:?}")
     }
 }

@@ -8,7 +8,7 @@ use super::hpack;
 /// The table size a peer needs for the four headers that every request repeats.
 const SHARED_HEADERS_BYTES: u32 = 1024;
 
-/// `:scheme: https` in the static table; `http` stands before it.
+/// Index of `:scheme: https` in the static table; `http` precedes it.
 const SCHEME_HTTPS: u8 = 0x87;
 
 /// A method's path as the first bytes of every header block that calls it.
@@ -18,23 +18,23 @@ pub(crate) struct Path(Vec<u8>);
 impl Path {
     /// `path` is `/package.Service/Method`.
     pub(crate) fn new(path: &str) -> Self {
-        // POST and http stand in the static table; the path is a literal under its static name.
+        // POST and http are in the static table; the path is a literal with an indexed name.
         let mut block = vec![0x83, 0x86, 0x04, path.len() as u8];
         assert!(path.len() < 127, "method paths are short");
         block.extend_from_slice(path.as_bytes());
         Self(block)
     }
 
-    pub(super) fn write(&self, out: &mut Vec<u8>, is_secure: bool) {
+    pub(super) fn write(&self, out: &mut Vec<u8>, use_tls: bool) {
         let begin = out.len();
         out.extend_from_slice(&self.0);
-        if is_secure {
+        if use_tls {
             out[begin + 1] = SCHEME_HTTPS;
         }
     }
 }
 
-/// The headers that every request repeats: spelled out once, then named by their place in the table.
+/// Headers that every request repeats: sent as literals once, then by their table index.
 pub(super) struct SharedHeaders {
     indexed: bool,
     literals: Vec<u8>,
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_block_spells_out_what_later_ones_name() {
+    fn later_blocks_use_indexes() {
         let mut headers = SharedHeaders::new("127.0.0.1:2379");
         let mut first = Vec::new();
         let mut second = Vec::new();
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_without_a_table_gets_plain_literals() {
+    fn uses_literals_without_server_table() {
         let mut headers = SharedHeaders::new("127.0.0.1:2379");
         for _ in 0..2 {
             let mut block = Vec::new();
@@ -111,11 +111,11 @@ mod tests {
     }
 
     #[test]
-    fn a_path_block_names_method_scheme_and_path() {
+    fn path_block_has_method_scheme_and_path() {
         let path = Path::new("/etcdserverpb.KV/Put");
-        for (is_secure, scheme) in [(false, "http"), (true, "https")] {
+        for (use_tls, scheme) in [(false, "http"), (true, "https")] {
             let mut block = Vec::new();
-            path.write(&mut block, is_secure);
+            path.write(&mut block, use_tls);
             let headers = hpack::decode(&block).expect("valid block");
             let names: Vec<_> = headers
                 .iter()

@@ -13,7 +13,7 @@ use rustls::{ClientConfig, ClientConnection, pki_types::ServerName};
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectOptions {
     pub(crate) address: SocketAddr,
-    /// Plain text without it.
+    /// `None` for plaintext.
     pub(crate) tls: Option<Arc<ClientConfig>>,
 }
 
@@ -29,22 +29,23 @@ pub(crate) struct ClientIo {
 }
 
 impl ClientIo {
-    pub(crate) fn open(dial: &ConnectOptions) -> Result<Self> {
-        let address = dial.address;
-        let socket = TcpStream::connect(address).with_context(|| format!("connect {address}"))?;
+    pub(crate) fn open(endpoint: &ConnectOptions) -> Result<Self> {
+        let address = endpoint.address;
+        let socket = TcpStream::connect(address)
+            .with_context(|| format!("failed to connect to {address}"))?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
 
-        let begin = |config: &Arc<ClientConfig>| {
+        let start = |config: &Arc<ClientConfig>| {
             let name = ServerName::from(address.ip());
             ClientConnection::new(config.clone(), name).map(Box::new)
         };
-        let tls = dial.tls.as_ref().map(begin).transpose();
-        let tls = tls.context("begin a TLS connection")?;
+        let tls = endpoint.tls.as_ref().map(start).transpose();
+        let tls = tls.context("failed to start a TLS connection")?;
         Ok(Self { socket, tls })
     }
 
-    pub(crate) fn is_secure(&self) -> bool {
+    pub(crate) fn use_tls(&self) -> bool {
         self.tls.is_some()
     }
 
@@ -53,7 +54,7 @@ impl ClientIo {
     }
 
     /// Reads the available bytes; returns zero at the end of the stream. With TLS, one call returns at most the
-    /// content of one read from the socket, so `into` must have room for that.
+    /// content of one read from the socket, so `into` must have space for that.
     pub(crate) fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             return self.socket.read(into);
@@ -65,7 +66,7 @@ impl ClientIo {
         tls.reader().read(into)
     }
 
-    /// Takes as much as goes out now.
+    /// Writes as many bytes as possible without blocking.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.tls {
             None => self.socket.write(bytes),
@@ -77,7 +78,7 @@ impl ClientIo {
         }
     }
 
-    /// Sends what TLS still holds. True when nothing is left.
+    /// Sends buffered TLS records. Returns `true` if none are left.
     pub(crate) fn flush(&mut self) -> io::Result<bool> {
         let Some(tls) = &mut self.tls else {
             return Ok(true);

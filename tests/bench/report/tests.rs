@@ -1,4 +1,4 @@
-//! Tests of the table's text.
+//! Tests of the report formatting.
 
 use super::*;
 use crate::{
@@ -24,7 +24,7 @@ fn cell(per_second: f64, p99_us: f64, cpu_us: f64) -> Measurement {
 
 fn series(clients: u32, etcd: Measurement, kvorum: Measurement) -> Series {
     let row = Row {
-        through: TargetMembers::Alone,
+        via: TargetMembers::Alone,
         workload: Workload::Put,
         clients,
         connections: 1,
@@ -36,7 +36,7 @@ fn series(clients: u32, etcd: Measurement, kvorum: Measurement) -> Series {
 }
 
 #[test]
-fn a_won_row_shows_ratios_and_no_mark() {
+fn winning_row_shows_ratios() {
     let table = table(&[series(
         16,
         cell(14_500.0, 2_000.0, 90.0),
@@ -59,7 +59,7 @@ fn a_won_row_shows_ratios_and_no_mark() {
 }
 
 #[test]
-fn a_lost_row_is_marked_and_says_by_how_much() {
+fn losing_row_is_marked() {
     let table = table(&[series(
         16,
         cell(10_000.0, 1_000.0, 50.0),
@@ -77,8 +77,8 @@ fn a_lost_row_is_marked_and_says_by_how_much() {
 }
 
 #[test]
-fn errors_and_a_busy_client_are_told() {
-    let broken = Measurement {
+fn remarks_report_errors_and_busy_client() {
+    let failed = Measurement {
         errors: 3,
         ..Measurement::default()
     };
@@ -86,7 +86,7 @@ fn errors_and_a_busy_client_are_told() {
         client_cores: 0.97,
         ..cell(900_000.0, 100.0, 1.0)
     };
-    let lines = table(&[series(1, broken, busy)]).lines;
+    let lines = table(&[series(1, failed, busy)]).lines;
     assert_eq!(lines[1][3], "-");
 
     assert_eq!(
@@ -96,9 +96,9 @@ fn errors_and_a_busy_client_are_told() {
 }
 
 #[test]
-fn one_server_gets_a_table_without_ratios() {
+fn single_server_table_has_no_ratios() {
     let row = Row {
-        through: TargetMembers::Alone,
+        via: TargetMembers::Alone,
         workload: Workload::Watch,
         clients: 1,
         connections: 1,
@@ -112,7 +112,7 @@ fn one_server_gets_a_table_without_ratios() {
 }
 
 #[test]
-fn columns_line_up_and_markdown_has_a_rule() {
+fn formats_plain_and_markdown() {
     let lines = vec![
         vec!["load".to_owned(), "µs".to_owned()],
         vec!["put".to_owned(), "12.5".to_owned()],
@@ -127,11 +127,11 @@ fn columns_line_up_and_markdown_has_a_rule() {
 }
 
 #[test]
-fn figures_keep_about_three_digits() {
+fn numbers_have_three_significant_digits() {
     let texts = [
         0.0, 0.123, 9.99, 12.34, 123.4, 1234.0, 9_999.0, 12_345.0, 123_456.0,
     ]
-    .map(figure);
+    .map(format_number);
     assert_eq!(
         texts,
         [
@@ -141,7 +141,7 @@ fn figures_keep_about_three_digits() {
 }
 
 #[test]
-fn every_cell_becomes_a_csv_line() {
+fn csv_has_one_line_per_measurement() {
     let series = [series(1, cell(1.0, 2.0, 3.0), cell(4.0, 5.0, 6.0))];
     let text = csv(
         &series,
@@ -156,22 +156,29 @@ fn every_cell_becomes_a_csv_line() {
 }
 
 #[test]
-fn a_comparison_with_the_oldest_etcd_is_told_to_be_weak() {
-    let about = |etcd: &str| ReportHeader {
+fn preamble_warns_about_etcd_3_4() {
+    let header = |etcd: &str| ReportHeader {
         servers: vec![etcd.to_owned(), "kvorum 0.1.0".to_owned()],
         compares_builds: false,
         command: "cargo xtask bench".to_owned(),
-        machine: "2 cores".to_owned(),
+        host: "2 cores".to_owned(),
         members: 1,
-        is_secure: false,
+        use_tls: false,
         rounds: 3,
         seconds: Some(2.5),
         keys: 100_000,
         value_bytes: 256,
     };
-    let old = preamble(&about("etcd 3.4.23")).join("\n");
-    assert!(old.contains("no claim should rest on it alone"), "{old}");
+    let old = preamble(&header("etcd 3.4.23")).join("\n");
+    assert!(
+        old.contains("do not rely on this comparison alone"),
+        "{old}"
+    );
     assert!(old.contains("etcd 3.4.23, kvorum 0.1.0"), "{old}");
     assert!(old.contains("Command: `cargo xtask bench`"), "{old}");
-    assert!(!preamble(&about("etcd 3.6.14")).join("\n").contains("alone"));
+    assert!(
+        !preamble(&header("etcd 3.6.14"))
+            .join("\n")
+            .contains("alone")
+    );
 }

@@ -26,7 +26,7 @@ fn kv(number: u64, mod_revision: i64) -> mvccpb::KeyValue {
     }
 }
 
-fn range_reply(numbers: impl Iterator<Item = u64>) -> pb::RangeResponse {
+fn range_response(numbers: impl Iterator<Item = u64>) -> pb::RangeResponse {
     let kvs: Vec<_> = numbers.map(|number| kv(number, 5)).collect();
     pb::RangeResponse {
         header: header(9),
@@ -36,35 +36,35 @@ fn range_reply(numbers: impl Iterator<Item = u64>) -> pb::RangeResponse {
     }
 }
 
-const ASKED: RangeExpectation = RangeExpectation {
+const EXPECTED: RangeExpectation = RangeExpectation {
     first: KeyNumber(10),
     keys: 3,
     value_bytes: 256,
 };
 
 #[test]
-fn a_good_range_reply_is_read_as_full_decoding_reads_it() {
-    let bytes = range_reply(10..13).encode_to_vec();
-    assert_eq!(range(&bytes, ASKED).expect("good reply"), Revision(9));
+fn readers_agree_on_valid_range() {
+    let bytes = range_response(10..13).encode_to_vec();
+    assert_eq!(range(&bytes, EXPECTED).expect("good response"), Revision(9));
     assert_eq!(
-        check::range(&bytes, ASKED).expect("good reply"),
+        check::range(&bytes, EXPECTED).expect("good response"),
         Revision(9)
     );
 }
 
 #[test]
-fn a_wrong_range_reply_is_refused_by_both_readers() {
-    let good = range_reply(10..13);
+fn rejects_invalid_range() {
+    let good = range_response(10..13);
     let wrong_value = {
-        let mut reply = good.clone();
-        reply.kvs[1].value = vec![0; 255].into();
-        reply
+        let mut response = good.clone();
+        response.kvs[1].value = vec![0; 255].into();
+        response
     };
 
     let wrong = [
-        range_reply(10..12),
-        range_reply(10..14),
-        range_reply(11..14),
+        range_response(10..12),
+        range_response(10..14),
+        range_response(11..14),
         pb::RangeResponse {
             count: 4,
             ..good.clone()
@@ -81,23 +81,23 @@ fn a_wrong_range_reply_is_refused_by_both_readers() {
         pb::RangeResponse::default(),
     ];
 
-    for reply in wrong {
-        let bytes = reply.encode_to_vec();
-        assert!(range(&bytes, ASKED).is_err(), "{reply:?}");
-        assert!(check::range(&bytes, ASKED).is_err(), "{reply:?}");
+    for response in wrong {
+        let bytes = response.encode_to_vec();
+        assert!(range(&bytes, EXPECTED).is_err(), "{response:?}");
+        assert!(check::range(&bytes, EXPECTED).is_err(), "{response:?}");
     }
 }
 
 #[test]
-fn a_cut_reply_is_an_error_wherever_it_is_cut() {
-    let bytes = range_reply(10..13).encode_to_vec();
+fn rejects_truncated_range() {
+    let bytes = range_response(10..13).encode_to_vec();
     for end in 0..bytes.len() {
-        assert!(range(&bytes[..end], ASKED).is_err(), "cut at {end}");
+        assert!(range(&bytes[..end], EXPECTED).is_err(), "cut at {end}");
     }
 }
 
 #[test]
-fn a_txn_counts_only_when_its_put_happened() {
+fn txn_requires_successful_put() {
     let put = pb::response_op::Response::ResponsePut(pb::PutResponse::default());
     let good = pb::TxnResponse {
         header: header(4),
@@ -106,7 +106,10 @@ fn a_txn_counts_only_when_its_put_happened() {
             response: Some(put),
         }],
     };
-    assert_eq!(txn(&good.encode_to_vec()).expect("good reply"), Revision(4));
+    assert_eq!(
+        txn(&good.encode_to_vec()).expect("good response"),
+        Revision(4)
+    );
 
     let get = pb::response_op::Response::ResponseRange(pb::RangeResponse::default());
     let wrong = [
@@ -130,15 +133,18 @@ fn a_txn_counts_only_when_its_put_happened() {
         },
     ];
 
-    for reply in wrong {
-        assert!(txn(&reply.encode_to_vec()).is_err(), "{reply:?}");
-        assert!(check::txn(&reply.encode_to_vec()).is_err(), "{reply:?}");
+    for response in wrong {
+        assert!(txn(&response.encode_to_vec()).is_err(), "{response:?}");
+        assert!(
+            check::txn(&response.encode_to_vec()).is_err(),
+            "{response:?}"
+        );
     }
 }
 
 #[test]
-fn a_keep_alive_of_a_lost_lease_is_no_success() {
-    let reply = |id, ttl| {
+fn rejects_keep_alive_of_expired_lease() {
+    let response = |id, ttl| {
         pb::LeaseKeepAliveResponse {
             header: header(1),
             id,
@@ -146,36 +152,36 @@ fn a_keep_alive_of_a_lost_lease_is_no_success() {
         }
         .encode_to_vec()
     };
-    assert!(lease_keep_alive(&reply(-8, 60), LeaseId(-8)).is_ok());
-    assert!(lease_keep_alive(&reply(-8, 0), LeaseId(-8)).is_err());
-    assert!(lease_keep_alive(&reply(7, 60), LeaseId(8)).is_err());
+    assert!(lease_keep_alive(&response(-8, 60), LeaseId(-8)).is_ok());
+    assert!(lease_keep_alive(&response(-8, 0), LeaseId(-8)).is_err());
+    assert!(lease_keep_alive(&response(7, 60), LeaseId(8)).is_err());
 }
 
 #[test]
-fn changes_arrive_with_value_and_revision() {
+fn reads_watch_events() {
     let event = |number, revision| mvccpb::Event {
         r#type: 0,
         kv: Some(kv(number, revision)),
         prev_kv: None,
     };
-    let mut reply = pb::WatchResponse {
+    let mut response = pb::WatchResponse {
         header: header(9),
         events: vec![event(1, 8), event(2, 9)],
         ..Default::default()
     };
 
     let mut seen = Vec::new();
-    let read = watch(&reply.encode_to_vec(), |change| {
+    let read = watch(&response.encode_to_vec(), |change| {
         seen.push((change.value.len(), change.mod_revision));
         Ok(())
     });
-    assert!(matches!(read, Ok(WatchReply::Changes(2))));
+    assert!(matches!(read, Ok(WatchContent::Changes(2))));
     assert_eq!(seen, [(256, Revision(8)), (256, Revision(9))]);
 
-    reply.events[0].r#type = 1;
+    response.events[0].r#type = 1;
     assert!(
-        watch(&reply.encode_to_vec(), |_| Ok(())).is_err(),
-        "a delete was never made"
+        watch(&response.encode_to_vec(), |_| Ok(())).is_err(),
+        "the benchmark never deletes"
     );
 
     let canceled = pb::WatchResponse {
@@ -190,12 +196,12 @@ fn changes_arrive_with_value_and_revision() {
     };
     assert!(matches!(
         watch(&created.encode_to_vec(), |_| Ok(())),
-        Ok(WatchReply::Created)
+        Ok(WatchContent::Created)
     ));
 }
 
 #[test]
-fn both_readers_must_agree() {
+fn compare_detects_disagreement() {
     let differ = check::compare(Ok(Revision(1)), Ok(Revision(2))).expect_err("different");
     assert!(differ.to_string().contains("self-check"), "{differ}");
     assert!(check::compare::<Revision>(Ok(Revision(1)), Err(anyhow::anyhow!("no"))).is_err());

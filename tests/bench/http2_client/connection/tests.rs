@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use super::*;
 use crate::http2_client::hpack;
 
-/// A connection whose server settings have been taken, and the server's end of its socket.
+/// Returns a connection that has completed the settings exchange, and the server's socket.
 fn pair(slots: u32, settings: &[(u16, u32)]) -> (Connection, TcpStream) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("free port");
     let address = listener.local_addr().expect("bound");
@@ -35,10 +35,12 @@ fn pair(slots: u32, settings: &[(u16, u32)]) -> (Connection, TcpStream) {
     (client, server)
 }
 
-fn next_frame(server: &mut TcpStream) -> (Head, Vec<u8>) {
-    let mut bytes = [0; HEAD_BYTES];
+fn next_frame(server: &mut TcpStream) -> (FrameHeader, Vec<u8>) {
+    let mut bytes = [0; HEADER_BYTES];
     server.read_exact(&mut bytes).expect("frame head");
-    let head = Head::parse(&bytes).expect("valid").expect("complete");
+    let head = FrameHeader::parse(&bytes)
+        .expect("valid")
+        .expect("complete");
     let mut payload = vec![0; head.length];
     server.read_exact(&mut payload).expect("payload");
     (head, payload)
@@ -74,7 +76,7 @@ fn feed(client: &mut Connection, server: &mut TcpStream, bytes: &[u8]) -> Result
 }
 
 fn write_frame(out: &mut Vec<u8>, kind: u8, flags: u8, stream_id: u32, payload: &[u8]) {
-    Head {
+    FrameHeader {
         length: payload.len(),
         kind,
         flags,
@@ -94,8 +96,8 @@ fn message(text: &str) -> Vec<u8> {
     out
 }
 
-/// A whole good reply.
-fn reply(stream_id: u32, text: &str) -> Vec<u8> {
+/// Returns a complete, successful response.
+fn response(stream_id: u32, text: &str) -> Vec<u8> {
     let mut out = Vec::new();
     write_frame(
         &mut out,
@@ -117,14 +119,14 @@ fn path() -> Path {
 }
 
 #[test]
-fn replies_find_their_slots_in_any_order() {
+fn matches_responses_to_slots_in_any_order() {
     let (mut client, mut server) = pair(3, &[]);
     for slot in 0..3 {
-        client.call(SlotId(slot), &path(), &message("ask"), true);
+        client.call(SlotId(slot), &path(), &message("req"), true);
     }
 
     client.flush().expect("small write");
-    let bytes = [reply(5, "c"), reply(1, "a"), reply(3, "b")].concat();
+    let bytes = [response(5, "c"), response(1, "a"), response(3, "b")].concat();
     let seen = feed(&mut client, &mut server, &bytes).expect("valid");
     assert_eq!(
         seen,
@@ -140,12 +142,12 @@ fn replies_find_their_slots_in_any_order() {
 
     client.call(SlotId(1), &path(), &message("again"), true);
     client.flush().expect("small write");
-    let seen = feed(&mut client, &mut server, &reply(7, "d")).expect("valid");
+    let seen = feed(&mut client, &mut server, &response(7, "d")).expect("valid");
     assert_eq!(seen, ["1: d", "1: Ok(())"]);
 }
 
 #[test]
-fn a_reply_may_be_cut_anywhere() {
+fn reassembles_split_messages() {
     let (mut client, mut server) = pair(1, &[]);
     let mut bytes = Vec::new();
     write_frame(
@@ -162,7 +164,7 @@ fn a_reply_may_be_cut_anywhere() {
         write_frame(&mut bytes, kind::DATA, 0, 1, chunk);
     }
 
-    client.call(SlotId(0), &path(), &message("ask"), false);
+    client.call(SlotId(0), &path(), &message("req"), false);
     let mut seen = Vec::new();
     for byte in bytes {
         seen.extend(feed(&mut client, &mut server, &[byte]).expect("valid"));
@@ -172,9 +174,9 @@ fn a_reply_may_be_cut_anywhere() {
 }
 
 #[test]
-fn several_messages_in_one_frame_and_padding_are_taken_apart() {
+fn parses_padded_frame_with_several_messages() {
     let (mut client, mut server) = pair(1, &[]);
-    client.call(SlotId(0), &path(), &message("ask"), false);
+    client.call(SlotId(0), &path(), &message("req"), false);
     let mut bytes = Vec::new();
     write_frame(
         &mut bytes,
@@ -193,9 +195,9 @@ fn several_messages_in_one_frame_and_padding_are_taken_apart() {
 }
 
 #[test]
-fn header_blocks_may_continue_and_errors_are_told() {
+fn reports_error_from_continued_header_block() {
     let (mut client, mut server) = pair(1, &[]);
-    client.call(SlotId(0), &path(), &message("ask"), true);
+    client.call(SlotId(0), &path(), &message("req"), true);
     let block = hpack::encode(&[
         (":status", "200"),
         ("content-type", "application/grpc"),
@@ -218,9 +220,9 @@ fn header_blocks_may_continue_and_errors_are_told() {
 }
 
 #[test]
-fn a_frame_inside_a_header_block_is_refused() {
+fn rejects_frame_inside_header_block() {
     let (mut client, mut server) = pair(1, &[]);
-    client.call(SlotId(0), &path(), &message("ask"), true);
+    client.call(SlotId(0), &path(), &message("req"), true);
     let mut bytes = Vec::new();
     write_frame(&mut bytes, kind::HEADERS, 0, 1, &head_block());
     write_frame(&mut bytes, kind::PING, 0, 0, &[0; 8]);
@@ -228,13 +230,13 @@ fn a_frame_inside_a_header_block_is_refused() {
 }
 
 #[test]
-fn a_reset_ends_the_call_with_an_error() {
+fn reset_fails_call() {
     let (mut client, mut server) = pair(1, &[]);
-    client.call(SlotId(0), &path(), &message("ask"), true);
+    client.call(SlotId(0), &path(), &message("req"), true);
     let mut bytes = Vec::new();
     write_frame(&mut bytes, kind::RST_STREAM, 0, 1, &[0, 0, 0, 8]);
 
-    // A second one is for a stream that is over.
+    // The second reset is for a stream that has already ended.
     write_frame(&mut bytes, kind::RST_STREAM, 0, 1, &[0, 0, 0, 0]);
     let seen = feed(&mut client, &mut server, &bytes).expect("valid");
     assert_eq!(
@@ -244,9 +246,9 @@ fn a_reset_ends_the_call_with_an_error() {
 }
 
 #[test]
-fn a_goaway_and_a_cut_message_are_errors() {
+fn goaway_and_truncated_message_are_errors() {
     let (mut client, mut server) = pair(1, &[]);
-    client.call(SlotId(0), &path(), &message("ask"), true);
+    client.call(SlotId(0), &path(), &message("req"), true);
     let mut bytes = Vec::new();
     write_frame(
         &mut bytes,
@@ -267,7 +269,7 @@ fn a_goaway_and_a_cut_message_are_errors() {
     );
 
     let seen = feed(&mut client, &mut server, &bytes).expect("valid frames");
-    assert_eq!(seen, ["0: Err(\"reply ended inside a message\")"]);
+    assert_eq!(seen, ["0: Err(\"response ended inside a message\")"]);
     let mut bytes = Vec::new();
     write_frame(
         &mut bytes,
@@ -284,9 +286,9 @@ fn a_goaway_and_a_cut_message_are_errors() {
 }
 
 #[test]
-fn pings_are_answered_and_received_bytes_credited() {
+fn acks_pings_and_updates_window() {
     let (mut client, mut server) = pair(1, &[]);
-    client.call(SlotId(0), &path(), &message("ask"), false);
+    client.call(SlotId(0), &path(), &message("req"), false);
     client.flush().expect("small write");
     assert_eq!(next_frame(&mut server).0.kind, kind::HEADERS);
     assert_eq!(next_frame(&mut server).0.kind, kind::DATA);
@@ -308,7 +310,7 @@ fn pings_are_answered_and_received_bytes_credited() {
 
     let mut block = Vec::new();
     write_frame(&mut block, kind::DATA, 0, 1, &message(&"x".repeat(250)));
-    let count = STREAM_WINDOW_BYTES as usize / 4 / (block.len() - HEAD_BYTES) + 1;
+    let count = STREAM_WINDOW_BYTES as usize / 4 / (block.len() - HEADER_BYTES) + 1;
     for _ in 0..count {
         feed(&mut client, &mut server, &block).expect("valid");
     }
@@ -316,11 +318,11 @@ fn pings_are_answered_and_received_bytes_credited() {
     let (update, payload) = next_frame(&mut server);
     assert_eq!((update.kind, update.stream_id), (kind::WINDOW_UPDATE, 1));
     let credited = frame::number(&payload).expect("four bytes") as usize;
-    assert_eq!(credited, count * (block.len() - HEAD_BYTES));
+    assert_eq!(credited, count * (block.len() - HEADER_BYTES));
 }
 
 #[test]
-fn calls_wait_for_window_and_for_a_free_stream() {
+fn calls_wait_for_window_and_stream_limit() {
     let settings = [
         (setting::INITIAL_WINDOW_SIZE, 100),
         (setting::MAX_CONCURRENT_STREAMS, 1),
@@ -341,13 +343,13 @@ fn calls_wait_for_window_and_for_a_free_stream() {
 
     client.call(SlotId(1), &path(), &message("second"), true);
     assert!(client.output.is_empty(), "one stream at a time");
-    let seen = feed(&mut client, &mut server, &reply(1, "ok")).expect("valid");
+    let seen = feed(&mut client, &mut server, &response(1, "ok")).expect("valid");
     assert_eq!(seen, ["0: ok", "0: Ok(())"]);
     assert_eq!(next_frame(&mut server).0.stream_id, 3);
 }
 
 #[test]
-fn a_stream_sends_on_when_its_window_opens() {
+fn stream_resumes_when_window_opens() {
     let (mut client, mut server) = pair(1, &[(setting::INITIAL_WINDOW_SIZE, 10)]);
     client.call(SlotId(0), &path(), &message("12345"), false);
     client.send(SlotId(0), &message("67890"));
@@ -362,7 +364,7 @@ fn a_stream_sends_on_when_its_window_opens() {
 }
 
 #[test]
-fn numbers_of_streams_in_flight_are_never_given_twice() {
+fn open_streams_keep_their_slots() {
     let (mut client, mut server) = pair(2, &[]);
     client.call(SlotId(0), &path(), &message("stays"), false);
     let mut used = Vec::new();
@@ -375,7 +377,7 @@ fn numbers_of_streams_in_flight_are_never_given_twice() {
             "the long stream keeps its place"
         );
         used.push(id);
-        feed(&mut client, &mut server, &reply(id, "ok")).expect("valid");
+        feed(&mut client, &mut server, &response(id, "ok")).expect("valid");
     }
 
     assert!(used.is_sorted_by(|a, b| a < b));
