@@ -94,7 +94,7 @@ pub(crate) struct Args {
     /// Measure memory, disk usage and recovery time with many keys instead
     #[arg(long, conflicts_with = "endpoint")]
     pub(crate) footprint: bool,
-    /// Verify every response in full; lowers the throughput
+    /// Verify every key and revision in range responses; lowers the throughput
     #[arg(long)]
     pub(crate) check: bool,
     /// Also write the table as Markdown

@@ -20,7 +20,6 @@ pub(crate) enum Phase {
 
 pub(crate) struct CallStats {
     pub(crate) phase: Phase,
-    pub(crate) in_flight: u64,
     pub(crate) operations: u64,
     pub(crate) errors: u64,
     /// The first few distinct error messages.
@@ -32,7 +31,6 @@ impl CallStats {
     pub(crate) fn new() -> Result<Self> {
         Ok(Self {
             phase: Phase::WarmUp,
-            in_flight: 0,
             operations: 0,
             errors: 0,
             error_messages: Vec::new(),
@@ -56,9 +54,22 @@ impl CallStats {
     /// Counts a failure in any phase, including the warm-up.
     pub(crate) fn fail(&mut self, text: &str) {
         self.errors += 1;
-        if self.error_messages.len() < ERRORS_KEPT
-            && !self.error_messages.iter().any(|message| message == text)
-        {
+        self.keep_message(text);
+    }
+
+    /// Adds the statistics of other clients.
+    pub(crate) fn add(&mut self, other: &Self) -> Result<()> {
+        self.operations += other.operations;
+        self.errors += other.errors;
+        for message in &other.error_messages {
+            self.keep_message(message);
+        }
+        Ok(self.latency.add(&other.latency)?)
+    }
+
+    fn keep_message(&mut self, text: &str) {
+        let is_new = self.error_messages.iter().all(|message| message != text);
+        if is_new && self.error_messages.len() < ERRORS_KEPT {
             self.error_messages.push(text.to_owned());
         }
     }

@@ -1,8 +1,10 @@
 //! Keys and values of a run: fixed sizes, seeded choice, incompressible values.
 
+use bytes::Bytes;
+
 /// Prefix of all benchmark keys.
 pub(crate) const PREFIX: &[u8; 10] = b"bench/key/";
-pub(crate) const KEY_BYTES: usize = 36;
+const KEY_BYTES: usize = 36;
 const POOL_BYTES: usize = 1 << 16;
 
 /// SplitMix64: short, seeded, and good enough to spread keys.
@@ -20,6 +22,11 @@ impl SplitMix64 {
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         mixed ^ (mixed >> 31)
+    }
+
+    /// Returns an independent generator, such as one for each client.
+    pub(crate) fn split(&mut self) -> Self {
+        Self(self.next())
     }
 
     /// Returns a number below `end`.
@@ -56,8 +63,9 @@ impl KeyNumber {
 }
 
 /// Pool of random bytes from which values are taken.
+#[derive(Clone)]
 pub(crate) struct Values {
-    pool: Vec<u8>,
+    pool: Bytes,
     value_bytes: usize,
 }
 
@@ -71,9 +79,9 @@ impl Values {
     }
 
     /// Returns a value from a random offset in the pool.
-    pub(crate) fn pick(&self, random: &mut SplitMix64) -> &[u8] {
+    pub(crate) fn pick(&self, random: &mut SplitMix64) -> Bytes {
         let at = random.below(POOL_BYTES as u64) as usize;
-        &self.pool[at..at + self.value_bytes]
+        self.pool.slice(at..at + self.value_bytes)
     }
 }
 

@@ -1,22 +1,25 @@
 //! `kvorum-bench`: load on any etcd v3 endpoint, or on etcd and kvorum side by side.
+//!
+//! Start at `side_by_side`, which runs the rounds, and `measure`, which runs one workload. The workloads are in
+//! `unary`, `watch` and `lease`; `load` schedules their clients.
 #![allow(clippy::print_stdout, reason = "the report goes to standard output")]
 
 mod args;
 mod call_stats;
-mod check;
+mod client;
 mod footprint;
-mod http2_client;
 mod keyspace;
 mod lease;
+mod load;
 mod measure;
 mod process_stats;
 mod report;
+mod request;
 mod response;
 mod server;
 mod side_by_side;
 mod summary;
 mod targets;
-mod template;
 mod test_certificates;
 mod two_builds;
 mod unary;
@@ -29,12 +32,16 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::{
     args::Args,
-    http2_client::ConnectOptions,
+    client::ConnectOptions,
     measure::Target,
     report::{ReportHeader, Table},
     server::ServerBinary,
     side_by_side::Series,
 };
+
+/// tonic allocates several times per call, and the client competes with the server for CPU time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> Result<()> {
     let args = Args::read()?;

@@ -6,15 +6,14 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{
     call_stats::{CallStats, Phase},
-    http2_client::{
-        ConnectOptions, Connection, ConnectionId, Event, LoadDriver, Nanos, Path, Pool, SlotId,
-    },
+    client::ConnectOptions,
     keyspace::KeyNumber,
-    lease::Leases,
+    lease,
+    load::{Load, call_once},
     process_stats::{self, Memory, Pid, Usage},
-    template::{self, RequestTemplate},
-    unary::{RunOptions, Unary},
-    watch::Watch,
+    request,
+    unary::{self, RunOptions},
+    watch,
     workload::{Row, Workload, spread},
 };
 
@@ -65,32 +64,9 @@ pub(crate) struct ServerCost {
     pub(crate) anonymous_mib: f64,
 }
 
-/// A load that collects statistics.
-trait Counted: LoadDriver {
-    fn stats(&mut self) -> &mut CallStats;
-}
-
-impl Counted for Unary {
-    fn stats(&mut self) -> &mut CallStats {
-        &mut self.stats
-    }
-}
-
-impl Counted for Leases {
-    fn stats(&mut self) -> &mut CallStats {
-        &mut self.stats
-    }
-}
-
-impl Counted for Watch {
-    fn stats(&mut self) -> &mut CallStats {
-        &mut self.stats
-    }
-}
-
 /// Snapshot of the server and client counters.
 struct Counters {
-    at: Nanos,
+    elapsed: Duration,
     server: Option<Usage>,
     client_cpu_us: f64,
 }
@@ -135,34 +111,39 @@ fn take_turns(runs: &mut [Run], span: Duration) -> Result<()> {
 /// Load on one target. Its clock is paused between turns.
 struct Run<'a> {
     target: &'a Target,
-    pool: Pool,
-    load: Box<dyn Counted>,
-    /// End of the last turn.
-    paused_at: Nanos,
+    load: Load,
     client_cpu_us: f64,
 }
 
 impl<'a> Run<'a> {
     fn start(target: &'a Target, row: Row, options: RunOptions, putters: u32) -> Result<Self> {
-        let slots = spread(row.clients, row.connections);
-        let mut all_slots = slots.clone();
-        let mut load: Box<dyn Counted> = match row.workload {
+        let clients = assign_connections(row.clients, row.connections);
+        let load = match row.workload {
             Workload::Watch => {
-                // The load starts the putters itself once all watches are created.
-                let putters = spread(putters, putters.div_ceil(PUTTERS_PER_CONNECTION));
-                all_slots.extend(&putters);
-                Box::new(Watch::new(options, &slots, &putters)?)
+                // Putters get their own connections, after those of the watchers.
+                let putter_connections = putters.div_ceil(PUTTERS_PER_CONNECTION);
+                let mut putters = assign_connections(putters, putter_connections);
+                putters
+                    .iter_mut()
+                    .for_each(|connection| *connection += row.connections as usize);
+
+                let connections = (row.connections + putter_connections) as usize;
+                let mut load = Load::connect(&target.endpoints, connections)?;
+                watch::spawn(&mut load, options, &clients, &putters)?;
+                load
             }
-            Workload::Lease => Box::new(Leases::new(options.check, &slots)?),
-            _ => Box::new(Unary::new(options, &slots)?),
+            workload => {
+                let mut load = Load::connect(&target.endpoints, row.connections as usize)?;
+                match workload {
+                    Workload::Lease => lease::spawn(&mut load, &clients),
+                    _ => unary::spawn(&mut load, options, &clients),
+                }
+                load
+            }
         };
 
-        let mut pool = Pool::connect(&target.endpoints, &all_slots)?;
-        begin_all(&mut pool, &mut *load, &slots)?;
         Ok(Self {
             target,
-            paused_at: pool.now(),
-            pool,
             load,
             client_cpu_us: 0.0,
         })
@@ -171,20 +152,16 @@ impl<'a> Run<'a> {
     fn turn(&mut self, span: Duration) -> Result<()> {
         let own_cpu_us = || process_stats::cpu_us(Pid(std::process::id()));
         let before = own_cpu_us()?;
-        self.pool.rewind(self.paused_at);
-        let deadline = self.paused_at.plus(span);
-        while self.paused_at < deadline {
-            self.paused_at = self.pool.turn(&mut *self.load, deadline)?;
-        }
+        self.load.run_for(span)?;
         self.client_cpu_us += own_cpu_us()? - before;
         Ok(())
     }
 
     /// Enters a phase and returns the current counters.
     fn enter(&mut self, phase: Phase) -> Result<Counters> {
-        self.load.stats().phase = phase;
+        self.load.set_phase(phase);
         Ok(Counters {
-            at: self.paused_at,
+            elapsed: self.load.elapsed(),
             server: Usage::of_all(&self.target.pids)?,
             client_cpu_us: self.client_cpu_us,
         })
@@ -192,21 +169,17 @@ impl<'a> Run<'a> {
 
     fn finish(mut self, before: &Counters, after: &Counters) -> Result<Measurement> {
         let memory = Memory::of_all(&self.target.pids)?;
-        while self.load.stats().in_flight > 0 {
-            let deadline = self.pool.now().plus(Duration::from_secs(1));
-            self.pool.turn(&mut *self.load, deadline)?;
-        }
-        Ok(cell(self.load.stats(), before, after, memory))
+        self.load.run_to_completion()?;
+        Ok(cell(&self.load.stats()?, before, after, memory))
     }
 }
 
-fn begin_all(pool: &mut Pool, load: &mut dyn LoadDriver, slots: &[u32]) -> Result<()> {
-    for (at, count) in (0..).zip(slots) {
-        for slot in 0..*count {
-            pool.begin(load, ConnectionId(at), SlotId(slot))?;
-        }
-    }
-    Ok(())
+/// Returns the connection number of each client.
+fn assign_connections(clients: u32, connections: u32) -> Vec<usize> {
+    let counts = spread(clients, connections).into_iter().enumerate();
+    counts
+        .flat_map(|(connection, count)| std::iter::repeat_n(connection, count as usize))
+        .collect()
 }
 
 fn cell(
@@ -216,7 +189,7 @@ fn cell(
     memory: Option<Memory>,
 ) -> Measurement {
     let operations = stats.operations.max(1) as f64;
-    let seconds = after.at.since(before.at) as f64 / 1e9;
+    let seconds = (after.elapsed - before.elapsed).as_secs_f64();
     let client_cpu_us = after.client_cpu_us - before.client_cpu_us;
     let server = match (before.server, after.server) {
         (Some(before), Some(after)) => Some(ServerCost {
@@ -248,23 +221,17 @@ pub(crate) fn fill(endpoint: &ConnectOptions, options: RunOptions) -> Result<f64
         fill: true,
         ..options
     };
-    let slots = spread(256, 16);
-    let mut load = Unary::new(options, &slots)?;
-    let mut pool = Pool::connect(std::slice::from_ref(endpoint), &slots)?;
-    load.stats.phase = Phase::Measure;
+    let mut load = Load::connect(std::slice::from_ref(endpoint), 16)?;
+    unary::spawn(&mut load, options, &assign_connections(256, 16));
+    load.set_phase(Phase::Measure);
+    load.run_to_completion()?;
 
-    let before = pool.now();
-    begin_all(&mut pool, &mut load, &slots)?;
-    while load.stats.in_flight > 0 {
-        let deadline = pool.now().plus(Duration::from_secs(1));
-        pool.turn(&mut load, deadline)?;
-    }
-
-    let seconds = pool.now().since(before) as f64 / 1e9;
+    let seconds = load.elapsed().as_secs_f64();
+    let stats = load.stats()?;
     ensure!(
-        load.stats.errors == 0,
+        stats.errors == 0,
         "failed to load the keys: {}",
-        load.stats.error_messages.join("; ")
+        stats.error_messages.join("; ")
     );
 
     let counted = count(endpoint)?;
@@ -278,69 +245,21 @@ pub(crate) fn fill(endpoint: &ConnectOptions, options: RunOptions) -> Result<f64
 
 /// Returns the number of the benchmark's keys on the server, by a linearizable read.
 pub(crate) fn count(endpoint: &ConnectOptions) -> Result<u64> {
-    let response = call(endpoint, "/etcdserverpb.KV/Range", &template::count())?;
-    let response: kvorum_proto::etcdserverpb::RangeResponse =
-        prost::Message::decode(&response[..])?;
-    u64::try_from(response.count).context("a negative count")
+    let response = call_once(endpoint, async |client| {
+        client.range(request::count()).await
+    })?;
+    u64::try_from(response.count).context("negative key count")
 }
 
 /// Performs a linearizable read of one key, which need not exist.
 pub(crate) fn read_one(endpoint: &ConnectOptions) -> Result<()> {
-    let mut get = RequestTemplate::get(false);
-    get.set_keys(KeyNumber(0), 1);
-    call(endpoint, "/etcdserverpb.KV/Range", get.message()).map(|_| ())
+    let request = request::get(KeyNumber(0), false);
+    call_once(endpoint, async |client| client.range(request).await).map(drop)
 }
 
 /// Returns `true` if this member is the leader.
 pub(crate) fn is_leader(endpoint: &ConnectOptions) -> Result<bool> {
-    use kvorum_proto::etcdserverpb as pb;
-    let request = template::framed(&pb::StatusRequest {});
-    let response = call(endpoint, "/etcdserverpb.Maintenance/Status", &request)?;
-    let status: pb::StatusResponse = prost::Message::decode(&response[..])?;
+    let status = call_once(endpoint, async |client| client.status().await)?;
     let member_id = status.header.unwrap_or_default().member_id;
     Ok(member_id != 0 && status.leader == member_id)
-}
-
-/// Makes one unary call on a new connection.
-fn call(endpoint: &ConnectOptions, path: &str, message: &[u8]) -> Result<Vec<u8>> {
-    let mut pool = Pool::connect(std::slice::from_ref(endpoint), &[1])?;
-    let mut once = Once {
-        path: Path::new(path),
-        message,
-        response: None,
-        outcome: None,
-    };
-    pool.begin(&mut once, ConnectionId(0), SlotId(0))?;
-    while once.outcome.is_none() {
-        let deadline = pool.now().plus(Duration::from_secs(1));
-        pool.turn(&mut once, deadline)?;
-    }
-
-    match once.outcome {
-        Some(Err(text)) => anyhow::bail!("{path}: {text}"),
-        _ => once
-            .response
-            .with_context(|| format!("{path}: response without a message")),
-    }
-}
-
-struct Once<'a> {
-    path: Path,
-    message: &'a [u8],
-    response: Option<Vec<u8>>,
-    outcome: Option<Result<(), String>>,
-}
-
-impl LoadDriver for Once<'_> {
-    fn begin(&mut self, _: ConnectionId, slot: SlotId, on: &mut Connection, _: Nanos) {
-        on.call(slot, &self.path, self.message, true);
-    }
-
-    fn take(&mut self, _: ConnectionId, on: &mut Connection, event: Event, _: Nanos) -> Result<()> {
-        match event {
-            Event::Message { span, .. } => self.response = Some(on.bytes(&span).to_vec()),
-            Event::End { outcome, .. } => self.outcome = Some(outcome),
-        }
-        Ok(())
-    }
 }

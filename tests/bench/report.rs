@@ -9,7 +9,7 @@ use crate::{
     workload::{Row, TargetMembers},
 };
 
-/// A client that uses this much of its core may be the bottleneck.
+/// A client that uses this much of a core may be the bottleneck.
 const CLIENT_BOUND_CORES: f64 = 0.9;
 
 /// Information about the run at the top of a report.

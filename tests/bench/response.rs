@@ -1,80 +1,12 @@
-//! Fast readers that check responses with minimal work.
-//!
-//! They read protobuf fields in place. `--check` compares each result with a full decoding by `kvorum-proto`.
+//! Verification of responses, so that a wrong response does not count as an operation.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use kvorum_proto::{etcdserverpb as pb, mvccpb};
 
-use crate::keyspace::{KEY_BYTES, KeyNumber};
+use crate::keyspace::KeyNumber;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Revision(pub(crate) i64);
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LeaseId(pub(crate) i64);
-
-/// Value of a protobuf field.
-enum Content<'a> {
-    Number(u64),
-    Bytes(&'a [u8]),
-    Fixed,
-}
-
-/// Reader of a message's fields in wire order.
-struct Fields<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> Fields<'a> {
-    fn number(&mut self) -> Result<u64> {
-        let mut value = 0_u64;
-        for (at, byte) in self.rest.iter().enumerate().take(10) {
-            value |= u64::from(byte & 0x7f) << (7 * at);
-            if byte & 0x80 == 0 {
-                self.rest = &self.rest[at + 1..];
-                return Ok(value);
-            }
-        }
-        bail!("protobuf varint is truncated or too long")
-    }
-
-    fn bytes(&mut self, length: usize) -> Result<&'a [u8]> {
-        let Some((bytes, rest)) = self.rest.split_at_checked(length) else {
-            bail!("protobuf field of {length} bytes runs past its message");
-        };
-        self.rest = rest;
-        Ok(bytes)
-    }
-
-    /// Returns the number and value of the next field.
-    fn next(&mut self) -> Result<Option<(u64, Content<'a>)>> {
-        if self.rest.is_empty() {
-            return Ok(None);
-        }
-
-        let tag = self.number()?;
-        let content = match tag & 7 {
-            0 => Content::Number(self.number()?),
-            1 => self.bytes(8).map(|_| Content::Fixed)?,
-            2 => {
-                let length = self.number()? as usize;
-                Content::Bytes(self.bytes(length)?)
-            }
-            5 => self.bytes(4).map(|_| Content::Fixed)?,
-            kind => bail!("protobuf wire type {kind}"),
-        };
-        Ok(Some((tag >> 3, content)))
-    }
-}
-
-fn header_revision(header: &[u8]) -> Result<Revision> {
-    let mut fields = Fields { rest: header };
-    while let Some((number, content)) = fields.next()? {
-        if let (3, Content::Number(revision)) = (number, content) {
-            return Ok(Revision(revision as i64));
-        }
-    }
-    bail!("response header without a revision")
-}
 
 /// Expected content of a range response.
 #[derive(Clone, Copy, Debug)]
@@ -82,227 +14,93 @@ pub(crate) struct RangeExpectation {
     pub(crate) first: KeyNumber,
     pub(crate) keys: u64,
     pub(crate) value_bytes: usize,
+    /// Verify every key-value pair in full. Otherwise only the value sizes and the first and last key are compared.
+    pub(crate) in_full: bool,
 }
 
-/// The checked fields of a key-value pair.
-#[derive(Default)]
-struct Pair<'a> {
-    key: &'a [u8],
-    value: &'a [u8],
-    mod_revision: i64,
-}
-
-fn pair(bytes: &[u8]) -> Result<Pair<'_>> {
-    let mut pair = Pair::default();
-    let mut fields = Fields { rest: bytes };
-    while let Some((number, content)) = fields.next()? {
-        match (number, content) {
-            (1, Content::Bytes(key)) => pair.key = key,
-            (3, Content::Number(revision)) => pair.mod_revision = revision as i64,
-            (5, Content::Bytes(value)) => pair.value = value,
-            _ => {}
-        }
-    }
-
-    Ok(pair)
-}
-
-/// Returns the revision of a `PutResponse`.
-pub(crate) fn put(bytes: &[u8]) -> Result<Revision> {
-    let mut fields = Fields { rest: bytes };
-    match fields.next()? {
-        Some((1, Content::Bytes(header))) => header_revision(header),
-        _ => bail!("put response does not start with a header"),
-    }
-}
-
-/// Checks that a `RangeResponse` contains exactly the requested keys.
-pub(crate) fn range(bytes: &[u8], expectation: RangeExpectation) -> Result<Revision> {
-    let mut fields = Fields { rest: bytes };
-    let mut revision = None;
-    let mut pairs = 0_u64;
-    let mut count = 0_u64;
-    while let Some((number, content)) = fields.next()? {
-        match (number, content) {
-            (1, Content::Bytes(header)) => revision = Some(header_revision(header)?),
-            (2, Content::Bytes(kv)) => {
-                check_pair(&pair(kv)?, expectation, pairs)?;
-                pairs += 1;
-            }
-            (3, Content::Number(more)) => {
-                ensure!(more == 0, "range response says there are more keys")
-            }
-            (4, Content::Number(number)) => count = number,
-            _ => {}
-        }
-    }
-
+/// Verifies a response header and returns its revision.
+pub(crate) fn revision(header: Option<&pb::ResponseHeader>) -> Result<Revision> {
+    let header = header.context("response without a header")?;
     ensure!(
-        pairs == expectation.keys,
-        "range response has {pairs} keys instead of {}",
-        expectation.keys
+        header.cluster_id != 0 && header.member_id != 0 && header.raft_term > 0,
+        "incomplete header: {header:?}"
     );
+    Ok(Revision(header.revision))
+}
+
+/// Checks that the response contains exactly the requested keys.
+pub(crate) fn range(response: &pb::RangeResponse, expected: RangeExpectation) -> Result<Revision> {
+    let revision = revision(response.header.as_ref())?;
+    ensure!(!response.more, "range response says there are more keys");
     ensure!(
-        count == expectation.keys,
-        "range response counts {count} keys instead of {}",
-        expectation.keys
+        response.kvs.len() as u64 == expected.keys && response.count == expected.keys as i64,
+        "range response has {} keys and a count of {} instead of {}",
+        response.kvs.len(),
+        response.count,
+        expected.keys
     );
 
-    match revision {
-        Some(revision) => Ok(revision),
-        None => bail!("range response without a header"),
-    }
-}
-
-fn check_pair(pair: &Pair<'_>, expectation: RangeExpectation, at: u64) -> Result<()> {
-    // Only the first and the last key are compared; the count covers the rest.
-    if at == 0 || at + 1 == expectation.keys {
-        let expected: [u8; KEY_BYTES] = expectation.first.plus(at).key();
+    for (index, kv) in (0..).zip(&response.kvs) {
         ensure!(
-            pair.key == expected,
-            "range response has {:?} instead of {:?}",
-            String::from_utf8_lossy(pair.key),
-            String::from_utf8_lossy(&expected)
+            kv.value.len() == expected.value_bytes,
+            "value of {} bytes instead of {}",
+            kv.value.len(),
+            expected.value_bytes
         );
-    }
 
-    let length = pair.value.len();
-    ensure!(
-        length == expectation.value_bytes,
-        "value of {length} bytes instead of {}",
-        expectation.value_bytes
-    );
-    Ok(())
-}
+        if expected.in_full || index == 0 || index + 1 == expected.keys {
+            let key = expected.first.plus(index).key();
+            ensure!(kv.key == key[..], "key {index} is {:?}", kv.key);
+        }
 
-/// Checks that a TxnResponse took its success branch with one put.
-pub(crate) fn txn(bytes: &[u8]) -> Result<Revision> {
-    let mut fields = Fields { rest: bytes };
-    let mut revision = None;
-    let mut succeeded = false;
-    let mut puts = 0;
-    while let Some((number, content)) = fields.next()? {
-        match (number, content) {
-            (1, Content::Bytes(header)) => revision = Some(header_revision(header)?),
-            (2, Content::Number(flag)) => succeeded = flag == 1,
-            (3, Content::Bytes(op)) => match (Fields { rest: op }).next()? {
-                Some((2, Content::Bytes(_))) => puts += 1,
-                _ => bail!("txn response contains an operation other than a put"),
-            },
-            _ => {}
+        if expected.in_full {
+            let revisions = [1, kv.create_revision, kv.mod_revision, revision.0];
+            ensure!(
+                kv.version > 0 && revisions.is_sorted(),
+                "invalid version or revisions at {revision:?}: {kv:?}"
+            );
         }
     }
 
+    Ok(revision)
+}
+
+/// Checks that the transaction took its success branch, with one put.
+pub(crate) fn txn(response: &pb::TxnResponse) -> Result<Revision> {
     ensure!(
-        succeeded,
+        response.succeeded,
         "txn took its failure branch although the key exists"
     );
-    ensure!(puts == 1, "txn response holds {puts} puts instead of 1");
 
-    match revision {
-        Some(revision) => Ok(revision),
-        None => bail!("txn response without a header"),
+    match &response.responses[..] {
+        [
+            pb::ResponseOp {
+                response: Some(pb::response_op::Response::ResponsePut(_)),
+            },
+        ] => revision(response.header.as_ref()),
+        other => bail!("txn returned {other:?} instead of one put"),
     }
 }
 
-/// Returns the ID of the granted lease.
-pub(crate) fn lease_grant(bytes: &[u8]) -> Result<LeaseId> {
-    let lease = lease(bytes)?;
+/// Checks that a keep-alive renewed its lease.
+pub(crate) fn lease_keep_alive(response: &pb::LeaseKeepAliveResponse, lease_id: i64) -> Result<()> {
     ensure!(
-        lease.0 != LeaseId(0) && lease.1 > 0,
-        "lease granted as {lease:?}"
+        response.id == lease_id,
+        "keep-alive response for lease {} instead of {lease_id}",
+        response.id
     );
-    Ok(lease.0)
+    ensure!(response.ttl > 0, "lease {lease_id} has expired");
+    revision(response.header.as_ref()).map(drop)
 }
 
-/// Checks that a keep-alive found its lease.
-pub(crate) fn lease_keep_alive(bytes: &[u8], expected: LeaseId) -> Result<()> {
-    let (id, ttl) = lease(bytes)?;
+/// Returns the key-value pair of a watch event, which must be a put.
+pub(crate) fn put_event(event: &mvccpb::Event) -> Result<&mvccpb::KeyValue> {
     ensure!(
-        id == expected,
-        "keep-alive response for lease {id:?} instead of {expected:?}"
+        event.r#type == mvccpb::event::EventType::Put as i32,
+        "event of type {} instead of a put",
+        event.r#type
     );
-    ensure!(
-        ttl > 0,
-        "keep-alive response with TTL {ttl}: the lease has expired"
-    );
-    Ok(())
-}
-
-/// Grant and keep-alive responses use the same field numbers.
-fn lease(bytes: &[u8]) -> Result<(LeaseId, i64)> {
-    let mut fields = Fields { rest: bytes };
-    let mut id = LeaseId(0);
-    let mut ttl = 0;
-    while let Some((number, content)) = fields.next()? {
-        match (number, content) {
-            (2, Content::Number(number)) => id = LeaseId(number as i64),
-            (3, Content::Number(seconds)) => ttl = seconds as i64,
-            _ => {}
-        }
-    }
-
-    Ok((id, ttl))
-}
-
-/// A change seen by a watcher.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Change<'a> {
-    pub(crate) value: &'a [u8],
-    pub(crate) mod_revision: Revision,
-}
-
-/// Content of a `WatchResponse`.
-pub(crate) enum WatchContent {
-    Created,
-    /// Number of events.
-    Changes(u64),
-}
-
-/// Reads a `WatchResponse` and passes each put event to `take`.
-pub(crate) fn watch<'a>(
-    bytes: &'a [u8],
-    mut take: impl FnMut(Change<'a>) -> Result<()>,
-) -> Result<WatchContent> {
-    let mut fields = Fields { rest: bytes };
-    let mut created = false;
-    let mut changes = 0;
-    while let Some((number, content)) = fields.next()? {
-        match (number, content) {
-            (3, Content::Number(flag)) => created = flag == 1,
-            (4, Content::Number(1)) => bail!("server canceled the watch"),
-            (11, Content::Bytes(event)) => {
-                take(change(event)?)?;
-                changes += 1;
-            }
-            _ => {}
-        }
-    }
-
-    if created {
-        return Ok(WatchContent::Created);
-    }
-    Ok(WatchContent::Changes(changes))
-}
-
-fn change(event: &[u8]) -> Result<Change<'_>> {
-    let mut fields = Fields { rest: event };
-    let mut change = None;
-    while let Some((number, content)) = fields.next()? {
-        match (number, content) {
-            (1, Content::Number(kind)) => ensure!(kind == 0, "event of type {kind}, not a put"),
-            (2, Content::Bytes(kv)) => change = Some(pair(kv)?),
-            _ => {}
-        }
-    }
-
-    match change {
-        Some(pair) => Ok(Change {
-            value: pair.value,
-            mod_revision: Revision(pair.mod_revision),
-        }),
-        None => bail!("event without a key-value pair"),
-    }
+    event.kv.as_ref().context("event without a key-value pair")
 }
 
 #[cfg(test)]

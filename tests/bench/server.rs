@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use kvorum_tests::until::within;
 
 use crate::{
-    http2_client::ConnectOptions,
+    client::ConnectOptions,
     measure::{self, Target},
     process_stats::{Pid, Usage},
     test_certificates::TestCertificates,

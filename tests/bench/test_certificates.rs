@@ -93,15 +93,16 @@ fn write(path: &Path, text: &str) -> Result<()> {
 mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
-    use std::time::{Duration, Instant};
 
     use rustls::{
         ServerConfig, ServerConnection, Stream, pki_types::pem::PemObject as _,
         server::WebPkiClientVerifier,
     };
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
 
     use super::*;
-    use crate::http2_client::{ClientIo, ConnectOptions};
+    use crate::client::start_tls;
 
     /// Echo server that requires a client certificate, like the real servers.
     fn echo(certificates: &TestCertificates, listener: TcpListener) {
@@ -131,33 +132,25 @@ mod tests {
         assert!(tls.peer_certificates().is_some(), "no client certificate");
     }
 
-    #[test]
-    fn connects_with_mutual_tls() {
+    #[tokio::test]
+    async fn connects_with_mutual_tls() {
         let dir = std::env::temp_dir().join(format!("kvorum-bench-tls-{}", std::process::id()));
         let certificates = TestCertificates::generate(&dir).expect("certificates");
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let endpoint = ConnectOptions {
-            address: listener.local_addr().expect("bound"),
-            tls: Some(certificates.client.clone()),
-        };
+        let address = listener.local_addr().expect("bound");
         let server = certificates.clone();
         let server = std::thread::spawn(move || echo(&server, listener));
-        let mut io = ClientIo::open(&endpoint).expect("accepted");
-        assert_eq!(io.write(b"ping").expect("write"), 4);
 
-        let mut received = Vec::new();
-        let start = Instant::now();
-        while received.len() < 4 {
-            assert!(start.elapsed() < Duration::from_secs(60), "no response");
-            io.flush().expect("written");
-            let mut bytes = [0; 1 << 15];
-            match io.read(&mut bytes) {
-                Ok(count) => received.extend_from_slice(&bytes[..count]),
-                Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock, "{error}"),
-            }
-        }
+        let socket = TcpStream::connect(address).await.expect("connect");
+        let stream = start_tls(socket, certificates.client.clone()).await;
+        let mut stream = stream.expect("handshake");
+        stream.write_all(b"ping").await.expect("write");
+        stream.flush().await.expect("flush");
 
-        assert_eq!(received, b"ping");
+        let mut received = [0; 4];
+        stream.read_exact(&mut received).await.expect("read");
+        assert_eq!(&received, b"ping");
+
         server.join().expect("server thread");
         fs::remove_dir_all(&dir).expect("remove directory");
     }

@@ -1,28 +1,32 @@
-//! Closed-loop load of unary calls: each slot sends its next call after the response to the last one.
+//! Closed-loop load of unary calls: each client sends its next request after the response to the previous one.
 
-use anyhow::Result;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use anyhow::{Result, ensure};
 
 use crate::{
-    call_stats::CallStats,
-    check,
-    http2_client::{Connection, ConnectionId, Event, LoadDriver, Nanos, SlotId},
+    client::Client,
     keyspace::{KeyNumber, SplitMix64, Values},
+    load::{Load, Recorder},
+    request,
     response::{self, RangeExpectation, Revision},
-    template::RequestTemplate,
     workload::Workload,
 };
 
 /// Share of gets in the mix, in percent.
 const MIX_GETS_PERCENT: u64 = 80;
 
-/// Workload, keys and duration of a run.
+/// Workload and keyspace of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunOptions {
     pub(crate) workload: Workload,
     pub(crate) keys: u64,
     pub(crate) value_bytes: usize,
     pub(crate) seed: u64,
-    /// Also decode every response in full and compare.
+    /// Verify range responses in full.
     pub(crate) check: bool,
     /// Put each key once, in order, and stop.
     pub(crate) fill: bool,
@@ -35,66 +39,57 @@ enum Call {
     Txn,
 }
 
-/// A slot's call in flight.
-#[derive(Clone)]
-struct InFlightCall {
-    call: Call,
-    expectation: RangeExpectation,
-    sent: Nanos,
-    result: Option<Result<Revision, String>>,
-    /// The latest revision that this slot has seen.
-    seen: Revision,
+/// Adds one client for each connection number in `clients`.
+pub(crate) fn spawn(load: &mut Load, options: RunOptions, clients: &[usize]) {
+    let mut random = SplitMix64::new(options.seed);
+    let values = Values::new(options.value_bytes, &mut random);
+    let next_key = Arc::new(AtomicU64::new(0));
+
+    for &connection in clients {
+        load.spawn(connection, |client, recorder| {
+            let client = UnaryClient {
+                client,
+                options,
+                random: random.split(),
+                values: values.clone(),
+                next_key: next_key.clone(),
+                seen: Revision(0),
+            };
+            client.run(recorder)
+        });
+    }
 }
 
-pub(crate) struct Unary {
-    pub(crate) stats: CallStats,
+struct UnaryClient {
+    client: Client,
     options: RunOptions,
     random: SplitMix64,
     values: Values,
-    put: RequestTemplate,
-    range: RequestTemplate,
-    txn: RequestTemplate,
-    /// The next key to fill.
-    next_key: u64,
-    /// Per connection, per slot.
-    slot_states: Vec<Vec<InFlightCall>>,
+    /// The next key to fill, shared by all clients.
+    next_key: Arc<AtomicU64>,
+    /// The latest revision that this client has seen.
+    seen: Revision,
 }
 
-impl Unary {
-    pub(crate) fn new(options: RunOptions, slots: &[u32]) -> Result<Self> {
-        let mut random = SplitMix64::new(options.seed);
-        let values = Values::new(options.value_bytes, &mut random);
-        let expectation = RangeExpectation {
-            first: KeyNumber(0),
-            keys: 1,
-            value_bytes: options.value_bytes,
-        };
+impl UnaryClient {
+    async fn run(mut self, recorder: Recorder) -> Result<()> {
+        while recorder.should_continue() {
+            let call = self.pick_call();
+            let Some((first, keys)) = self.pick_keys() else {
+                break;
+            };
 
-        let state = InFlightCall {
-            call: Call::Put,
-            expectation,
-            sent: Nanos(0),
-            result: None,
-            seen: Revision(0),
-        };
+            let start_ns = recorder.now_ns();
+            let result = self.send(call, first, keys).await;
+            if result.is_err() {
+                // Other errors are counted, but a lost connection aborts the run.
+                self.client.ensure_connected().await?;
+            }
 
-        Ok(Self {
-            stats: CallStats::new()?,
-            options,
-            random,
-            values,
-            put: RequestTemplate::put(options.value_bytes),
-            range: match options.workload {
-                Workload::Range(_) => RequestTemplate::range(),
-                workload => RequestTemplate::get(workload == Workload::SerializableGet),
-            },
-            txn: RequestTemplate::txn(options.value_bytes),
-            next_key: 0,
-            slot_states: slots
-                .iter()
-                .map(|slots| vec![state.clone(); *slots as usize])
-                .collect(),
-        })
+            let result = result.and_then(|revision| self.check_revision(call, revision));
+            recorder.record(start_ns, result);
+        }
+        Ok(())
     }
 
     fn pick_call(&mut self) -> Call {
@@ -109,9 +104,8 @@ impl Unary {
     /// Returns the first key and the number of keys for the next call, or `None` once the keyspace is filled.
     fn pick_keys(&mut self) -> Option<(KeyNumber, u64)> {
         if self.options.fill {
-            let key = KeyNumber(self.next_key);
-            self.next_key += 1;
-            return (key.0 < self.options.keys).then_some((key, 1));
+            let key = self.next_key.fetch_add(1, Ordering::Relaxed);
+            return (key < self.options.keys).then_some((KeyNumber(key), 1));
         }
 
         let keys = match self.options.workload {
@@ -122,115 +116,40 @@ impl Unary {
         Some((KeyNumber(first), keys))
     }
 
-    fn send(&mut self, at: ConnectionId, slot: SlotId, on: &mut Connection, now: Nanos) {
-        let call = self.pick_call();
-        let Some((first, keys)) = self.pick_keys() else {
-            return;
-        };
-
-        let template = match call {
-            Call::Put => &mut self.put,
-            Call::Range => &mut self.range,
-            Call::Txn => &mut self.txn,
-        };
-        template.set_keys(first, keys);
-        template.set_value(&self.values, &mut self.random, &[]);
-        on.call(slot, &template.path, template.message(), true);
-
-        let state = &mut self.slot_states[at.index()][slot.index()];
-        state.call = call;
-        state.expectation.first = first;
-        state.expectation.keys = keys;
-        state.sent = now;
-        state.result = None;
-        self.stats.in_flight += 1;
-    }
-
-    fn finish(&mut self, at: ConnectionId, slot: SlotId, outcome: Result<(), String>, now: Nanos) {
-        self.stats.in_flight -= 1;
-        let state = &mut self.slot_states[at.index()][slot.index()];
-        let result = state.result.take();
-        let result = match (outcome, result) {
-            (Err(text), _) => Err(text),
-            (Ok(()), None) => Err("response without a message".to_owned()),
-            (Ok(()), Some(result)) => result,
-        };
-        match result.and_then(|revision| check_revision(state, revision)) {
-            Ok(()) => self.stats.record(now.since(state.sent)),
-            Err(text) => self.stats.fail(&text),
-        }
-    }
-}
-
-/// Checks that a write has a revision above all that its slot has seen, and that a read is not below them.
-fn check_revision(state: &mut InFlightCall, revision: Revision) -> Result<(), String> {
-    let seen = state.seen;
-    state.seen = seen.max(revision);
-    let is_valid = if state.call == Call::Range {
-        revision >= seen
-    } else {
-        revision > seen
-    };
-    if is_valid {
-        return Ok(());
-    }
-
-    Err(format!(
-        "{:?} returned {revision:?} after {seen:?}",
-        state.call
-    ))
-}
-
-fn verify_fast(call: Call, expectation: RangeExpectation, bytes: &[u8]) -> Result<Revision> {
-    match call {
-        Call::Put => response::put(bytes),
-        Call::Range => response::range(bytes, expectation),
-        Call::Txn => response::txn(bytes),
-    }
-}
-
-fn verify_full(call: Call, expectation: RangeExpectation, bytes: &[u8]) -> Result<Revision> {
-    match call {
-        Call::Put => check::put(bytes),
-        Call::Range => check::range(bytes, expectation),
-        Call::Txn => check::txn(bytes),
-    }
-}
-
-impl LoadDriver for Unary {
-    fn begin(&mut self, at: ConnectionId, slot: SlotId, on: &mut Connection, now: Nanos) {
-        self.send(at, slot, on, now);
-    }
-
-    fn take(
-        &mut self,
-        at: ConnectionId,
-        on: &mut Connection,
-        event: Event,
-        now: Nanos,
-    ) -> Result<()> {
-        match event {
-            Event::Message { slot, span } => {
-                let bytes = on.bytes(&span);
-                let state = &mut self.slot_states[at.index()][slot.index()];
-                let mut result = verify_fast(state.call, state.expectation, bytes);
-                if self.options.check {
-                    result =
-                        check::compare(result, verify_full(state.call, state.expectation, bytes));
-                }
-
-                state.result = Some(match state.result {
-                    None => result.map_err(|error| format!("{error:#}")),
-                    Some(_) => Err("more than one message in a unary response".to_owned()),
-                });
+    /// Makes one call, verifies the response and returns its revision.
+    async fn send(&mut self, call: Call, first: KeyNumber, keys: u64) -> Result<Revision> {
+        match call {
+            Call::Put => {
+                let request = request::put(first, self.values.pick(&mut self.random));
+                response::revision(self.client.put(request).await?.header.as_ref())
             }
-            Event::End { slot, outcome } => {
-                self.finish(at, slot, outcome, now);
-                if self.stats.should_continue() {
-                    self.send(at, slot, on, now);
-                }
+            Call::Txn => {
+                let request = request::txn(first, self.values.pick(&mut self.random));
+                response::txn(&self.client.txn(request).await?)
+            }
+            Call::Range => {
+                let request = match self.options.workload {
+                    Workload::Range(_) => request::range(first, keys),
+                    workload => request::get(first, workload == Workload::SerializableGet),
+                };
+                let expected = RangeExpectation {
+                    first,
+                    keys,
+                    value_bytes: self.options.value_bytes,
+                    in_full: self.options.check,
+                };
+                response::range(&self.client.range(request).await?, expected)
             }
         }
+    }
+
+    /// Checks that a write has a revision above all that this client has seen, and that a read is not below them.
+    fn check_revision(&mut self, call: Call, revision: Revision) -> Result<()> {
+        let seen = self.seen;
+        self.seen = seen.max(revision);
+
+        let is_valid = revision > seen || (call == Call::Range && revision == seen);
+        ensure!(is_valid, "{call:?} returned {revision:?} after {seen:?}");
         Ok(())
     }
 }

@@ -1,263 +1,184 @@
-//! Fan-out load: every watcher receives every put, and a client puts the next value once all watchers have received
-//! the last one.
+//! Fan-out load: every watcher receives every put, and a putter sends its next value once all watchers have received
+//! the previous one.
 //!
 //! Waiting for delivery bounds the backlog, so the rate is sustainable and the latency does not include a growing
 //! queue.
 
-use anyhow::{Result, bail, ensure};
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use anyhow::{Context as _, Result, ensure};
+use bytes::Buf as _;
+use tokio::sync::{Notify, SetOnce};
+use tokio_stream::StreamExt as _;
 
 use crate::{
-    call_stats::CallStats,
-    check,
-    http2_client::{Connection, ConnectionId, Event, LoadDriver, Nanos, Path, SlotId},
+    client::Client,
     keyspace::{KeyNumber, SplitMix64, Values},
-    response::{self, Change, Revision, WatchContent},
-    template::{self, RequestTemplate},
+    load::{Load, Recorder},
+    request,
+    response::{self, Revision},
     unary::RunOptions,
 };
 
 /// Length of the tag at the start of each value: the putter's number and its sequence number.
-const STAMP_BYTES: usize = 16;
+const TAG_BYTES: usize = 16;
 
-#[derive(Clone)]
-struct Putter {
-    at: ConnectionId,
-    slot: SlotId,
-    round: u64,
-    sent: Nanos,
-    deliveries_left: u64,
-    completed: bool,
-    written: bool,
-}
-
-#[derive(Clone, Default)]
-struct Watcher {
-    /// The latest revision seen.
-    seen: Revision,
-}
-
-pub(crate) struct Watch {
-    pub(crate) stats: CallStats,
-    options: RunOptions,
-    random: SplitMix64,
+/// State shared by all watchers and putters.
+struct FanOut {
+    keys: u64,
     values: Values,
-    put: RequestTemplate,
-    path: Path,
-    watchers: Vec<Vec<Watcher>>,
-    /// Watches that the server has not confirmed yet.
-    unconfirmed: u64,
-    total: u64,
-    putters: Vec<Putter>,
-    /// Indexes into `putters`, by connection and slot. The putters' connections follow those of the watchers.
-    putter_slots: Vec<Vec<usize>>,
-    free: Vec<usize>,
+    watchers: u64,
+    created_watches: AtomicU64,
+    all_watching: SetOnce<()>,
+    /// The current put of each putter.
+    puts: Vec<PendingPut>,
 }
 
-impl Watch {
-    /// `slots` and `putters` are the numbers of watchers and of putters on each connection.
-    pub(crate) fn new(options: RunOptions, slots: &[u32], putters: &[u32]) -> Result<Self> {
-        ensure!(
-            options.value_bytes >= STAMP_BYTES,
-            "watch needs values of at least {STAMP_BYTES} bytes"
-        );
+#[derive(Default)]
+struct PendingPut {
+    sequence: AtomicU64,
+    start_ns: AtomicU64,
+    deliveries_left: AtomicU64,
+    delivered: Notify,
+}
 
-        let mut random = SplitMix64::new(options.seed);
-        let values = Values::new(options.value_bytes, &mut random);
-        let mut all = Vec::new();
-        let mut putter_slots = Vec::new();
-        for (at, count) in (slots.len() as u32..).zip(putters) {
-            let first = all.len();
-            all.extend((0..*count).map(|slot| Putter {
-                at: ConnectionId(at),
-                slot: SlotId(slot),
-                round: 0,
-                sent: Nanos(0),
-                deliveries_left: 0,
-                completed: true,
-                written: true,
-            }));
-            putter_slots.push((first..all.len()).collect());
+/// Adds one watcher for each connection number in `watchers`, and one putter for each in `putters`.
+pub(crate) fn spawn(
+    load: &mut Load,
+    options: RunOptions,
+    watchers: &[usize],
+    putters: &[usize],
+) -> Result<()> {
+    ensure!(
+        options.value_bytes >= TAG_BYTES,
+        "watch needs values of at least {TAG_BYTES} bytes"
+    );
+
+    let mut random = SplitMix64::new(options.seed);
+    let fan_out = Arc::new(FanOut {
+        keys: options.keys,
+        values: Values::new(options.value_bytes, &mut random),
+        watchers: watchers.len() as u64,
+        created_watches: AtomicU64::new(0),
+        all_watching: SetOnce::new(),
+        puts: putters.iter().map(|_| PendingPut::default()).collect(),
+    });
+
+    for &connection in watchers {
+        load.spawn_endless(connection, |client, recorder| {
+            fan_out.clone().watch(client, recorder)
+        });
+    }
+
+    for (number, &connection) in putters.iter().enumerate() {
+        load.spawn(connection, |client, recorder| {
+            fan_out
+                .clone()
+                .put(client, recorder, number, random.split())
+        });
+    }
+
+    Ok(())
+}
+
+impl FanOut {
+    async fn put(
+        self: Arc<Self>,
+        mut client: Client,
+        recorder: Recorder,
+        number: usize,
+        mut random: SplitMix64,
+    ) -> Result<()> {
+        self.all_watching.wait().await;
+
+        let put = &self.puts[number];
+        while recorder.should_continue() {
+            let sequence = put.sequence.fetch_add(1, Ordering::SeqCst) + 1;
+            let mut value = self.values.pick(&mut random).to_vec();
+            value[..8].copy_from_slice(&(number as u64).to_be_bytes());
+            value[8..TAG_BYTES].copy_from_slice(&sequence.to_be_bytes());
+            let request = request::put(KeyNumber(random.below(self.keys)), value.into());
+
+            put.deliveries_left.store(self.watchers, Ordering::SeqCst);
+            put.start_ns.store(recorder.now_ns(), Ordering::SeqCst);
+
+            // A failed put is never delivered, so the run cannot continue.
+            let response = client.put(request).await.context("put failed")?;
+            response::revision(response.header.as_ref())?;
+            put.delivered.notified().await;
         }
-
-        let total = slots.iter().copied().map(u64::from).sum();
-        Ok(Self {
-            stats: CallStats::new()?,
-            options,
-            random,
-            values,
-            put: RequestTemplate::put(options.value_bytes),
-            path: Path::new("/etcdserverpb.Watch/Watch"),
-            watchers: slots
-                .iter()
-                .map(|slots| vec![Watcher::default(); *slots as usize])
-                .collect(),
-            unconfirmed: total,
-            total,
-            free: (0..all.len()).collect(),
-            putters: all,
-            putter_slots,
-        })
+        Ok(())
     }
 
-    fn is_watcher(&self, at: ConnectionId) -> bool {
-        at.index() < self.watchers.len()
-    }
+    async fn watch(self: Arc<Self>, mut client: Client, recorder: Recorder) -> Result<Infallible> {
+        // The request stream stays open, as with a real client.
+        let requests = tokio_stream::once(request::watch_create()).chain(tokio_stream::pending());
+        let mut responses = client.watch(requests).await?;
+        let mut seen = Revision(0);
 
-    fn putter(&self, at: ConnectionId, slot: SlotId) -> usize {
-        self.putter_slots[at.index() - self.watchers.len()][slot.index()]
-    }
+        loop {
+            let response = responses.message().await?;
+            let response = response.context("the server ended a watch stream")?;
+            ensure!(
+                !response.canceled,
+                "the server canceled a watch: {}",
+                response.cancel_reason
+            );
 
-    fn send(&mut self, number: usize, on: &mut Connection, now: Nanos) {
-        let putter = &mut self.putters[number];
-        putter.round += 1;
-        putter.sent = now;
-        putter.deliveries_left = self.total;
-        putter.completed = false;
-        putter.written = false;
+            if response.created {
+                if self.created_watches.fetch_add(1, Ordering::SeqCst) + 1 == self.watchers {
+                    self.all_watching.set(())?;
+                }
+                continue;
+            }
 
-        let mut stamp = [0; STAMP_BYTES];
-        stamp[..8].copy_from_slice(&(number as u64).to_be_bytes());
-        stamp[8..].copy_from_slice(&putter.round.to_be_bytes());
-        self.put
-            .set_keys(KeyNumber(self.random.below(self.options.keys)), 1);
-        self.put.set_value(&self.values, &mut self.random, &stamp);
-        on.call(putter.slot, &self.put.path, self.put.message(), true);
-        self.stats.in_flight += 1;
-    }
+            ensure!(!response.events.is_empty(), "watch response without events");
+            let now_ns = recorder.now_ns();
+            for event in &response.events {
+                let kv = response::put_event(event)?;
+                let revision = Revision(kv.mod_revision);
+                ensure!(
+                    revision > seen,
+                    "watcher received {revision:?} after {seen:?}"
+                );
+                seen = revision;
 
-    fn settle(&mut self, number: usize) {
-        let putter = &self.putters[number];
-        if putter.completed && putter.deliveries_left == 0 {
-            self.stats.in_flight -= 1;
-            if self.stats.should_continue() {
-                self.free.push(number);
+                let start_ns = self.count_delivery(&kv.value)?;
+                recorder.stats().record(now_ns.saturating_sub(start_ns));
             }
         }
     }
 
-    fn on_change(
-        &mut self,
-        at: ConnectionId,
-        slot: SlotId,
-        change: Change<'_>,
-        now: Nanos,
-    ) -> Result<()> {
-        let watcher = &mut self.watchers[at.index()][slot.index()];
+    /// Counts the delivery of a value to one watcher. Returns the time at which its put started.
+    fn count_delivery(&self, mut value: &[u8]) -> Result<u64> {
+        let number = value.try_get_u64()?;
+        let sequence = value.try_get_u64()?;
+        let put = self.puts.get(number as usize);
+        let put = put.with_context(|| format!("event from unknown putter {number}"))?;
+
+        let current = put.sequence.load(Ordering::SeqCst);
         ensure!(
-            change.mod_revision > watcher.seen,
-            "watcher was sent {:?} after {:?}",
-            change.mod_revision,
-            watcher.seen
+            sequence == current,
+            "event of put {sequence} during put {current}"
         );
-        watcher.seen = change.mod_revision;
 
-        let (number, round) = stamp(change.value)?;
-        let Some(putter) = self.putters.get_mut(number) else {
-            bail!("event of an unknown putter {number}")
-        };
-
+        // Read before the last delivery lets the putter overwrite it.
+        let start_ns = put.start_ns.load(Ordering::SeqCst);
+        let left = put.deliveries_left.fetch_sub(1, Ordering::SeqCst);
         ensure!(
-            putter.round == round,
-            "event of put {round} during put {}",
-            putter.round
+            left > 0,
+            "put {sequence} was delivered more often than there are watchers"
         );
-        ensure!(
-            putter.deliveries_left > 0,
-            "put {round} was delivered more often than there are watchers"
-        );
-        putter.deliveries_left -= 1;
-        self.stats.record(now.since(putter.sent));
-        self.settle(number);
-        Ok(())
-    }
-
-    fn on_events(
-        &mut self,
-        at: ConnectionId,
-        slot: SlotId,
-        bytes: &[u8],
-        now: Nanos,
-    ) -> Result<()> {
-        if self.options.check {
-            let mut fast = Vec::new();
-            response::watch(bytes, |change| {
-                fast.push((change.value.to_vec(), change.mod_revision));
-                Ok(())
-            })?;
-            check::compare(Ok(fast), check::watch(bytes))?;
+        if left == 1 {
+            put.delivered.notify_one();
         }
 
-        match response::watch(bytes, |change| self.on_change(at, slot, change, now))? {
-            WatchContent::Created => self.unconfirmed -= 1,
-            WatchContent::Changes(count) => ensure!(count > 0, "watch response without events"),
-        }
-
-        Ok(())
-    }
-
-    fn on_put_end(&mut self, number: usize, outcome: Result<(), String>) -> Result<()> {
-        // A failed put is never delivered, so the run cannot continue.
-        if let Err(text) = outcome {
-            bail!("put under watch failed: {text}");
-        }
-        let putter = &mut self.putters[number];
-        ensure!(putter.written, "put response without a message");
-        putter.completed = true;
-        self.settle(number);
-        Ok(())
-    }
-}
-
-fn stamp(value: &[u8]) -> Result<(usize, u64)> {
-    match (
-        value.first_chunk::<8>(),
-        value.get(8..).and_then(|rest| rest.first_chunk::<8>()),
-    ) {
-        (Some(number), Some(round)) => Ok((
-            u64::from_be_bytes(*number) as usize,
-            u64::from_be_bytes(*round),
-        )),
-        _ => bail!("event with a value of {} bytes", value.len()),
-    }
-}
-
-impl LoadDriver for Watch {
-    fn begin(&mut self, at: ConnectionId, slot: SlotId, on: &mut Connection, now: Nanos) {
-        if self.is_watcher(at) {
-            on.call(slot, &self.path, &template::watch_create(), false);
-        } else if self.stats.should_continue() {
-            self.send(self.putter(at, slot), on, now);
-        }
-    }
-
-    fn take(
-        &mut self,
-        at: ConnectionId,
-        on: &mut Connection,
-        event: Event,
-        now: Nanos,
-    ) -> Result<()> {
-        match (event, self.is_watcher(at)) {
-            (Event::Message { slot, span }, true) => self.on_events(at, slot, on.bytes(&span), now),
-            (Event::End { outcome, .. }, true) => bail!("server ended a watch: {outcome:?}"),
-            (Event::Message { slot, span }, false) => {
-                response::put(on.bytes(&span))?;
-                let number = self.putter(at, slot);
-                self.putters[number].written = true;
-                Ok(())
-            }
-            (Event::End { slot, outcome }, false) => {
-                self.on_put_end(self.putter(at, slot), outcome)
-            }
-        }
-    }
-
-    /// Putters start once every watch is confirmed.
-    fn next_free(&mut self) -> Option<(ConnectionId, SlotId)> {
-        if self.unconfirmed > 0 {
-            return None;
-        }
-        let putter = &self.putters[self.free.pop()?];
-        Some((putter.at, putter.slot))
+        Ok(start_ns)
     }
 }

@@ -1,10 +1,6 @@
-//! Tests of the fast readers, with messages encoded by `kvorum-proto`.
-
-use kvorum_proto::{etcdserverpb as pb, mvccpb};
-use prost::Message as _;
+//! Tests of the response verification.
 
 use super::*;
-use crate::check;
 
 fn header(revision: i64) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader {
@@ -40,16 +36,20 @@ const EXPECTED: RangeExpectation = RangeExpectation {
     first: KeyNumber(10),
     keys: 3,
     value_bytes: 256,
+    in_full: false,
+};
+
+const IN_FULL: RangeExpectation = RangeExpectation {
+    in_full: true,
+    ..EXPECTED
 };
 
 #[test]
-fn readers_agree_on_valid_range() {
-    let bytes = range_response(10..13).encode_to_vec();
-    assert_eq!(range(&bytes, EXPECTED).expect("good response"), Revision(9));
-    assert_eq!(
-        check::range(&bytes, EXPECTED).expect("good response"),
-        Revision(9)
-    );
+fn accepts_valid_range() {
+    for expected in [EXPECTED, IN_FULL] {
+        let revision = range(&range_response(10..13), expected).expect("valid response");
+        assert_eq!(revision, Revision(9));
+    }
 }
 
 #[test]
@@ -82,17 +82,18 @@ fn rejects_invalid_range() {
     ];
 
     for response in wrong {
-        let bytes = response.encode_to_vec();
-        assert!(range(&bytes, EXPECTED).is_err(), "{response:?}");
-        assert!(check::range(&bytes, EXPECTED).is_err(), "{response:?}");
+        assert!(range(&response, EXPECTED).is_err(), "{response:?}");
+        assert!(range(&response, IN_FULL).is_err(), "{response:?}");
     }
 }
 
 #[test]
-fn rejects_truncated_range() {
-    let bytes = range_response(10..13).encode_to_vec();
-    for end in 0..bytes.len() {
-        assert!(range(&bytes[..end], EXPECTED).is_err(), "cut at {end}");
+fn full_check_covers_every_pair() {
+    for wrong in [kv(99, 5), kv(11, 1), kv(11, 10)] {
+        let mut response = range_response(10..13);
+        response.kvs[1] = wrong;
+        assert!(range(&response, EXPECTED).is_ok());
+        assert!(range(&response, IN_FULL).is_err(), "{response:?}");
     }
 }
 
@@ -106,10 +107,7 @@ fn txn_requires_successful_put() {
             response: Some(put),
         }],
     };
-    assert_eq!(
-        txn(&good.encode_to_vec()).expect("good response"),
-        Revision(4)
-    );
+    assert_eq!(txn(&good).expect("good response"), Revision(4));
 
     let get = pb::response_op::Response::ResponseRange(pb::RangeResponse::default());
     let wrong = [
@@ -134,77 +132,33 @@ fn txn_requires_successful_put() {
     ];
 
     for response in wrong {
-        assert!(txn(&response.encode_to_vec()).is_err(), "{response:?}");
-        assert!(
-            check::txn(&response.encode_to_vec()).is_err(),
-            "{response:?}"
-        );
+        assert!(txn(&response).is_err(), "{response:?}");
     }
 }
 
 #[test]
 fn rejects_keep_alive_of_expired_lease() {
-    let response = |id, ttl| {
-        pb::LeaseKeepAliveResponse {
-            header: header(1),
-            id,
-            ttl,
-        }
-        .encode_to_vec()
+    let response = |id, ttl| pb::LeaseKeepAliveResponse {
+        header: header(1),
+        id,
+        ttl,
     };
-    assert!(lease_keep_alive(&response(-8, 60), LeaseId(-8)).is_ok());
-    assert!(lease_keep_alive(&response(-8, 0), LeaseId(-8)).is_err());
-    assert!(lease_keep_alive(&response(7, 60), LeaseId(8)).is_err());
+    assert!(lease_keep_alive(&response(-8, 60), -8).is_ok());
+    assert!(lease_keep_alive(&response(-8, 0), -8).is_err());
+    assert!(lease_keep_alive(&response(7, 60), 8).is_err());
 }
 
 #[test]
-fn reads_watch_events() {
-    let event = |number, revision| mvccpb::Event {
-        r#type: 0,
-        kv: Some(kv(number, revision)),
+fn accepts_only_put_events() {
+    let event = |r#type, kv| mvccpb::Event {
+        r#type,
+        kv,
         prev_kv: None,
     };
-    let mut response = pb::WatchResponse {
-        header: header(9),
-        events: vec![event(1, 8), event(2, 9)],
-        ..Default::default()
-    };
-
-    let mut seen = Vec::new();
-    let read = watch(&response.encode_to_vec(), |change| {
-        seen.push((change.value.len(), change.mod_revision));
-        Ok(())
-    });
-    assert!(matches!(read, Ok(WatchContent::Changes(2))));
-    assert_eq!(seen, [(256, Revision(8)), (256, Revision(9))]);
-
-    response.events[0].r#type = 1;
-    assert!(
-        watch(&response.encode_to_vec(), |_| Ok(())).is_err(),
-        "the benchmark never deletes"
+    assert_eq!(
+        put_event(&event(0, Some(kv(1, 8)))).expect("a put"),
+        &kv(1, 8)
     );
-
-    let canceled = pb::WatchResponse {
-        canceled: true,
-        ..Default::default()
-    };
-    assert!(watch(&canceled.encode_to_vec(), |_| Ok(())).is_err());
-
-    let created = pb::WatchResponse {
-        created: true,
-        ..Default::default()
-    };
-    assert!(matches!(
-        watch(&created.encode_to_vec(), |_| Ok(())),
-        Ok(WatchContent::Created)
-    ));
-}
-
-#[test]
-fn compare_detects_disagreement() {
-    let differ = check::compare(Ok(Revision(1)), Ok(Revision(2))).expect_err("different");
-    assert!(differ.to_string().contains("self-check"), "{differ}");
-    assert!(check::compare::<Revision>(Ok(Revision(1)), Err(anyhow::anyhow!("no"))).is_err());
-    assert!(check::compare::<Revision>(Err(anyhow::anyhow!("no")), Ok(Revision(1))).is_err());
-    assert!(check::compare(Ok(Revision(1)), Ok(Revision(1))).is_ok());
+    assert!(put_event(&event(1, Some(kv(1, 8)))).is_err());
+    assert!(put_event(&event(0, None)).is_err());
 }

@@ -1,0 +1,191 @@
+//! gRPC client for the few methods that the benchmark calls.
+//!
+//! It runs tonic directly on one HTTP/2 connection. tonic's `Channel` would add a queue to every call, and would hide a
+//! lost connection by reconnecting.
+
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use anyhow::{Context as _, Result};
+use http::{Uri, uri::PathAndQuery};
+use hyper::{body::Incoming, client::conn::http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use kvorum_proto::etcdserverpb as pb;
+use prost::Message;
+use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_stream::Stream;
+use tonic::{
+    Request, Streaming,
+    body::Body,
+    client::Grpc,
+    codegen::{BoxFuture, Service},
+};
+use tonic_prost::ProstCodec;
+
+/// Receive windows, large enough that flow control never limits the server.
+const STREAM_WINDOW_BYTES: u32 = 16 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
+
+/// Address and TLS configuration of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct ConnectOptions {
+    pub(crate) address: SocketAddr,
+    /// `None` for plaintext.
+    pub(crate) tls: Option<Arc<ClientConfig>>,
+}
+
+impl ConnectOptions {
+    pub(crate) fn plain(address: SocketAddr) -> Self {
+        Self { address, tls: None }
+    }
+}
+
+/// Client of one connection. Clones share the connection.
+#[derive(Clone)]
+pub(crate) struct Client(Grpc<Connection>);
+
+impl Client {
+    /// Connects, and spawns the task that drives the connection on the current runtime.
+    pub(crate) async fn connect(endpoint: &ConnectOptions) -> Result<Self> {
+        let address = endpoint.address;
+        let socket = TcpStream::connect(address).await;
+        let socket = socket.with_context(|| format!("failed to connect to {address}"))?;
+        socket.set_nodelay(true)?;
+
+        let (scheme, connection) = match &endpoint.tls {
+            Some(config) => {
+                let stream = start_tls(socket, config.clone()).await?;
+                ("https", Connection::handshake(stream).await?)
+            }
+            None => ("http", Connection::handshake(socket).await?),
+        };
+
+        let origin: Uri = format!("{scheme}://{address}").parse()?;
+        let grpc = Grpc::with_origin(connection, origin);
+        Ok(Self(grpc.max_decoding_message_size(usize::MAX)))
+    }
+
+    /// Fails if the connection was lost.
+    pub(crate) async fn ensure_connected(&mut self) -> Result<()> {
+        self.0.ready().await.context("connection lost")
+    }
+
+    pub(crate) async fn put(&mut self, request: pb::PutRequest) -> Result<pb::PutResponse> {
+        self.unary("/etcdserverpb.KV/Put", request).await
+    }
+
+    pub(crate) async fn range(&mut self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
+        self.unary("/etcdserverpb.KV/Range", request).await
+    }
+
+    pub(crate) async fn txn(&mut self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
+        self.unary("/etcdserverpb.KV/Txn", request).await
+    }
+
+    pub(crate) async fn status(&mut self) -> Result<pb::StatusResponse> {
+        self.unary("/etcdserverpb.Maintenance/Status", pb::StatusRequest {})
+            .await
+    }
+
+    pub(crate) async fn lease_grant(&mut self, ttl: i64) -> Result<pb::LeaseGrantResponse> {
+        let request = pb::LeaseGrantRequest { ttl, id: 0 };
+        self.unary("/etcdserverpb.Lease/LeaseGrant", request).await
+    }
+
+    pub(crate) async fn lease_keep_alive(
+        &mut self,
+        requests: impl Stream<Item = pb::LeaseKeepAliveRequest> + Send + 'static,
+    ) -> Result<Streaming<pb::LeaseKeepAliveResponse>> {
+        self.streaming("/etcdserverpb.Lease/LeaseKeepAlive", requests)
+            .await
+    }
+
+    pub(crate) async fn watch(
+        &mut self,
+        requests: impl Stream<Item = pb::WatchRequest> + Send + 'static,
+    ) -> Result<Streaming<pb::WatchResponse>> {
+        self.streaming("/etcdserverpb.Watch/Watch", requests).await
+    }
+
+    async fn unary<Req, Resp>(&mut self, path: &'static str, request: Req) -> Result<Resp>
+    where
+        Req: Message + 'static,
+        Resp: Message + Default + 'static,
+    {
+        self.ensure_connected().await?;
+
+        let path = PathAndQuery::from_static(path);
+        let call = self
+            .0
+            .unary(Request::new(request), path, ProstCodec::default());
+        Ok(call.await?.into_inner())
+    }
+
+    async fn streaming<Req, Resp>(
+        &mut self,
+        path: &'static str,
+        requests: impl Stream<Item = Req> + Send + 'static,
+    ) -> Result<Streaming<Resp>>
+    where
+        Req: Message + 'static,
+        Resp: Message + Default + 'static,
+    {
+        self.ensure_connected().await?;
+
+        let path = PathAndQuery::from_static(path);
+        let call = self
+            .0
+            .streaming(Request::new(requests), path, ProstCodec::default());
+        Ok(call.await?.into_inner())
+    }
+}
+
+pub(crate) async fn start_tls(
+    socket: TcpStream,
+    config: Arc<ClientConfig>,
+) -> Result<TlsStream<TcpStream>> {
+    let name = ServerName::from(socket.peer_addr()?.ip());
+    let handshake = TlsConnector::from(config).connect(name, socket);
+    handshake.await.context("TLS handshake failed")
+}
+
+/// HTTP/2 connection as the service that tonic expects.
+#[derive(Clone)]
+struct Connection(http2::SendRequest<Body>);
+
+impl Connection {
+    async fn handshake(io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<Self> {
+        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .handshake(TokioIo::new(io))
+            .await
+            .context("HTTP/2 handshake failed")?;
+
+        // A connection error also fails the calls, which report it.
+        tokio::spawn(connection);
+        Ok(Self(sender))
+    }
+}
+
+impl Service<http::Request<Body>> for Connection {
+    type Response = http::Response<Incoming>;
+    type Error = hyper::Error;
+    type Future = BoxFuture<Self::Response, Self::Error>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        self.0.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        Box::pin(self.0.send_request(request))
+    }
+}
