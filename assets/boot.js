@@ -1,4 +1,4 @@
-// Starts the console. An external file, because the content security policy refuses inline scripts.
+// Starts the console. This is a separate file because the content security policy blocks inline scripts.
 import init from "/kvorum.js";
 
 try {
@@ -6,5 +6,5 @@ try {
 } catch (error) {
   console.error(error);
   const loading = document.getElementById("loading");
-  if (loading) loading.textContent = "The console could not start. This browser may be too old for WebAssembly.";
+  if (loading) loading.textContent = "Failed to start the console. This browser may not support WebAssembly.";
 }

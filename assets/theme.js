@@ -1,7 +1,7 @@
-// Sets the chosen theme before the first paint; the app keeps it from then on.
+// Applies the saved theme before the first paint. The app manages it after that.
 try {
   const theme = localStorage.getItem("kvorum.theme");
   if (theme === "light" || theme === "dark") document.documentElement.dataset.theme = theme;
 } catch {
-  // A browser that keeps nothing shows the system's theme.
+  // Storage is unavailable, so use the system theme.
 }

@@ -1,4 +1,4 @@
-// Accessibility: axe-core with the WCAG 2.2 AA rules and its best practices.
+// Accessibility audit with axe-core: WCAG 2.2 AA rules and best practices.
 
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 const source = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const TAGS = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"];
 
-/** Fails with one line per violation; otherwise says how many rules passed. */
+/** Throws with one line per violation. Otherwise returns a summary of the passed rules. */
 export async function audit(page) {
   await page.evaluate(source);
   const { violations, passes, incomplete } = await page.evaluate(

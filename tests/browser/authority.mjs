@@ -1,9 +1,9 @@
-// Moves a cluster's certificate authority in a real browser, over TLS, and comes in by a client certificate.
+// Tests cluster CA operations in the console over TLS, and sign-in with a client certificate.
 //
 //   node tests/browser/authority.mjs https://127.0.0.1:2382/setup#CODE PKI_DIR target/browser
 //
-// Wants a fresh member that makes its own certificates, with `--console-login required`: the link that it has logged, and
-// the folder with its administrator's certificate.
+// Requires a fresh member with the cluster CA enabled and `--console-login required`. Takes the setup link from its
+// log and the directory that contains its administrator certificate.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -27,23 +27,23 @@ const button = (name) => page.getByRole("button", { name, exact: true });
 const card = (name) => page.locator("section.card").filter({ has: page.getByRole("heading", { level: 2, name }) });
 const dialog = page.getByRole("dialog");
 
-/** The page in both themes: accessible, and on a picture of all of it. */
-async function look(name, whole = true) {
+/** Audits the page in both themes and takes screenshots. */
+async function capture(name, fullPage = true) {
   const notes = [];
   for (const theme of ["light", "dark"]) {
     await page.evaluate((theme) => (document.documentElement.dataset.theme = theme), theme);
     notes.push(await audit(page));
-    await page.screenshot({ path: join(out, `${name}-${theme}.png`), fullPage: whole });
+    await page.screenshot({ path: join(out, `${name}-${theme}.png`), fullPage });
   }
   await page.evaluate(() => (document.documentElement.dataset.theme = "light"));
   return notes.join("; ");
 }
 
-await check("the first administrator comes in by TLS", async () => {
+await check("sets up root over TLS", async () => {
   await page.goto(link);
-  await heading("Create the user root").waitFor();
+  await heading("Create root user").waitFor();
   await field("New password").fill("vier gelbe Kähne");
-  await field("The same again").fill("vier gelbe Kähne");
+  await field("Confirm password").fill("vier gelbe Kähne");
   await button("Save and sign in").click();
   await heading("Overview").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
@@ -51,107 +51,109 @@ await check("the first administrator comes in by TLS", async () => {
   expect(cookie.name === "__Host-kvorum" && cookie.secure && cookie.httpOnly, JSON.stringify(cookie));
 });
 
-await check("the security page shows the certificates", async () => {
+await check("lists certificates", async () => {
   await page.goto(`${base}/security`);
   await heading("Security").waitFor();
   const certificates = card("Certificates");
   await certificates.getByRole("row", { name: /^\S+ member/ }).waitFor();
   await certificates.getByRole("row", { name: /root administrator/ }).waitFor({ timeout: 30_000 });
   await card("Certificate authority").getByText("Trust domain").waitFor();
-  return look("authority");
+  return capture("authority");
 });
 
-await check("a token is shown once, and can be taken back", async () => {
-  const tokens = card("Open join tokens");
-  await tokens.getByText("Let somebody in").click();
-  await field("Name of the member").fill("node2");
-  await button("Make a token for half an hour").click();
-  const command = tokens.locator(".made code");
+await check("creates and revokes a join token", async () => {
+  const tokens = card("Join tokens");
+  await tokens.getByText("Create token", { exact: true }).click();
+  await field("Member name").fill("node2");
+  await button("Create").click();
+  const command = tokens.locator(".created code");
   await command.waitFor();
   const text = await command.innerText();
   expect(/^kvorum join kv1\.\S+@/.test(text), text);
   await tokens.getByRole("row", { name: /voter node2/ }).waitFor();
-  const notes = await look("token");
+  const notes = await capture("token");
   await button("Done").click();
   const id = text.split(".")[1];
-  await button(`Take back the token ${id}`).click();
+  await button(`Revoke token ${id}`).click();
   await dialog.getByText(`kvorum token revoke ${id}`).waitFor();
   await page.keyboard.press("Escape");
   await dialog.waitFor({ state: "hidden" });
-  await button(`Take back the token ${id}`).click();
-  await dialog.getByRole("button", { name: "Take it back" }).click();
-  await tokens.getByText("No token is open").waitFor();
+  await button(`Revoke token ${id}`).click();
+  await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
+  await tokens.getByText("No active tokens").waitFor();
   expect(!(await page.content()).includes(text), "the token is still on the page");
   return notes;
 });
 
-await check("clients and administrators get tokens with a name, and the command that is theirs", async () => {
-  const tokens = card("Open join tokens");
-  const form = button("Make a token for half an hour");
-  if (!(await form.isVisible())) await tokens.getByText("Let somebody in").click();
-  const command = tokens.locator(".made code");
-  for (const [kind, user, send, row] of [
-    ["A client", "app", "Make a token for half an hour", /client app/],
-    ["An administrator", "eve", "Make a token for ten minutes", /administrator eve/],
+await check("client and administrator tokens require a username", async () => {
+  const tokens = card("Join tokens");
+  const form = button("Create");
+  if (!(await form.isVisible())) await tokens.getByText("Create token", { exact: true }).click();
+  const command = tokens.locator(".created code");
+  for (const [kind, user, lifetime, row] of [
+    ["Client", "app", "expires after 30 minutes", /client app/],
+    ["Administrator", "eve", "expires after 10 minutes", /administrator eve/],
   ]) {
     await field(kind).check();
-    await field("Name of the user").fill("");
-    expect(await field("Name of the user").evaluate((input) => !input.validity.valid), `${kind} without a name`);
-    await field("Name of the user").fill(user);
-    await button(send).click();
+    await field("Username").fill("");
+    expect(await field("Username").evaluate((input) => !input.validity.valid), `${kind} without a name`);
+    await field("Username").fill(user);
+    await tokens.getByText(lifetime).waitFor();
+    await button("Create").click();
     await tokens.getByRole("row", { name: row }).waitFor();
     const text = await command.innerText();
     expect(/^kvorum join --out-dir \. kv1\.\S+@/.test(text), text);
-    if (kind === "A client") await look("token-client");
+    if (kind === "Client") await capture("token-client");
     await button("Done").click();
     await command.waitFor({ state: "detached" });
     const id = text.split("kv1.")[1].split(".")[0];
-    await button(`Take back the token ${id}`).click();
-    await dialog.getByRole("button", { name: "Take it back" }).click();
+    await button(`Revoke token ${id}`).click();
+    await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
     await tokens.getByRole("row", { name: row }).waitFor({ state: "detached" });
   }
 });
 
-await check("a certificate is revoked after a question, and accepted again", async () => {
+await check("revokes and reinstates a certificate", async () => {
   const row = card("Certificates").getByRole("row", { name: /root administrator/ }).first();
   await row.getByRole("button", { name: /^Revoke/ }).click();
   await dialog.getByText("kvorum cert revoke").waitFor();
-  const notes = await look("revoke", false);
+  const notes = await capture("revoke", false);
   await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
   await row.getByText("Revoked").waitFor();
-  await look("revoked");
-  await page.getByRole("button", { name: /^Accept again: certificate/ }).click();
-  await dialog.getByRole("button", { name: "Accept again" }).click();
+  await capture("revoked");
+  await page.getByRole("button", { name: /^Reinstate certificate/ }).click();
+  await dialog.getByRole("button", { name: "Reinstate" }).click();
   await row.getByText("Revoked").waitFor({ state: "detached" });
   return notes;
 });
 
-await check("the root changes for whoever types which cluster it is", async () => {
+await check("rotates the root CA after typed confirmation", async () => {
   const authority = card("Certificate authority");
   const before = await authority.locator("dd code").nth(1).getAttribute("title");
   const domain = await authority.locator("dd code").first().innerText();
-  await button("Change the root").click();
-  const go = dialog.getByRole("button", { name: "Change the root" });
-  expect(await go.isDisabled(), "it goes without a word");
-  await field("Type it to confirm").fill("00000000");
-  expect(await go.isDisabled(), "any word will do");
-  await field("Type it to confirm").fill(domain.slice(0, 8));
-  const notes = await look("rotate", false);
-  await go.click();
-  await authority.getByRole("heading", { name: "The root changes" }).waitFor();
-  await look("rotating");
-  // Clients may take their time; here there are none.
-  await authority.locator('li[data-state="now"]').filter({ hasText: "Clients get" }).waitFor({ timeout: 60_000 });
-  await button("Go on without waiting").click();
-  await field("Type it to confirm").fill(domain.slice(0, 8));
-  await dialog.getByRole("button", { name: "Go on" }).click();
-  await authority.getByRole("heading", { name: "The root changes" }).waitFor({ state: "detached", timeout: 60_000 });
+  await button("Rotate root CA").click();
+  const submit = dialog.getByRole("button", { name: "Rotate root CA" });
+  expect(await submit.isDisabled(), "enabled without confirmation");
+  await field("Confirmation").fill("00000000");
+  expect(await submit.isDisabled(), "enabled with the wrong confirmation");
+  await field("Confirmation").fill(domain.slice(0, 8));
+  const notes = await capture("rotate", false);
+  await submit.click();
+  const rotation = authority.getByRole("heading", { name: "Rotation in progress" });
+  await rotation.waitFor();
+  await capture("rotating");
+  // The rotation now waits for clients to renew, so force it.
+  await authority.locator('li[data-state="now"]').filter({ hasText: "Reissue client" }).waitFor({ timeout: 60_000 });
+  await button("Force rotation").click();
+  await field("Confirmation").fill(domain.slice(0, 8));
+  await dialog.getByRole("button", { name: "Force rotation" }).click();
+  await rotation.waitFor({ state: "detached", timeout: 60_000 });
   const after = await authority.locator("dd code").nth(1).getAttribute("title");
   expect(after && after !== before, `the root is still ${before}`);
   return notes;
 });
 
-await check("all of it is among the events", async () => {
+await check("records CA operations in the audit log", async () => {
   await page.reload();
   await heading("Security").waitFor();
   const events = card("Audit log");
@@ -160,15 +162,15 @@ await check("all of it is among the events", async () => {
   }
 });
 
-await check("a narrow window needs no sideways scrolling", async () => {
+await check("fits a narrow window", async () => {
   await page.setViewportSize({ width: 400, height: 800 });
-  const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+  const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
   await page.screenshot({ path: join(out, "authority-narrow.png"), fullPage: true });
-  expect(over <= 0, `it is ${over} px too wide`);
+  expect(overflow <= 0, `it is ${overflow} px too wide`);
   await page.setViewportSize({ width: 1440, height: 900 });
 });
 
-await check("an administrator's certificate opens the console without a login", async () => {
+await check("signs in with an administrator certificate", async () => {
   const context = await browser.chromium.newContext({
     ignoreHTTPSErrors: true,
     clientCertificates: [{ origin: base, certPath: join(pki, "admin.crt"), keyPath: join(pki, "admin.key") }],
@@ -178,15 +180,15 @@ await check("an administrator's certificate opens the console without a login", 
   await other.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
   await other.goto(`${base}/security`);
   await other.getByRole("row", { name: /sign in by certificate/ }).first().waitFor();
-  // Who signs out is not let in again behind their back.
+  // After an explicit sign-out, the certificate must not sign the user in automatically.
   await other.getByRole("button", { name: "Sign out", exact: true }).click();
-  await other.getByRole("button", { name: "Continue as root by certificate" }).waitFor();
+  await other.getByRole("button", { name: "Sign in as root with certificate" }).waitFor();
   await context.close();
 });
 
-await check("the browser had nothing to complain about", async () => {
-  const complaints = [...browser.complaints, ...(await browser.violations())];
-  expect(complaints.length === 0, complaints.join("\n"));
+await check("no browser errors", async () => {
+  const errors = [...browser.errors, ...(await browser.violations())];
+  expect(errors.length === 0, errors.join("\n"));
 });
 
 await browser.close();

@@ -1,4 +1,4 @@
-// A Chromium with a fresh profile that remembers every complaint: console errors, failed requests, CSP violations.
+// Chromium with a fresh profile that records console errors, failed requests and CSP violations.
 
 import { chromium } from "playwright-core";
 
@@ -14,7 +14,7 @@ const FLAGS = [
 ];
 
 export class Browser {
-  complaints = [];
+  errors = [];
   #violations = [];
   #quiet = false;
 
@@ -28,14 +28,14 @@ export class Browser {
       viewport: { width: 1440, height: 900 },
       reducedMotion: "reduce",
       colorScheme: "light",
-      // The authority of a cluster is in no browser's list.
+      // Browsers do not trust the cluster CA.
       ignoreHTTPSErrors: base.startsWith("https:"),
     });
     context.setDefaultTimeout(60_000);
     await context.exposeFunction("reportViolation", (violation) => browser.#violations.push(violation));
     await context.addInitScript(() => {
       document.addEventListener("securitypolicyviolation", (event) => {
-        window.reportViolation(`CSP: ${event.violatedDirective} refused ${event.blockedURI}`);
+        window.reportViolation(`CSP: ${event.violatedDirective} blocked ${event.blockedURI}`);
       });
     });
     browser.page = await context.newPage();
@@ -43,7 +43,7 @@ export class Browser {
     return browser;
   }
 
-  /** Runs something that is meant to make the server refuse a request. */
+  /** Runs `run` without recording errors, for steps in which the server is expected to reject a request. */
   async expectingErrors(run) {
     this.#quiet = true;
     try {
@@ -62,19 +62,19 @@ export class Browser {
   }
 
   #listen(base) {
-    const complain = (what) => this.#quiet || this.complaints.push(what);
+    const record = (message) => this.#quiet || this.errors.push(message);
     this.page.on("console", (message) => {
-      if (["error", "warning"].includes(message.type())) complain(`console: ${message.text()}`);
+      if (["error", "warning"].includes(message.type())) record(`console: ${message.text()}`);
     });
-    this.page.on("pageerror", (error) => complain(`page: ${error.message}`));
+    this.page.on("pageerror", (error) => record(`page: ${error.message}`));
     this.page.on("request", (request) => {
       const url = request.url();
-      if (!url.startsWith(base) && !url.startsWith("data:")) complain(`request to elsewhere: ${url}`);
+      if (!url.startsWith(base) && !url.startsWith("data:")) record(`external request: ${url}`);
     });
     this.page.on("requestfailed", (request) => {
-      // Leaving a page ends its event stream and whatever it was still asking.
+      // Navigating away aborts the event stream and any pending requests.
       const reason = request.failure()?.errorText;
-      if (reason !== "net::ERR_ABORTED") complain(`request: ${request.url()} ${reason}`);
+      if (reason !== "net::ERR_ABORTED") record(`request: ${request.url()} ${reason}`);
     });
   }
 }

@@ -1,9 +1,9 @@
-// Named checks of a walk through the console: each is told in one line, a failure is counted, and the walk goes on.
+// Minimal test runner: prints one line per check and continues after a failure.
 
 const results = [];
-const begun = Date.now();
+const started = Date.now();
 
-/** Runs one named check. What it returns is told beside its name. */
+/** Runs a named check. Its return value is printed after the name. */
 export async function check(name, run) {
   try {
     const note = await run();
@@ -15,14 +15,14 @@ export async function check(name, run) {
   }
 }
 
-export function expect(truth, message) {
-  if (!truth) throw new Error(message);
+export function expect(condition, message) {
+  if (!condition) throw new Error(message);
 }
 
-/** Sums up, and ends the process: with 1 if a check failed. */
-export function finish(walk, out) {
+/** Prints a summary and exits, with status 1 if any check failed. */
+export function finish(suite, out) {
   const failed = results.filter((passed) => !passed).length;
-  const seconds = ((Date.now() - begun) / 1000).toFixed(1);
-  console.log(`${walk}: ${results.length - failed} passed, ${failed} failed, ${seconds} s, screenshots in ${out}`);
+  const seconds = ((Date.now() - started) / 1000).toFixed(1);
+  console.log(`${suite}: ${results.length - failed} passed, ${failed} failed, ${seconds} s, screenshots in ${out}`);
   process.exit(failed ? 1 : 0);
 }

@@ -1,4 +1,4 @@
-// Real members on this machine, each at a loopback address of its own, and their clients.
+// Local cluster of real members, each on its own loopback address, and clients for it.
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,13 +16,13 @@ export class Cluster {
   #children = new Set();
   #members = new Map();
 
-  /** No member runs yet. All get these settings. Their logs go to the folder `out`. */
-  constructor(program, names, settings, out) {
-    this.program = program;
-    // All addresses that begin with 127 belong to this machine, and no other process has this id.
+  /** Configures the members with `settings` but does not start them. Their logs are written to `out`. */
+  constructor(binary, names, settings, out) {
+    this.binary = binary;
+    // All of 127.0.0.0/8 is loopback. Deriving the subnet from the PID avoids collisions with concurrent runs.
     this.net = `127.${1 + ((process.pid >> 8) % 254)}.${process.pid & 255}`;
-    names.forEach((name, place) => {
-      const address = `${this.net}.${place + 1}`;
+    names.forEach((name, index) => {
+      const address = `${this.net}.${index + 1}`;
       const own = {
         "data-dir": join(this.#dir, name),
         name,
@@ -40,23 +40,23 @@ export class Cluster {
       for (const child of this.#children) child.kill("SIGKILL");
       rmSync(this.#dir, { recursive: true, force: true, maxRetries: 5 });
     });
-    // Without a handler, a signal ends this process but not its members.
+    // Without a handler, a signal would terminate this process but leave the members running.
     for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
   }
 
-  /** Starts a member, and returns the first line of its log with this text. */
+  /** Starts a member and resolves to the first log line that contains `text`. */
   start(name, text = "ready to serve client requests") {
     const member = this.#members.get(name);
-    member.child = this.#spawn(this.program, ["--config", member.config], ["ignore", "ignore", "pipe"]);
+    member.child = this.#spawn(this.binary, ["--config", member.config], ["ignore", "ignore", "pipe"]);
     const { stderr } = member.child;
     stderr.pipe(member.log, { end: false });
     return new Promise((resolve, reject) => {
       createInterface({ input: stderr }).on("line", (line) => line.includes(text) && resolve(line));
-      member.child.once("exit", (code) => reject(new Error(`${name} ended with ${code}, see member-${name}.log`)));
+      member.child.once("exit", (code) => reject(new Error(`${name} exited with ${code}, see member-${name}.log`)));
     });
   }
 
-  /** Ends a member, and waits for its end. */
+  /** Stops a member and waits for it to exit. */
   async stop(name, signal = "SIGTERM") {
     const { child } = this.#members.get(name);
     const end = once(child, "exit");
@@ -64,16 +64,16 @@ export class Cluster {
     await end;
   }
 
-  /** Runs the line `kvorum join TOKEN` on the machine of a member. */
+  /** Runs a `kvorum join TOKEN` command with a member's configuration. */
   async join(name, line) {
     const [, ...words] = line.split(" ");
-    await run(this.program, [...words, "--config", this.#members.get(name).config]);
+    await run(this.binary, [...words, "--config", this.#members.get(name).config]);
   }
 
   /** Returns a client with a certificate for this user, issued by the first member. */
   async client(user) {
     const [{ dir }] = this.#members.values();
-    await run(this.program, ["cert", "client", user, "--data-dir", dir, "--out-dir", this.#dir]);
+    await run(this.binary, ["cert", "client", user, "--data-dir", dir, "--out-dir", this.#dir]);
     const endpoints = [...this.#members.values()].map(({ address }) => `https://${address}:2379`);
     const flags = {
       endpoints,
@@ -85,12 +85,12 @@ export class Cluster {
     const common = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
     return {
       put: (key, value) => run("etcdctl", [...common, "put", key, "--write-out=json"], value),
-      /** Returns the process that watches a prefix. */
+      /** Starts a process that watches a prefix, and returns it. */
       watch: (prefix) => this.#spawn("etcdctl", [...common, "watch", "--prefix", prefix], "ignore"),
     };
   }
 
-  /** Returns a URL that leads to the console of the first member that accepts connections, as a load balancer does. */
+  /** Starts a TCP load balancer that forwards to the first reachable console, and returns its URL. */
   async balance() {
     const consoles = [...this.#members.values()].map(({ address }) => address);
     const server = createServer((client) => {
@@ -112,19 +112,19 @@ export class Cluster {
     return `https://${this.net}.254:${CONSOLE_PORT}`;
   }
 
-  /** Starts a process that ends with this one at the latest. */
-  #spawn(program, flags, stdio) {
-    const child = spawn(program, flags, { stdio });
+  /** Spawns a process that is killed when this one exits. */
+  #spawn(binary, flags, stdio) {
+    const child = spawn(binary, flags, { stdio });
     this.#children.add(child);
     child.once("exit", () => this.#children.delete(child));
     return child;
   }
 }
 
-/** Runs a program to its end, and returns its output. */
-export async function run(program, flags, input = "") {
-  const running = promisify(execFile)(program, flags);
-  // A program may end before it has read everything; its result says why.
+/** Runs a command to completion and returns its stdout. */
+export async function run(binary, flags, input = "") {
+  const running = promisify(execFile)(binary, flags);
+  // The command may exit before reading all input. Its exit status reports any error.
   running.child.stdin.on("error", () => {});
   running.child.stdin.end(input);
   return (await running).stdout;

@@ -1,100 +1,100 @@
-// Keys are created, edited, compared, restored and deleted in the browser. Wants a signed-in administrator.
+// Creates, edits, compares, restores and deletes keys. Requires a signed-in administrator.
 
 import { check, expect } from "./checks.mjs";
 
 const KEY = "shop/config";
 const HOSTILE = '<img src=x onerror="document.title=1">\u202e\tend\r\n{"a": 1}\r\n';
 
-/** `look(name)` audits the page in both themes and takes pictures of it. */
-export async function checkEditing(browser, base, look) {
+/** `capture(name)` audits the page in both themes and takes screenshots. */
+export async function checkEditing(browser, base, capture) {
   const { page } = browser;
   const button = (name) => page.getByRole("button", { name, exact: true });
   const link = (name) => page.getByRole("link", { name, exact: true });
   const value = page.getByLabel("Value", { exact: true });
   const panel = page.getByRole("article");
-  const coded = (text) => ({ base64: Buffer.from(text).toString("base64") });
+  const encode = (text) => ({ base64: Buffer.from(text).toString("base64") });
   const read = async (key) => {
-    const answer = await page.request.get(`${base}/admin/v1/key?key=${encodeURIComponent(key)}`);
-    return answer.json();
+    const response = await page.request.get(`${base}/admin/v1/key?key=${encodeURIComponent(key)}`);
+    return response.json();
   };
   const text = (view) => Buffer.from(view.value.base64, "base64").toString();
-  /** Writes past the open page, as another client would. */
+  /** Writes through the API, bypassing the open page as another client would. */
   const write = async (key, content) => {
     const seen_revision = (await read(key))?.row.mod_revision ?? 0;
-    const answer = await page.request.post(`${base}/admin/v1/key`, {
+    const response = await page.request.post(`${base}/admin/v1/key`, {
       headers: { origin: base, "x-kvorum": "1" },
-      data: { key: coded(key), value: coded(content), seen_revision },
+      data: { key: encode(key), value: encode(content), seen_revision },
     });
-    expect(answer.ok(), await answer.text());
-    return (await answer.json()).revision;
+    expect(response.ok(), await response.text());
+    return (await response.json()).revision;
   };
 
-  await check("a key is created in the console", async () => {
+  await check("creates a key", async () => {
     await page.goto(`${base}/keys?prefix=shop/`);
     await link("New key").click();
     await page.getByLabel("Key", { exact: true }).fill(KEY);
     await value.fill('{\n  "limit": 10,\n  "open": true\n}');
-    const seen = await look("key-new");
+    const auditResult = await capture("key-new");
     await button("Create").click();
     await panel.getByText('"limit"').first().waitFor();
-    return seen;
+    return auditResult;
   });
 
-  await check("an edit shows its difference before it is saved, and survives a reload", async () => {
+  await check("keeps a draft across a reload and shows a diff before saving", async () => {
     await link("Edit").click();
     await value.fill('{\n  "limit": 20,\n  "open": true\n');
     await page.reload();
     expect((await value.inputValue()).includes("20"), "the reload lost the text");
     await button("Review").click();
-    await panel.getByText("was valid JSON and no longer is").waitFor();
+    await panel.getByText("no longer valid JSON").waitFor();
     await button("Back").click();
     await value.fill('{\n  "limit": 20,\n  "open": true\n}');
     await button("Review").click();
     expect((await panel.locator("del").innerText()).includes("10"), "the old line is not shown");
     expect((await panel.locator("ins").innerText()).includes("20"), "the new line is not shown");
-    const seen = await look("key-review");
+    const auditResult = await capture("key-review");
     await button("Save").click();
     await link("Edit").waitFor();
     expect(text(await read(KEY)).includes("20"), "nothing was saved");
-    return seen;
+    return auditResult;
   });
 
-  await check("a conflict shows both changes, and nothing is overwritten unseen", async () => {
+  await check("shows both sides of a conflict", async () => {
     await link("Edit").click();
     await value.fill('{\n  "limit": 30,\n  "open": true\n}');
     await write(KEY, '{\n  "limit": 20,\n  "open": false\n}');
     await button("Review").click();
     await browser.expectingErrors(async () => {
       await button("Save").click();
-      await page.getByRole("alert").getByText("Somebody changed this key").waitFor();
+      await page.getByRole("alert").getByText("This key was modified at revision").waitFor();
     });
     const theirs = page.getByRole("group", { name: "Their change" });
     expect((await theirs.innerText()).includes("false"), "their change is not shown");
-    const seen = await look("key-conflict");
-    await button("Edit mine again").click();
+    const auditResult = await capture("key-conflict");
+    await button("Continue editing").click();
     await button("Review").click();
     expect((await panel.locator("del").allInnerTexts()).join().includes("false"), "compared with the wrong version");
     await button("Save").click();
     await link("Edit").waitFor();
     expect(text(await read(KEY)).includes("30"), "nothing was saved");
-    return seen;
+    return auditResult;
   });
 
-  await check("versions are compared, and an old one is restored", async () => {
+  await check("compares versions and restores an old one", async () => {
     const history = page.getByRole("region", { name: "History" });
     await history.getByRole("link", { name: /^Compare with/ }).last().click();
-    const difference = page.getByRole("region", { name: "Difference" });
+    const difference = page.getByRole("region", { name: "Diff" });
     await difference.locator("del").getByText("10").waitFor();
-    const seen = await look("key-compare");
+    const auditResult = await capture("key-compare");
     await history.getByRole("link", { name: /created/ }).click();
     await link("Restore…").click();
     await button("Save").click();
     await link("Edit").waitFor();
-    expect(text(await read(KEY)).includes("10"), "the first version is not back");
-    return seen;
+    expect(text(await read(KEY)).includes("10"), "the first version was not restored");
+    return auditResult;
   });
 
-  await check("no byte of a hostile value changes but those that were edited", async () => {
+  await check("preserves unedited bytes of a hostile value", async () => {
     const key = "shop/hostile";
     for (const [content, add] of [
       [HOSTILE, "x"],
@@ -112,14 +112,14 @@ export async function checkEditing(browser, base, look) {
     expect((await page.title()) !== "1", "a value ran as a script");
   });
 
-  await check("a key is deleted after a question, and its value stays in the history", async () => {
+  await check("deletes a key and keeps its history", async () => {
     await page.goto(`${base}/keys?key=${KEY}`);
     await button("Delete").click();
     const dialog = page.getByRole("dialog");
     await dialog.getByText(`etcdctl del ${KEY}`).waitFor();
     await dialog.getByRole("button", { name: "Delete", exact: true }).click();
-    await panel.getByText("This key does not exist now.").waitFor();
-    expect((await read(KEY)) === null, "it is still there");
+    await panel.getByText("This key does not exist.").waitFor();
+    expect((await read(KEY)) === null, "the key still exists");
     await panel.getByText("deleted", { exact: true }).waitFor();
   });
 

@@ -1,4 +1,4 @@
-// Pages with recorded history: first as the member has them, then with a made-up cluster of three, one of them gone.
+// Pages with metrics history: first with the real member, then with a mock three-member cluster with one member down.
 
 import { join } from "node:path";
 import { audit } from "./audit.mjs";
@@ -17,10 +17,10 @@ export async function checkHistory(browser, base, out) {
   const { page } = browser;
   const heading = (name) => page.getByRole("heading", { level: 1, name });
   const line = page.locator('.plot .stroke[d^="M"]');
-  // A level line has no height, so it does not count as visible.
+  // A flat line has zero height, so Playwright does not consider it visible.
   const charts = () => line.first().waitFor({ state: "attached" });
 
-  await check("every page with charts draws what the member has recorded", async () => {
+  await check("renders recorded metrics on every chart page", async () => {
     for (const [path, name, expected] of PAGES) {
       await page.goto(`${base}${path}`);
       await heading(name).waitFor();
@@ -30,9 +30,9 @@ export async function checkHistory(browser, base, out) {
     }
   });
 
-  await check("the time shown goes along to the next page, and outlives a reload", async () => {
+  await check("keeps the time range across pages and reloads", async () => {
     await page.goto(base);
-    await page.getByRole("group", { name: "Time shown" }).getByRole("link", { name: "1 h" }).click();
+    await page.getByRole("group", { name: "Time range" }).getByRole("link", { name: "1 h" }).click();
     await page.waitForURL(/span=1h/);
     for (const [key, name] of [["l", "Latency"], ["d", "Disk"]]) {
       await page.keyboard.press("g");
@@ -48,11 +48,11 @@ export async function checkHistory(browser, base, out) {
 
   const cluster = await mockCluster(page, base);
 
-  await check("a new leader is on the timeline after six updates at most, with the reason", async () => {
+  await check("shows a leader change and its cause within six updates", async () => {
     await page.goto(base);
     const timeline = page.locator(".changes li");
     await timeline.first().waitFor();
-    expect((await timeline.count()) === 1, "the timeline begins with one change");
+    expect((await timeline.count()) === 1, "expected one initial leader change");
     cluster.changeLeader();
     await page
       .getByText("b took over from a: a did not answer for 1.2 s. Nobody led for 1.4 s.", { exact: true })
@@ -62,18 +62,18 @@ export async function checkHistory(browser, base, out) {
     await page.locator(".leader-change title", { hasText: "b took over from a" }).first().waitFor({ state: "attached" });
   });
 
-  await check("a member without an answer is named on each page", async () => {
+  await check("names an unreachable member on each page", async () => {
     for (const [path, name] of PAGES) {
       await page.goto(`${base}${path}`);
       await heading(name).waitFor();
-      await page.getByText("c is missing here: it does not answer.").first().waitFor();
+      await page.getByText("No data from c: no response.").first().waitFor();
     }
   });
 
-  await check("slow requests and full disks are explained", async () => {
+  await check("shows slow requests and the disk forecast", async () => {
     await page.goto(`${base}/latency`);
     const row = page.getByRole("row").filter({ hasText: "Put app/config/web" });
-    await row.getByText("log sync 410 ms, replication 80.0 ms").waitFor();
+    await row.getByText("WAL fsync 410 ms, replication 80.0 ms").waitFor();
     await row.getByText("root, 10.0.0.7:51234").waitFor();
     await page.goto(`${base}/disk`);
     await page.getByText(/^At this pace the database reaches its quota in about 3 days/).waitFor();
@@ -82,19 +82,19 @@ export async function checkHistory(browser, base, out) {
     await page.locator(".usage").getByRole("link", { name: "config/", exact: true }).waitFor();
   });
 
-  await check("all charts name the time and the values under the pointer", async () => {
+  await check("shares the cursor across charts", async () => {
     await page.goto(`${base}/latency`);
     await charts();
     await page.locator(".plot").first().hover();
     const times = await page.locator(".times b").allInnerTexts();
     expect(times.length === 7 && new Set(times).size === 1 && /^\d\d:\d\d:\d\d$/.test(times[0]), times.join(", "));
     await page.mouse.move(0, 0);
-    await page.getByLabel("Time in the charts").press("ArrowLeft");
+    await page.getByLabel("Chart cursor").press("ArrowLeft");
     expect((await page.locator(".times b").count()) === 7, "the keyboard does not move the cursor");
   });
 
   for (const theme of ["dark", "light"]) {
-    await check(`pages with charts, ${theme}: accessible`, async () => {
+    await check(`chart pages, ${theme}: accessible`, async () => {
       const notes = [];
       for (const [path, name] of PAGES) {
         await page.goto(`${base}${path}`);
@@ -108,33 +108,33 @@ export async function checkHistory(browser, base, out) {
     });
   }
 
-  await check("pages with charts fit a phone", async () => {
+  await check("chart pages fit a phone", async () => {
     await page.setViewportSize({ width: 390, height: 844 });
     for (const [path, name] of PAGES) {
       await page.goto(`${base}${path}`);
       await charts();
       await page.waitForFunction(() => !document.querySelector(".skeleton, .stale"));
-      const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
-      expect(over <= 0, `${name} is ${over} px too wide`);
+      const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+      expect(overflow <= 0, `${name} is ${overflow} px too wide`);
       await page.screenshot({ path: join(out, `cluster-${name.toLowerCase()}-phone.png`), fullPage: true });
     }
     await page.setViewportSize({ width: 1440, height: 900 });
   });
 
-  await check("old charts say since when nothing new has come", async () => {
+  await check("stale charts show the time of the last update", async () => {
     await page.goto(`${base}/disk`);
     await charts();
     await browser.expectingErrors(async () => {
       cluster.stop();
-      await page.getByText(/^Nothing new since \d\d:\d\d:\d\d: /).first().waitFor();
-      expect((await line.count()) > 0, "the charts are gone");
+      await page.getByText(/^Last updated \d\d:\d\d:\d\d: /).first().waitFor();
+      expect((await line.count()) > 0, "the charts disappeared");
       await cluster.remove();
-      await page.getByText(/^Nothing new since/).first().waitFor({ state: "detached" });
+      await page.getByText(/^Last updated/).first().waitFor({ state: "detached" });
     });
   });
 }
 
-/** Answers the requests for recorded data with a made-up cluster. */
+/** Intercepts the metrics requests and serves a mock cluster. */
 async function mockCluster(page, base) {
   const own = await (await page.request.get(`${base}/admin/v1/overview`)).json();
   const started = Date.now() - 200_000;
@@ -150,10 +150,10 @@ async function mockCluster(page, base) {
     const now = { ...own.now, unix_ms: Date.now() };
     const raft = { ...own.raft, leader_id: `id-${leader}`, leader_name: leader, term };
     const state = { full: { overview: { ...own, raft, now }, samples: [now] } };
-    // The answer ends here, and the browser asks again after half a second.
+    // The response ends here, and the browser reconnects after 500 ms.
     return { contentType: "text/event-stream", body: `retry: 500\ndata: ${JSON.stringify(state)}\n\n` };
   };
-  const answers = {
+  const bodies = {
     history: (query) => recordHistory(Number(query.get("span_s"))),
     leaders: () => changes,
     slow: () => reports([slowRequest(Date.now() - 5000)], []),
@@ -161,21 +161,21 @@ async function mockCluster(page, base) {
     "disk/prefixes": (query) => {
       const prefix = Buffer.from(query.get("prefix64"), "base64url").toString();
       const names = prefix ? ["config/", "services/"] : ["app/", "leases/"];
-      return names.map((name, place) => ({
+      return names.map((name, index) => ({
         prefix: bytes(prefix + name),
         is_direct: false,
         keys: 1200,
         versions: 5400,
-        bytes: (40 - 30 * place) * MIB,
+        bytes: (40 - 30 * index) * MIB,
       }));
     },
   };
   const routes = [[EVENTS, (route) => route.fulfill(event())]];
-  for (const [name, answer] of Object.entries(answers)) {
-    const isAsked = (url) => url.pathname === `/admin/v1/${name}`;
+  for (const [name, body] of Object.entries(bodies)) {
+    const matches = (url) => url.pathname === `/admin/v1/${name}`;
     const fulfill = (route) =>
-      isStopped ? route.abort() : route.fulfill({ json: answer(new URL(route.request().url()).searchParams) });
-    routes.push([isAsked, fulfill]);
+      isStopped ? route.abort() : route.fulfill({ json: body(new URL(route.request().url()).searchParams) });
+    routes.push([matches, fulfill]);
   }
   for (const [url, handler] of routes) await page.route(url, handler);
   return {
@@ -190,7 +190,7 @@ async function mockCluster(page, base) {
         cause: { silent: { silent_ms: 1200 } },
       });
     },
-    /** Two come each second on an idle machine. */
+    /** About two updates per second on an idle host. */
     updatesSinceChange: () => updates,
     stop: () => (isStopped = true),
     remove: async () => {
@@ -199,34 +199,34 @@ async function mockCluster(page, base) {
   };
 }
 
-/** Reports of the members a and b; c does not answer. */
+/** Reports from members a and b; c is unreachable. */
 function reports(a, b) {
-  const member = (name, answer) => ({ member_id: `id-${name}`, member_name: name, is_self: name === "a", ...answer });
-  return [member("a", { report: a }), member("b", { report: b }), member("c", { missing: "it does not answer" })];
+  const member = (name, result) => ({ member_id: `id-${name}`, member_name: name, is_self: name === "a", ...result });
+  return [member("a", { report: a }), member("b", { report: b }), member("c", { missing: "no response" })];
 }
 
-/** Figures over a span, with a minute in which b was off. */
+/** Metrics over a span, with a gap in which b was offline. */
 function recordHistory(span_s) {
   const step_s = Math.max(1, Math.ceil(span_s / 360));
   const end_unix_s = Math.floor(Date.now() / 1000);
-  const points = (load, isOff) => {
+  const points = (load, isOffline) => {
     const points = [];
     for (let age = span_s - step_s; age >= 0; age -= step_s) {
-      if (!isOff(age / span_s)) points.push(historyPoint(end_unix_s - age, load, age / span_s));
+      if (!isOffline(age / span_s)) points.push(historyPoint(end_unix_s - age, load, age / span_s));
     }
     return points;
   };
   const members = reports(
     points(1, () => false),
-    points(1.6, (part) => part > 0.4 && part < 0.5),
+    points(1.6, (fraction) => fraction > 0.4 && fraction < 0.5),
   );
   return { end_unix_s, step_s, members };
 }
 
-function historyPoint(unix_s, load, part) {
-  const wave = load * (2 + Math.sin(part * 25) + Math.sin(part * 140) / 3);
+function historyPoint(unix_s, load, fraction) {
+  const wave = load * (2 + Math.sin(fraction * 25) + Math.sin(fraction * 140) / 3);
   const quantiles = (ms) => ({ p50_ms: ms * 0.4, p99_ms: ms });
-  const places = Array.from({ length: 18 }, (_, place) => Math.round(900 * Math.exp(-((place - 3 - wave) ** 2) / 2)));
+  const buckets = Array.from({ length: 18 }, (_, index) => Math.round(900 * Math.exp(-((index - 3 - wave) ** 2) / 2)));
   return {
     unix_s,
     is_leader: load === 1,
@@ -241,10 +241,10 @@ function historyPoint(unix_s, load, part) {
       replication: quantiles(0.5 * wave),
       apply: quantiles(0.2 * wave),
     },
-    commit_counts: places,
+    commit_counts: buckets,
     sync: quantiles(1.1 * wave),
     written_bytes_per_s: 3 * MIB * wave,
-    db_size: Math.round((1800 - 100 * part) * MIB),
+    db_size: Math.round((1800 - 100 * fraction) * MIB),
     db_size_in_use: 1500 * MIB,
     disk_free: (40_000 - 500 * load) * MIB,
     memory: 90 * MIB,

@@ -1,8 +1,8 @@
-// Signs in and out of a member's console in a real browser, from the first link on, and tries what other pages may try.
+// Tests setup, sign-in, sign-out and cross-origin protection, and runs the checks that need an administrator.
 //
 //   node tests/browser/login.mjs http://127.0.0.1:2382/setup#CODE target/browser
 //
-// Wants a fresh member with `--console-login required`, and the link that it has logged.
+// Requires a fresh member with `--console-login required`. Takes the setup link from its log.
 
 import { createServer } from "node:http";
 import { mkdirSync } from "node:fs";
@@ -37,11 +37,11 @@ const FIRST = "vier gelbe Kähne";
 const SECOND = "fünf rote Fähren";
 let password = FIRST;
 
-/** Uses the switch in the top bar, which is hidden on a phone. */
+/** Selects a theme. Dispatches the event directly, because the switch is hidden on narrow screens. */
 const choose = (theme) => page.locator(`[aria-label="${theme} theme"]`).first().dispatchEvent("click");
 
-/** The page in both themes: accessible, and on a picture. */
-async function look(name) {
+/** Audits the page in both themes and takes screenshots. */
+async function capture(name) {
   const notes = [];
   for (const theme of ["Light", "Dark"]) {
     await choose(theme);
@@ -61,52 +61,52 @@ async function signIn() {
 
 const sessionCookie = async () => (await context.cookies(base)).find(({ name }) => /kvorum(-session)?$/.test(name));
 
-await check("without an administrator the page says how to begin", async () => {
+await check("shows setup instructions on first run", async () => {
   await page.goto(base);
   await heading("Welcome to kvorum").waitFor();
   await page.getByText("kvorum admin login-link").waitFor();
-  return look("welcome");
+  return capture("welcome");
 });
 
-await check("nothing but the login answers before", async () => {
+await check("API requires a session", async () => {
   const session = await page.request.get(`${base}/admin/v1/session`);
-  expect((await session.json()).signed_out, "somebody is signed in");
+  expect((await session.json()).signed_out, "unexpected session");
   for (const path of ["overview", "keys", "events", "audit", "authority", "nothing"]) {
-    const answer = await page.request.get(`${base}/admin/v1/${path}`);
-    expect(answer.status() === 401, `${path} answers ${answer.status()}`);
+    const response = await page.request.get(`${base}/admin/v1/${path}`);
+    expect(response.status() === 401, `${path} returned ${response.status()}`);
   }
 });
 
-await check("a pasted link opens the set-up", async () => {
-  await field("Link or code").fill(link);
-  await button("Go on").click();
-  await heading("Create the user root").waitFor();
-  expect(!page.url().includes("#"), "the code stays in the address");
-  return look("setup");
+await check("opens setup from a pasted link", async () => {
+  await field("Setup link or code").fill(link);
+  await button("Continue").click();
+  await heading("Create root user").waitFor();
+  expect(!page.url().includes("#"), "the code remains in the URL");
+  return capture("setup");
 });
 
-await check("passwords that differ or are easy are refused, and the link stays", async () => {
+await check("rejects mismatched and weak passwords without consuming the link", async () => {
   await field("New password").fill(FIRST);
-  await field("The same again").fill(SECOND);
+  await field("Confirm password").fill(SECOND);
   await button("Save and sign in").click();
-  await page.getByRole("alert").getByText("not the same").waitFor();
+  await page.getByRole("alert").getByText("do not match").waitFor();
   await browser.expectingErrors(async () => {
     for (const [easy, word] of [
       ["short", "too short"],
       ["Password1234!", "first that are guessed"],
     ]) {
       await field("New password").fill(easy);
-      await field("The same again").fill(easy);
+      await field("Confirm password").fill(easy);
       await button("Save and sign in").click();
       await page.getByRole("alert").getByText(word).waitFor();
     }
   });
-  await page.screenshot({ path: join(out, "setup-refused.png") });
+  await page.screenshot({ path: join(out, "setup-rejected.png") });
 });
 
-await check("the first administrator is made and signed in", async () => {
+await check("creates root and signs in", async () => {
   await field("New password").fill(FIRST);
-  await field("The same again").fill(FIRST);
+  await field("Confirm password").fill(FIRST);
   await button("Save and sign in").click();
   await heading("Overview").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
@@ -117,101 +117,101 @@ await check("the first administrator is made and signed in", async () => {
   return cookie.name;
 });
 
-await checkEditing(browser, base, look);
-await checkWatches(browser, base, look);
-await checkLeases(browser, base, look);
-await checkMemberChanges(browser, base, look);
-await checkPrefixes(browser, base, look);
-await checkUsers(browser, base, look);
-await checkSettings(browser, base, look);
-await checkMaintenance(browser, base, look);
+await checkEditing(browser, base, capture);
+await checkWatches(browser, base, capture);
+await checkLeases(browser, base, capture);
+await checkMemberChanges(browser, base, capture);
+await checkPrefixes(browser, base, capture);
+await checkUsers(browser, base, capture);
+await checkSettings(browser, base, capture);
+await checkMaintenance(browser, base, capture);
 
-await check("the security page shows who is there and what happened", async () => {
+await check("shows the account and the audit log", async () => {
   await page.keyboard.press("g");
   await page.keyboard.press("s");
   await heading("Security").waitFor();
   await page.getByText("Signed in as").waitFor();
   await page.getByRole("cell", { name: /setup link used/ }).waitFor();
-  return look("security");
+  return capture("security");
 });
 
-await check("another password needs the current one", async () => {
-  await page.getByText("Change the password").first().click();
+await check("password change requires the current password", async () => {
+  await page.getByText("Change password").first().click();
   await field("Current password").fill("not the password");
   await field("New password").fill(SECOND);
-  await field("The same again").fill(SECOND);
+  await field("Confirm password").fill(SECOND);
   await browser.expectingErrors(async () => {
-    await button("Change the password").click();
+    await button("Change password").click();
     await page.getByRole("alert").getByText("current password is wrong").waitFor();
   });
   const before = (await sessionCookie()).value;
   await field("Current password").fill(FIRST);
-  await button("Change the password").click();
-  await page.getByText("The password is changed").waitFor();
+  await button("Change password").click();
+  await page.getByText("Password changed. Your other sessions were signed out.").waitFor();
   password = SECOND;
-  expect((await sessionCookie()).value !== before, "the session kept its id");
-  return look("password");
+  expect((await sessionCookie()).value !== before, "the session ID was not rotated");
+  return capture("password");
 });
 
-await check("signing out leaves nothing open", async () => {
+await check("sign-out invalidates the session and drafts", async () => {
   const before = await sessionCookie();
   await button("Sign out").click();
   await heading("Sign in").waitFor();
-  expect(!(await sessionCookie()), "the cookie stays");
+  expect(!(await sessionCookie()), "the cookie was not removed");
   const kept = await page.evaluate(() => Object.keys(sessionStorage).join());
-  expect(!kept.includes("kvorum.draft."), `unsaved work stays: ${kept}`);
-  const answer = await page.request.get(`${base}/admin/v1/overview`, {
+  expect(!kept.includes("kvorum.draft."), `drafts were not removed: ${kept}`);
+  const response = await page.request.get(`${base}/admin/v1/overview`, {
     headers: { cookie: `${before.name}=${before.value}` },
   });
-  expect(answer.status() === 401, "the old session still reads");
-  return look("login");
+  expect(response.status() === 401, "the old session is still valid");
+  return capture("login");
 });
 
-await check("a wrong password says so, and the keyboard alone signs in", async () => {
+await check("rejects a wrong password and signs in by keyboard", async () => {
   await browser.expectingErrors(async () => {
     await field("User").fill("root");
     await field("Password").fill(FIRST);
     await page.keyboard.press("Enter");
     await page.getByRole("alert").getByText("name or the password is wrong").waitFor();
   });
-  await page.screenshot({ path: join(out, "login-refused.png") });
+  await page.screenshot({ path: join(out, "login-rejected.png") });
   await field("Password").focus();
   await page.keyboard.type(password);
   await page.keyboard.press("Enter");
   await heading("Security").waitFor();
 });
 
-await check("a session that ends elsewhere asks again, and goes on at the same place", async () => {
+await check("returns to the same page after the session is terminated", async () => {
   await page.goto(`${base}/keys?prefix=app/`);
   await heading("Keys").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
   await browser.expectingErrors(async () => {
     const own = (await sessionCookie()).value;
-    // Somebody signs out with the same session: this page only sees that its stream ends.
-    const answer = await page.request.post(`${base}/admin/v1/logout`, {
+    // Sign out outside the page, which only sees its event stream close.
+    const response = await page.request.post(`${base}/admin/v1/logout`, {
       headers: { origin: base, "x-kvorum": "1", "content-type": "application/json" },
       data: "{}",
     });
-    expect(answer.ok(), `signing out answers ${answer.status()} for ${own.length} digits`);
-    await page.getByText("Your session has ended").waitFor({ timeout: 20_000 });
-    await look("expired");
+    expect(response.ok(), `sign-out returned ${response.status()} for a session ID of ${own.length} digits`);
+    await page.getByText("Your session has expired").waitFor({ timeout: 20_000 });
+    await capture("expired");
     await signIn();
     await heading("Keys").waitFor();
     expect(page.url().endsWith("/keys?prefix=app/"), page.url());
   });
 });
 
-await check("a used link says why it is of no use", async () => {
+await check("rejects a used setup link", async () => {
   await browser.expectingErrors(async () => {
     await page.goto(link);
-    await heading("This link cannot be used").waitFor();
-    expect(!page.url().includes("#"), "the code stays in the address");
-    await look("used-link");
+    await heading("Invalid setup link").waitFor();
+    expect(!page.url().includes("#"), "the code remains in the URL");
+    await capture("used-link");
   });
 });
 
-await check("another page on this machine can neither read nor change", async () => {
-  // Another port is another origin and the same site, so the browser sends the cookie along.
+await check("blocks cross-origin reads and writes", async () => {
+  // Another port is a different origin but the same site, so the browser sends the cookie.
   const server = createServer((_, response) => {
     response.setHeader("content-type", "text/html");
     response.end(`<form method="post" enctype="text/plain" action="${base}/admin/v1/logout" target="frame">
@@ -220,17 +220,17 @@ await check("another page on this machine can neither read nor change", async ()
   await new Promise((ready) => server.listen(0, "127.0.0.1", ready));
   const other = await context.newPage();
   await other.goto(`http://127.0.0.1:${server.address().port}/`);
-  const tried = await other.evaluate(async (base) => {
+  const results = await other.evaluate(async (base) => {
     const attempt = async (path, options) => {
       try {
-        const answer = await fetch(base + path, { credentials: "include", ...options });
-        return `${path} ${answer.type} ${answer.status}`;
+        const response = await fetch(base + path, { credentials: "include", ...options });
+        return `${path} ${response.type} ${response.status}`;
       } catch {
-        return "refused";
+        return "blocked";
       }
     };
     const post = { method: "POST", body: "{}" };
-    const answers = [
+    const responses = [
       await attempt("/admin/v1/overview", {}),
       await attempt("/admin/v1/overview", { mode: "no-cors" }),
       await attempt("/admin/v1/logout", { ...post, headers: { "content-type": "text/plain" } }),
@@ -241,19 +241,19 @@ await check("another page on this machine can neither read nor change", async ()
       }),
     ];
     document.forms[0].submit();
-    return answers;
+    return responses;
   }, base);
   await other.waitForTimeout(300);
   await other.close();
   server.close();
-  expect(tried.every((answer) => answer === "refused" || answer.includes("opaque")), tried.join(", "));
+  expect(results.every((response) => response === "blocked" || response.includes("opaque")), results.join(", "));
   const session = await page.request.get(`${base}/admin/v1/session`);
-  expect((await session.json()).signed_in, "another page has signed us out");
-  return tried.join(", ");
+  expect((await session.json()).signed_in, "a cross-origin request ended the session");
+  return results.join(", ");
 });
 
-await check("the page obeys its policy: no inline script runs, and nobody frames it", async () => {
-  const { headers } = await page.request.get(base).then((answer) => ({ headers: answer.headers() }));
+await check("CSP forbids inline scripts and framing", async () => {
+  const { headers } = await page.request.get(base).then((response) => ({ headers: response.headers() }));
   const policy = headers["content-security-policy"];
   for (const part of ["default-src 'none'", "frame-ancestors 'none'", "form-action 'self'"]) {
     expect(policy.includes(part), `${part} is missing in ${policy}`);
@@ -261,7 +261,7 @@ await check("the page obeys its policy: no inline script runs, and nobody frames
   expect(!policy.includes("unsafe-inline"), policy);
 });
 
-await check("a narrow window needs no sideways scrolling", async () => {
+await check("fits a narrow window", async () => {
   await page.setViewportSize({ width: 400, height: 800 });
   for (const [address, title] of [
     [`${base}/security`, "Security"],
@@ -269,21 +269,21 @@ await check("a narrow window needs no sideways scrolling", async () => {
   ]) {
     await page.goto(address);
     await heading(title).waitFor();
-    const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
-    expect(over <= 0, `${address} is ${over} px too wide`);
+    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+    expect(overflow <= 0, `${address} is ${overflow} px too wide`);
   }
   await page.screenshot({ path: join(out, "security-narrow.png") });
   await page.goto(base);
   await button("Sign out").click();
   await heading("Sign in").waitFor();
-  const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
-  expect(over <= 0, `the login is ${over} px too wide`);
+  const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+  expect(overflow <= 0, `the login is ${overflow} px too wide`);
   await page.screenshot({ path: join(out, "login-narrow.png") });
 });
 
-await check("the browser had nothing to complain about", async () => {
-  const complaints = [...browser.complaints, ...(await browser.violations())];
-  expect(complaints.length === 0, complaints.join("\n"));
+await check("no browser errors", async () => {
+  const errors = [...browser.errors, ...(await browser.violations())];
+  expect(errors.length === 0, errors.join("\n"));
 });
 
 await browser.close();

@@ -1,9 +1,9 @@
-// Every page of the console as root, as a user with one prefix, and by keyboard alone: accessible in both themes, whole
-// on a phone, and on pictures.
+// Visits every console page as root, as a user restricted to one prefix, and by keyboard only. Checks accessibility in
+// both themes and the phone layout, and takes screenshots.
 //
 //   node tests/browser/pages.mjs http://127.0.0.1:2382/setup#CODE target/browser
 //
-// Wants a member with some keys, and the link that it has logged.
+// Requires a member with some keys. Takes the setup link from its log.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -33,7 +33,7 @@ const PAGES = {
   Settings: "/settings",
   About: "/about",
 };
-const FOR_ROOT = ["Maintenance", "Users", "Settings"];
+const ROOT_ONLY = ["Maintenance", "Users", "Settings"];
 
 const browser = await Browser.launch(base);
 const { page } = browser;
@@ -41,25 +41,25 @@ const heading = (name) => page.getByRole("heading", { level: 1, name, exact: tru
 const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name) => page.getByRole("button", { name, exact: true });
 
-/** Waits until nothing on the page is loading any more. */
+/** Waits until the page has finished loading. */
 const settled = () => page.waitForFunction(() => !document.querySelector(".skeleton"));
 
 async function change(path, body) {
   const headers = { origin: base, "x-kvorum": "1", "content-type": "application/json" };
-  const answer = await page.request.post(base + path, { headers, data: JSON.stringify(body) });
-  expect(answer.ok(), `${path}: ${await answer.text()}`);
+  const response = await page.request.post(base + path, { headers, data: JSON.stringify(body) });
+  expect(response.ok(), `${path}: ${await response.text()}`);
 }
 
-await check("the first link makes root", async () => {
+await check("creates root from the setup link", async () => {
   await page.goto(link);
   await field("New password").fill(PASSWORD);
-  await field("The same again").fill(PASSWORD);
+  await field("Confirm password").fill(PASSWORD);
   await button("Save and sign in").click();
   await heading("Overview").waitFor();
 });
 
 for (const [name, path] of Object.entries(PAGES)) {
-  await check(`${name} is accessible, light and dark, and whole on a phone`, async () => {
+  await check(`${name} is accessible in both themes and fits a phone`, async () => {
     await page.goto(base + path);
     await heading(name).waitFor();
     await settled();
@@ -72,15 +72,15 @@ for (const [name, path] of Object.entries(PAGES)) {
     }
     await page.evaluate(() => (document.documentElement.dataset.theme = "light"));
     await page.setViewportSize({ width: 390, height: 844 });
-    const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
     await page.screenshot({ path: `${file}-phone.png`, fullPage: true });
     await page.setViewportSize({ width: 1440, height: 900 });
-    expect(over <= 0, `${over} px too wide`);
+    expect(overflow <= 0, `${overflow} px too wide`);
     return notes.join("; ");
   });
 }
 
-await check("the keyboard alone reaches every page", async () => {
+await check("reaches every page by keyboard", async () => {
   await page.goto(base);
   await heading("Overview").waitFor();
   const links = page.getByRole("navigation", { name: "Pages" }).getByRole("link");
@@ -98,7 +98,7 @@ await check("the keyboard alone reaches every page", async () => {
   await heading("Members").waitFor();
 });
 
-/** Moves the focus by Tab until it is on what has this name. */
+/** Presses Tab until the element with this accessible name has the focus. */
 async function tabTo(name) {
   for (let presses = 0; presses < 80; presses++) {
     await page.keyboard.press("Tab");
@@ -111,7 +111,7 @@ async function tabTo(name) {
   throw new Error(`Tab does not reach ${name}`);
 }
 
-await check("a key is created, changed and deleted by keyboard alone", async () => {
+await check("creates, edits and deletes a key by keyboard", async () => {
   const { keyboard } = page;
   const shown = (text) => page.getByRole("article").getByText(text).first().waitFor();
   await keyboard.press("g");
@@ -142,21 +142,21 @@ await check("a key is created, changed and deleted by keyboard alone", async () 
   await shown("second");
   await tabTo("Delete");
   await keyboard.press("Enter");
-  const question = page.getByRole("dialog");
-  await question.waitFor();
+  const dialog = page.getByRole("dialog");
+  await dialog.waitFor();
   await tabTo("Delete");
   await keyboard.press("Enter");
-  await question.waitFor({ state: "hidden" });
+  await dialog.waitFor({ state: "hidden" });
 });
 
-await check("20 page changes leave no elements behind", async () => {
+await check("leaks no DOM nodes over 20 navigations", async () => {
   const tools = await page.context().newCDPSession(page);
   const nodes = async () => {
     await tools.send("HeapProfiler.collectGarbage");
     return (await tools.send("Memory.getDOMCounters")).nodes;
   };
   const round = async (times) => {
-    for (let at = 0; at < times; at++) {
+    for (let visit = 0; visit < times; visit++) {
       for (const [letter, name] of [["k", "Keys"], ["a", "About"]]) {
         await page.keyboard.press("g");
         await page.keyboard.press(letter);
@@ -165,7 +165,7 @@ await check("20 page changes leave no elements behind", async () => {
       await settled();
     }
   };
-  // The first visits create what stays.
+  // Warm up, because the first visits create long-lived nodes.
   await round(2);
   const before = await nodes();
   await round(10);
@@ -174,7 +174,7 @@ await check("20 page changes leave no elements behind", async () => {
   return `${more} more nodes`;
 });
 
-await check("a user with one prefix sees its keys and what everybody may see", async () => {
+await check("restricts a user with one prefix", async () => {
   await change("/admin/v1/users/change", { add_role: { name: "checkout" } });
   const keys = { key: { base64: btoa("app/config/") }, range_end: { base64: btoa("app/config0") } };
   await change("/admin/v1/users/change", {
@@ -189,21 +189,21 @@ await check("a user with one prefix sees its keys and what everybody may see", a
   await button("Sign out").waitFor();
   for (const [name, path] of Object.entries(PAGES)) {
     const isListed = await page.getByRole("link", { name, exact: true }).count();
-    expect(FOR_ROOT.includes(name) !== isListed > 0, `${name} is ${isListed ? "" : "not "}in the navigation`);
+    expect(ROOT_ONLY.includes(name) !== isListed > 0, `${name} is ${isListed ? "" : "not "}in the navigation`);
     await page.goto(base + path);
-    await heading(isListed ? name : "For administrators").waitFor();
+    await heading(isListed ? name : "Access denied").waitFor();
     await settled();
     await audit(page);
     await page.screenshot({ path: join(out, `bob-${name.toLowerCase()}.png`), fullPage: true });
   }
-  // The only prefix that he may read.
+  // Redirects to the only readable prefix.
   await page.goto(`${base}/keys`);
   await page.getByRole("link", { name: "checkout", exact: true }).waitFor();
 });
 
-await check("the browser had nothing to complain about", async () => {
-  const complaints = [...browser.complaints, ...(await browser.violations())];
-  expect(complaints.length === 0, complaints.join("\n"));
+await check("no browser errors", async () => {
+  const errors = [...browser.errors, ...(await browser.violations())];
+  expect(errors.length === 0, errors.join("\n"));
 });
 
 await browser.close();

@@ -1,5 +1,4 @@
-// Many keys at once in the browser: import, search, jumps, export, deletion and its undo. Wants a signed-in
-// administrator.
+// Bulk operations: import, search, pagination, export, delete and undo. Requires a signed-in administrator.
 
 import { readFile } from "node:fs/promises";
 import { check, expect } from "./checks.mjs";
@@ -7,8 +6,8 @@ import { check, expect } from "./checks.mjs";
 const PREFIX = "many/";
 const KEYS = 1200;
 
-/** `look(name)` audits the page in both themes and takes pictures of it. */
-export async function checkPrefixes(browser, base, look) {
+/** `capture(name)` audits the page in both themes and takes screenshots. */
+export async function checkPrefixes(browser, base, capture) {
   const { page } = browser;
   const button = (name) => page.getByRole("button", { name, exact: true });
   const link = (name) => page.getByRole("link", { name, exact: true });
@@ -29,74 +28,74 @@ export async function checkPrefixes(browser, base, look) {
     return (await readFile(await download.path(), "utf8")).trim();
   };
 
-  await check("a file is compared before it is imported", async () => {
+  await check("previews and imports a file", async () => {
     await page.goto(`${base}/keys?prefix=${PREFIX}`);
     await link("Bulk actions").click();
-    await panel.getByText("There are no keys now.").waitFor();
-    await field("Import a file of exported keys").setInputFiles({
+    await panel.getByText("No keys.", { exact: true }).waitFor();
+    await field("Import from file").setInputFiles({
       name: "keys.jsonl",
       mimeType: "application/json",
       buffer: Buffer.from(file),
     });
-    await panel.getByText("Compared with the store: 1,200 new.").waitFor();
-    const seen = await look("prefix-import");
+    await panel.getByText("Import preview: 1,200 new.").waitFor();
+    const auditResult = await capture("prefix-import");
     await button("Import keys.jsonl").click();
     await page.getByRole("dialog").getByRole("button", { name: "Import", exact: true }).click();
     await panel.getByText("Import: 1,200 written.").waitFor();
     await panel.getByText("1,200 keys at revision").waitFor();
-    return seen;
+    return auditResult;
   });
 
-  await check("a search finds parts of keys, and of values on request", async () => {
+  await check("searches keys and values", async () => {
     await field("Search").fill("NY/0999");
     await field("Search").press("Enter");
     await firstRow(key(999));
     await field("Search").fill("a needle");
     await field("Search").press("Enter");
     await page.getByText("0 matches in 1,200 keys").waitFor();
-    await field("values, too").check();
+    await field("Search values").check();
     await firstRow(key(777));
-    const seen = await look("search");
+    const auditResult = await capture("search");
     await rows.first().getByRole("link").click();
     await panel.getByText('"A Needle"').first().waitFor();
     await panel.getByRole("link", { name: "YAML", exact: true }).click();
     await panel.getByText("note: A Needle").waitFor();
     await link("Close search").click();
-    return seen;
+    return auditResult;
   });
 
-  await check("a long listing is entered anywhere", async () => {
+  await check("jumps to a row or key in a long listing", async () => {
     await page.goto(`${base}/keys?prefix=${PREFIX}`);
-    await field("Go to line").press("End");
+    await field("Go to row").press("End");
     await firstRow("1100");
-    await page.getByText("Lines 1,101 to 1,200").waitFor();
+    await page.getByText("Rows 1,101 to 1,200").waitFor();
     await field("Go to key").fill("0345");
     await field("Go to key").press("Enter");
     await firstRow("0345");
     await page.reload();
     await firstRow("0345");
-    return look("jumps");
+    return capture("jumps");
   });
 
-  await check("a deleted prefix comes back", async () => {
+  await check("deletes and restores a prefix", async () => {
     await page.goto(`${base}/keys?prefix=${PREFIX}&whole=1`);
     expect((await exported()) === file, "the export differs from the import");
-    const seen = await look("prefix");
+    const auditResult = await capture("prefix");
     await button("Delete all").click();
     const dialog = page.getByRole("dialog");
     await dialog.getByText(`etcdctl del --prefix ${PREFIX}`).waitFor();
     const confirm = dialog.getByRole("button", { name: "Delete", exact: true });
-    expect(await confirm.isDisabled(), "a click is enough to delete a prefix");
-    await dialog.getByLabel("Type it to confirm").fill(PREFIX);
+    expect(await confirm.isDisabled(), "enabled without confirmation");
+    await dialog.getByLabel("Confirmation", { exact: true }).fill(PREFIX);
     await confirm.click();
     await panel.getByText("1,200 deleted.").waitFor();
-    await panel.getByText("There are no keys now.").waitFor();
-    await button("Undo the deletion").click();
+    await panel.getByText("No keys.", { exact: true }).waitFor();
+    await button("Undo deletion").click();
     await dialog.getByRole("button", { name: "Restore", exact: true }).click();
     await panel.getByText("1,200 written.").waitFor();
     await panel.getByText("1,200 keys at revision").waitFor();
-    expect((await exported()) === file, "the keys came back with other values");
-    return seen;
+    expect((await exported()) === file, "the restored keys have different values");
+    return auditResult;
   });
 
   await page.goto(base);

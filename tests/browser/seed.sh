@@ -1,5 +1,5 @@
 #!/bin/sh
-# Writes a small, realistic set of keys through etcdctl, with some past: seed.sh [ENDPOINT]
+# Writes a small, realistic set of keys with some history through etcdctl: seed.sh [ENDPOINT]
 set -eu
 endpoint=${1:-127.0.0.1:2379}
 put() { etcdctl --endpoints "$endpoint" put "$@" >/dev/null; }

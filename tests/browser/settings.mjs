@@ -1,4 +1,4 @@
-// Settings in force and the logs of the members. Wants a signed-in administrator.
+// Effective settings and member logs. Requires a signed-in administrator.
 
 import { readFileSync } from "node:fs";
 import { check, expect } from "./checks.mjs";
@@ -6,8 +6,8 @@ import { check, expect } from "./checks.mjs";
 const SETTINGS = "**/admin/v1/settings";
 const LOG = "**/admin/v1/log?*";
 
-/** `look(name)` audits the page in both themes and takes pictures of it. */
-export async function checkSettings(browser, base, look) {
+/** `capture(name)` audits the page in both themes and takes screenshots. */
+export async function checkSettings(browser, base, capture) {
   const { page } = browser;
   const heading = (name) => page.getByRole("heading", { level: 1, name });
   const button = (name) => page.getByRole("button", { name, exact: true });
@@ -16,20 +16,20 @@ export async function checkSettings(browser, base, look) {
   const names = () => page.locator("tbody tr td:first-child").allInnerTexts();
   const narrow = async (name) => {
     await page.setViewportSize({ width: 390, height: 844 });
-    const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
-    const seen = await look(`${name}-phone`);
+    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+    const auditResult = await capture(`${name}-phone`);
     await page.setViewportSize({ width: 1440, height: 900 });
-    expect(over <= 0, `${name} is ${over} px too wide`);
-    return seen;
+    expect(overflow <= 0, `${name} is ${overflow} px too wide`);
+    return auditResult;
   };
 
-  await check("the settings in force have their sources", async () => {
+  await check("lists and filters effective settings", async () => {
     await page.keyboard.press("g");
     await page.keyboard.press("t");
     await heading("Settings").waitFor();
     const row = page.getByRole("row").filter({ hasText: "console-login" });
     await row.getByText("flag --console-login").waitFor();
-    await link("Set").click();
+    await link("Configured").click();
     await page.waitForURL(/only=set/);
     await page.getByRole("row").filter({ hasText: "max-txn-ops" }).waitFor({ state: "detached" });
     await link("All").click();
@@ -40,56 +40,56 @@ export async function checkSettings(browser, base, look) {
     expect((await names())[0].startsWith("quota-backend-bytes"), "another setting is first");
     await page.reload();
     await page.getByRole("row").filter({ hasText: "quota-backend-bytes" }).waitFor();
-    expect((await field("Filter").inputValue()) === "Quota", "the filter is gone after a reload");
+    expect((await field("Filter").inputValue()) === "Quota", "the filter was lost after a reload");
     await field("Filter").fill("");
     await page.keyboard.press("Enter");
     await page.getByRole("row").filter({ hasText: "max-txn-ops" }).waitFor();
   });
 
-  await check("settings that differ between members come first", async () => {
+  await check("lists mismatched settings first", async () => {
     await page.route(SETTINGS, async (route) => {
-      const answer = await route.fetch();
-      const [own] = await answer.json();
+      const response = await route.fetch();
+      const [own] = await response.json();
       const other = structuredClone(own);
       Object.assign(own, { member_id: "1", member_name: "a" });
       Object.assign(other, { member_id: "2", member_name: "b", is_self: false });
       const find = (name) => other.report.find((setting) => setting.name === name);
       Object.assign(find("name"), { value: "b" });
       Object.assign(find("max-txn-ops"), { value: "512", source: "file /etc/kvorum/kvorum.toml line 9", is_set: true });
-      const silent = { member_id: "3", member_name: "c", is_self: false, missing: "it does not answer" };
-      return route.fulfill({ json: [own, other, silent] });
+      const unreachable = { member_id: "3", member_name: "c", is_self: false, missing: "no response" };
+      return route.fulfill({ json: [own, other, unreachable] });
     });
-    await link("Different").click();
+    await link("Mismatched").click();
     await page.getByText("1 setting differs between members").waitFor();
     await page.getByText("128 (a); 512 (b)").waitFor();
-    await page.getByText("Without c: it does not answer.").waitFor();
+    await page.getByText("No data from c: no response.").waitFor();
     expect((await names()).length === 1, "settings that do not differ are shown");
     await link("All").click();
     await page.getByRole("row").filter({ hasText: "data-dir" }).waitFor();
     expect((await names())[0].startsWith("max-txn-ops"), "another setting is first");
-    const notes = [await look("settings"), await narrow("settings")];
+    const notes = [await capture("settings"), await narrow("settings")];
     await page.unroute(SETTINGS);
     return notes.join("; ");
   });
 
-  await check("the log shows what was written before, and goes on", async () => {
-    await link("Log").click();
+  await check("shows, filters and downloads the log", async () => {
+    await link("Logs").click();
     const log = page.getByRole("region", { name: "Log" });
     await log.getByText("ready to serve client requests").waitFor();
-    expect(!(await log.innerText()).includes("/setup#"), "the link for the first login is shown");
+    expect(!(await log.innerText()).includes("/setup#"), "the log exposes the setup link");
     const [download] = await Promise.all([page.waitForEvent("download"), link("Download").click()]);
     const text = readFileSync(await download.path(), "utf8");
     expect(text.includes("ready to serve client requests"), text.slice(0, 400));
-    const notes = [await look("log")];
+    const notes = [await capture("log")];
     await link("Errors").click();
     await page.waitForURL(/level=error/);
-    await page.getByText("No line matches.").or(log).waitFor();
+    await page.getByText("No matching log lines.").or(log).waitFor();
     await link("All levels").click();
     await log.getByText("ready to serve client requests").waitFor();
     return notes.join("; ");
   });
 
-  await check("the log follows its end, and keeps its place for those who read", async () => {
+  await check("log follows new lines unless scrolled up or paused", async () => {
     let written = 0;
     await page.route(LOG, (route) => {
       const known = Number(/after=1:(\d+)/.exec(route.request().url())?.[1] ?? 0);
@@ -100,7 +100,7 @@ export async function checkSettings(browser, base, look) {
         part: "member",
         text: `line ${number} <b>bold</b>`,
       });
-      const lines = Array.from({ length: written - known }, (_, place) => line(known + place + 1));
+      const lines = Array.from({ length: written - known }, (_, index) => line(known + index + 1));
       const report = { lines, last: written, is_cut: false };
       return route.fulfill({ json: [{ member_id: "1", member_name: "a", is_self: true, report }] });
     });
@@ -110,24 +110,24 @@ export async function checkSettings(browser, base, look) {
     const line = (number) => log.getByText(`line ${number} <b>bold</b>`);
     await line(202).waitFor();
     const isSeen = (number) =>
-      line(number).evaluate((it) => {
-        const [own, list] = [it, it.closest(".log")].map((element) => element.getBoundingClientRect());
+      line(number).evaluate((item) => {
+        const [own, list] = [item, item.closest(".log")].map((element) => element.getBoundingClientRect());
         return own.top >= list.top && own.bottom <= list.bottom;
       });
-    expect(await isSeen(written), "the newest line is out of sight");
+    expect(await isSeen(written), "the latest line is not visible");
     await line(100).scrollIntoViewIfNeeded();
-    const place = () => line(100).evaluate((it) => it.getBoundingClientRect().top);
-    const before = await place();
+    const position = () => line(100).evaluate((item) => item.getBoundingClientRect().top);
+    const before = await position();
     await line(written + 2).waitFor();
-    expect(Math.abs((await place()) - before) < 2, "the list has moved");
+    expect(Math.abs((await position()) - before) < 2, "the list has moved");
     const notes = [await narrow("log")];
     await button("Pause").click();
-    // A request may be under way.
+    // A request may still be in flight.
     await page.waitForTimeout(500);
     const paused = written;
     await page.waitForTimeout(2000);
-    expect(written === paused, "it reads on during a pause");
-    await button("Go on").click();
+    expect(written === paused, "polling continues while paused");
+    await button("Resume").click();
     await line(paused + 1).waitFor();
     await page.unroute(LOG);
     return notes.join("; ");

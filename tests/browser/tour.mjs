@@ -1,9 +1,9 @@
-// Drives the console of a running member in a real browser, as a person would, and fails on anything that is wrong.
+// End-to-end tour of a running member's console, without login.
 //
 //   node tests/browser/tour.mjs http://127.0.0.1:2382 target/browser [--key app/config/checkout]
 //
-// Wants `npm ci` in this folder and a Chromium (CHROMIUM, default /usr/bin/chromium). The member should hold some keys
-// (seed.sh writes some). Leaves screenshots in the output folder.
+// Requires `npm ci` in this directory and Chromium (CHROMIUM, default /usr/bin/chromium). The member needs some keys,
+// such as those from seed.sh. Writes screenshots to the output directory.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -24,14 +24,15 @@ mkdirSync(out, { recursive: true });
 const browser = await Browser.launch(base);
 const { page } = browser;
 const heading = (name) => page.getByRole("heading", { level: 1, name });
+const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement);
 const text = (selector) => page.locator(selector).first().innerText();
 
-await check("the first page shows live figures", async () => {
+await check("shows live metrics", async () => {
   await page.goto(base, { waitUntil: "commit" });
   await heading("Overview").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
-  expect(/\d/.test(await text(".tile .figure")), "the revision is no number");
-  // The page is live if the charts move: new figures every few seconds.
+  expect(/\d/.test(await text(".tile .stat")), "the revision is not a number");
+  // The charts must update, which happens every few seconds.
   const path = () => page.locator(".plot .stroke").first().getAttribute("d");
   const before = await path();
   await page.waitForFunction(
@@ -39,14 +40,14 @@ await check("the first page shows live figures", async () => {
     before,
     { timeout: 10_000 },
   );
-  return (await text(".verdict")).replace(/\s+/g, " ");
+  return (await text(".health-summary")).replace(/\s+/g, " ");
 });
 
-await check("the overview shows what the API says", async () => {
+await check("overview matches the API", async () => {
   const overview = await (await page.request.get(`${base}/admin/v1/overview`)).json();
   const shown = await page.locator(".overview").innerText();
   const { member_id, cluster_id, version, member_name } = overview.identity;
-  for (const word of [member_id, cluster_id, version, `${member_name}\nthis console`]) {
+  for (const word of [member_id, cluster_id, version, `${member_name}\nthis member`]) {
     expect(word && shown.includes(word), `${JSON.stringify(word)} is not on the page`);
   }
 });
@@ -54,13 +55,13 @@ await check("the overview shows what the API says", async () => {
 await checkMembers(browser, base, out);
 await checkHistory(browser, base, out);
 
-await check("the keyboard leads everywhere", async () => {
+await check("navigates by keyboard", async () => {
   await page.keyboard.press("g");
   await page.keyboard.press("k");
   await heading("Keys").waitFor();
-  expect(await heading("Keys").evaluate((it) => it === document.activeElement), "the heading has no focus");
+  expect(await hasFocus(heading("Keys")), "the heading has no focus");
   await page.keyboard.press("/");
-  expect(await page.locator("#prefix").evaluate((it) => it === document.activeElement), "/ does not reach the box");
+  expect(await hasFocus(page.locator("#prefix")), "/ does not focus the prefix field");
   await page.keyboard.press("Escape");
   await page.keyboard.press("?");
   await page.getByRole("dialog").waitFor();
@@ -74,8 +75,8 @@ await check("the keyboard leads everywhere", async () => {
   await heading("Overview").waitFor();
 });
 
-let keysAddress = `${base}/keys`;
-await check("a key is found by the keyboard alone, and Esc closes it", async () => {
+let keysUrl = `${base}/keys`;
+await check("opens and closes a key by keyboard", async () => {
   const prefix = wantedKey ? wantedKey.slice(0, wantedKey.lastIndexOf("/") + 1) : "";
   await page.keyboard.press("g");
   await page.keyboard.press("k");
@@ -97,14 +98,14 @@ await check("a key is found by the keyboard alone, and Esc closes it", async () 
   await page.waitForURL(/key(64)?=/);
   await page.locator(".panel .strip").waitFor();
   await page.locator(".timeline li").first().waitFor();
-  keysAddress = page.url();
+  keysUrl = page.url();
   await page.keyboard.press("Escape");
   await page.locator(".panel").waitFor({ state: "detached" });
-  return keysAddress.slice(base.length);
+  return keysUrl.slice(base.length);
 });
 
-await check("reload and back keep what is shown", async () => {
-  await page.goto(keysAddress);
+await check("preserves state on reload and back", async () => {
+  await page.goto(keysUrl);
   await page.locator(".panel .strip").waitFor();
   const shown = await text(".panel h2");
   await page.reload();
@@ -116,31 +117,31 @@ await check("reload and back keep what is shown", async () => {
   await page.locator(".panel .strip").waitFor();
 });
 
-await check("a value is shown in every form it has", async () => {
-  const forms = page.getByRole("group", { name: "Shown as" }).getByRole("link");
-  const names = await forms.allInnerTexts();
+await check("renders a value in every supported format", async () => {
+  const formats = page.getByRole("group", { name: "Format" }).getByRole("link");
+  const names = await formats.allInnerTexts();
   for (const name of names) {
-    await page.getByRole("group", { name: "Shown as" }).getByRole("link", { name }).click();
+    await page.getByRole("group", { name: "Format" }).getByRole("link", { name }).click();
     await page.waitForURL(new RegExp(`as=${name.toLowerCase()}`));
     expect((await page.locator(".value pre").count()) + (await page.locator(".value .absent").count()) === 1, name);
   }
   return names.join(", ");
 });
 
-await check("an old version can be read, and the newest again", async () => {
+await check("switches between old and latest versions", async () => {
   await page.locator(".timeline li[data-kind=put] .row").last().click();
   await page.waitForURL(/at=/);
   await page.locator(".banner").waitFor();
-  await page.getByRole("link", { name: "To the newest" }).click();
+  await page.getByRole("link", { name: "Go to latest" }).click();
   await page.locator(".banner").waitFor({ state: "detached" });
 });
 
-await check("an empty prefix says so", async () => {
+await check("shows an empty state for an unused prefix", async () => {
   await page.goto(`${base}/keys?prefix=no/such/place/`);
-  await page.getByText("No key begins with no/such/place/ at this revision.").waitFor();
+  await page.getByText("No keys with prefix no/such/place/ exist at this revision.").waitFor();
 });
 
-await check("a revision that cannot be read says why", async () => {
+await check("reports an unreadable revision", async () => {
   await browser.expectingErrors(async () => {
     await page.goto(`${base}/keys?rev=900000000000`);
     await page.getByRole("alert").getByText("future revision").waitFor();
@@ -150,14 +151,14 @@ await check("a revision that cannot be read says why", async () => {
 for (const theme of ["light", "dark"]) {
   await page.goto(base);
   await page.getByRole("button", { name: theme === "light" ? "Light theme" : "Dark theme" }).click();
-  for (const [name, address] of [
+  for (const [name, url] of [
     ["overview", base],
-    ["keys", keysAddress],
+    ["keys", keysUrl],
     ["folders", `${base}/keys`],
     ["about", `${base}/about`],
   ]) {
     await check(`${name}, ${theme}: accessible`, async () => {
-      await page.goto(address);
+      await page.goto(url);
       await page.locator("h1").waitFor();
       await page.locator('.link[data-state="live"]').waitFor();
       if (name === "keys") await page.locator(".timeline li").first().waitFor();
@@ -175,7 +176,7 @@ for (const theme of ["light", "dark"]) {
   });
 }
 
-await check("the manual is a click away, and accessible in both themes", async () => {
+await check("manual is linked and accessible in both themes", async () => {
   const notes = [];
   for (const theme of ["dark", "light"]) {
     await page.goto(base);
@@ -191,21 +192,21 @@ await check("the manual is a click away, and accessible in both themes", async (
   return notes.join("; ");
 });
 
-await check("a narrow window needs no sideways scrolling", async () => {
+await check("fits a narrow window", async () => {
   await page.setViewportSize({ width: 400, height: 800 });
   const manual = ["", "/settings", "/performance"].map((name) => `${base}/manual${name}`);
-  for (const address of [base, keysAddress, `${base}/keys`, `${base}/about`, ...manual]) {
-    await page.goto(address);
+  for (const url of [base, keysUrl, `${base}/keys`, `${base}/about`, ...manual]) {
+    await page.goto(url);
     await page.locator("h1").waitFor();
-    const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
-    expect(over <= 0, `${address} is ${over} px too wide`);
+    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+    expect(overflow <= 0, `${url} is ${overflow} px too wide`);
   }
 });
 
-await check("walking to and fro leaves nothing behind", async () => {
+await check("leaks no elements on repeated navigation", async () => {
   await page.setViewportSize({ width: 1440, height: 900 });
   await page.goto(base);
-  const walk = async (times) => {
+  const navigate = async (times) => {
     for (let round = 0; round < times; round++) {
       await page.locator('.nav-page[href="/keys"]').click();
       await heading("Keys").waitFor();
@@ -215,16 +216,16 @@ await check("walking to and fro leaves nothing behind", async () => {
     }
     return page.evaluate(() => document.querySelectorAll("*").length);
   };
-  const before = await walk(3);
-  const after = await walk(20);
+  const before = await navigate(3);
+  const after = await navigate(20);
   expect(after - before < 40, `${before} elements became ${after}`);
   return `${before} elements, then ${after}`;
 });
 
-await check("the browser had nothing to complain about", async () => {
+await check("no browser errors", async () => {
   const violations = await browser.violations();
-  const complaints = [...browser.complaints, ...violations];
-  expect(complaints.length === 0, complaints.join("\n"));
+  const errors = [...browser.errors, ...violations];
+  expect(errors.length === 0, errors.join("\n"));
 });
 
 await browser.close();

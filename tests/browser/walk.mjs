@@ -1,8 +1,10 @@
-// One walk through the console, from an empty machine to a cluster of three that loses its leader and is restarted.
+// End-to-end scenario: grows a fresh member into a three-member cluster, then kills the leader and restarts all
+// members.
 //
 //   node tests/browser/walk.mjs path/to/kvorum target/browser
 //
-// Starts the members itself, on loopback addresses of their own. Wants `npm ci` in this folder, Chromium, etcdctl and etcdutl.
+// Starts the members on their own loopback addresses. Requires `npm ci` in this directory, Chromium, etcdctl and
+// etcdutl.
 
 import { mkdirSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -10,8 +12,8 @@ import { Browser } from "./browser.mjs";
 import { check, expect, finish } from "./checks.mjs";
 import { Cluster, run } from "./cluster.mjs";
 
-const [program, out] = process.argv.slice(2);
-if (!program || !out) {
+const [binary, out] = process.argv.slice(2);
+if (!binary || !out) {
   console.error("usage: node walk.mjs KVORUM OUT_DIR");
   process.exit(2);
 }
@@ -23,7 +25,7 @@ const MEMBERS = ["a", "b", "c"];
 
 // Automatic compaction would keep the store from filling up.
 const settings = { "quota-backend-bytes": "16MiB", "auto-compaction-retention": "0" };
-const cluster = new Cluster(resolve(program), MEMBERS, settings, out);
+const cluster = new Cluster(resolve(binary), MEMBERS, settings, out);
 const link = JSON.parse(await cluster.start("a", "/setup#")).url;
 let base = new URL(link).origin;
 const billing = await cluster.client("billing");
@@ -36,22 +38,22 @@ const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name) => page.getByRole("button", { name, exact: true });
 const anchor = (name) => page.getByRole("link", { name, exact: true });
 const dialog = page.getByRole("dialog");
-/** A member on Overview or Members. */
+/** A member's entry on the Overview or Members page. */
 const member = (name) => page.getByRole("listitem").filter({ has: page.getByText(name, { exact: true }) });
 const leaderChanges = page.locator(".changes li");
 const revisionShown = (revision) =>
   page.locator(".tile").filter({ hasText: "Revision" }).getByText(`${revision}`, { exact: true });
 const healthy = page.getByText(/^[abc] leads 3 voters; one failure is tolerated/);
 
-/** A check that leaves a picture of the page as it was at its end. */
-function step(name, picture, walk) {
+/** Runs a check and takes a screenshot of the page afterward. */
+function step(name, screenshot, body) {
   return check(name, async () => {
     try {
-      return await walk();
+      return await body();
     } finally {
-      // The navigation sticks to the top of the window.
+      // Scroll to the top, because the navigation is sticky.
       await page.evaluate(() => window.scrollTo(0, 0));
-      await page.screenshot({ path: join(out, `walk-${picture}.png`), fullPage: true });
+      await page.screenshot({ path: join(out, `body-${screenshot}.png`), fullPage: true });
     }
   });
 }
@@ -61,20 +63,20 @@ async function open(name, path) {
   await heading(name).waitFor();
 }
 
-await step("the first link of an empty machine makes root", "1-first", async () => {
+await step("creates root from the setup link", "1-first", async () => {
   await page.goto(link);
   await field("New password").fill(PASSWORD);
-  await field("The same again").fill(PASSWORD);
+  await field("Confirm password").fill(PASSWORD);
   await button("Save and sign in").click();
   await heading("Overview").waitFor();
   await page.getByText("a is the only voter; no failure is tolerated.").waitFor();
 });
 
-await step("two machines join with the lines that the console makes", "2-members", async () => {
+await step("joins two members with generated commands", "2-members", async () => {
   for (const name of ["b", "c"]) {
     await open("Members", "/members");
-    await anchor("Add a member").click();
-    await button("Create the join command").click();
+    await anchor("Add member").click();
+    await button("Generate join command").click();
     await cluster.join(name, await page.getByText(/^kvorum join kv1/).innerText());
     await cluster.start(name);
     await member(name).getByText("Follower, up to date").waitFor();
@@ -83,7 +85,7 @@ await step("two machines join with the lines that the console makes", "2-members
   await page.getByText("3 voters, and all answer; one failure is tolerated.").waitFor();
 });
 
-await step("an edit that meets another one shows both, and what they began with", "3-conflict", async () => {
+await step("shows both sides of a conflict and the original value", "3-conflict", async () => {
   await billing.put(KEY, "limit: 10\nopen: true\n");
   await open("Keys", `/keys?prefix=shop/&key=${KEY}`);
   await anchor("Edit").click();
@@ -92,20 +94,21 @@ await step("an edit that meets another one shows both, and what they began with"
   await button("Review").click();
   await browser.expectingErrors(async () => {
     await button("Save").click();
-    await page.getByRole("alert").getByText("Somebody changed this key").waitFor();
+    await page.getByRole("alert").getByText("This key was modified at revision").waitFor();
   });
   const changed = async (name) => {
     const group = page.getByRole("group", { name });
     return [await group.locator("del").innerText(), await group.locator("ins").innerText()].join();
   };
-  const [theirs, yours] = [await changed("Their change"), await changed("Your change")];
+  const theirs = await changed("Their change");
+  const yours = await changed("Your change");
   expect(/open: true.*,.*open: false/s.test(theirs), `their change: ${theirs}`);
   expect(/limit: 10.*,.*limit: 20/s.test(yours), `your change: ${yours}`);
-  await page.getByText("What both began with").click();
+  await page.getByText("Original value").click();
   await page.locator("details pre").getByText("limit: 10\nopen: true").waitFor();
 });
 
-await step("an old value is restored from the history", "4-restore", async () => {
+await step("restores an old value from the history", "4-restore", async () => {
   await anchor("Discard").click();
   const history = page.getByRole("region", { name: "History" });
   await history.getByRole("link", { name: /created/ }).click();
@@ -117,13 +120,13 @@ await step("an old value is restored from the history", "4-restore", async () =>
 
 const slow = billing.watch("shop/");
 const quick = reports.watch("shop/");
-await step("the client with the slowest watch is found", "5-watches", async () => {
+await step("identifies the client with a lagging watch", "5-watches", async () => {
   await open("Watches", "/watches");
-  await page.getByText("2 watches of 2 clients, all up to date").waitFor();
+  await page.getByText("2 watches from 2 clients, all up to date").waitFor();
   slow.kill("SIGSTOP");
-  // More than the buffers between a member and its client hold.
+  // Write more than the buffers between the member and the client can hold.
   for (let written = 0; written < 8; written++) await reports.put("shop/stock", "x".repeat(MIB));
-  await page.getByText("2 watches of 2 clients, 1 behind").waitFor();
+  await page.getByText("2 watches from 2 clients, 1 lagging").waitFor();
   const [first] = await page.locator(".listing tbody tr").allInnerTexts();
   expect(/billing.*revisions/s.test(first), first);
   await page.getByRole("link", { name: /^billing/ }).click();
@@ -133,38 +136,38 @@ await step("the client with the slowest watch is found", "5-watches", async () =
 slow.kill("SIGKILL");
 quick.kill();
 
-await step("the leader is moved on the page of the members", "6-leader", async () => {
+await step("transfers leadership", "6-leader", async () => {
   await open("Members", "/members");
-  await button("Make leader: b").click();
-  await dialog.getByRole("button", { name: "Make leader", exact: true }).click();
+  await button("Transfer leadership: b").click();
+  await dialog.getByRole("button", { name: "Transfer leadership", exact: true }).click();
   await dialog.waitFor({ state: "hidden" });
   await member("b").getByText("Leader", { exact: true }).waitFor();
   await member("a").getByText("Follower, up to date").waitFor();
 });
 
-await step("a full store says so, on every page", "7-full", async () => {
-  let refusal = "";
-  for (let written = 0; !refusal && written < 16; written++) {
-    await reports.put("shop/stock", "x".repeat(MIB)).catch((error) => (refusal = error.message));
+await step("reports an exceeded quota on every page", "7-full", async () => {
+  let rejection = "";
+  for (let written = 0; !rejection && written < 16; written++) {
+    await reports.put("shop/stock", "x".repeat(MIB)).catch((error) => (rejection = error.message));
   }
-  expect(refusal.includes("database space exceeded"), refusal || "everything was written");
+  expect(rejection.includes("database space exceeded"), rejection || "everything was written");
   await page.getByLabel("Health").getByText("Out of space").waitFor();
   await open("Overview", "/");
-  await anchor("See what helps").click();
+  await anchor("View recommended actions").click();
   await heading("Maintenance").waitFor();
   await page.getByRole("row", { name: /^Compact old versions yes/ }).waitFor();
 });
 
-await step("the alarm is cleared in the console, and writes go on", "8-room", async () => {
-  await button("Compact and clear the alarm: keep only the newest values").click();
+await step("clears the alarm and accepts writes again", "8-compacted", async () => {
+  await button("Compact and clear alarm: keep latest values only").click();
   await dialog.getByRole("button", { name: "Compact", exact: true }).click();
-  await page.getByText("No alarm is raised.").waitFor();
+  await page.getByText("No active alarms.").waitFor();
   await page.getByLabel("Health").getByText("Healthy").waitFor();
   await reports.put(KEY, "limit: 30\n");
 });
 
-await step("etcdutl accepts a snapshot that the browser has downloaded", "9-snapshot", async () => {
-  const [download] = await Promise.all([page.waitForEvent("download"), anchor("Download a snapshot").click()]);
+await step("etcdutl accepts a downloaded snapshot", "9-snapshot", async () => {
+  const [download] = await Promise.all([page.waitForEvent("download"), anchor("Download snapshot").click()]);
   const file = join(out, "walk.db");
   await download.saveAs(file);
   const status = JSON.parse(await run("etcdutl", ["snapshot", "status", file, "--write-out=json"]));
@@ -172,75 +175,76 @@ await step("etcdutl accepts a snapshot that the browser has downloaded", "9-snap
   return `revision ${status.revision}, ${status.totalSize} bytes`;
 });
 
-await step("a killed leader is on the timeline after three updates at most, with the reason", "10-killed", async () => {
+await step("shows a leader failure and its cause within three updates", "10-killed", async () => {
   await open("Overview", "/");
   await leaderChanges.getByText("b took over from a: root asked for it.").waitFor();
   const killed = Date.now();
   await cluster.stop("b", "SIGKILL");
   const change = leaderChanges.filter({ hasText: /[ac] took over from b: b did not answer for [\d.]+ m?s\./ });
-  let led;
+  let elected;
   for (let updates = 0; !(await change.isVisible()); updates++) {
-    expect(updates < 3, "the page has had three updates since");
-    // The page is updated once a second. It has the revision with the next update after somebody leads.
+    expect(updates < 3, "no leader change after three updates");
+    // The page updates once a second, and shows the new revision in the first update after the election.
     const { revision } = JSON.parse(await reports.put(KEY, "limit: 40\n")).header;
-    led ??= Date.now();
+    elected ??= Date.now();
     await revisionShown(revision).waitFor();
   }
-  const passed = Date.now() - killed;
-  expect((await member("b").innerText()).includes("No answer for"), "the lost member is shown as if it was there");
+  const elapsed = Date.now() - killed;
+  expect((await member("b").innerText()).includes("Unreachable for"), "the killed member is shown as online");
   const moment = Date.parse(await change.locator("time").getAttribute("datetime"));
-  expect(moment > killed - 1000 && moment <= (led ?? Date.now()), `killed at ${killed}, and the timeline says ${moment}`);
-  return `${passed} ms`;
+  expect(moment > killed - 1000 && moment <= (elected ?? Date.now()), `killed at ${killed}, shown as ${moment}`);
+  return `${elapsed} ms`;
 });
 
-await step("the page goes on with the members that are left", "11-degraded", async () => {
+await step("keeps updating with the remaining members", "11-degraded", async () => {
   await page.getByText(/^b has not answered for \d+ s; one more failure stops writes/).waitFor();
-  expect((await page.locator(".members").getByText("Leader", { exact: true }).count()) === 1, "not one member leads");
-  await page.getByText("b is missing here: it does not answer.").waitFor();
+  const leaders = await page.locator(".members").getByText("Leader", { exact: true }).count();
+  expect(leaders === 1, `expected one leader, found ${leaders}`);
+  await page.getByText("No data from b: it does not answer.").waitFor();
   const { revision } = JSON.parse(await reports.put(KEY, "limit: 50\n")).header;
   await revisionShown(revision).waitFor();
 });
 
-await check("the browser had nothing to complain about", async () => {
-  const complaints = [...browser.complaints, ...(await browser.violations())];
-  expect(complaints.length === 0, complaints.join("\n"));
+await check("no browser errors", async () => {
+  const errors = [...browser.errors, ...(await browser.violations())];
+  expect(errors.length === 0, errors.join("\n"));
 });
 
-// From here on, the browser loses its connections.
+// From here on, connection errors are expected.
 await browser.expectingErrors(async () => {
-  await step("at an address of all members, the page outlives its own member", "12-balanced", async () => {
+  await step("fails over behind a load balancer", "12-balanced", async () => {
     base = await cluster.balance();
     await cluster.start("b");
     await page.goto(base);
     await field("User").fill("root");
     await field("Password").fill(PASSWORD);
     await button("Sign in").click();
-    await member("a").getByText("this console").waitFor();
+    await member("a").getByText("this member").waitFor();
     await healthy.waitFor();
     const killed = Date.now();
     await cluster.stop("a", "SIGKILL");
-    await member("b").getByText("this console").waitFor();
-    const passed = Date.now() - killed;
-    await member("a").getByText(/^No answer for/).waitFor();
-    return `${passed} ms`;
+    await member("b").getByText("this member").waitFor();
+    const elapsed = Date.now() - killed;
+    await member("a").getByText(/^Unreachable for/).waitFor();
+    return `${elapsed} ms`;
   });
 
-  await step("curves and leader changes outlive a restart of all members", "13-restarted", async () => {
+  await step("metrics and leader changes survive a full restart", "13-restarted", async () => {
     const throughput = page.getByRole("img", { name: /^Throughput/ });
     const shown = async () => {
       await healthy.waitFor();
       await leaderChanges.first().waitFor();
-      const [, puts] = (await throughput.getAttribute("aria-label")).match(/puts: .*? highest (.*?)\. /);
+      const [, puts] = (await throughput.getAttribute("aria-label")).match(/puts: .*? max (.*?)\. /);
       return { puts, changes: await leaderChanges.allInnerTexts() };
     };
     await cluster.start("a");
     const before = await shown();
     expect(Number(before.puts) > 0, `the chart has ${before.puts} puts`);
     await Promise.all(MEMBERS.map((name) => cluster.stop(name)));
-    await page.getByLabel("Health").getByText("No answer").waitFor();
+    await page.getByLabel("Health").getByText("Unreachable").waitFor();
     await Promise.all(MEMBERS.map((name) => cluster.start(name)));
     await healthy.waitFor();
-    // The page remembers what it has shown, so it is opened anew.
+    // Reload, because the page caches what it has already displayed.
     await page.reload();
     const after = await shown();
     expect(after.puts === before.puts, `the highest rate of puts was ${before.puts}, and now it is ${after.puts}`);

@@ -1,12 +1,12 @@
-// Watches are listed by client, one is ended, and changes are followed live. Wants a signed-in administrator.
+// Lists watches by client, cancels one, and tests the live tail. Requires a signed-in administrator.
 
 import { check, expect } from "./checks.mjs";
 
 const LIST = "**/admin/v1/watches";
-/** Watches that a client opens and closes again, more than the page takes for a normal start. */
+/** Number of watches to open and close, above the page's threshold for high churn. */
 const LOOP = 35;
 
-export const coded = (text) => Buffer.from(text).toString("base64");
+export const toBase64 = (text) => Buffer.from(text).toString("base64");
 
 /** A client of the JSON gateway. */
 export class Client {
@@ -15,22 +15,22 @@ export class Client {
   }
 
   async post(path, body, options = {}) {
-    const answer = await fetch(this.url + path, { method: "POST", body: JSON.stringify(body), ...options });
-    expect(answer.ok, `${path} answers ${answer.status}`);
-    return answer;
+    const response = await fetch(this.url + path, { method: "POST", body: JSON.stringify(body), ...options });
+    expect(response.ok, `${path} returned ${response.status}`);
+    return response;
   }
 
   async put(key, value) {
-    await (await this.post("/v3/kv/put", { key: coded(key), value: coded(value) })).text();
+    await (await this.post("/v3/kv/put", { key: toBase64(key), value: toBase64(value) })).text();
   }
 
-  /** Opens a watch, and returns the functions that read on until a text comes, and that close it. */
+  /** Opens a watch. `until(text)` reads until the text arrives, and `close()` cancels the watch. */
   async watch(key, rangeEnd) {
     const abort = new AbortController();
-    const create_request = { key: coded(key), range_end: coded(rangeEnd) };
+    const create_request = { key: toBase64(key), range_end: toBase64(rangeEnd) };
     const signal = AbortSignal.any([abort.signal, AbortSignal.timeout(60_000)]);
-    const answer = await this.post("/v3/watch", { create_request }, { signal });
-    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+    const response = await this.post("/v3/watch", { create_request }, { signal });
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     let read = "";
     const until = async (text) => {
       while (!read.includes(text)) {
@@ -44,8 +44,8 @@ export class Client {
   }
 }
 
-/** `look(name)` audits the page in both themes and takes pictures of it. */
-export async function checkWatches(browser, base, look) {
+/** `capture(name)` audits the page in both themes and takes screenshots. */
+export async function checkWatches(browser, base, capture) {
   const { page } = browser;
   const heading = (name) => page.getByRole("heading", { level: 1, name });
   const button = (name) => page.getByRole("button", { name, exact: true });
@@ -53,22 +53,22 @@ export async function checkWatches(browser, base, look) {
   const client = new Client(overview.members.find((member) => member.is_self).client_urls[0]);
   const narrow = async (name) => {
     await page.setViewportSize({ width: 390, height: 844 });
-    const over = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
-    const seen = await look(`${name}-phone`);
+    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+    const auditResult = await capture(`${name}-phone`);
     await page.setViewportSize({ width: 1440, height: 900 });
-    expect(over <= 0, `${name} is ${over} px too wide`);
-    return seen;
+    expect(overflow <= 0, `${name} is ${overflow} px too wide`);
+    return auditResult;
   };
 
-  await check("without watches the page says so", async () => {
+  await check("shows an empty state without watches", async () => {
     await page.keyboard.press("g");
     await page.keyboard.press("w");
     await heading("Watches").waitFor();
-    await page.getByText("Clients that wait for changes of keys appear here.").waitFor();
-    return look("watches-none");
+    await page.getByText("Clients that watch keys appear here.").waitFor();
+    return capture("watches-none");
   });
 
-  await check("a client that is behind, one that opens many, and a silent member are told in words", async () => {
+  await check("flags lag, churn and an unreachable member", async () => {
     const origin = (address, user, user_agent) => ({ address, user, user_agent });
     const totals = (client, changes) => ({
       client,
@@ -86,20 +86,20 @@ export async function checkWatches(browser, base, look) {
       totals(origin("10.0.0.9", "", "etcd-client/0.15"), { watches: 3, opened_last_minute: 412 }),
       totals(origin("10.0.0.4", "kube-apiserver", "grpc-go/1.71.1"), { watches: 180, streams: 2 }),
     ];
-    const begun = Date.now();
+    const started = Date.now();
     const watch = (id, client, key, end, changes = {}) => ({
       id,
       client,
       port: 40_000 + client,
-      key: { base64: coded(key), text: key },
-      range_end: end && { base64: coded(end), text: end },
+      key: { base64: toBase64(key), text: key },
+      range_end: end && { base64: toBase64(end), text: end },
       range_cut: false,
       start_revision: 1200,
       behind_revisions: 0,
       waiting_bytes: 0,
       is_late: false,
-      events: Math.round((Date.now() - begun) / 50),
-      age_ms: 3_600_000 + Date.now() - begun,
+      events: Math.round((Date.now() - started) / 50),
+      age_ms: 3_600_000 + Date.now() - started,
       ...changes,
     });
     await page.route(LIST, (route) => {
@@ -111,20 +111,20 @@ export async function checkWatches(browser, base, look) {
       const report = { total: 185, late: 1, clients, watches };
       const json = [
         { member_id: "1", member_name: "a", is_self: true, report },
-        { member_id: "2", member_name: "b", is_self: false, missing: "it does not answer" },
+        { member_id: "2", member_name: "b", is_self: false, missing: "no response" },
       ];
       return route.fulfill({ json });
     });
-    await page.getByText("185 watches of 3 clients, 1 behind").waitFor();
-    await page.getByText("b is missing here: it does not answer").waitFor();
-    await page.getByText("412 opened within a minute").waitFor();
+    await page.getByText("185 watches from 3 clients, 1 lagging").waitFor();
+    await page.getByText("No data from b: no response").waitFor();
+    await page.getByText("412 opened in the last minute").waitFor();
     const rows = await page.locator(".listing tbody tr").allInnerTexts();
     expect(rows[0].includes("billing") && rows[0].includes("48,211 revisions"), rows[0]);
     expect(rows[1].includes("10.0.0.9"), rows[1]);
     await page.getByRole("link", { name: /^billing/ }).click();
     await page.getByText("48,211 revisions behind, 1.05 MiB queued").waitFor();
     await page.getByText(/ events\/s$/).first().waitFor();
-    const notes = [await look("watches"), await narrow("watches")];
+    const notes = [await capture("watches"), await narrow("watches")];
     await page.keyboard.press("Escape");
     await page.locator(".panel").waitFor({ state: "detached" });
     notes.push(await narrow("watches-clients"));
@@ -132,23 +132,23 @@ export async function checkWatches(browser, base, look) {
     return notes.join("; ");
   });
 
-  await check("a client that opens watches in a loop stands out, and its watch is ended", async () => {
+  await check("flags a client with high churn and cancels its watch", async () => {
     for (let opened = 0; opened < LOOP; opened++) (await client.watch("app/", "app0")).close();
     const watch = await client.watch("app/", "app0");
-    await page.getByText(/^\d+ opened within a minute$/).waitFor();
+    await page.getByText(/^\d+ opened in the last minute$/).waitFor();
     await page.getByRole("link", { name: /node/ }).click();
-    // Those that the client has closed leave the list one by one.
+    // Wait for the closed watches to disappear from the list.
     await page.waitForFunction(() => document.querySelectorAll(".watch-list li").length === 1);
-    await button("End the watch on keys under app/").click();
+    await button("Cancel watch on keys under app/").click();
     const dialog = page.getByRole("dialog");
-    await dialog.getByText("No command of etcdctl does the same").waitFor();
-    await dialog.getByRole("button", { name: "End the watch", exact: true }).click();
+    await dialog.getByText("No equivalent etcdctl command").waitFor();
+    await dialog.getByRole("button", { name: "Cancel watch", exact: true }).click();
     await watch.until("an administrator has canceled this watch");
-    await page.getByText("It has no watch any more").waitFor();
+    await page.getByText("This client has no active watches").waitFor();
     watch.close();
   });
 
-  await check("changes appear as they happen, with their difference", async () => {
+  await check("streams events with diffs", async () => {
     await client.put("live/config", "limit: 10\nopen: true\n");
     await page.getByRole("link", { name: "Live tail" }).click();
     await page.getByLabel("Prefix", { exact: true }).fill("live/");
@@ -159,23 +159,23 @@ export async function checkWatches(browser, base, look) {
     await client.put("other", "not here");
     await client.put("live/config", "limit: 20\nopen: true\n");
     await client.put("live/<b>bold</b>", "\u0000<script>");
-    const list = page.getByRole("list", { name: "Changes, newest first" });
+    const list = page.getByRole("list", { name: "Events, newest first" });
     const changed = list.getByRole("button", { name: /live\/config/ });
     await changed.click();
     await list.locator("del").getByText("limit: 10").waitFor();
     await list.locator("ins").getByText("limit: 20").waitFor();
     await list.getByText("live/<b>bold</b>").waitFor();
     expect(!(await list.innerText()).includes("other"), "a key outside of the prefix is shown");
-    return [await look("live-tail"), await narrow("live-tail")].join("; ");
+    return [await capture("live-tail"), await narrow("live-tail")].join("; ");
   });
 
-  await check("a pause holds the list, and a filter leaves out the rest", async () => {
-    const list = page.getByRole("list", { name: "Changes, newest first" });
+  await check("pauses and filters the live tail", async () => {
+    const list = page.getByRole("list", { name: "Events, newest first" });
     await button("Pause").click();
     await client.put("live/late", "while paused");
-    await button("Go on (1 new)").waitFor();
+    await button("Resume (1 new)").waitFor();
     expect(!(await list.innerText()).includes("live/late"), "the list moves during a pause");
-    await button("Go on (1 new)").click();
+    await button("Resume (1 new)").click();
     await list.getByText("live/late").waitFor();
     await page.getByLabel("Filter", { exact: true }).fill("while paused");
     await list.getByText("live/config").waitFor({ state: "detached" });

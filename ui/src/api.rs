@@ -3,7 +3,7 @@
 mod leases;
 mod maintenance;
 mod members;
-mod recorded;
+mod metrics;
 mod users;
 mod watches;
 
@@ -31,21 +31,21 @@ use crate::polling::use_hidden;
 pub(crate) use leases::{grant_lease, leases, locks, renew_lease, revoke_lease};
 pub(crate) use maintenance::{backups, check_snapshot, clear_alarm, compact, compactions};
 pub(crate) use members::{change_member, log, member_processes, settings};
-pub(crate) use recorded::{
-    disk_reports, leader_changes, prefix_usage, recorded_history, slow_requests,
+pub(crate) use metrics::{
+    disk_reports, leader_changes, metrics_history, prefix_usage, slow_requests,
 };
 pub(crate) use users::{change_users, user_access, users};
-pub(crate) use watches::{cancel_watch, stream_refusal, watches};
+pub(crate) use watches::{cancel_watch, stream_error, watches};
 
-/// Entries per page of a listing.
-pub(crate) const PAGE_LINES: u32 = 100;
-/// Pause before reconnecting after the browser has given up on the event stream.
+/// Page size of a key listing.
+pub(crate) const PAGE_SIZE: u32 = 100;
+/// Delay before reconnecting after the browser has closed the event stream.
 const REOPEN_AFTER: std::time::Duration = std::time::Duration::from_secs(2);
-/// Interval of the requests for the state while the page is hidden.
-const HIDDEN_REFRESH: std::time::Duration = std::time::Duration::from_secs(60);
+/// Polling interval while the browser tab is hidden.
+const HIDDEN_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
 const EVENTS: &str = "/admin/v1/events";
 
-/// Error of a request.
+/// Error of a failed API request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ApiError {
     /// Error code of the server; `None` if the server was not reached.
@@ -58,26 +58,26 @@ impl ApiError {
     fn unreachable(cause: &gloo_net::Error) -> Self {
         Self {
             code: None,
-            message: format!("The member does not answer ({cause})."),
+            message: format!("Failed to connect to the member ({cause})."),
             request_id: None,
         }
     }
 }
 
-/// Returns a page of keys.
-pub(crate) async fn keys(at: &KeysUrl) -> Result<KeyListing, ApiError> {
+/// Returns one page of the key listing described by `page`.
+pub(crate) async fn keys(page: &KeysUrl) -> Result<KeyListing, ApiError> {
     let mut url = format!(
-        "/admin/v1/keys?limit={PAGE_LINES}&prefix64={}",
-        base64::encode_url(&at.prefix)
+        "/admin/v1/keys?limit={PAGE_SIZE}&prefix64={}",
+        base64::encode_url(&page.prefix)
     );
-    if !at.flat {
+    if !page.flat {
         url += &format!("&delimiter={}", char::from(DELIMITER));
     }
 
-    if let Some(cursor) = &at.cursor {
-        url += &format!("&cursor={}&skip={}", keys_url::escape(cursor), at.after);
+    if let Some(cursor) = &page.cursor {
+        url += &format!("&cursor={}&skip={}", keys_url::escape(cursor), page.after);
     }
-    if let Some(revision) = at.revision {
+    if let Some(revision) = page.revision {
         url += &format!("&revision={revision}");
     }
 
@@ -94,14 +94,14 @@ pub(crate) async fn key(key: &[u8], revision: Option<i64>) -> Result<Option<KeyD
     .await
 }
 
-/// Returns the address of a file with the value of a key.
+/// Returns the download URL for a key's value.
 pub(crate) fn value_href(key: &[u8], revision: Option<i64>) -> String {
     let key = base64::encode_url(key);
     let revision = revision.unwrap_or_default();
     format!("/admin/v1/key/value?key64={key}&revision={revision}")
 }
 
-/// Returns the history of a key.
+/// Returns the retained versions of a key.
 pub(crate) async fn history(key: &[u8]) -> Result<KeyHistory, ApiError> {
     get(&format!(
         "/admin/v1/key/history?key64={}",
@@ -110,35 +110,34 @@ pub(crate) async fn history(key: &[u8]) -> Result<KeyHistory, ApiError> {
     .await
 }
 
-/// Writes a key over the version with the modification revision `seen`, 0 for a new key.
+/// Writes a key if its mod revision is still `seen`. Pass 0 to create a new key.
 pub(crate) async fn put(
     key: &[u8],
     value: &[u8],
     seen: i64,
 ) -> Result<KeyChangeResponse, ApiError> {
-    let wish = PutKeyRequest {
+    let request = PutKeyRequest {
         key: ByteString::new(key),
         value: ByteString::new(value),
         seen_revision: seen,
     };
-    post("/admin/v1/key", &wish).await
+    post("/admin/v1/key", &request).await
 }
 
-/// Deletes the version of a key with the modification revision `seen`.
+/// Deletes a key if its mod revision is still `seen`.
 pub(crate) async fn delete(key: &[u8], seen: i64) -> Result<KeyChangeResponse, ApiError> {
-    let wish = DeleteKeyRequest {
+    let request = DeleteKeyRequest {
         key: ByteString::new(key),
         seen_revision: seen,
     };
-    post("/admin/v1/key/delete", &wish).await
+    post("/admin/v1/key/delete", &request).await
 }
 
-/// Returns the login state. Counts as a use of the session.
+/// Returns the session state and resets the session's idle timeout.
 pub(crate) async fn session() -> Result<SessionState, ApiError> {
     get("/admin/v1/session").await
 }
 
-/// Signs in with name and password.
 pub(crate) async fn sign_in(user: &str, password: &str) -> Result<SessionState, ApiError> {
     let login = LoginRequest {
         user: user.to_owned(),
@@ -147,29 +146,27 @@ pub(crate) async fn sign_in(user: &str, password: &str) -> Result<SessionState, 
     post("/admin/v1/login", &login).await
 }
 
-/// Signs in with the certificate of this connection.
+/// Signs in with the connection's TLS client certificate.
 pub(crate) async fn sign_in_by_certificate() -> Result<SessionState, ApiError> {
     post("/admin/v1/login/certificate", &Empty {}).await
 }
 
-/// Signs out.
 pub(crate) async fn sign_out() -> Result<SessionState, ApiError> {
     post("/admin/v1/logout", &Empty {}).await
 }
 
 /// Returns the status of the cluster CA.
-pub(crate) async fn authority() -> Result<CaResponse, ApiError> {
+pub(crate) async fn ca_status() -> Result<CaResponse, ApiError> {
     get("/admin/v1/authority").await
 }
 
-/// Creates a join token. Its text is shown only once.
+/// Creates a join token. The secret is returned only once.
 pub(crate) async fn create_token(
-    wish: &CreateJoinTokenRequest,
+    request: &CreateJoinTokenRequest,
 ) -> Result<CreateJoinTokenResponse, ApiError> {
-    post("/admin/v1/authority/tokens", wish).await
+    post("/admin/v1/authority/tokens", request).await
 }
 
-/// Revokes a join token.
 pub(crate) async fn revoke_token(id: &str) -> Result<Empty, ApiError> {
     let id = id.to_owned();
     post(
@@ -180,13 +177,13 @@ pub(crate) async fn revoke_token(id: &str) -> Result<Empty, ApiError> {
 }
 
 /// Revokes a certificate or a user.
-pub(crate) async fn revoke(denied: &RevocationTarget) -> Result<Empty, ApiError> {
-    post("/admin/v1/authority/revoke", denied).await
+pub(crate) async fn revoke(target: &RevocationTarget) -> Result<Empty, ApiError> {
+    post("/admin/v1/authority/revoke", target).await
 }
 
 /// Undoes a revocation.
-pub(crate) async fn allow(denied: &RevocationTarget) -> Result<Empty, ApiError> {
-    post("/admin/v1/authority/allow", denied).await
+pub(crate) async fn unrevoke(target: &RevocationTarget) -> Result<Empty, ApiError> {
+    post("/admin/v1/authority/allow", target).await
 }
 
 /// Starts a root CA rotation or, with `force`, continues it without unreachable members.
@@ -199,14 +196,14 @@ pub(crate) async fn rotate(domain: &str, force: bool) -> Result<Empty, ApiError>
     .await
 }
 
-/// Returns the purpose of a setup link.
-pub(crate) async fn set_up_check(code: &str) -> Result<SetupLinkCheckResponse, ApiError> {
+/// Validates a setup link and returns the user it applies to.
+pub(crate) async fn check_setup_link(code: &str) -> Result<SetupLinkCheckResponse, ApiError> {
     let code = Secret(code.to_owned());
     post("/admin/v1/setup/check", &SetupLinkCheckRequest { code }).await
 }
 
-/// Sets the password of a setup link's user, and signs in.
-pub(crate) async fn set_up(code: &str, password: &str) -> Result<SessionState, ApiError> {
+/// Sets the password of the setup link's user and signs in.
+pub(crate) async fn complete_setup(code: &str, password: &str) -> Result<SessionState, ApiError> {
     let setup = SetupRequest {
         code: Secret(code.to_owned()),
         password: Secret(password.to_owned()),
@@ -234,30 +231,31 @@ thread_local! {
     static SIGNED_OUT: RefCell<Option<Box<dyn Fn()>>> = const { RefCell::new(None) };
     /// Open event stream.
     static STREAM: RefCell<Option<EventSource>> = const { RefCell::new(None) };
-    /// Set while an event stream is wanted.
-    static FOLLOWING: Cell<bool> = const { Cell::new(false) };
+    /// Whether the event stream should be open.
+    static SUBSCRIBED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Calls `then` whenever a request is rejected because it needs a session.
-pub(crate) fn on_signed_out(then: impl Fn() + 'static) {
-    SIGNED_OUT.with_borrow_mut(|call| *call = Some(Box::new(then)));
+/// Registers a callback for requests that are rejected because there is no valid session.
+pub(crate) fn on_signed_out(callback: impl Fn() + 'static) {
+    SIGNED_OUT.with_borrow_mut(|slot| *slot = Some(Box::new(callback)));
 }
 
 pub(crate) async fn get<T: DeserializeOwned>(url: &str) -> Result<T, ApiError> {
-    typed(&send(Request::get(url).build()).await?)
+    parse_json(&send(Request::get(url).build()).await?)
 }
 
-/// Sends a change.
+/// Sends a POST request with a JSON body.
 pub(crate) async fn post<T: DeserializeOwned>(
     url: &str,
     body: &impl Serialize,
 ) -> Result<T, ApiError> {
-    // Plain types always have a JSON form, and the server refuses an empty body.
+    // Serializing these types cannot fail. If it did, the server would reject the empty body.
     let body = serde_json::to_string(body).unwrap_or_default();
     post_body(url, body.into()).await
 }
 
-/// Sends a change with a text or a file as body, and the header that forms of other sites cannot set.
+/// Sends a POST request with a text or file body. Cross-site forms cannot set the `X-Kvorum` header, which protects
+/// against CSRF.
 pub(crate) async fn post_body<T: DeserializeOwned>(
     url: &str,
     body: JsValue,
@@ -265,28 +263,28 @@ pub(crate) async fn post_body<T: DeserializeOwned>(
     let request = Request::post(url)
         .header("X-Kvorum", "1")
         .header("Content-Type", "application/json");
-    typed(&send(request.body(body)).await?)
+    parse_json(&send(request.body(body)).await?)
 }
 
-fn typed<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
+fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, ApiError> {
     serde_json::from_str(text).map_err(|_| ApiError {
         code: Some(ErrorCode::Internal),
-        message: "This page cannot read the member's answer. Reload it: the member may have been \
-                  updated."
-            .to_owned(),
+        message:
+            "Failed to parse the response. The member may have been upgraded; reload the page."
+                .to_owned(),
         request_id: None,
     })
 }
 
-/// Sends a request and returns the text of the answer. Knows no types, so that the console contains it only once.
+/// Sends a request and returns the response body. Not generic, so that the bundle contains only one copy.
 async fn send(request: Result<Request, gloo_net::Error>) -> Result<String, ApiError> {
     let unreachable = |cause| ApiError::unreachable(&cause);
     let response = request.map_err(unreachable)?.send().await;
-    accepted(response.map_err(unreachable)?).await
+    read_body(response.map_err(unreachable)?).await
 }
 
-/// Returns the text of a response, or the error that it reports.
-async fn accepted(response: Response) -> Result<String, ApiError> {
+/// Returns the body of a successful response, or the error of a failed one.
+async fn read_body(response: Response) -> Result<String, ApiError> {
     let text = response.text().await;
     if response.ok() {
         return text.map_err(|cause| ApiError::unreachable(&cause));
@@ -295,7 +293,7 @@ async fn accepted(response: Response) -> Result<String, ApiError> {
     let body: Option<ErrorBody> = text.ok().and_then(|text| serde_json::from_str(&text).ok());
     let code = body.as_ref().map(|body| body.code);
     if code == Some(ErrorCode::SignInRequired) {
-        SIGNED_OUT.with_borrow(|call| call.iter().for_each(|call| call()));
+        SIGNED_OUT.with_borrow(|callback| callback.iter().for_each(|callback| callback()));
     }
 
     Err(match body {
@@ -306,22 +304,23 @@ async fn accepted(response: Response) -> Result<String, ApiError> {
         },
         None => ApiError {
             code: Some(ErrorCode::Internal),
-            message: format!("The member answered with status {}.", response.status()),
+            message: format!("Request failed with HTTP status {}.", response.status()),
             request_id: response.headers().get("x-request-id"),
         },
     })
 }
 
-/// Updates `live` from the event stream until `unsubscribe`. To be called in an effect, whose next run ends it, too.
+/// Updates `live` from the event stream until `unsubscribe` is called. Call this inside an effect; rerunning the effect
+/// also ends the subscription.
 ///
-/// A hidden page has no stream: browsers open only six connections to a server, and all its pages share them. It asks
-/// now and then, as the title of its tab shows alerts.
+/// A hidden tab closes its stream, because all tabs share the browser's limit of six connections per server. It polls
+/// instead, so that the tab title still shows alerts.
 pub(crate) fn subscribe(live: RwSignal<LiveState>) {
-    FOLLOWING.set(true);
+    SUBSCRIBED.set(true);
     let hidden = use_hidden();
     Effect::new(move || {
         let is_hidden = hidden.get();
-        live.update(|live| live.await_next(is_hidden, now_ms()));
+        live.update(|live| live.reset_stale_deadline(is_hidden, now_ms()));
         if is_hidden { close() } else { open(live) }
     });
 
@@ -331,8 +330,8 @@ pub(crate) fn subscribe(live: RwSignal<LiveState>) {
         }
     };
 
-    // The browser's error value cannot be stored.
-    let timer = set_interval_with_handle(refresh, HIDDEN_REFRESH).ok();
+    // The error is a `JsValue`, which is not `Send`, so `on_cleanup` cannot capture it.
+    let timer = set_interval_with_handle(refresh, HIDDEN_POLL_INTERVAL).ok();
     on_cleanup(move || {
         if let Some(timer) = timer {
             timer.clear();
@@ -342,7 +341,7 @@ pub(crate) fn subscribe(live: RwSignal<LiveState>) {
 
 /// Closes the event stream.
 pub(crate) fn unsubscribe() {
-    FOLLOWING.set(false);
+    SUBSCRIBED.set(false);
     close();
 }
 
@@ -353,22 +352,22 @@ fn close() {
 }
 
 async fn refresh_hidden(live: RwSignal<LiveState>) {
-    let answer: Result<Overview, ApiError> = get("/admin/v1/overview").await;
-    // Without an answer, the state becomes outdated by itself.
-    if let Ok(overview) = answer
-        && FOLLOWING.get()
+    let response: Result<Overview, ApiError> = get("/admin/v1/overview").await;
+    // If the request fails, the data becomes stale over time.
+    if let Ok(overview) = response
+        && SUBSCRIBED.get()
         && document().hidden()
     {
         let sample = overview.now;
         live.update(|live| {
             live.apply(OverviewEvent::Update { overview, sample }, now_ms());
-            live.await_next(true, now_ms());
+            live.reset_stale_deadline(true, now_ms());
         });
     }
 }
 
 fn open(live: RwSignal<LiveState>) {
-    if !FOLLOWING.get() || document().hidden() {
+    if !SUBSCRIBED.get() || document().hidden() {
         return;
     }
     let Ok(source) = EventSource::new(EVENTS) else {
@@ -387,11 +386,11 @@ fn open(live: RwSignal<LiveState>) {
     let failed = source.clone();
     let on_error = Closure::<dyn FnMut()>::new(move || {
         live.update(|live| live.connected = false);
-        // The browser reconnects by itself unless the server has rejected the request.
+        // The browser reconnects automatically unless the server rejected the request.
         if failed.ready_state() == EventSource::CLOSED {
-            // The rejection may mean that the session has ended; this request finds out, and does not count as a use.
+            // The session may have expired. This request detects that without resetting the idle timeout.
             leptos::task::spawn_local(async {
-                stream_refusal(EVENTS).await;
+                stream_error(EVENTS).await;
             });
             set_timeout(move || open(live), REOPEN_AFTER);
         }
@@ -399,15 +398,15 @@ fn open(live: RwSignal<LiveState>) {
     source.set_onmessage(Some(on_message.as_ref().unchecked_ref()));
     source.set_onerror(Some(on_error.as_ref().unchecked_ref()));
 
-    // The callbacks live as long as the page, one pair for each opened stream.
+    // Leak the callbacks so that they outlive this function: one pair per opened stream.
     on_message.forget();
     on_error.forget();
-    if let Some(before) = STREAM.replace(Some(source)) {
-        before.close();
+    if let Some(previous) = STREAM.replace(Some(source)) {
+        previous.close();
     }
 }
 
-/// Returns the browser's time, milliseconds since 1970.
+/// Returns the browser's clock as Unix time in milliseconds.
 pub(crate) fn now_ms() -> u64 {
     js_sys::Date::now() as u64
 }

@@ -1,4 +1,4 @@
-//! Root of the app: routes, contexts, and the frame around every page.
+//! Root component: routing, shared contexts, and the layout around every page.
 
 use kvorum_console_api::health::{Severity, assess_disks};
 use leptos::prelude::*;
@@ -10,7 +10,7 @@ use web_sys::HtmlElement;
 
 use crate::auth::{AuthContext, use_auth};
 use crate::components::{CommandPalette, Nav, ShortcutDialog, TopBar};
-use crate::last_answer::{self, use_repeated_value};
+use crate::last_response::{self, use_polled_value};
 use crate::live::LiveState;
 use crate::live_context::{DiskReports, LiveContext, use_live};
 use crate::pages::{
@@ -18,14 +18,14 @@ use crate::pages::{
     MembersPage, NotFoundPage, OverviewPage, SecurityPage, SettingsPage, SetupPage, UsersPage,
     WatchesPage,
 };
-use crate::polling::repeat_while_open;
+use crate::polling::poll_while_mounted;
 use crate::settings::Settings;
 use crate::shortcuts::{self, EscapeTarget};
 use crate::{api, page_list};
 
 const DISKS_REFRESH_MS: u32 = 30_000;
 
-/// Replaces the loading page by the app.
+/// Replaces the loading screen with the app.
 pub(crate) fn mount() {
     if let Some(loading) = document().get_element_by_id("loading") {
         loading.remove();
@@ -39,7 +39,7 @@ fn App() -> impl IntoView {
     let live: RwSignal<LiveState> = RwSignal::default();
     let clock_ms = RwSignal::new(api::now_ms());
     let disks: RwSignal<DiskReports> = RwSignal::default();
-    let now = LiveContext {
+    let context = LiveContext {
         live,
         clock_ms,
         summary: Memo::new(move |_| {
@@ -48,21 +48,21 @@ fn App() -> impl IntoView {
         }),
         disks,
     };
-    provide_context(now);
+    provide_context(context);
     provide_context(EscapeTarget(RwSignal::new(None)));
 
-    let admitted = AuthContext::provide().can_view();
-    // Data is received while it may be shown, and deleted when the session ends.
+    let authorized = AuthContext::provide().can_view();
+    // Subscribe only while authorized, and discard the data when the session ends.
     Effect::new(move || {
-        if admitted.get() {
-            api::subscribe(now.live);
+        if authorized.get() {
+            api::subscribe(context.live);
         } else {
             api::unsubscribe();
-            now.live.set(LiveState::default());
+            context.live.set(LiveState::default());
         }
     });
     set_interval(
-        move || now.clock_ms.set(api::now_ms()),
+        move || context.clock_ms.set(api::now_ms()),
         std::time::Duration::from_secs(1),
     );
 
@@ -76,10 +76,10 @@ fn App() -> impl IntoView {
 /// Shows the setup page, the login page or the app.
 #[component]
 fn RootView() -> impl IntoView {
-    let admitted = use_auth().can_view();
+    let authorized = use_auth().can_view();
     let path = use_location().pathname;
     let is_setup = Memo::new(move |_| path.with(|path| path == "/setup"));
-    move || match (is_setup.get(), admitted.get()) {
+    move || match (is_setup.get(), authorized.get()) {
         (true, _) => view! { <SetupPage/> }.into_any(),
         (false, true) => view! { <Shell/> }.into_any(),
         (false, false) => view! { <LoginPage/> }.into_any(),
@@ -99,14 +99,14 @@ fn Shell() -> impl IntoView {
     let is_root = use_auth().is_root();
     let page = move || {
         let path = path.get();
-        if page_list::find(&path).is_some_and(|it| it.for_root) && !is_root.get() {
-            view! { <ForRoot/> }.into_any()
+        if page_list::find(&path).is_some_and(|info| info.requires_root) && !is_root.get() {
+            view! { <AccessDenied/> }.into_any()
         } else {
             page(&path)
         }
     };
 
-    // The router changes the address bar only once it hears that the page is shown.
+    // The router updates the address bar only after it is notified that the page has rendered.
     let router: BrowserUrl = expect_context();
     Effect::new(move || {
         path.track();
@@ -127,18 +127,18 @@ fn Shell() -> impl IntoView {
     }
 }
 
-/// Shown in place of a page that only administrators can read.
+/// Placeholder for a page that requires the root role.
 #[component]
-fn ForRoot() -> impl IntoView {
+fn AccessDenied() -> impl IntoView {
     view! {
         <div class="page">
-            <h1 tabindex="-1">"For administrators"</h1>
-            <p class="quiet">"Only users with the role root can see this page."</p>
+            <h1 tabindex="-1">"Access denied"</h1>
+            <p class="muted">"This page requires the root role."</p>
         </div>
     }
 }
 
-/// Returns the page for a path. The router's own `Routes` would add 15 kB to what a first visit downloads.
+/// Returns the page for a path. The router's `Routes` component would add 15 kB to the bundle.
 fn page(path: &str) -> AnyView {
     match path.trim_end_matches('/') {
         "" => view! { <OverviewPage/> }.into_any(),
@@ -157,23 +157,23 @@ fn page(path: &str) -> AnyView {
     }
 }
 
-/// Returns the window title for a path. It begins with `alert`, as a browser tab shows only the first words.
+/// Returns the window title for a path. The alert comes first, because browser tabs truncate long titles.
 fn title(path: &str, alert: Option<&str>) -> String {
-    let page = page_list::find(path).map_or("No such page", |page| page.name);
+    let page = page_list::find(path).map_or("Page not found", |page| page.name);
     match alert {
         Some(alert) => format!("{alert} · {page} · kvorum"),
         None => format!("{page} · kvorum"),
     }
 }
 
-/// Asks all members for their disks now and then, as writes are refused while one is full.
+/// Polls all members' disk usage for the health summary, because a full disk blocks writes.
 fn update_disks() {
-    let again = RwSignal::new(0);
-    repeat_while_open(again, DISKS_REFRESH_MS);
-    let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::disk_reports());
-    let answer = last_answer::answer(state);
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, DISKS_REFRESH_MS);
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::disk_reports());
+    let response = last_response::response(state);
     let disks = use_live().disks;
-    Effect::new(move || disks.set(answer.get().unwrap_or_default()));
+    Effect::new(move || disks.set(response.get().unwrap_or_default()));
 }
 
 /// Keeps the window title up to date.
@@ -189,13 +189,13 @@ fn update_title() {
     Effect::new(move || document().set_title(&title(&path.get(), alert.get().as_deref())));
 }
 
-/// Moves the focus to the heading of a new page, as a full page load would. Not called for the first page.
+/// Moves the focus to the heading after navigation, for screen readers. Does nothing on the initial page load.
 fn announce_route() {
     let location = use_location();
-    Effect::new(move |before: Option<String>| {
+    Effect::new(move |previous: Option<String>| {
         let path = location.pathname.get();
-        if before.is_some_and(|before| before != path) {
-            // The new page is in the document in the next frame.
+        if previous.is_some_and(|previous| previous != path) {
+            // The new page is not in the DOM until the next frame.
             request_animation_frame(|| {
                 let heading = document().query_selector("main h1").ok().flatten();
                 if let Some(heading) =

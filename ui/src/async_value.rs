@@ -1,4 +1,4 @@
-//! State of a request: loading, loaded, failed, or loaded while a newer one is in progress.
+//! Reactive state of an API request: loading, loaded, failed, or reloading.
 
 use std::future::Future;
 
@@ -7,14 +7,14 @@ use leptos::task::spawn_local;
 
 use crate::api::ApiError;
 
-/// State of a request as shown by a page.
+/// State of a request, as rendered by a page.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct AsyncValue<T> {
     /// Last successful response, kept during a newer request.
     pub(crate) value: Option<T>,
     /// Error of the last request.
     pub(crate) failure: Option<ApiError>,
-    /// A request is in progress.
+    /// Whether a request is in flight.
     pub(crate) loading: bool,
 }
 
@@ -29,16 +29,16 @@ impl<T> Default for AsyncValue<T> {
 }
 
 impl<T> AsyncValue<T> {
-    /// Stores the response to the newest request.
-    pub(crate) fn complete(&mut self, answer: Result<T, ApiError>) {
+    /// Stores the result of a request.
+    pub(crate) fn complete(&mut self, result: Result<T, ApiError>) {
         self.loading = false;
-        match answer {
+        match result {
             Ok(value) => {
                 self.value = Some(value);
                 self.failure = None;
             }
             Err(failure) => {
-                // The old value must not look like the response to this request.
+                // Clear the old value so that it is not mistaken for the result of this request.
                 self.value = None;
                 self.failure = Some(failure);
             }
@@ -46,44 +46,44 @@ impl<T> AsyncValue<T> {
     }
 }
 
-/// Order of the requests for one value.
+/// Sequence numbers used to discard outdated responses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct RequestOrder {
-    /// Number of the newest request.
-    newest: u32,
-    /// First request with the current question.
+    /// Most recently sent request.
+    latest: u32,
+    /// First request sent with the current parameters.
     current_from: u32,
-    /// Request whose response is shown.
-    answered: u32,
+    /// Request whose response is displayed.
+    displayed: u32,
 }
 
 impl RequestOrder {
-    /// Returns the number of a new request. `is_other` says that its question differs from that of the last one.
-    fn start(&mut self, is_other: bool) -> u32 {
-        self.newest += 1;
-        if is_other {
-            self.current_from = self.newest;
+    /// Returns the sequence number for a new request.
+    fn start(&mut self, params_changed: bool) -> u32 {
+        self.latest += 1;
+        if params_changed {
+            self.current_from = self.latest;
         }
-        self.newest
+        self.latest
     }
 
-    /// Returns `true` if the response to a request is to be shown. Repeated requests may take longer than the time
-    /// between them, so a response counts although newer requests with the same question are in progress.
+    /// Returns `true` if the response to `request` should be displayed. A request can take longer than the polling
+    /// interval, so its response is accepted even while later requests with the same parameters are in flight.
     fn accept(&mut self, request: u32) -> bool {
-        let is_current = request >= self.current_from && request > self.answered;
+        let is_current = request >= self.current_from && request > self.displayed;
         if is_current {
-            self.answered = request;
+            self.displayed = request;
         }
         is_current
     }
 }
 
-/// Sends a request whenever `question` or `again` changes. Responses to another question are dropped, and so are those
-/// that a newer one has overtaken.
+/// Calls `fetch` whenever `params` or `refresh` changes. Discards out-of-order responses and responses for previous
+/// parameters.
 pub(crate) fn use_async_value<Q, T, F>(
-    question: Memo<Q>,
-    again: RwSignal<u32>,
-    ask: impl Fn(Q) -> F + Copy + 'static,
+    params: Memo<Q>,
+    refresh: RwSignal<u32>,
+    fetch: impl Fn(Q) -> F + Copy + 'static,
 ) -> RwSignal<AsyncValue<T>>
 where
     Q: Clone + PartialEq + Send + Sync + 'static,
@@ -92,28 +92,28 @@ where
 {
     let state = RwSignal::new(AsyncValue::default());
     let order = StoredValue::new(RequestOrder::default());
-    Effect::new(move |before: Option<Q>| {
-        again.track();
-        let question = question.get();
-        let is_other = before.is_some_and(|before| before != question);
-        let this = order.try_update_value(|order| order.start(is_other));
+    Effect::new(move |previous: Option<Q>| {
+        refresh.track();
+        let params = params.get();
+        let params_changed = previous.is_some_and(|previous| previous != params);
+        let sequence = order.try_update_value(|order| order.start(params_changed));
         state.update(|state| state.loading = true);
 
-        let asked = question.clone();
+        let request_params = params.clone();
         spawn_local(async move {
-            let answer = ask(asked).await;
-            // `None` if the page no longer exists.
-            let accepted =
-                order.try_update_value(|order| this.is_some_and(|this| order.accept(this)));
+            let result = fetch(request_params).await;
+            // `None` if the component has been unmounted.
+            let accepted = order
+                .try_update_value(|order| sequence.is_some_and(|sequence| order.accept(sequence)));
             if accepted == Some(true) {
-                let is_last = order.try_get_value().map(|order| order.newest) == this;
+                let is_last = order.try_get_value().map(|order| order.latest) == sequence;
                 state.update(|state| {
-                    state.complete(answer);
+                    state.complete(result);
                     state.loading = !is_last;
                 });
             }
         });
-        question
+        params
     });
     state
 }
@@ -123,26 +123,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_response_counts_unless_the_question_has_changed() {
+    fn accepts_slow_response_unless_params_changed() {
         let mut order = RequestOrder::default();
-        let requests = [false, false, false, true].map(|is_other| order.start(is_other));
-        assert!(!order.accept(requests[0]), "it is about another question");
+        let requests =
+            [false, false, false, true].map(|params_changed| order.start(params_changed));
+        assert!(!order.accept(requests[0]), "parameters changed");
         assert!(order.accept(requests[3]));
         let [slow, fast, last] = [(); 3].map(|()| order.start(false));
-        assert!(order.accept(fast), "newer requests are in progress");
-        assert!(!order.accept(slow), "it was overtaken");
+        assert!(order.accept(fast), "later requests are in flight");
+        assert!(!order.accept(slow), "out of order");
         assert!(order.accept(last));
     }
 
     #[test]
-    fn a_failure_does_not_leave_an_old_answer_behind() {
+    fn failure_clears_previous_value() {
         let mut fetched = AsyncValue {
             value: Some(1),
             ..AsyncValue::default()
         };
         let failure = ApiError {
             code: None,
-            message: "gone".into(),
+            message: "unreachable".into(),
             request_id: None,
         };
         fetched.complete(Err(failure.clone()));

@@ -1,4 +1,4 @@
-//! Login state of this page, which decides between app and login page.
+//! Authentication state, which determines whether the app or the login page is shown.
 
 use kvorum_console_api::{ByteString, ErrorCode, SessionState};
 use leptos::ev;
@@ -8,13 +8,12 @@ use leptos::task::spawn_local;
 use crate::api::{self, ApiError};
 use crate::{settings, tab_storage};
 
-/// Interval at which user input is reported to the server, to keep the session alive.
-const PRESENCE_EVERY_MS: u64 = 4 * 60 * 1000;
+/// Minimum interval between session keep-alives, which are triggered by user input.
+const KEEP_ALIVE_INTERVAL_MS: u64 = 4 * 60 * 1000;
 
-/// Storage key of the signed-in user's name, for the other tabs.
+/// Local storage key for the signed-in user's name. Other tabs watch it for changes.
 const USER: &str = "kvorum.user";
 
-/// Login state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum AuthStatus {
     /// Request in progress.
@@ -26,72 +25,72 @@ pub(crate) enum AuthStatus {
     Known(SessionState),
 }
 
-/// Login, shared by context.
+/// Authentication state, provided as a context.
 #[derive(Clone, Copy)]
 pub(crate) struct AuthContext {
-    pub(crate) standing: RwSignal<AuthStatus>,
-    /// The session ended while this page was open.
+    pub(crate) status: RwSignal<AuthStatus>,
+    /// Whether the session expired while this tab was open.
     pub(crate) expired: RwSignal<bool>,
-    /// No session has been used on this page yet.
+    /// Whether this tab has not had a session yet.
     fresh: StoredValue<bool>,
 }
 
 impl AuthContext {
-    /// Requests the login state, and updates it after rejected requests.
+    /// Provides the context and fetches the session state, now and whenever a request is rejected for lack of a
+    /// session.
     pub(crate) fn provide() -> Self {
-        let access = Self {
-            standing: RwSignal::default(),
+        let auth = Self {
+            status: RwSignal::default(),
             expired: RwSignal::new(false),
             fresh: StoredValue::new(true),
         };
-        provide_context(access);
-        api::on_signed_out(move || access.lost());
-        access.refresh();
-        access.tell_presence();
-        access.follow_other_tabs();
-        access
+        provide_context(auth);
+        api::on_signed_out(move || auth.on_session_lost());
+        auth.refresh();
+        auth.keep_alive_on_input();
+        auth.watch_other_tabs();
+        auth
     }
 
-    /// Loads the page again when another tab of the browser, which shares the session, signs out or in as somebody else.
-    fn follow_other_tabs(self) {
-        let stored = window_event_listener(ev::storage, move |event| {
+    /// Reloads the page when another tab, which shares the session cookie, signs out or signs in as a different user.
+    fn watch_other_tabs(self) {
+        let listener = window_event_listener(ev::storage, move |event| {
             let user = settings::load(USER).unwrap_or_default();
-            let is_about_users = event.key().as_deref() == Some(USER);
-            if is_about_users && self.user().unwrap_or_default() != user {
-                // Fails only where scripts may not navigate.
+            let is_user_key = event.key().as_deref() == Some(USER);
+            if is_user_key && self.user().unwrap_or_default() != user {
+                // Fails only if scripts are not allowed to navigate.
                 let _ = window().location().reload();
             }
         });
-        on_cleanup(move || stored.remove());
+        on_cleanup(move || listener.remove());
     }
 
-    /// Requests the login state again.
+    /// Refetches the session state.
     pub(crate) fn refresh(self) {
         spawn_local(async move {
-            let told = match api::session().await {
+            let status = match api::session().await {
                 Ok(state) => AuthStatus::Known(state),
                 Err(failure) => AuthStatus::Failed(failure),
             };
-            self.take(told);
+            self.set_status(status);
         });
     }
 
-    /// Stores a new login state.
-    pub(crate) fn take(self, told: AuthStatus) {
-        if let AuthStatus::Known(SessionState::SignedOut { .. }) = &told
+    pub(crate) fn set_status(self, status: AuthStatus) {
+        if let AuthStatus::Known(SessionState::SignedOut { .. }) = &status
             && self.user().is_some()
         {
             self.expired.set(true);
         }
 
-        if let AuthStatus::Known(SessionState::SignedIn { user, .. }) = &told {
+        if let AuthStatus::Known(SessionState::SignedIn { user, .. }) = &status {
             tab_storage::set_owner(user);
-            settings::keep(USER, user);
+            settings::save(USER, user);
             self.expired.set(false);
             self.fresh.set_value(false);
         }
 
-        self.standing.set(told);
+        self.status.set(status);
     }
 
     /// Signs out, without showing the message for an expired session.
@@ -100,130 +99,133 @@ impl AuthContext {
             match api::sign_out().await {
                 Ok(state) => {
                     tab_storage::clear();
-                    settings::keep(USER, "");
-                    self.standing.set(AuthStatus::Known(state));
+                    settings::save(USER, "");
+                    self.status.set(AuthStatus::Known(state));
                     self.expired.set(false);
                 }
-                Err(failure) => self.standing.set(AuthStatus::Failed(failure)),
+                Err(failure) => self.status.set(AuthStatus::Failed(failure)),
             }
         });
     }
 
-    /// Called when a request was rejected because it needs a session.
-    fn lost(self) {
-        if self.admitted_now() {
+    /// Handles a request that was rejected for lack of a session.
+    fn on_session_lost(self) {
+        if self.is_authorized_untracked() {
             self.refresh();
         }
     }
 
-    /// Returns `true` if no session has been used since this page was opened.
+    /// Returns `true` if this tab has not had a session since it was loaded.
     pub(crate) fn is_fresh(self) -> bool {
         self.fresh.get_value()
     }
 
-    /// Returns `true` if the pages may be shown.
+    /// Returns `true` if the user is signed in or login is disabled.
     pub(crate) fn can_view(self) -> Memo<bool> {
-        Memo::new(move |_| self.standing.with(is_admitted))
+        Memo::new(move |_| self.status.with(is_authorized))
     }
 
-    fn admitted_now(self) -> bool {
-        self.standing.with_untracked(is_admitted)
+    fn is_authorized_untracked(self) -> bool {
+        self.status.with_untracked(is_authorized)
     }
 
-    /// Returns the signed-in user.
     fn user(self) -> Option<String> {
-        self.standing.with_untracked(user_of)
+        self.status.with_untracked(user_of)
     }
 
-    /// Returns the signed-in user; `None` if the console has no login.
-    pub(crate) fn who(self) -> Memo<Option<String>> {
-        Memo::new(move |_| self.standing.with(user_of))
+    /// Returns the signed-in user's name, or `None` if signed out or login is disabled.
+    pub(crate) fn current_user(self) -> Memo<Option<String>> {
+        Memo::new(move |_| self.status.with(user_of))
     }
 
-    /// Returns `true` if the signed-in user has the role root.
+    /// Returns `true` if the signed-in user has the root role.
     pub(crate) fn is_root(self) -> Memo<bool> {
-        let is_root = |it: &AuthStatus| {
+        let is_root = |status: &AuthStatus| {
             matches!(
-                it,
+                status,
                 AuthStatus::Known(SessionState::SignedIn { is_root: true, .. })
             )
         };
-        Memo::new(move |_| self.standing.with(is_root))
+        Memo::new(move |_| self.status.with(is_root))
     }
 
-    /// Returns `true` if every key may be read. What names keys of all users is only for those who may.
-    pub(crate) fn reads_all(self) -> bool {
-        self.may_list(b"")
+    /// Returns `true` if the user can read all keys. Views that reveal other users' key names require this.
+    pub(crate) fn can_read_all(self) -> bool {
+        self.can_list(b"")
     }
 
-    /// Returns `true` if the keys under a prefix may be listed.
-    pub(crate) fn may_list(self, prefix: &[u8]) -> bool {
-        self.standing.with_untracked(|it| match it {
+    /// Returns `true` if the user can list the keys under a prefix.
+    pub(crate) fn can_list(self, prefix: &[u8]) -> bool {
+        self.status.with_untracked(|status| match status {
             AuthStatus::Known(SessionState::SignedIn {
                 is_root, readable, ..
-            }) => *is_root || readable.iter().any(|it| prefix.starts_with(&it.bytes())),
+            }) => {
+                *is_root
+                    || readable
+                        .iter()
+                        .any(|allowed| prefix.starts_with(&allowed.bytes()))
+            }
             _ => true,
         })
     }
 
-    /// Returns the error of a request that reads the keys under a prefix, or one key, if the server would refuse it. What
-    /// is known here needs no request, which the browser would report as an error.
+    /// Checks read permission for a prefix or key locally. This avoids a request that would be denied, which the
+    /// browser would log as an error.
     pub(crate) fn check_read(self, prefix: &[u8]) -> Result<(), ApiError> {
-        if self.may_list(prefix) {
+        if self.can_list(prefix) {
             Ok(())
         } else {
             Err(ApiError {
                 code: Some(ErrorCode::Forbidden),
-                message: "your roles do not allow you to read these keys".to_owned(),
+                message: "you do not have permission to read these keys".to_owned(),
                 request_id: None,
             })
         }
     }
 
-    /// Returns the prefixes and keys that the signed-in user may read, unless the role root permits all.
+    /// Returns the prefixes and keys that a non-root user can read.
     pub(crate) fn readable(self) -> Vec<ByteString> {
-        self.standing.with_untracked(|it| match it {
+        self.status.with_untracked(|status| match status {
             AuthStatus::Known(SessionState::SignedIn { readable, .. }) => readable.clone(),
             _ => Vec::new(),
         })
     }
 
-    /// Reports keyboard and pointer input to the server, as the session would otherwise expire while pages are only
-    /// viewed.
-    fn tell_presence(self) {
-        let told_ms = StoredValue::new(api::now_ms());
-        let present = move || {
+    /// Keeps the session alive on keyboard and pointer input. Otherwise it would expire while the user only views
+    /// pages.
+    fn keep_alive_on_input(self) {
+        let last_sent_ms = StoredValue::new(api::now_ms());
+        let on_input = move || {
             let now_ms = api::now_ms();
-            let due = now_ms.saturating_sub(told_ms.get_value()) > PRESENCE_EVERY_MS;
+            let due = now_ms.saturating_sub(last_sent_ms.get_value()) > KEEP_ALIVE_INTERVAL_MS;
             if due && self.user().is_some() {
-                told_ms.set_value(now_ms);
+                last_sent_ms.set_value(now_ms);
                 self.refresh();
             }
         };
-        let pointed = window_event_listener(ev::pointerdown, move |_| present());
-        let typed = window_event_listener(ev::keydown, move |_| present());
+        let pointer_listener = window_event_listener(ev::pointerdown, move |_| on_input());
+        let key_listener = window_event_listener(ev::keydown, move |_| on_input());
 
         on_cleanup(move || {
-            pointed.remove();
-            typed.remove();
+            pointer_listener.remove();
+            key_listener.remove();
         });
     }
 }
 
-/// Returns the login of this page.
 pub(crate) fn use_auth() -> AuthContext {
     expect_context()
 }
 
-fn is_admitted(standing: &AuthStatus) -> bool {
+fn is_authorized(status: &AuthStatus) -> bool {
     matches!(
-        standing,
+        status,
         AuthStatus::Known(SessionState::LoginDisabled | SessionState::SignedIn { .. })
     )
 }
 
-fn user_of(standing: &AuthStatus) -> Option<String> {
-    match standing {
+fn user_of(status: &AuthStatus) -> Option<String> {
+    match status {
         AuthStatus::Known(SessionState::SignedIn { user, .. }) => Some(user.clone()),
         _ => None,
     }
@@ -234,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_servers_word_lets_anybody_in() {
+    fn authorization_follows_session_state() {
         let signed_in = SessionState::SignedIn {
             user: "ada".into(),
             is_root: true,
@@ -247,12 +249,14 @@ mod tests {
             first_run: false,
             certificate: None,
         };
-        assert!(!is_admitted(&AuthStatus::Loading));
-        assert!(!is_admitted(&AuthStatus::Known(signed_out)));
-        assert!(is_admitted(&AuthStatus::Known(SessionState::LoginDisabled)));
+        assert!(!is_authorized(&AuthStatus::Loading));
+        assert!(!is_authorized(&AuthStatus::Known(signed_out)));
+        assert!(is_authorized(&AuthStatus::Known(
+            SessionState::LoginDisabled
+        )));
 
-        let standing = AuthStatus::Known(signed_in);
-        assert!(is_admitted(&standing));
-        assert_eq!(user_of(&standing).as_deref(), Some("ada"));
+        let status = AuthStatus::Known(signed_in);
+        assert!(is_authorized(&status));
+        assert_eq!(user_of(&status).as_deref(), Some("ada"));
     }
 }

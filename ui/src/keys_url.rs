@@ -1,4 +1,4 @@
-//! URL of the Keys page. It contains the complete state, so that reloading, going back and shared links show the same.
+//! URL of the Keys page. It holds the complete page state, so that reloads, history navigation and shared links work.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use kvorum_console_api::{KeyOutline, base64};
 use crate::text::bytes;
 use crate::text::value_format::ValueFormat;
 
-/// Delimiter of folders.
+/// Separator that groups keys into folders.
 pub(crate) const DELIMITER: u8 = b'/';
 const PATH: &str = "/keys";
 
@@ -18,38 +18,38 @@ pub(crate) struct KeysUrl {
     pub(crate) prefix: Vec<u8>,
     /// Shows all keys in one list instead of folders.
     pub(crate) flat: bool,
-    /// Revision of the listing; `None` for the newest.
+    /// Revision of the listing, or `None` for the latest.
     pub(crate) revision: Option<i64>,
     /// Start of the page, as returned by the server, or any key as URL-safe base64.
     pub(crate) cursor: Option<String>,
-    /// Number of entries between the cursor and the page.
+    /// Number of entries between the cursor and the start of the page.
     pub(crate) after: u64,
-    /// Number of entries on previous pages. 0 if that is not known, as after a jump to a key.
+    /// Number of entries on previous pages. 0 if unknown, such as after a jump to a key.
     pub(crate) skipped: u64,
     /// Text to search for. The matches are shown instead of the listing.
     pub(crate) find: Option<String>,
-    /// Searches values, too.
+    /// Whether the search includes values.
     pub(crate) in_values: bool,
-    /// Panel with actions for all keys under the prefix.
-    pub(crate) whole: bool,
-    /// Opened key.
+    /// Whether the bulk actions panel is open.
+    pub(crate) bulk_actions: bool,
+    /// Selected key.
     pub(crate) key: Option<Vec<u8>>,
-    /// Format of its value; `None` selects the best one.
-    pub(crate) form: Option<ValueFormat>,
-    /// Revision of an old version of the opened key.
+    /// Display format of the value, or `None` to detect it.
+    pub(crate) format: Option<ValueFormat>,
+    /// Revision of the displayed version of the selected key, if not the latest.
     pub(crate) at: Option<i64>,
-    /// Revision of a version that the shown one is compared with.
+    /// Revision to compare the displayed version with.
     pub(crate) compared: Option<i64>,
-    /// The opened key, or a new one if none is opened, is edited. With `at`, the edit begins with that old version.
+    /// Whether the editor is open, for the selected key or else a new key. With `at`, it starts from that version.
     pub(crate) edit: bool,
 }
 
 impl KeysUrl {
     /// Parses the query. Invalid parameters are ignored.
     pub(crate) fn parse(get: impl Fn(&str) -> Option<String>) -> Self {
-        let octets = |name: &str| {
-            let coded = get(&format!("{name}64")).and_then(|coded| base64::decode(&coded));
-            coded
+        let bytes_param = |name: &str| {
+            let decoded = get(&format!("{name}64")).and_then(|decoded| base64::decode(&decoded));
+            decoded
                 .or_else(|| get(name).map(String::into_bytes))
                 .filter(|bytes| !bytes.is_empty())
         };
@@ -57,7 +57,7 @@ impl KeysUrl {
         let revision = |name: &str| get(name)?.parse().ok().filter(|revision| *revision > 0);
         let count = |name: &str| get(name).and_then(|count| count.parse().ok());
         Self {
-            prefix: octets("prefix").unwrap_or_default(),
+            prefix: bytes_param("prefix").unwrap_or_default(),
             flat: get("view").as_deref() == Some("flat"),
             revision: revision("rev"),
             cursor: get("cursor").filter(|cursor| !cursor.is_empty()),
@@ -65,19 +65,18 @@ impl KeysUrl {
             skipped: count("skip").unwrap_or_default(),
             find: get("find").filter(|text| !text.is_empty()),
             in_values: get("in").as_deref() == Some("values"),
-            whole: get("whole").is_some(),
-            key: octets("key"),
-            form: get("as").and_then(|name| ValueFormat::named(&name)),
+            bulk_actions: get("whole").is_some(),
+            key: bytes_param("key"),
+            format: get("as").and_then(|name| ValueFormat::named(&name)),
             at: revision("at"),
             compared: revision("with"),
             edit: get("edit").is_some(),
         }
     }
 
-    /// Returns the URL for a link.
     pub(crate) fn href(&self) -> String {
         let mut query = Vec::new();
-        octets_into("prefix", &self.prefix, &mut query);
+        push_bytes_param("prefix", &self.prefix, &mut query);
         if self.flat {
             query.push("view=flat".to_owned());
         }
@@ -100,11 +99,11 @@ impl KeysUrl {
 
         let flags = [
             ("in=values", self.in_values),
-            ("whole=1", self.whole),
+            ("whole=1", self.bulk_actions),
             ("edit=1", self.edit),
         ];
-        octets_into("key", self.key.as_deref().unwrap_or_default(), &mut query);
-        query.extend(self.form.map(|form| format!("as={}", form.name())));
+        push_bytes_param("key", self.key.as_deref().unwrap_or_default(), &mut query);
+        query.extend(self.format.map(|format| format!("as={}", format.name())));
         query.extend(self.at.map(|at| format!("at={at}")));
         query.extend(self.compared.map(|with| format!("with={with}")));
 
@@ -117,7 +116,7 @@ impl KeysUrl {
         }
     }
 
-    /// Returns the first page under another prefix, without an opened key.
+    /// Returns the first page under another prefix, with no key selected.
     pub(crate) fn under(&self, prefix: &[u8]) -> Self {
         Self {
             prefix: prefix.to_vec(),
@@ -127,7 +126,7 @@ impl KeysUrl {
         }
     }
 
-    /// Returns this listing with the newest version of a key opened.
+    /// Returns this listing with `key` selected.
     pub(crate) fn open(&self, key: &[u8]) -> Self {
         Self {
             key: Some(key.to_vec()),
@@ -135,20 +134,20 @@ impl KeysUrl {
         }
     }
 
-    /// Returns this listing without an opened key.
+    /// Returns this listing with the side panel closed.
     pub(crate) fn closed(&self) -> Self {
         Self {
             key: None,
-            form: None,
+            format: None,
             at: None,
             compared: None,
             edit: false,
-            whole: false,
+            bulk_actions: false,
             ..self.clone()
         }
     }
 
-    /// Returns this listing without a search or an opened key.
+    /// Returns this listing without a search or side panel.
     pub(crate) fn listing(&self) -> Self {
         Self {
             find: None,
@@ -166,7 +165,7 @@ impl KeysUrl {
         }
     }
 
-    /// Returns this listing with the opened key, or a new one, in the editor.
+    /// Returns this listing with the editor open.
     pub(crate) fn editing(&self) -> Self {
         Self {
             compared: None,
@@ -175,12 +174,12 @@ impl KeysUrl {
         }
     }
 
-    /// Returns this listing with the newest version of the opened key, as nothing else can be changed.
-    pub(crate) fn newest_version(&self) -> Self {
+    /// Returns this listing with the latest version of the selected key, the only version that can be modified.
+    pub(crate) fn latest_version(&self) -> Self {
         Self {
             at: None,
             compared: None,
-            ..self.newest()
+            ..self.latest()
         }
     }
 
@@ -195,12 +194,12 @@ impl KeysUrl {
         }
     }
 
-    /// Returns the number of lines before this page, if it is known.
+    /// Returns the number of rows before this page, if known.
     pub(crate) fn position(&self) -> Option<u64> {
         (self.cursor.is_none() || self.skipped > 0).then_some(self.skipped)
     }
 
-    /// Returns the page that begins with the first key from `key` on. The prefix may be left out.
+    /// Returns the page that starts at or after `key`, which may be relative to the prefix.
     pub(crate) fn jump_to_key(&self, key: &[u8]) -> Self {
         let mut key = if key.starts_with(&self.prefix) {
             key.to_vec()
@@ -209,7 +208,7 @@ impl KeysUrl {
         };
         let name = key.get(self.prefix.len()..).unwrap_or_default();
 
-        // A folder is shown whole, not from the middle.
+        // In folder view, start at the folder that contains the key.
         if let Some(end) = name.iter().position(|byte| *byte == DELIMITER)
             && !self.flat
         {
@@ -222,8 +221,8 @@ impl KeysUrl {
         }
     }
 
-    /// Returns the page that begins with the line at `position`.
-    pub(crate) fn jump_to_line(&self, position: u64, outline: &KeyOutline) -> Self {
+    /// Returns the page that starts at row `position`.
+    pub(crate) fn jump_to_row(&self, position: u64, outline: &KeyOutline) -> Self {
         let distance = outline.distance.max(1);
         let mark = usize::try_from(position / distance).unwrap_or(usize::MAX);
         match outline.marks.get(mark) {
@@ -248,15 +247,15 @@ impl KeysUrl {
         }
     }
 
-    /// Returns this listing at the newest revision, from the first page, as the cursor is valid for one revision only.
-    pub(crate) fn newest(&self) -> Self {
+    /// Returns this listing at the latest revision. Resets to the first page, because a cursor is tied to its revision.
+    pub(crate) fn latest(&self) -> Self {
         Self {
             revision: None,
             ..self.first_page()
         }
     }
 
-    /// Returns the revision at which the opened key is read.
+    /// Returns the revision at which the selected key is read.
     pub(crate) fn key_revision(&self) -> Option<i64> {
         self.at.or(self.revision)
     }
@@ -266,21 +265,21 @@ impl KeysUrl {
 pub(crate) fn ancestors(prefix: &[u8]) -> Vec<(String, Vec<u8>)> {
     let mut found = Vec::new();
     let mut start = 0;
-    for (place, byte) in prefix.iter().enumerate() {
-        let last = place + 1 == prefix.len();
+    for (index, byte) in prefix.iter().enumerate() {
+        let last = index + 1 == prefix.len();
         if *byte == DELIMITER || last {
             found.push((
-                bytes::escaped(&prefix[start..=place]),
-                prefix[..=place].to_vec(),
+                bytes::escaped(&prefix[start..=index]),
+                prefix[..=index].to_vec(),
             ));
-            start = place + 1;
+            start = index + 1;
         }
     }
 
     found
 }
 
-/// Escapes the value of a query parameter.
+/// Percent-encodes a query parameter value.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
@@ -293,14 +292,14 @@ pub(crate) fn escape(text: &str) -> String {
     escaped
 }
 
-/// Adds a byte string to the query: text stays readable, other bytes are encoded as base64.
-fn octets_into(name: &str, octets: &[u8], query: &mut Vec<String>) {
-    if octets.is_empty() {
+/// Appends a byte string to the query, as text if possible and otherwise as base64.
+fn push_bytes_param(name: &str, value: &[u8], query: &mut Vec<String>) {
+    if value.is_empty() {
         return;
     }
-    query.push(match bytes::readable(octets) {
+    query.push(match bytes::readable(value) {
         Some(text) => format!("{name}={}", escape(text)),
-        None => format!("{name}64={}", base64::encode_url(octets)),
+        None => format!("{name}64={}", base64::encode_url(value)),
     });
 }
 
@@ -339,8 +338,8 @@ mod tests {
     }
 
     #[test]
-    fn an_address_reads_back_as_written() {
-        let whole = KeysUrl {
+    fn url_round_trips() {
+        let full = KeysUrl {
             prefix: b"app/a b&c=d/".to_vec(),
             flat: true,
             revision: Some(7),
@@ -349,41 +348,41 @@ mod tests {
             skipped: 100,
             find: Some("a&b = ü".into()),
             in_values: true,
-            whole: true,
+            bulk_actions: true,
             key: Some(b"app/\xff\x00".to_vec()),
-            form: Some(ValueFormat::Hex),
+            format: Some(ValueFormat::Hex),
             at: Some(5),
             compared: Some(4),
             edit: true,
         };
-        for address in [
+        for url in [
             KeysUrl::default(),
-            whole.clone(),
-            whole.closed(),
-            whole.newest(),
+            full.clone(),
+            full.closed(),
+            full.latest(),
         ] {
-            assert_eq!(reparse(&address.href()), address, "{}", address.href());
+            assert_eq!(reparse(&url.href()), url, "{}", url.href());
         }
     }
 
     #[test]
-    fn text_stays_legible_in_the_address() {
-        let address = KeysUrl {
+    fn keeps_text_readable() {
+        let url = KeysUrl {
             prefix: b"app/config/".to_vec(),
             ..KeysUrl::default()
         };
-        assert_eq!(address.href(), "/keys?prefix=app/config/");
+        assert_eq!(url.href(), "/keys?prefix=app/config/");
     }
 
     #[test]
-    fn the_next_page_stays_on_the_revision() {
+    fn next_page_pins_revision() {
         let next = KeysUrl::default().next_page("abc", 100, 42);
         assert_eq!((next.revision, next.skipped), (Some(42), 100));
-        assert_eq!(next.newest(), KeysUrl::default());
+        assert_eq!(next.latest(), KeysUrl::default());
     }
 
     #[test]
-    fn a_jump_leads_to_the_line_or_key_that_was_asked_for() {
+    fn jumps_to_row_or_key() {
         let listing = KeysUrl {
             prefix: b"app/".to_vec(),
             ..KeysUrl::default()
@@ -395,11 +394,11 @@ mod tests {
             distance: 100,
             ..KeyOutline::default()
         };
-        let page = listing.jump_to_line(230, &outline);
+        let page = listing.jump_to_row(230, &outline);
         assert_eq!((page.cursor.as_deref(), page.after), (Some("c"), 30));
         assert_eq!((page.position(), page.revision), (Some(230), Some(9)));
         assert_eq!(page.next_page("d", 100, 9).position(), Some(330));
-        assert_eq!(page.jump_to_line(0, &outline).cursor, None);
+        assert_eq!(page.jump_to_row(0, &outline).cursor, None);
 
         let cursor = |listing: &KeysUrl, key: &[u8]| {
             let page = listing.jump_to_key(key);
@@ -419,18 +418,18 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_in_the_address_counts_as_absent() {
+    fn ignores_invalid_parameters() {
         let parsed = KeysUrl::parse(|name| {
             Some(format!("??{name}")).filter(|_| name != "prefix" && name != "key")
         });
         assert_eq!(
-            (parsed.revision, parsed.at, parsed.form, parsed.key),
+            (parsed.revision, parsed.at, parsed.format, parsed.key),
             (None, None, None, None)
         );
     }
 
     #[test]
-    fn every_folder_above_is_offered() {
+    fn lists_ancestor_folders() {
         let names = |prefix: &[u8]| -> Vec<String> {
             ancestors(prefix)
                 .into_iter()

@@ -1,4 +1,4 @@
-//! Leader changes that the members remember: requested anew as soon as the leader or its term is another.
+//! Leader change history, refetched whenever the leader or the term changes.
 
 use std::time::Duration;
 
@@ -6,54 +6,54 @@ use kvorum_console_api::LeaderChange;
 use leptos::prelude::*;
 
 use crate::api;
-use crate::last_answer::{Repeated, use_repeated_value};
+use crate::last_response::{PolledValue, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::repeat_while_open;
+use crate::polling::poll_while_mounted;
 
-/// Time after which a new change is requested once more, as other members may know its reason only then.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
-/// Interval of further requests, which matter after failed ones.
+/// Delay before a second fetch after a leader change. Other members may not know the cause immediately.
+const REFETCH_DELAY: Duration = Duration::from_secs(2);
+/// Polling interval, to recover from failed requests.
 const REFRESH_MS: u32 = 15_000;
 
 /// Leader changes, newest first.
 #[derive(Clone, Copy)]
 pub(crate) struct LeaderChanges {
-    pub(crate) state: Repeated<Vec<LeaderChange>>,
+    pub(crate) state: PolledValue<Vec<LeaderChange>>,
     /// Incremented to repeat the request.
-    pub(crate) again: RwSignal<u32>,
+    pub(crate) refresh: RwSignal<u32>,
 }
 
 impl LeaderChanges {
-    /// Requests the changes as long as the current component exists.
+    /// Provides the context and polls while the current component is mounted.
     pub(crate) fn provide() -> Self {
         let live = use_live().live;
-        let again = RwSignal::new(0u32);
-        let ask = move || {
-            // Without effect if the page no longer exists.
-            let _ = again.try_update(|again| *again = again.wrapping_add(1));
+        let refresh = RwSignal::new(0u32);
+        let refetch = move || {
+            // No-op if the component has been unmounted.
+            let _ = refresh.try_update(|count| *count = count.wrapping_add(1));
         };
-        let led_by = Memo::new(move |_| {
+        let leadership = Memo::new(move |_| {
             live.with(|live| {
                 let raft = live.overview.as_ref().map(|overview| &overview.raft);
                 raft.map(|raft| (raft.term, raft.leader_id.clone()))
             })
         });
-        Effect::new(move |before: Option<Option<(u64, String)>>| {
-            let led_by = led_by.get();
-            if before
+        Effect::new(move |previous: Option<Option<(u64, String)>>| {
+            let leadership = leadership.get();
+            if previous
                 .flatten()
-                .is_some_and(|before| Some(before) != led_by)
+                .is_some_and(|previous| Some(previous) != leadership)
             {
-                ask();
-                set_timeout(ask, ASK_AGAIN_AFTER);
+                refetch();
+                set_timeout(refetch, REFETCH_DELAY);
             }
-            led_by
+            leadership
         });
-        repeat_while_open(again, REFRESH_MS);
+        poll_while_mounted(refresh, REFRESH_MS);
 
         let changes = Self {
-            state: use_repeated_value(Memo::new(|_| ()), again, |()| api::leader_changes()),
-            again,
+            state: use_polled_value(Memo::new(|_| ()), refresh, |()| api::leader_changes()),
+            refresh,
         };
         provide_context(changes);
         changes

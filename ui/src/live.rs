@@ -1,21 +1,20 @@
-//! Live state from the event stream, with the status of its connection.
+//! Live cluster state from the event stream, and the stream's connection status.
 
 use std::collections::VecDeque;
 
 use kvorum_console_api::health::{self, HealthSummary, Severity};
 use kvorum_console_api::{MemberStatus, MetricsSample, Overview, OverviewEvent, format};
 
-/// Number of stored samples, as on the server.
+/// Number of retained samples. Matches the server.
 const SAMPLES_KEPT: usize = 600;
-/// Age from which data is marked as outdated.
+/// Age at which data is considered stale.
 const STALE_AFTER_MS: u64 = 3500;
-/// The same for a hidden page, which asks once a minute. Browsers may delay that by another minute.
+/// Stale threshold for a hidden tab, which polls once a minute. Browsers can delay timers by another minute.
 const STALE_HIDDEN_AFTER_MS: u64 = 150_000;
 
-/// Minimum time between two updates of the page in which only figures change. Each one costs the browser a frame.
-const DRAW_FIGURES_AFTER_MS: u64 = 2500;
+/// Minimum interval between re-renders when only metrics have changed. Each one costs the browser a frame.
+const METRICS_RENDER_INTERVAL_MS: u64 = 2500;
 
-/// Status of the connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ConnectionStatus {
     /// No data received yet.
@@ -23,41 +22,41 @@ pub(crate) enum ConnectionStatus {
     Connecting,
     /// Receiving data.
     Live,
-    /// Connected, but the last data is outdated.
+    /// Connected, but the data is stale.
     Stale,
-    /// Disconnected; the browser reconnects.
+    /// Disconnected; the browser is reconnecting.
     Reconnecting,
 }
 
-/// Data of the Overview page.
+/// Cluster state received from the event stream.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct LiveState {
-    /// Newest overview; `None` until the first event.
+    /// Latest overview, or `None` before the first event.
     pub(crate) overview: Option<Overview>,
     /// Samples, oldest first.
     pub(crate) samples: VecDeque<MetricsSample>,
-    /// The event stream is open.
+    /// Whether the event stream is open.
     pub(crate) connected: bool,
     /// Time of the last event, by the browser's clock.
-    heard_ms: u64,
-    /// Time until which the data is shown as the current state.
-    current_until_ms: u64,
-    /// Time of the last event that updated the page.
-    drawn_ms: u64,
+    last_event_ms: u64,
+    /// Time at which the data becomes stale.
+    stale_at_ms: u64,
+    /// Time of the last event that triggered a re-render.
+    last_render_ms: u64,
 }
 
 impl LiveState {
-    /// Applies an event. Returns `false` if the page can wait for the next one, as only figures have changed.
+    /// Applies an event. Returns `false` if only metrics changed and the re-render can wait for a later event.
     pub(crate) fn apply(&mut self, event: OverviewEvent, now_ms: u64) -> bool {
         let is_due = !matches!(event, OverviewEvent::Sample { .. })
-            || now_ms.abs_diff(self.drawn_ms) >= DRAW_FIGURES_AFTER_MS;
+            || now_ms.abs_diff(self.last_render_ms) >= METRICS_RENDER_INTERVAL_MS;
         if is_due {
-            self.drawn_ms = now_ms;
+            self.last_render_ms = now_ms;
         }
 
         self.connected = true;
-        self.heard_ms = now_ms;
-        self.current_until_ms = now_ms + STALE_AFTER_MS;
+        self.last_event_ms = now_ms;
+        self.stale_at_ms = now_ms + STALE_AFTER_MS;
         match event {
             OverviewEvent::Full { overview, samples } => {
                 self.overview = Some(overview);
@@ -78,16 +77,18 @@ impl LiveState {
         is_due
     }
 
-    /// Adapts the time for the next data to a page that was hidden or shown. Outdated data stays outdated.
-    pub(crate) fn await_next(&mut self, is_hidden: bool, now_ms: u64) {
-        if !self.is_outdated(now_ms) {
-            self.current_until_ms = now_ms
-                + if is_hidden {
-                    STALE_HIDDEN_AFTER_MS
-                } else {
-                    STALE_AFTER_MS
-                };
+    /// Resets the stale deadline after the tab's visibility changes. Data that is already stale remains stale.
+    pub(crate) fn reset_stale_deadline(&mut self, is_hidden: bool, now_ms: u64) {
+        if self.is_outdated(now_ms) {
+            return;
         }
+
+        let timeout_ms = if is_hidden {
+            STALE_HIDDEN_AFTER_MS
+        } else {
+            STALE_AFTER_MS
+        };
+        self.stale_at_ms = now_ms + timeout_ms;
     }
 
     fn push(&mut self, sample: MetricsSample) {
@@ -97,8 +98,8 @@ impl LiveState {
         }
     }
 
-    /// Returns the connection status at a time of the browser's clock.
-    pub(crate) fn link(&self, now_ms: u64) -> ConnectionStatus {
+    /// Returns the connection status. `now_ms` is the browser's clock.
+    pub(crate) fn connection_status(&self, now_ms: u64) -> ConnectionStatus {
         match (&self.overview, self.connected) {
             (None, _) => ConnectionStatus::Connecting,
             (_, false) => ConnectionStatus::Reconnecting,
@@ -109,11 +110,11 @@ impl LiveState {
 
     /// Returns `true` if the data is too old to be shown as the current state.
     pub(crate) fn is_outdated(&self, now_ms: u64) -> bool {
-        now_ms > self.current_until_ms
+        now_ms > self.stale_at_ms
     }
 
-    /// Returns the health of the cluster, or that it is unknown because the console's own member does not answer.
-    /// `None` before the first event.
+    /// Returns the cluster health, or a critical "Unreachable" status if the member serving the console does not
+    /// respond. Returns `None` before the first event.
     pub(crate) fn summary(&self, now_ms: u64) -> Option<HealthSummary> {
         let overview = self.overview.as_ref()?;
         if !self.is_outdated(now_ms) {
@@ -121,33 +122,33 @@ impl LiveState {
             return Some(health::assess_health(overview, &samples));
         }
 
-        let remedy = match &list_other_hosts(overview)[..] {
-            [] => "This page reconnects by itself.".to_owned(),
+        let advice = match &list_other_hosts(overview)[..] {
+            [] => "Reconnecting automatically.".to_owned(),
             others => format!(
-                "The state of the others is unknown here; open the console of another member: {}.",
+                "Cluster status is unknown. Try the console of another member: {}.",
                 others.join(", ")
             ),
         };
         let reason = format!(
-            "{} has not answered this console for {}. {remedy}",
+            "No response from {} for {}. {advice}",
             overview.identity.member_name,
             format::duration(self.age_ms(now_ms))
         );
 
         Some(HealthSummary {
             severity: Severity::Critical,
-            title: "No answer".to_owned(),
+            title: "Unreachable".to_owned(),
             reason,
         })
     }
 
-    /// Returns the age of the data.
+    /// Returns the time since the last event.
     pub(crate) fn age_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.heard_ms)
+        now_ms.saturating_sub(self.last_event_ms)
     }
 }
 
-/// Returns the other members with their hosts for clients. Members do not know the addresses of each other's consoles.
+/// Lists the other members with the host of their client URL. Members do not know each other's console URLs.
 fn list_other_hosts(overview: &Overview) -> Vec<String> {
     let others = overview.members.iter().filter(|member| !member.is_self);
     let describe = |member: &MemberStatus| {
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_updates_the_figures_and_the_curve() {
+    fn sample_updates_overview_and_history() {
         let mut live = LiveState::default();
         live.apply(state(), 0);
         live.apply(OverviewEvent::Sample { sample: sample(2) }, 0);
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_alone_are_drawn_every_third_second() {
+    fn throttles_metrics_only_renders() {
         let mut live = LiveState::default();
         let second = |live: &mut LiveState, second| {
             let sample = sample(second);
@@ -199,16 +200,16 @@ mod tests {
         };
         assert!(live.apply(state(), 0));
 
-        let drawn = [1, 2, 3, 4, 5, 6].map(|at| second(&mut live, at));
-        assert_eq!(drawn, [false, false, true, false, false, true]);
+        let rendered = [1, 2, 3, 4, 5, 6].map(|at| second(&mut live, at));
+        assert_eq!(rendered, [false, false, true, false, false, true]);
         assert!(
             live.apply(state(), 6100),
-            "a leader or an alarm cannot wait"
+            "state changes render immediately"
         );
     }
 
     #[test]
-    fn a_second_state_replaces_the_first() {
+    fn full_event_replaces_samples() {
         let mut live = LiveState::default();
         live.apply(state(), 0);
         live.apply(state(), 0);
@@ -216,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_curve_is_bounded() {
+    fn sample_history_is_bounded() {
         let mut live = LiveState::default();
         for second in 0..2000 {
             live.apply(
@@ -232,17 +233,17 @@ mod tests {
     }
 
     #[test]
-    fn old_data_is_not_summarized_as_the_current_state() {
+    fn stale_data_reports_unreachable() {
         let mut live = LiveState::default();
         assert_eq!(live.summary(0), None);
         live.apply(state(), 1000);
         let title = |now_ms| live.summary(now_ms).map(|summary| summary.title);
-        assert_ne!(title(2000).as_deref(), Some("No answer"));
-        assert_eq!(title(9000).as_deref(), Some("No answer"));
+        assert_ne!(title(2000).as_deref(), Some("Unreachable"));
+        assert_eq!(title(9000).as_deref(), Some("Unreachable"));
     }
 
     #[test]
-    fn without_an_answer_the_other_members_are_named_with_their_hosts() {
+    fn lists_other_members_with_hosts() {
         let member = |name: &str, url: &str| MemberStatus {
             name: name.into(),
             is_self: name == "a",
@@ -263,26 +264,26 @@ mod tests {
     }
 
     #[test]
-    fn a_hidden_page_waits_longer_and_a_shown_one_does_not() {
+    fn hidden_tab_has_longer_stale_timeout() {
         let mut live = LiveState::default();
         live.apply(state(), 1000);
-        live.await_next(true, 2000);
+        live.reset_stale_deadline(true, 2000);
         assert!(!live.is_outdated(120_000));
-        live.await_next(false, 120_000);
+        live.reset_stale_deadline(false, 120_000);
         assert!(!live.is_outdated(121_000));
         assert!(live.is_outdated(125_000));
-        live.await_next(true, 125_000);
-        assert!(live.is_outdated(125_000), "no answer is no reason to trust");
+        live.reset_stale_deadline(true, 125_000);
+        assert!(live.is_outdated(125_000), "stale data remains stale");
     }
 
     #[test]
-    fn silence_makes_the_figures_stale() {
+    fn connection_status_transitions() {
         let mut live = LiveState::default();
-        assert_eq!(live.link(0), ConnectionStatus::Connecting);
+        assert_eq!(live.connection_status(0), ConnectionStatus::Connecting);
         live.apply(state(), 1000);
-        assert_eq!(live.link(2000), ConnectionStatus::Live);
-        assert_eq!(live.link(9000), ConnectionStatus::Stale);
+        assert_eq!(live.connection_status(2000), ConnectionStatus::Live);
+        assert_eq!(live.connection_status(9000), ConnectionStatus::Stale);
         live.connected = false;
-        assert_eq!(live.link(9000), ConnectionStatus::Reconnecting);
+        assert_eq!(live.connection_status(9000), ConnectionStatus::Reconnecting);
     }
 }

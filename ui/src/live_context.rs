@@ -10,26 +10,24 @@ use crate::live::{ConnectionStatus, LiveState};
 
 pub(crate) type DiskReports = Arc<Vec<MemberReport<DiskReport>>>;
 
-/// Live state and the browser's time, shared by context.
+/// Live state and the browser's clock, provided as a context.
 #[derive(Clone, Copy)]
 pub(crate) struct LiveContext {
     pub(crate) live: RwSignal<LiveState>,
     /// Current time, updated once a second.
     pub(crate) clock_ms: RwSignal<u64>,
-    /// Health of the cluster, the same in the window title, the top bar and the Overview. `None` before the first event.
+    /// Cluster health for the window title, the top bar and the Overview page. `None` before the first event.
     pub(crate) summary: Memo<Option<HealthSummary>>,
     pub(crate) disks: RwSignal<DiskReports>,
 }
 
 impl LiveContext {
-    /// Returns the status of the connection.
-    pub(crate) fn link(self) -> ConnectionStatus {
+    pub(crate) fn connection_status(self) -> ConnectionStatus {
         let now_ms = self.clock_ms.get();
-        self.live.with(|live| live.link(now_ms))
+        self.live.with(|live| live.connection_status(now_ms))
     }
 }
 
-/// Returns the live state.
 pub(crate) fn use_live() -> LiveContext {
     expect_context()
 }

@@ -1,9 +1,10 @@
-//! Web console: a client-side app that shows one member of a kvorum cluster.
+//! Web console: a client-side Leptos app for monitoring and administering a kvorum cluster.
 //!
-//! All data comes through `api`. Logic is in plain functions (`bytes`, `value_format`, `plot`, `live`, `keys_url`, and
-//! `health` and `format` of `kvorum_console_api`) that are tested on the host; components only contain markup.
+//! Start reading at `app`, which routes to `pages`. All requests go through `api`. Logic lives in plain functions
+//! (`text`, `charts`, `live`, `keys_url`, and `health` and `format` in `kvorum_console_api`), so that it can be tested
+//! without a browser.
 
-// `#[component]` makes its function `pub` whatever its visibility.
+// `#[component]` always generates a `pub` function, regardless of the declared visibility.
 #![allow(unreachable_pub)]
 
 mod api;
@@ -13,7 +14,7 @@ mod auth;
 mod charts;
 mod components;
 mod keys_url;
-mod last_answer;
+mod last_response;
 mod leader_changes;
 mod live;
 mod live_context;

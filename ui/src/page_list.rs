@@ -1,8 +1,8 @@
-//! Pages of the console. Navigation, window titles, keyboard shortcuts and the command palette are made from this list.
+//! List of pages, which drives the navigation, window titles, keyboard shortcuts and the command palette.
 
 use crate::components::IconName;
 
-/// Page with its place in the navigation.
+/// Navigation entry for a page.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct PageInfo {
     pub(crate) path: &'static str,
@@ -10,10 +10,10 @@ pub(crate) struct PageInfo {
     pub(crate) icon: IconName,
     /// Letter after `g` that opens the page.
     pub(crate) key: &'static str,
-    /// Only users with the role root can read the page.
-    pub(crate) for_root: bool,
-    /// The page is about the member that serves it, not about the cluster.
-    pub(crate) of_member: bool,
+    /// Whether the page requires the root role.
+    pub(crate) requires_root: bool,
+    /// Whether the page describes only the member that serves it, rather than the cluster.
+    pub(crate) is_member_local: bool,
 }
 
 const fn page(
@@ -27,19 +27,19 @@ const fn page(
         name,
         icon,
         key,
-        for_root: false,
-        of_member: false,
+        requires_root: false,
+        is_member_local: false,
     }
 }
 
-const fn for_root(page: PageInfo) -> PageInfo {
+const fn requires_root(page: PageInfo) -> PageInfo {
     PageInfo {
-        for_root: true,
+        requires_root: true,
         ..page
     }
 }
 
-/// All pages, in the order of the navigation.
+/// All pages, in navigation order.
 pub(crate) const PAGES: [PageInfo; 12] = [
     page("/", "Overview", IconName::Gauge, "o"),
     page("/keys", "Keys", IconName::Key, "k"),
@@ -48,28 +48,27 @@ pub(crate) const PAGES: [PageInfo; 12] = [
     page("/members", "Members", IconName::Members, "m"),
     page("/latency", "Latency", IconName::Pulse, "l"),
     page("/disk", "Disk", IconName::Disk, "d"),
-    for_root(page("/maintenance", "Maintenance", IconName::Wrench, "n")),
-    for_root(page("/users", "Users", IconName::Person, "u")),
+    requires_root(page("/maintenance", "Maintenance", IconName::Wrench, "n")),
+    requires_root(page("/users", "Users", IconName::Person, "u")),
     page("/security", "Security", IconName::Shield, "s"),
-    for_root(page("/settings", "Settings", IconName::Sliders, "t")),
+    requires_root(page("/settings", "Settings", IconName::Sliders, "t")),
     PageInfo {
-        of_member: true,
+        is_member_local: true,
         ..page("/about", "About", IconName::About, "a")
     },
 ];
 
-/// Work that begins on a page, for the command palette.
-pub(crate) const TASKS: [(&str, &str); 7] = [
-    ("Create a key", "/keys?edit=1"),
-    ("Follow changes live", "/watches?tail="),
-    ("Release a lock", "/leases?view=locks"),
-    ("Add a member", "/members?add=1"),
-    ("Take a snapshot", "/maintenance"),
-    ("Read the log", "/settings?tab=log"),
-    ("Change your password", "/security"),
+/// Label and URL of each command palette action.
+pub(crate) const ACTIONS: [(&str, &str); 7] = [
+    ("Create key", "/keys?edit=1"),
+    ("Open live tail", "/watches?tail="),
+    ("Release lock", "/leases?view=locks"),
+    ("Add member", "/members?add=1"),
+    ("Download snapshot", "/maintenance"),
+    ("View logs", "/settings?tab=log"),
+    ("Change password", "/security"),
 ];
 
-/// Returns the page with this path.
 pub(crate) fn find(path: &str) -> Option<&'static PageInfo> {
     PAGES.iter().find(|page| page.path == path)
 }
@@ -79,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_page_has_its_own_letter() {
+    fn shortcut_keys_are_unique() {
         let mut keys: Vec<_> = PAGES.iter().map(|page| page.key).collect();
         keys.sort_unstable();
         keys.dedup();

@@ -1,4 +1,6 @@
-//! Pages, one file each; larger ones have a folder beside it.
+//! One module per page. Larger pages keep their parts in a folder of the same name.
+//!
+//! `leases` is a typical table-based page and a good place to start reading.
 
 mod about;
 mod disk;

@@ -1,37 +1,37 @@
-//! Repeated requests of a page that shows changing data, and whether the page is hidden.
+//! Polling timer and tab visibility.
 
 use std::time::Duration;
 
 use leptos::prelude::*;
 
-/// Increments `again` at this interval as long as the current component exists. A hidden browser tab asks nothing, and
-/// asks at once when it is shown again.
-pub(crate) fn repeat_while_open(again: RwSignal<u32>, every_ms: u32) {
-    let ask = move || {
+/// Increments `refresh` periodically while the current component is mounted. Polling pauses while the tab is hidden and
+/// resumes immediately when it becomes visible.
+pub(crate) fn poll_while_mounted(refresh: RwSignal<u32>, interval_ms: u32) {
+    let tick = move || {
         if !document().hidden() {
-            // Without effect if the page no longer exists.
-            let _ = again.try_update(|again| *again = again.wrapping_add(1));
+            // No-op if the component has been unmounted.
+            let _ = refresh.try_update(|count| *count = count.wrapping_add(1));
         }
     };
-    let shown = window_event_listener_untyped("visibilitychange", move |_| ask());
-    let timer = set_interval_with_handle(ask, Duration::from_millis(every_ms.into()));
+    let listener = window_event_listener_untyped("visibilitychange", move |_| tick());
+    let timer = set_interval_with_handle(tick, Duration::from_millis(interval_ms.into()));
 
-    // The browser's error value cannot be stored.
+    // The error is a `JsValue`, which is not `Send`, so `on_cleanup` cannot capture it.
     let timer = timer.ok();
     on_cleanup(move || {
-        shown.remove();
+        listener.remove();
         if let Some(timer) = timer {
             timer.clear();
         }
     });
 }
 
-/// Returns `true` while the browser tab is hidden, as long as the current component exists.
+/// Returns a signal that is `true` while the browser tab is hidden.
 pub(crate) fn use_hidden() -> RwSignal<bool> {
     let hidden = RwSignal::new(document().hidden());
-    let changed = window_event_listener_untyped("visibilitychange", move |_| {
+    let listener = window_event_listener_untyped("visibilitychange", move |_| {
         hidden.set(document().hidden());
     });
-    on_cleanup(move || changed.remove());
+    on_cleanup(move || listener.remove());
     hidden
 }

@@ -1,9 +1,9 @@
-//! Parameters of the address.
+//! URL query parameters.
 
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
-/// Query of an address. The map of the router decodes its values twice, and would take the key `%41` for `A`.
+/// URL query string. The router's own map decodes values twice, which would turn the key `%41` into `A`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Query(String);
 
@@ -17,24 +17,26 @@ impl Query {
     }
 }
 
-/// Returns the query of the current address.
+/// Returns the current URL's query string.
 pub(crate) fn use_query() -> Memo<Query> {
     let search = use_location().search;
     Memo::new(move |_| Query(search.get()))
 }
 
-/// Replaces `%XX` by its byte, and `+` by a space.
+/// Decodes `%XX` escapes, and `+` as a space.
 fn decode(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, after @ ..] = rest {
         let digits = after.get(..2).and_then(|two| std::str::from_utf8(two).ok());
-        let coded = digits.and_then(|two| u8::from_str_radix(two, 16).ok());
-        (rest, _) = match (first, coded) {
-            (b'%', Some(byte)) => (&after[2..], bytes.push(byte)),
-            (b'+', _) => (after, bytes.push(b' ')),
-            _ => (after, bytes.push(*first)),
+        let escaped = digits.and_then(|two| u8::from_str_radix(two, 16).ok());
+        let (byte, remaining) = match (first, escaped) {
+            (b'%', Some(byte)) => (byte, &after[2..]),
+            (b'+', _) => (b' ', after),
+            _ => (*first, after),
         };
+        bytes.push(byte);
+        rest = remaining;
     }
 
     String::from_utf8_lossy(&bytes).into_owned()

@@ -1,4 +1,4 @@
-//! Preferences of the user, theme and shortcuts, stored by the browser.
+//! User preferences (theme and keyboard shortcuts), persisted in local storage.
 
 use leptos::prelude::*;
 
@@ -6,7 +6,6 @@ use leptos::prelude::*;
 const THEME: &str = "kvorum.theme";
 const SHORTCUTS: &str = "kvorum.shortcuts";
 
-/// Light or dark theme, or that of the system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Theme {
     System,
@@ -33,7 +32,7 @@ impl Theme {
     }
 }
 
-/// Preferences, shared by context.
+/// User preferences, provided as a context.
 #[derive(Clone, Copy)]
 pub(crate) struct Settings {
     pub(crate) theme: RwSignal<Theme>,
@@ -49,27 +48,24 @@ impl Settings {
         };
         Effect::new(move || {
             let theme = settings.theme.get().name();
-            keep(THEME, theme);
+            save(THEME, theme);
             if let Some(root) = document().document_element() {
                 // The attribute sets `color-scheme`.
                 let _ = root.set_attribute("data-theme", theme);
             }
         });
         Effect::new(move || {
-            keep(
-                SHORTCUTS,
-                if settings.shortcuts.get() {
-                    "on"
-                } else {
-                    "off"
-                },
-            )
+            let state = if settings.shortcuts.get() {
+                "on"
+            } else {
+                "off"
+            };
+            save(SHORTCUTS, state);
         });
         provide_context(settings);
     }
 }
 
-/// Returns the preferences.
 pub(crate) fn settings() -> Settings {
     expect_context()
 }
@@ -79,8 +75,8 @@ pub(crate) fn load(name: &str) -> Option<String> {
     window().local_storage().ok()??.get_item(name).ok()?
 }
 
-/// Saves a preference. If the browser stores nothing, as in private mode, it applies to this page only.
-pub(crate) fn keep(name: &str, value: &str) {
+/// Saves a preference. If storage is unavailable, as in private browsing, it lasts only until the page is closed.
+pub(crate) fn save(name: &str, value: &str) {
     if let Ok(Some(storage)) = window().local_storage() {
         let _ = storage.set_item(name, value);
     }
@@ -91,7 +87,7 @@ mod tests {
     use super::Theme;
 
     #[test]
-    fn an_unknown_theme_is_the_systems() {
+    fn unknown_theme_falls_back_to_system() {
         assert_eq!(Theme::named("dark"), Theme::Dark);
         assert_eq!(Theme::named("sepia"), Theme::System);
     }

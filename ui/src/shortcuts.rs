@@ -1,5 +1,5 @@
-//! Keyboard shortcuts: `/`, `g` followed by a letter, `?`, Esc. Inactive in text fields and with modifier keys, apart
-//! from Ctrl K.
+//! Keyboard shortcuts: `/`, `g` followed by a letter, `?`, Esc and Ctrl+K. Except for Ctrl+K, they are ignored in text
+//! fields and when a modifier key is held.
 
 use leptos::ev;
 use leptos::prelude::*;
@@ -12,10 +12,10 @@ use crate::charts::chart_span::keep_span;
 use crate::page_list::PAGES;
 use crate::settings;
 
-/// Element id of the prefix field.
+/// Element ID of the search field that `/` focuses.
 pub(crate) const SEARCH_ID: &str = "prefix";
 
-/// Action of a key press.
+/// Action triggered by a key press.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ShortcutAction {
     /// No action, or the first of two keys.
@@ -26,22 +26,22 @@ pub(crate) enum ShortcutAction {
     Dismiss,
 }
 
-/// State of a shortcut with two keys.
+/// State machine for two-key shortcuts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Keyboard {
-    /// Set after `g`.
-    going: bool,
+    /// Whether the previous key was `g`.
+    awaiting_page_key: bool,
 }
 
 impl Keyboard {
     /// Handles a key press outside of text fields.
     pub(crate) fn press(&mut self, key: &str) -> ShortcutAction {
-        if std::mem::take(&mut self.going) {
+        if std::mem::take(&mut self.awaiting_page_key) {
             let page = PAGES.iter().find(|page| page.key == key);
             return page.map_or(ShortcutAction::None, |page| ShortcutAction::Go(page.path));
         }
 
-        self.going = key == "g";
+        self.awaiting_page_key = key == "g";
         match key {
             "/" => ShortcutAction::Search,
             "?" => ShortcutAction::Help,
@@ -51,11 +51,11 @@ impl Keyboard {
     }
 }
 
-/// Address to open on Esc, set by pages with something to close.
+/// URL to navigate to on Esc. Set by pages that have an open panel.
 #[derive(Clone, Copy)]
 pub(crate) struct EscapeTarget(pub(crate) RwSignal<Option<String>>);
 
-/// Handles key presses while the page exists; `?` sets `help`, and Ctrl K sets `palette`, also in text fields.
+/// Handles key presses while the current component is mounted. `?` sets `help`, and Ctrl+K sets `palette`.
 pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: EscapeTarget) {
     let keyboard = StoredValue::new(Keyboard::default());
     let navigate = StoredValue::new_local(use_navigate());
@@ -64,18 +64,18 @@ pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: Esc
     let go =
         move |to: &str| navigate.with_value(|navigate| navigate(to, NavigateOptions::default()));
     let handle = window_event_listener(ev::keydown, move |event| {
-        if (event.ctrl_key() || event.meta_key()) && event.key() == "k" && !asked() {
+        if (event.ctrl_key() || event.meta_key()) && event.key() == "k" && !is_dialog_open() {
             event.prevent_default();
             palette.set(true);
             return;
         }
-        if typing(&event) {
+        if is_typing(&event) {
             leave_field(&event);
             return;
         }
 
         let modified = event.ctrl_key() || event.alt_key() || event.meta_key();
-        if modified || help.get_untracked() || asked() || !enabled.get_untracked() {
+        if modified || help.get_untracked() || is_dialog_open() || !enabled.get_untracked() {
             return;
         }
         let Some(action) = keyboard.try_update_value(|keyboard| keyboard.press(&event.key()))
@@ -111,7 +111,7 @@ pub(crate) fn focus_search() -> bool {
 }
 
 /// Returns `true` while a dialog is open, which then handles the keyboard.
-fn asked() -> bool {
+fn is_dialog_open() -> bool {
     let open = document().query_selector("dialog[open]");
     open.is_ok_and(|found| found.is_some())
 }
@@ -120,7 +120,7 @@ fn target(event: &KeyboardEvent) -> Option<HtmlElement> {
     event.target()?.dyn_into().ok()
 }
 
-fn typing(event: &KeyboardEvent) -> bool {
+fn is_typing(event: &KeyboardEvent) -> bool {
     target(event).is_some_and(|target| {
         matches!(target.tag_name().as_str(), "INPUT" | "TEXTAREA" | "SELECT")
             || target.is_content_editable()
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn g_and_a_letter_go_somewhere() {
+    fn g_and_letter_navigates() {
         assert_eq!(
             pressed(&["g", "k"]),
             [ShortcutAction::None, ShortcutAction::Go("/keys")]
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn g_counts_for_one_key_only() {
+    fn g_applies_to_next_key_only() {
         assert_eq!(
             pressed(&["g", "x", "k"]),
             [
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn single_keys_act_at_once() {
+    fn single_keys_trigger_immediately() {
         assert_eq!(
             pressed(&["/", "?", "Escape", "k"]),
             [

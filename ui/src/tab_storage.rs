@@ -1,37 +1,35 @@
-//! Unsaved work in the storage of the browser's tab. It belongs to the signed-in account, and is deleted when the account
-//! signs out or another one signs in.
+//! Drafts and form input in session storage. They belong to the signed-in user and are deleted when that user signs out
+//! or another user signs in.
 
 use leptos::prelude::*;
 
-/// Start of all names.
-const STORED: &str = "kvorum.draft.";
-/// Name under which the owner of the stored work is stored.
+/// Prefix of all storage keys.
+const KEY_PREFIX: &str = "kvorum.draft.";
+/// Storage key for the name of the user who owns the drafts.
 const OWNER: &str = "kvorum.drafts-of";
 
 fn storage() -> Option<web_sys::Storage> {
     window().session_storage().ok()?
 }
 
-/// Returns what was stored under this name.
 pub(crate) fn load(name: &str) -> Option<String> {
-    storage()?.get_item(&format!("{STORED}{name}")).ok()?
+    storage()?.get_item(&format!("{KEY_PREFIX}{name}")).ok()?
 }
 
-/// Stores a text. A browser that stores nothing, as in private mode, has it in the page only.
-pub(crate) fn keep(name: &str, text: &str) {
+/// Saves a value. Does nothing if storage is unavailable, as in private browsing.
+pub(crate) fn save(name: &str, text: &str) {
     if let Some(storage) = storage() {
-        let _ = storage.set_item(&format!("{STORED}{name}"), text);
+        let _ = storage.set_item(&format!("{KEY_PREFIX}{name}"), text);
     }
 }
 
-/// Deletes what was stored under this name.
 pub(crate) fn remove(name: &str) {
     if let Some(storage) = storage() {
-        let _ = storage.remove_item(&format!("{STORED}{name}"));
+        let _ = storage.remove_item(&format!("{KEY_PREFIX}{name}"));
     }
 }
 
-/// Deletes everything unless it belongs to this account.
+/// Sets the owner of the drafts, deleting those of any previous owner.
 pub(crate) fn set_owner(account: &str) {
     let Some(storage) = storage() else { return };
     if storage.get_item(OWNER).ok().flatten().as_deref() != Some(account) {
@@ -40,12 +38,12 @@ pub(crate) fn set_owner(account: &str) {
     }
 }
 
-/// Deletes everything.
+/// Deletes all drafts.
 pub(crate) fn clear() {
     let Some(storage) = storage() else { return };
     let names = (0..storage.length().unwrap_or_default()).filter_map(|n| storage.key(n).ok()?);
-    // Collected first, as deleting changes the numbers.
-    let names: Vec<String> = names.filter(|name| name.starts_with(STORED)).collect();
+    // Collect first, because removing an item shifts the indices.
+    let names: Vec<String> = names.filter(|name| name.starts_with(KEY_PREFIX)).collect();
     for name in names {
         let _ = storage.remove_item(&name);
     }

@@ -1,11 +1,11 @@
-//! Requests about leases, locks and elections.
+//! Lease, lock and election requests.
 
 use kvorum_console_api::{Empty, GrantLeaseRequest, LeaseRef, LeaseReport, LockReport};
 
 use super::{ApiError, get, post};
 use crate::keys_url::escape;
 
-/// Returns the leases that end first, or only the one with this id unless it is empty.
+/// Returns the leases that expire soonest or, if `id` is not empty, the lease with that ID.
 pub(crate) async fn leases(id: &str) -> Result<LeaseReport, ApiError> {
     match id {
         "" => get("/admin/v1/leases").await,
@@ -13,12 +13,11 @@ pub(crate) async fn leases(id: &str) -> Result<LeaseReport, ApiError> {
     }
 }
 
-/// Returns the locks and elections.
 pub(crate) async fn locks() -> Result<LockReport, ApiError> {
     get("/admin/v1/locks").await
 }
 
-/// Grants a lease. The member chooses the id if it is empty.
+/// Grants a lease. If `id` is empty, the member generates one.
 pub(crate) async fn grant_lease(ttl_s: i64, id: String) -> Result<LeaseRef, ApiError> {
     post("/admin/v1/leases/grant", &GrantLeaseRequest { ttl_s, id }).await
 }

@@ -1,4 +1,4 @@
-//! Requests about the members of the cluster.
+//! Membership, settings and log requests.
 
 use kvorum_console_api::{
     ChangeMemberRequest, Empty, LogPage, MemberAction, MemberProcess, MemberReport, SettingReport,
@@ -6,22 +6,22 @@ use kvorum_console_api::{
 
 use super::{ApiError, get, post};
 
-/// Returns the process of each member.
+/// Returns each member's version and uptime.
 pub(crate) async fn member_processes() -> Result<Vec<MemberReport<MemberProcess>>, ApiError> {
     get("/admin/v1/members").await
 }
 
-/// Returns the settings in force at each member.
+/// Returns each member's effective settings.
 pub(crate) async fn settings() -> Result<Vec<MemberReport<Vec<SettingReport>>>, ApiError> {
     get("/admin/v1/settings").await
 }
 
-/// Returns new lines of the members' logs. `query` has the filter and the lines that are known.
+/// Returns new log lines from all members. `query` holds the filter and the last line read from each member.
 pub(crate) async fn log(query: &str) -> Result<Vec<MemberReport<LogPage>>, ApiError> {
     get(&format!("/admin/v1/log?{query}")).await
 }
 
-/// Changes a member.
+/// Transfers leadership to a member, promotes it, or removes it.
 pub(crate) async fn change_member(
     action: MemberAction,
     member_id: String,

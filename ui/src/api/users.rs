@@ -1,4 +1,4 @@
-//! Requests about users and roles.
+//! User and role requests.
 
 use kvorum_console_api::{AccessResponse, Empty, UserChange, UsersResponse};
 
@@ -9,12 +9,12 @@ pub(crate) async fn users() -> Result<UsersResponse, ApiError> {
     get("/admin/v1/users").await
 }
 
-/// Says whether a user may use keys. `query` names them as the server expects it.
+/// Checks a user's access to a key or prefix. `query` is the URL-encoded query string.
 pub(crate) async fn user_access(query: &str) -> Result<AccessResponse, ApiError> {
     get(&format!("/admin/v1/users/access?{query}")).await
 }
 
-/// Changes users or roles, or turns authentication on or off.
+/// Modifies a user or role, or enables or disables authentication.
 pub(crate) async fn change_users(change: &UserChange) -> Result<Empty, ApiError> {
     post("/admin/v1/users/change", change).await
 }

@@ -1,10 +1,10 @@
-//! Requests about watches, and the reason why the server refuses an event stream.
+//! Watch requests, and error retrieval for rejected event streams.
 
 use gloo_net::http::Request;
 use kvorum_console_api::{CancelWatchRequest, Empty, MemberReport, WatchReport};
 use web_sys::AbortController;
 
-use super::{ApiError, accepted, get, post};
+use super::{ApiError, get, post, read_body};
 
 /// Returns the watches of all members.
 pub(crate) async fn watches() -> Result<Vec<MemberReport<WatchReport>>, ApiError> {
@@ -13,20 +13,20 @@ pub(crate) async fn watches() -> Result<Vec<MemberReport<WatchReport>>, ApiError
 
 /// Cancels a watch that a member serves.
 pub(crate) async fn cancel_watch(member_id: String, id: String) -> Result<Empty, ApiError> {
-    let wish = CancelWatchRequest { member_id, id };
-    post("/admin/v1/watches/cancel", &wish).await
+    let request = CancelWatchRequest { member_id, id };
+    post("/admin/v1/watches/cancel", &request).await
 }
 
-/// Returns the error with which the server refuses an event stream, or `None` if it does not. The browser tells a page
-/// only that a stream has failed.
-pub(crate) async fn stream_refusal(url: &str) -> Option<ApiError> {
+/// Returns the error with which the server rejects an event stream, or `None` if it accepts the stream. `EventSource`
+/// exposes neither the status nor the body of a failed request, so this repeats the request with `fetch`.
+pub(crate) async fn stream_error(url: &str) -> Option<ApiError> {
     let abort = AbortController::new().ok()?;
-    let asked = Request::get(url).abort_signal(Some(&abort.signal()));
-    let refusal = match asked.send().await {
+    let request = Request::get(url).abort_signal(Some(&abort.signal()));
+    let error = match request.send().await {
         Ok(response) if response.ok() => None,
-        Ok(response) => accepted(response).await.err(),
+        Ok(response) => read_body(response).await.err(),
         Err(cause) => Some(ApiError::unreachable(&cause)),
     };
     abort.abort();
-    refusal
+    error
 }

@@ -1,13 +1,12 @@
-//! Time span of the charts. It is part of the address, and links between pages with charts keep it.
+//! Time range selection for charts. It is stored in the URL and preserved by links between pages with charts.
 
 use crate::keys_url;
 
-/// Name of the parameter.
+/// Query parameter that holds the span.
 pub(crate) const PARAMETER: &str = "span";
 /// Pages that show recorded history.
 const PAGES: [&str; 3] = ["/", "/latency", "/disk"];
 
-/// Time span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum ChartSpan {
     #[default]
@@ -27,7 +26,7 @@ impl ChartSpan {
         Self::TwoWeeks,
     ];
 
-    /// Returns the value in the address; unknown values count as absent.
+    /// Returns the query parameter value.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::TenMinutes => "10m",
@@ -38,12 +37,12 @@ impl ChartSpan {
         }
     }
 
+    /// Parses the query parameter, falling back to the default for missing or unknown values.
     pub(crate) fn named(name: Option<&str>) -> Self {
         let named = Self::ALL.into_iter().find(|span| Some(span.name()) == name);
         named.unwrap_or_default()
     }
 
-    /// Returns the label. It also completes "last …".
     pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::TenMinutes => "10 min",
@@ -64,7 +63,7 @@ impl ChartSpan {
         }
     }
 
-    /// Returns the interval at which new points are requested.
+    /// Returns the polling interval for new points.
     pub(crate) const fn refresh_ms(self) -> u32 {
         match self {
             Self::TenMinutes => 10_000,
@@ -73,7 +72,7 @@ impl ChartSpan {
         }
     }
 
-    /// Returns the distance between labels of the time axis. At most five or six fit below a narrow chart.
+    /// Returns the interval between time axis labels. A narrow chart fits five or six labels.
     pub(crate) const fn tick_s(self) -> u32 {
         match self {
             Self::TenMinutes => 120,
@@ -85,7 +84,7 @@ impl ChartSpan {
     }
 }
 
-/// Returns the address of a page, with the span of the current query `search` if the page has charts, too.
+/// Returns the URL of `page`, carrying over the span from the query string `search` if that page has charts.
 pub(crate) fn keep_span(page: &str, search: &str) -> String {
     let span = parameters(search).find(|(name, _)| *name == PARAMETER);
     match span {
@@ -94,7 +93,7 @@ pub(crate) fn keep_span(page: &str, search: &str) -> String {
     }
 }
 
-/// Returns the address `path` with the query `search`, where `changes` replace parameters. `None` removes one.
+/// Builds a URL from `path` and the query string `search` with `changes` applied. A `None` value removes the parameter.
 pub(crate) fn replace_parameters(
     path: &str,
     search: &str,
@@ -115,7 +114,7 @@ pub(crate) fn replace_parameters(
     }
 }
 
-/// Returns the parameters of a query as they are in the address.
+/// Splits a query string into names and values, without decoding them.
 fn parameters(search: &str) -> impl Iterator<Item = (&str, &str)> {
     let pairs = search.trim_start_matches('?').split('&');
     pairs
@@ -128,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_span_goes_along_to_pages_with_charts_only() {
+    fn keeps_span_only_for_chart_pages() {
         let search = "prefix=app/&span=1h";
         assert_eq!(keep_span("/disk", search), "/disk?span=1h");
         assert_eq!(keep_span("/keys", search), "/keys");
@@ -136,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_parameter_is_replaced_and_the_others_stay_as_they_are() {
+    fn replaces_only_given_parameters() {
         let search = "prefix=a%26b&span=1h";
         let replaced = |value| replace_parameters("/disk", search, &[("span", value)]);
         assert_eq!(replaced(Some("24 h")), "/disk?prefix=a%26b&span=24%20h");
@@ -145,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn every_span_is_found_by_its_name() {
+    fn parses_span_names() {
         for span in ChartSpan::ALL {
             assert_eq!(ChartSpan::named(Some(span.name())), span);
         }

@@ -1,4 +1,4 @@
-//! Recorded figures of all members, as lines of the charts.
+//! Fetches all members' metrics history and converts it into chart lines.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use leptos::prelude::*;
 use crate::api::{self, ApiError};
 use crate::charts::chart_span::{self, ChartSpan};
 use crate::charts::plot::{Points, TimeRange};
-use crate::last_answer::{Repeated, answer, use_repeated_value};
-use crate::polling::repeat_while_open;
+use crate::last_response::{PolledValue, response, use_polled_value};
+use crate::polling::poll_while_mounted;
 use crate::query::use_query;
 
-/// Color and dash pattern of each line; see `data-tone` in the styles. Further lines begin again.
+/// Color and dash pattern of each line, reused cyclically. See `data-tone` in the stylesheet.
 const TONES: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];
-/// Age of the newest point beyond one step from which a member counts as off, seconds.
+/// A member counts as offline if its latest point is older than one step plus this many seconds.
 const DELAY_S: u64 = 5;
 
-/// Line of a chart.
+/// One series in a chart.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Line {
     pub(crate) name: String,
@@ -27,67 +27,67 @@ pub(crate) struct Line {
     pub(crate) points: Points,
 }
 
-/// History with the span that was asked for.
+/// Metrics history together with the requested span.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SpanHistory {
     pub(crate) span: ChartSpan,
-    /// Points of all members. Those that do not answer have the points that were known before.
+    /// Points of all members. Unreachable members keep their previously fetched points.
     pub(crate) response: HistoryResponse,
-    /// Members that do not answer, with the reasons.
+    /// Name of each unreachable member, with the reason.
     pub(crate) missing: Vec<(String, String)>,
 }
 
-/// Recorded history over the span in the address, shared by the charts of a page.
+/// Metrics history for the span in the URL, shared by all charts on a page.
 #[derive(Clone, Copy)]
 pub(crate) struct HistoryContext {
-    /// Chosen span.
+    /// Selected span.
     pub(crate) span: Memo<ChartSpan>,
-    pub(crate) state: Repeated<SpanHistory>,
+    pub(crate) state: PolledValue<SpanHistory>,
     /// Incremented to repeat the request.
-    pub(crate) again: RwSignal<u32>,
-    /// Newest answer.
-    pub(crate) shown: Memo<Option<Arc<SpanHistory>>>,
+    pub(crate) refresh: RwSignal<u32>,
+    /// Latest response.
+    pub(crate) latest: Memo<Option<Arc<SpanHistory>>>,
 }
 
 impl HistoryContext {
-    /// Requests the history as long as the current component exists.
+    /// Provides the context and polls the history while the current component is mounted.
     pub(crate) fn provide() -> Self {
         let query = use_query();
         let span = Memo::new(move |_| {
             query.with(|query| ChartSpan::named(query.get(chart_span::PARAMETER).as_deref()))
         });
-        let again = RwSignal::new(0);
-        let known = StoredValue::new(None::<SpanHistory>);
-        let state = use_repeated_value(span, again, move |span| async move {
-            let before = known.try_get_value().flatten();
-            let before = before.filter(|before| before.span == span);
-            let history = request(span, before).await?;
-            // Without effect if the page no longer exists.
-            let _ = known.try_set_value(Some(history.clone()));
+        let refresh = RwSignal::new(0);
+        let cached = StoredValue::new(None::<SpanHistory>);
+        let state = use_polled_value(span, refresh, move |span| async move {
+            let previous = cached.try_get_value().flatten();
+            let previous = previous.filter(|previous| previous.span == span);
+            let history = fetch_history(span, previous).await?;
+            // No-op if the component has been unmounted.
+            let _ = cached.try_set_value(Some(history.clone()));
             Ok(history)
         });
-        Effect::new(move || repeat_while_open(again, span.get().refresh_ms()));
+        Effect::new(move || poll_while_mounted(refresh, span.get().refresh_ms()));
 
         let history = Self {
             span,
             state,
-            again,
-            shown: answer(state),
+            refresh,
+            latest: response(state),
         };
         provide_context(history);
         history
     }
 
-    /// Returns lines made from the newest answer.
+    /// Derives chart lines from the latest response.
     pub(crate) fn lines(
         self,
         lines: impl Fn(&HistoryResponse) -> Vec<Line> + Send + Sync + 'static,
     ) -> Signal<Vec<Line>> {
-        let shown = self.shown;
+        let latest = self.latest;
         let lines = Memo::new(move |_| {
-            shown.with(|shown| {
-                let shown = shown.as_ref().map(|shown| lines(&shown.response));
-                shown.unwrap_or_default()
+            latest.with(|latest| {
+                let latest = latest.as_ref().map(|latest| lines(&latest.response));
+                latest.unwrap_or_default()
             })
         });
         lines.into()
@@ -100,18 +100,22 @@ impl HistoryContext {
 }
 
 impl SpanHistory {
-    /// Keeps the known points of members that do not answer any more.
+    /// Keeps the cached points of members that have become unreachable.
     fn new(
         span: ChartSpan,
         mut response: HistoryResponse,
-        mut known: Vec<MemberReport<Vec<HistoryPoint>>>,
+        mut cached: Vec<MemberReport<Vec<HistoryPoint>>>,
     ) -> Self {
         let missing = missing(&response.members);
         let first_unix_s = response.end_unix_s.saturating_sub(span.seconds().into());
-        let silent = response.members.iter_mut();
-        for member in silent.filter(|member| member.report().is_none()) {
-            let before = known.iter_mut().find(|it| it.member_id == member.member_id);
-            if let Some(MemberAnswer::Report(points)) = before.map(|it| &mut it.answer) {
+        let members = response.members.iter_mut();
+        for member in members.filter(|member| member.report().is_none()) {
+            let previous = cached
+                .iter_mut()
+                .find(|cached_member| cached_member.member_id == member.member_id);
+            if let Some(MemberAnswer::Report(points)) =
+                previous.map(|cached_member| &mut cached_member.answer)
+            {
                 points.retain(|point| point.unix_s >= first_unix_s);
                 member.answer = MemberAnswer::Report(std::mem::take(points));
             }
@@ -129,22 +133,22 @@ impl SpanHistory {
         self.missing.iter().any(|(missing, _)| *missing == name)
     }
 
-    /// Returns the time up to which the points of all members that answer are known.
-    fn newest_unix_s(&self) -> u64 {
+    /// Returns the time up to which points are cached for all reachable members.
+    fn latest_unix_s(&self) -> u64 {
         let members = self.response.members.iter();
         let reports = members
             .filter(|member| !self.is_missing(member))
             .filter_map(MemberReport::report);
-        // The interval of the newest point may not have been over.
-        let newest = reports.filter_map(|points| Some(points.last()?.unix_s));
-        newest.min().unwrap_or_default()
+        // The interval of the latest point may have been incomplete, so the next request includes it again.
+        let latest = reports.filter_map(|points| Some(points.last()?.unix_s));
+        latest.min().unwrap_or_default()
     }
 
-    /// Adds the known points to an answer that has only those since `since_unix_s`. Returns `false` if they are not all
-    /// known, as those of a member that did not answer before.
+    /// Prepends the cached points to an incremental response that starts at `since_unix_s`. Returns `false` if the
+    /// cache is insufficient, for example for a member that was unreachable before.
     fn extend(&self, since_unix_s: u64, new: &mut HistoryResponse) -> bool {
-        let known = &self.response;
-        if new.step_s != known.step_s || new.end_unix_s < known.end_unix_s {
+        let cached = &self.response;
+        if new.step_s != cached.step_s || new.end_unix_s < cached.end_unix_s {
             return false;
         }
 
@@ -154,22 +158,23 @@ impl SpanHistory {
                 continue;
             };
 
-            let mut before = known.members.iter();
-            let before = before.find(|it| it.member_id == member.member_id && !self.is_missing(it));
-            let Some(before) = before.and_then(MemberReport::report) else {
+            let mut previous = cached.members.iter();
+            let previous = previous
+                .find(|report| report.member_id == member.member_id && !self.is_missing(report));
+            let Some(previous) = previous.and_then(MemberReport::report) else {
                 return false;
             };
 
-            let before = before
+            let previous = previous
                 .iter()
                 .filter(|point| (first_unix_s..since_unix_s).contains(&point.unix_s));
-            points.splice(..0, before.cloned());
+            points.splice(..0, previous.cloned());
         }
 
         true
     }
 
-    /// Returns the displayed time.
+    /// Returns the displayed time range.
     pub(crate) fn time(&self) -> TimeRange {
         TimeRange {
             end_ms: self.response.end_unix_s * 1000,
@@ -178,23 +183,26 @@ impl SpanHistory {
     }
 }
 
-/// Requests the history of a span. If an answer is known, only what is new since then is sent.
-async fn request(span: ChartSpan, known: Option<SpanHistory>) -> Result<SpanHistory, ApiError> {
-    let Some(known) = known else {
-        let response = api::recorded_history(span.seconds(), 0).await?;
+/// Fetches the history for a span, incrementally if a previous response is cached.
+async fn fetch_history(
+    span: ChartSpan,
+    cached: Option<SpanHistory>,
+) -> Result<SpanHistory, ApiError> {
+    let Some(cached) = cached else {
+        let response = api::metrics_history(span.seconds(), 0).await?;
         return Ok(SpanHistory::new(span, response, Vec::new()));
     };
 
-    let since_unix_s = known.newest_unix_s();
-    let mut response = api::recorded_history(span.seconds(), since_unix_s).await?;
-    if !known.extend(since_unix_s, &mut response) {
-        response = api::recorded_history(span.seconds(), 0).await?;
+    let since_unix_s = cached.latest_unix_s();
+    let mut response = api::metrics_history(span.seconds(), since_unix_s).await?;
+    if !cached.extend(since_unix_s, &mut response) {
+        response = api::metrics_history(span.seconds(), 0).await?;
     }
 
-    Ok(SpanHistory::new(span, response, known.response.members))
+    Ok(SpanHistory::new(span, response, cached.response.members))
 }
 
-/// Returns the name of a member, or its id if it has not started yet.
+/// Returns a member's name, or its ID if it has never started.
 pub(crate) fn member_name<T>(report: &MemberReport<T>) -> String {
     if report.member_name.is_empty() {
         format!("member {}", report.member_id)
@@ -203,7 +211,7 @@ pub(crate) fn member_name<T>(report: &MemberReport<T>) -> String {
     }
 }
 
-/// Returns the members that have not answered, with the reasons.
+/// Returns the name of each member that did not respond, with the reason.
 pub(crate) fn missing<T>(reports: &[MemberReport<T>]) -> Vec<(String, String)> {
     let reason = |report: &MemberReport<T>| match &report.answer {
         MemberAnswer::Report(_) => None,
@@ -212,7 +220,7 @@ pub(crate) fn missing<T>(reports: &[MemberReport<T>]) -> Vec<(String, String)> {
     reports.iter().filter_map(reason).collect()
 }
 
-/// Returns one line for each member, in the same tone in every chart.
+/// Returns one line per member. A member has the same color in every chart.
 fn by_member(history: &HistoryResponse, value: fn(&HistoryPoint) -> Option<f64>) -> Vec<Line> {
     let line = |(member, tone): (&MemberReport<Vec<HistoryPoint>>, &&'static str)| {
         let points = member.report().into_iter().flatten();
@@ -226,19 +234,20 @@ fn by_member(history: &HistoryResponse, value: fn(&HistoryPoint) -> Option<f64>)
     members.zip(TONES.iter().cycle()).map(line).collect()
 }
 
-/// Returns one line that combines the values of all members, for figures of the cluster.
-pub(crate) fn combined(
+/// Aggregates all members' values into one cluster-wide line.
+pub(crate) fn aggregate(
     history: &HistoryResponse,
-    (name, tone): (&str, &'static str),
+    name: &str,
+    tone: &'static str,
     value: fn(&HistoryPoint) -> f64,
     combine: fn(f64, f64) -> f64,
 ) -> Line {
     let reports = || history.members.iter().filter_map(MemberReport::report);
-    // The newest points are left out until all members that are on have sent them.
-    let newest = reports()
+    // Omit the latest points until every online member has reported them.
+    let latest = reports()
         .filter_map(|points| Some(points.last()?.unix_s))
-        .filter(|unix_s| !is_off(history, *unix_s));
-    let complete_unix_s = newest.min().unwrap_or(u64::MAX);
+        .filter(|unix_s| !is_offline(history, *unix_s));
+    let complete_unix_s = latest.min().unwrap_or(u64::MAX);
     let mut values: BTreeMap<u64, f64> = BTreeMap::new();
 
     for point in reports().flatten() {
@@ -258,32 +267,32 @@ pub(crate) fn combined(
     }
 }
 
-/// Returns `true` if a member with this newest point was off at the end.
-fn is_off(history: &HistoryResponse, newest_unix_s: u64) -> bool {
-    history.end_unix_s > newest_unix_s + u64::from(history.step_s) + DELAY_S
+/// Returns `true` if a member whose latest point has this timestamp was offline at the end of the range.
+fn is_offline(history: &HistoryResponse, latest_unix_s: u64) -> bool {
+    history.end_unix_s > latest_unix_s + u64::from(history.step_s) + DELAY_S
 }
 
-/// Returns points in milliseconds, with one without a value wherever others are missing. The newest interval may not be
-/// over; its point stands at the end.
+/// Converts timestamps to milliseconds and inserts an empty point at each gap. The latest interval may be incomplete,
+/// so its timestamp is clamped to the end of the range.
 fn with_gaps(
     history: &HistoryResponse,
     points: impl Iterator<Item = (u64, Option<f64>)>,
 ) -> Points {
     let step_s = u64::from(history.step_s.max(1));
     let mut line = Points::new();
-    let mut before: Option<u64> = None;
+    let mut previous: Option<u64> = None;
     for (unix_s, value) in points {
-        if let Some(before) = before
-            && 2 * unix_s.saturating_sub(before) > 3 * step_s
+        if let Some(previous) = previous
+            && 2 * unix_s.saturating_sub(previous) > 3 * step_s
         {
-            line.push(((before + step_s) * 1000, None));
+            line.push(((previous + step_s) * 1000, None));
         }
         line.push((unix_s.min(history.end_unix_s) * 1000, value));
-        before = Some(unix_s);
+        previous = Some(unix_s);
     }
 
-    if let Some(last) = before
-        && is_off(history, last)
+    if let Some(last) = previous
+        && is_offline(history, last)
     {
         line.push(((last + step_s) * 1000, None));
     }
@@ -318,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_gaps_while_its_member_was_off() {
+    fn line_has_gaps_while_member_offline() {
         let history = history(vec![
             member("a", &[80, 82, 90, 92, 94, 96, 98]),
             member("b", &[80, 82]),
@@ -333,60 +342,66 @@ mod tests {
     }
 
     #[test]
-    fn known_points_complete_an_answer_also_of_members_that_are_gone() {
+    fn merges_incremental_response_with_cache() {
         let span = ChartSpan::default();
-        let known = history(vec![
+        let cached = history(vec![
             member("a", &[80, 90, 98, 100]),
             member("b", &[90, 100]),
         ]);
-        let known = SpanHistory::new(span, known, Vec::new());
-        assert_eq!(known.newest_unix_s(), 100);
+        let cached = SpanHistory::new(span, cached, Vec::new());
+        assert_eq!(cached.latest_unix_s(), 100);
 
         let mut new = history(vec![member("a", &[100, 102]), member("b", &[])]);
         new.end_unix_s = 102;
-        new.members[1].answer = MemberAnswer::Missing("it does not answer".into());
-        assert!(known.extend(100, &mut new));
+        new.members[1].answer = MemberAnswer::Missing("no response".into());
+        assert!(cached.extend(100, &mut new));
 
-        let later = SpanHistory::new(span, new.clone(), known.response.members);
+        let later = SpanHistory::new(span, new.clone(), cached.response.members);
         let points = [
             member("a", &[80, 90, 98, 100, 102]),
             member("b", &[90, 100]),
         ];
         assert_eq!(later.response.members, points);
 
-        let reason = ("b".to_owned(), "it does not answer".to_owned());
+        let reason = ("b".to_owned(), "no response".to_owned());
         assert_eq!(later.missing, [reason]);
 
-        // Once it answers again, the points of the time between are missing.
-        assert_eq!(later.newest_unix_s(), 102);
+        // When the member is reachable again, the cache lacks the points in between.
+        assert_eq!(later.latest_unix_s(), 102);
         new.members[1] = member("b", &[103]);
         assert!(!later.extend(102, &mut new));
     }
 
     #[test]
-    fn an_interval_that_is_not_over_counts_as_the_newest_value() {
+    fn clamps_incomplete_interval_to_range_end() {
         let lines = by_member(&history(vec![member("a", &[99, 101])]), |_| Some(1.0));
         assert_eq!(lines[0].points.last(), Some(&(100_000, Some(1.0))));
     }
 
     #[test]
-    fn a_member_without_an_answer_keeps_its_line_and_its_reason() {
-        let mut lost = member("", &[]);
-        lost.answer = MemberAnswer::Missing("it does not answer".into());
-        let history = history(vec![member("a", &[98]), lost]);
+    fn unreachable_member_keeps_line_and_reason() {
+        let mut unreachable = member("", &[]);
+        unreachable.answer = MemberAnswer::Missing("no response".into());
+        let history = history(vec![member("a", &[98]), unreachable]);
         let lines = by_member(&history, |point| Some(point.gets_per_s));
         assert_eq!((&*lines[1].name, lines[1].points.len()), ("member 1f", 0));
-        let reason = ("member 1f".to_owned(), "it does not answer".to_owned());
+        let reason = ("member 1f".to_owned(), "no response".to_owned());
         assert_eq!(missing(&history.members), [reason]);
     }
 
     #[test]
-    fn figures_of_the_cluster_are_combined_by_time() {
+    fn aggregates_members_by_timestamp() {
         let a = member("a", &[94, 96, 98, 100]);
         let b = member("b", &[96, 98]);
-        let off = member("c", &[60]);
-        let history = history(vec![a, b, off]);
-        let line = combined(&history, ("gets", "b"), |p| p.gets_per_s, |a, b| a + b);
+        let offline = member("c", &[60]);
+        let history = history(vec![a, b, offline]);
+        let line = aggregate(
+            &history,
+            "gets",
+            "b",
+            |point| point.gets_per_s,
+            |a, b| a + b,
+        );
         let gap = (62_000, None);
 
         assert_eq!(

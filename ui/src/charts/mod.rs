@@ -1,9 +1,9 @@
-//! Data and geometry of the charts.
+//! Chart data and geometry. The rendering is in `components::chart`.
 //!
 //! Start reading at [`history`].
 
 pub(crate) mod chart_span;
-pub(crate) mod heat;
+pub(crate) mod heatmap;
 pub(crate) mod history;
 pub(crate) mod plot;
 pub(crate) mod time_axis;

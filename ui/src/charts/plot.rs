@@ -1,45 +1,44 @@
-//! Geometry of the charts: converts times and values to SVG paths, without a drawing library.
+//! Chart geometry: converts times and values to SVG paths without a charting library.
 
 use std::fmt::Write;
 
 use kvorum_console_api::format;
 
-/// Width of the drawing in its own units, which CSS scales.
+/// Width of the SVG view box. CSS scales it to the available space.
 pub(crate) const WIDTH: f64 = 600.0;
-/// Height of the drawing; see `WIDTH`.
+/// Height of the SVG view box.
 pub(crate) const HEIGHT: f64 = 150.0;
 
-/// Times and values of a line; `None` is a moment without a value.
+/// Timestamps and values of a line. `None` marks a gap.
 pub(crate) type Points = Vec<(u64, Option<f64>)>;
 
-/// Range of times in a chart.
+/// Displayed time range of a chart.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct TimeRange {
-    /// Time at the right edge, milliseconds since 1970.
+    /// Unix time at the right edge, in milliseconds.
     pub(crate) end_ms: u64,
-    /// Displayed time span, milliseconds.
     pub(crate) span_ms: u64,
 }
 
 impl TimeRange {
-    /// Returns the position of a time as a fraction of the width; outside of 0 to 1 if it is not shown.
-    pub(crate) fn part(&self, time_ms: u64) -> f64 {
+    /// Returns the position of a time as a fraction of the width. Times outside the range are outside 0 to 1.
+    pub(crate) fn fraction(&self, time_ms: u64) -> f64 {
         let age_ms = self.end_ms as f64 - time_ms as f64;
         1.0 - age_ms / self.span_ms as f64
     }
 
-    fn shows(&self, time_ms: u64) -> bool {
+    fn contains(&self, time_ms: u64) -> bool {
         time_ms + self.span_ms >= self.end_ms
     }
 
     /// Returns the time at a position, given as a fraction of the width.
-    pub(crate) fn time_at(&self, part: f64) -> u64 {
-        let back = (1.0 - part.clamp(0.0, 1.0)) * self.span_ms as f64;
+    pub(crate) fn time_at(&self, fraction: f64) -> u64 {
+        let back = (1.0 - fraction.clamp(0.0, 1.0)) * self.span_ms as f64;
         self.end_ms.saturating_sub(back as u64)
     }
 }
 
-/// Range of times and values in a chart.
+/// Displayed time and value range of a chart.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct PlotRange {
     pub(crate) time: TimeRange,
@@ -49,7 +48,7 @@ pub(crate) struct PlotRange {
 
 impl PlotRange {
     fn x(&self, time_ms: u64) -> f64 {
-        WIDTH * self.time.part(time_ms).min(1.0)
+        WIDTH * self.time.fraction(time_ms).min(1.0)
     }
 
     fn y(&self, value: f64) -> f64 {
@@ -68,7 +67,6 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    /// Formats a value.
     pub(crate) fn show(self, value: f64) -> String {
         match self {
             Self::Rate => format::rate(value),
@@ -94,28 +92,30 @@ impl Unit {
     }
 }
 
-/// Vertical line at an event.
+/// Vertical marker for an event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Mark {
     pub(crate) x: f64,
-    /// Description; one line for each event if several are too close to tell apart.
+    /// Tooltip, with one line per event if several events share the marker.
     pub(crate) title: String,
 }
 
-/// Returns marks for the displayed events, given as times and descriptions, newest first.
+/// Returns markers for the events within the time range. `events` are timestamps with descriptions, newest first.
 pub(crate) fn marks(events: impl IntoIterator<Item = (u64, String)>, time: TimeRange) -> Vec<Mark> {
-    /// Distance below which events share a mark.
-    const CLOSE: f64 = 3.0;
+    /// Events closer than this share a marker.
+    const MERGE_DISTANCE: f64 = 3.0;
 
     let mut marks: Vec<Mark> = Vec::new();
     for (time_ms, title) in events {
-        let part = time.part(time_ms);
-        if !(0.0..=1.0).contains(&part) {
+        let fraction = time.fraction(time_ms);
+        if !(0.0..=1.0).contains(&fraction) {
             continue;
         }
-        let x = part * WIDTH;
+        let x = fraction * WIDTH;
         match marks.last_mut() {
-            Some(last) if (last.x - x).abs() < CLOSE => last.title += &format!("\n{title}"),
+            Some(last) if (last.x - x).abs() < MERGE_DISTANCE => {
+                last.title += &format!("\n{title}")
+            }
             _ => marks.push(Mark { x, title }),
         }
     }
@@ -123,14 +123,14 @@ pub(crate) fn marks(events: impl IntoIterator<Item = (u64, String)>, time: TimeR
     marks
 }
 
-/// Returns the path of a line, interrupted where values are missing.
-pub(crate) fn line(points: &Points, frame: PlotRange) -> String {
+/// Returns the SVG path of a line, with breaks at missing values.
+pub(crate) fn line(points: &Points, range: PlotRange) -> String {
     let mut path = String::new();
-    for run in runs(points, frame) {
-        for (place, (x, y)) in run.iter().enumerate() {
-            let _ = write!(path, "{}{x:.1} {y:.1}", if place == 0 { 'M' } else { 'L' });
+    for run in runs(points, range) {
+        for (index, (x, y)) in run.iter().enumerate() {
+            let _ = write!(path, "{}{x:.1} {y:.1}", if index == 0 { 'M' } else { 'L' });
         }
-        // A single point has no length; round line ends show it as a dot.
+        // A zero-length segment with round line caps renders a single point as a dot.
         if let [(x, y)] = run[..] {
             let _ = write!(path, "L{x:.1} {y:.1}");
         }
@@ -140,9 +140,9 @@ pub(crate) fn line(points: &Points, frame: PlotRange) -> String {
 }
 
 /// Returns the path of the area between a line and zero.
-pub(crate) fn area(points: &Points, frame: PlotRange) -> String {
+pub(crate) fn area(points: &Points, range: PlotRange) -> String {
     let mut path = String::new();
-    for run in runs(points, frame) {
+    for run in runs(points, range) {
         if let (Some(first), Some(last)) = (run.first(), run.last()) {
             let _ = write!(path, "M{:.1} {HEIGHT}", first.0);
             for (x, y) in &run {
@@ -155,46 +155,46 @@ pub(crate) fn area(points: &Points, frame: PlotRange) -> String {
     path
 }
 
-fn runs(points: &Points, frame: PlotRange) -> Vec<Vec<(f64, f64)>> {
-    let shown: Vec<_> = points
+fn runs(points: &Points, range: PlotRange) -> Vec<Vec<(f64, f64)>> {
+    let visible: Vec<_> = points
         .iter()
-        .filter(|(time, _)| frame.time.shows(*time))
+        .filter(|(time, _)| range.time.contains(*time))
         .collect();
-    shown
+    visible
         .split(|(_, value)| value.is_none())
         .filter(|run| !run.is_empty())
         .map(|run| {
             run.iter()
-                .filter_map(|(time, value)| Some((frame.x(*time), frame.y((*value)?))))
+                .filter_map(|(time, value)| Some((range.x(*time), range.y((*value)?))))
                 .collect()
         })
         .collect()
 }
 
-/// Returns the largest displayed value, 0 without values.
+/// Returns the maximum value within the time range, or 0 if there is none.
 pub(crate) fn peak<'a>(lines: impl IntoIterator<Item = &'a Points>, time: TimeRange) -> f64 {
     lines
         .into_iter()
         .flatten()
-        .filter(|(time_ms, _)| time.shows(*time_ms))
+        .filter(|(time_ms, _)| time.contains(*time_ms))
         .filter_map(|(_, value)| *value)
         .fold(0.0, f64::max)
 }
 
-/// Returns a round number not below `peak` whose half is round, too: 1, 2, 4, 6, 8 or 10 times a power of ten.
-fn round_top(peak: f64, least: f64) -> f64 {
-    let peak = peak.max(least);
+/// Rounds `peak` up to 1, 2, 4, 6, 8 or 10 times a power of ten, so that the middle axis label is round as well.
+fn round_top(peak: f64, min: f64) -> f64 {
+    let peak = peak.max(min);
     let magnitude = 10f64.powi(peak.log10().floor() as i32);
     let steps = [1.0, 2.0, 4.0, 6.0, 8.0, 10.0];
-    // The logarithm may yield slightly too small values for exact powers of ten.
+    // Allow for floating-point error at exact powers of ten.
     let fits = |step: &f64| step * magnitude >= peak * 0.999_999;
     magnitude * steps.into_iter().find(fits).unwrap_or(10.0)
 }
 
 /// Returns the value at or just before a time.
 pub(crate) fn value_at(points: &Points, time_ms: u64) -> Option<f64> {
-    let behind = points.partition_point(|(time, _)| *time <= time_ms);
-    points.get(behind.checked_sub(1)?)?.1
+    let end = points.partition_point(|(time, _)| *time <= time_ms);
+    points.get(end.checked_sub(1)?)?.1
 }
 
 #[cfg(test)]
@@ -205,30 +205,30 @@ mod tests {
         end_ms: 10_000,
         span_ms: 10_000,
     };
-    const FRAME: PlotRange = PlotRange {
+    const RANGE: PlotRange = PlotRange {
         time: TIME,
         top: 10.0,
     };
 
     #[test]
-    fn the_newest_point_stands_at_the_right_edge() {
+    fn latest_point_is_at_right_edge() {
         assert_eq!(
-            line(&vec![(0, Some(0.0)), (10_000, Some(10.0))], FRAME),
+            line(&vec![(0, Some(0.0)), (10_000, Some(10.0))], RANGE),
             "M0.0 150.0L600.0 0.0"
         );
     }
 
     #[test]
-    fn a_missing_value_breaks_the_line() {
+    fn missing_value_breaks_line() {
         let path = line(
             &vec![(8000, Some(5.0)), (9000, None), (10_000, Some(5.0))],
-            FRAME,
+            RANGE,
         );
         assert_eq!(path.matches('M').count(), 2);
     }
 
     #[test]
-    fn points_before_the_frame_are_left_out() {
+    fn omits_points_before_range() {
         let time = TimeRange {
             span_ms: 1000,
             ..TIME
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn tops_are_round_and_so_are_their_halves() {
+    fn rounds_axis_maximum() {
         let tops =
             [0.0, 0.3, 1.0, 1.1, 37.0, 100.0, 850.0, 4321.0].map(|peak| round_top(peak, 0.1));
         assert_eq!(
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_have_round_binary_bounds() {
+    fn rounds_byte_axis_to_binary_units() {
         let kib = 1024.0;
         let mib = 1024.0 * 1024.0;
         for (peak, top) in [
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn close_events_share_a_mark_and_hidden_ones_have_none() {
+    fn merges_nearby_markers_and_omits_hidden_ones() {
         let events = [(9000, "c"), (5010, "b"), (5000, "a"), (50_000, "later")];
         let marks = marks(events.map(|(at, title)| (at, title.to_owned())), TIME);
         let marks: Vec<_> = marks
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn the_value_under_the_pointer_is_the_last_known() {
+    fn value_at_returns_preceding_point() {
         let points = vec![(1000, Some(1.0)), (2000, Some(2.0))];
         assert_eq!(value_at(&points, 500), None);
         assert_eq!(value_at(&points, 1999), Some(1.0));
@@ -285,9 +285,9 @@ mod tests {
     }
 
     #[test]
-    fn the_pointer_names_a_time() {
+    fn converts_position_to_time() {
         assert_eq!(
-            [0.0, 0.5, 1.0, 7.0].map(|part| TIME.time_at(part)),
+            [0.0, 0.5, 1.0, 7.0].map(|fraction| TIME.time_at(fraction)),
             [0, 5000, 10_000, 10_000]
         );
     }

@@ -1,6 +1,6 @@
-//! Labels of the time axis: round times of the browser's time zone, with the weekday once more than a day is shown.
+//! Time axis labels: round times in the browser's time zone, and dates at midnight.
 //!
-//! `offset_ms` is local time minus UTC at a moment. It is passed in, as it changes with daylight saving time.
+//! `offset_ms` returns the UTC offset at a given time. It is a function because of daylight saving time.
 
 use kvorum_console_api::format;
 
@@ -16,11 +16,11 @@ const MONTHS: [&str; 12] = [
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TimeTick {
     /// Position as a fraction of the width.
-    pub(crate) part: f64,
+    pub(crate) fraction: f64,
     pub(crate) label: String,
 }
 
-/// Returns labels at multiples of `step_s` in local time. Labels that would leave the chart are left out.
+/// Returns labels at multiples of `step_s` in local time, omitting those that would overflow the chart.
 pub(crate) fn ticks(
     range: TimeRange,
     step_s: u32,
@@ -29,8 +29,8 @@ pub(crate) fn ticks(
     let step_ms = i64::from(step_s) * 1000;
     let start_ms = range.end_ms.saturating_sub(range.span_ms);
     let first = (start_ms as i64 + offset_ms(start_ms)).div_euclid(step_ms) + 1;
-    let tick = |place: i64| {
-        let local_ms = place * step_ms;
+    let tick = |index: i64| {
+        let local_ms = index * step_ms;
         let near_ms = (local_ms - offset_ms(start_ms)).max(0).unsigned_abs();
         let unix_ms = (local_ms - offset_ms(near_ms)).max(0).unsigned_abs();
         let label = match local_ms.rem_euclid(DAY_MS) {
@@ -43,15 +43,19 @@ pub(crate) fn ticks(
         .map(tick)
         .take_while(|(unix_ms, _)| *unix_ms < range.end_ms)
         .map(|(unix_ms, label)| TimeTick {
-            part: range.part(unix_ms),
+            fraction: range.fraction(unix_ms),
             label,
         })
-        .filter(|tick| (0.04..0.96).contains(&tick.part))
+        .filter(|tick| (0.04..0.96).contains(&tick.fraction))
         .collect()
 }
 
-/// Formats the time under the cursor, as exactly as the span allows.
-pub(crate) fn moment(unix_ms: u64, span_ms: u64, offset_ms: impl Fn(u64) -> i64) -> String {
+/// Formats the time under the cursor, with a precision that suits the span.
+pub(crate) fn format_cursor_time(
+    unix_ms: u64,
+    span_ms: u64,
+    offset_ms: impl Fn(u64) -> i64,
+) -> String {
     const HOUR_MS: u64 = 3_600_000;
     let local_ms = unix_ms as i64 + offset_ms(unix_ms);
     match span_ms {
@@ -71,7 +75,7 @@ fn clock(local_ms: i64) -> String {
 fn date(local_ms: i64) -> String {
     let days = local_ms.div_euclid(DAY_MS);
     let (_, month, day) = format::civil(days);
-    // The first day of 1970 was a Thursday.
+    // January 1, 1970 was a Thursday.
     let weekday = WEEKDAYS[(days + 4).rem_euclid(7) as usize];
     let month = MONTHS[(month - 1).rem_euclid(12) as usize];
     format!("{weekday} {day} {month}")
@@ -81,7 +85,7 @@ fn date(local_ms: i64) -> String {
 mod tests {
     use super::*;
 
-    /// Sunday, 26 October 2025, 01:00 UTC: clocks in Berlin go back from 03:00 to 02:00.
+    /// Sunday, October 26, 2025, 01:00 UTC: clocks in Berlin go back from 03:00 to 02:00.
     const CHANGE_MS: u64 = 1_761_440_400_000;
     const HOUR_MS: u64 = 3_600_000;
 
@@ -100,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn labels_are_round_in_local_time_on_both_sides_of_a_clock_change() {
+    fn labels_are_round_across_dst_change() {
         let end_ms = CHANGE_MS + 12 * HOUR_MS;
         assert_eq!(
             labels(end_ms, 24 * HOUR_MS, 6 * 3600),
@@ -111,20 +115,20 @@ mod tests {
     }
 
     #[test]
-    fn a_label_stands_at_its_time() {
+    fn positions_labels_by_time() {
         let range = TimeRange {
             end_ms: CHANGE_MS + HOUR_MS,
             span_ms: HOUR_MS,
         };
         let ticks = ticks(range, 900, |_| 0);
-        let parts: Vec<f64> = ticks.iter().map(|tick| tick.part).collect();
-        assert_eq!(parts, [0.25, 0.5, 0.75]);
+        let fractions: Vec<f64> = ticks.iter().map(|tick| tick.fraction).collect();
+        assert_eq!(fractions, [0.25, 0.5, 0.75]);
         assert_eq!(ticks[1].label, "01:30");
     }
 
     #[test]
-    fn the_cursor_names_the_day_when_several_are_shown() {
-        let at = |span_ms| moment(CHANGE_MS + 61_000, span_ms, berlin);
+    fn cursor_includes_date_for_multi_day_span() {
+        let at = |span_ms| format_cursor_time(CHANGE_MS + 61_000, span_ms, berlin);
         assert_eq!(
             [HOUR_MS, 24 * HOUR_MS, 336 * HOUR_MS].map(at),
             ["02:01:01", "02:01", "Sun 26 Oct 02:01"]

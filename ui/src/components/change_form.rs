@@ -1,4 +1,4 @@
-//! Forms described as data, one view for all of them.
+//! Declarative forms, all rendered by one component.
 
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
@@ -7,54 +7,54 @@ use leptos::task::spawn_local;
 use crate::components::{ChangeFuture, CommandLine, FormError, SubmitButton};
 use crate::tab_storage;
 
-/// Field of a form.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct FormField {
     /// Unique within the page.
     pub(crate) id: &'static str,
     pub(crate) label: &'static str,
-    /// Explanation below the field, or empty.
+    /// Help text below the field. May be empty.
     pub(crate) hint: &'static str,
     pub(crate) kind: FieldKind,
 }
 
-/// Kind of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FieldKind {
-    /// Text that must not be empty.
+    /// Required text.
     Text,
-    /// Text that may be empty.
+    /// Optional text.
     Optional,
     /// New password.
     Password,
-    /// One of these values, each with its label.
+    /// Drop-down list of values and their labels.
     Choice(&'static [(&'static str, &'static str)]),
 }
 
-/// Form behind a summary line. It shows the command that makes the same change with what is typed so far, and
-/// increments `again` after the change. The first fields begin with the values in `given`. What is typed, except for
-/// passwords, stays in the browser's tab until the change is made, so that an expired login loses nothing.
+/// Collapsible form that shows the equivalent CLI command and increments `refresh` after a successful submit.
+///
+/// `prefill` prefills the leading fields. Input other than passwords is saved in session storage until it is submitted,
+/// so that it survives a session expiry.
 #[component]
 pub(crate) fn ChangeForm(
     summary: &'static str,
     fields: Vec<FormField>,
-    #[prop(optional)] given: Vec<String>,
-    yes: &'static str,
+    #[prop(optional)] prefill: Vec<String>,
+    submit_label: &'static str,
     command: fn(&[String]) -> String,
     run: fn(Vec<String>) -> ChangeFuture,
-    again: RwSignal<u32>,
+    refresh: RwSignal<u32>,
 ) -> impl IntoView {
-    let first = |(index, field): (usize, &FormField)| match (given.get(index), field.kind) {
+    let initial_value = |(index, field): (usize, &FormField)| match (prefill.get(index), field.kind)
+    {
         (Some(value), _) => value.clone(),
         (None, FieldKind::Choice([(value, _), ..])) => (*value).to_owned(),
         (None, _) => String::new(),
     };
-    let initial: Vec<String> = fields.iter().enumerate().map(first).collect();
-    let slot = format!("form.{summary}.{}", given.join("."));
-    let kept = load(&slot).filter(|kept| kept.len() == fields.len());
-    let is_kept = kept.is_some();
-    let typed = RwSignal::new(kept.unwrap_or_else(|| initial.clone()));
-    keep_typed(slot, typed, initial.clone(), &fields);
+    let initial: Vec<String> = fields.iter().enumerate().map(initial_value).collect();
+    let storage_key = format!("form.{summary}.{}", prefill.join("."));
+    let saved = load(&storage_key).filter(|saved| saved.len() == fields.len());
+    let has_saved_input = saved.is_some();
+    let values = RwSignal::new(saved.unwrap_or_else(|| initial.clone()));
+    save_on_change(storage_key, values, initial.clone(), &fields);
 
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
@@ -66,20 +66,20 @@ pub(crate) fn ChangeForm(
 
         busy.set(true);
         failure.set(None);
-        let running = run(typed.get_untracked());
+        let pending = run(values.get_untracked());
         let initial = initial.clone();
 
         spawn_local(async move {
-            let answer = running.await;
-            // Without effect if the page no longer exists.
+            let result = pending.await;
+            // No-op if the component has been unmounted.
             let _ = busy.try_set(false);
-            match answer {
+            match result {
                 Ok(()) => {
-                    let _ = typed.try_set(initial);
-                    let _ = again.try_update(|again| *again += 1);
+                    let _ = values.try_set(initial);
+                    let _ = refresh.try_update(|count| *count += 1);
                 }
-                Err(refused) => {
-                    let _ = failure.try_set(Some(refused));
+                Err(error) => {
+                    let _ = failure.try_set(Some(error));
                 }
             }
         });
@@ -87,25 +87,25 @@ pub(crate) fn ChangeForm(
 
     let fields = fields.into_iter().enumerate();
     let fields = fields
-        .map(|(index, field)| view_field(field, index, typed))
+        .map(|(index, field)| view_field(field, index, values))
         .collect_view();
     let line = move || {
-        let text = typed.with(|typed| command(typed));
+        let text = values.with(|values| command(values));
         (!text.is_empty()).then(|| {
             view! {
-                <p class="quiet small ask-same">"The same in a shell:"</p>
+                <p class="muted small command-label">"Equivalent command:"</p>
                 <CommandLine text/>
             }
         })
     };
 
     view! {
-        <details class="more" open=is_kept>
+        <details class="more" open=has_saved_input>
             <summary>{summary}</summary>
             <form class="form" on:submit=submit>
                 {fields}
                 <FormError failure/>
-                <SubmitButton label=yes busy/>
+                <SubmitButton label=submit_label busy/>
                 {line}
             </form>
         </details>
@@ -113,38 +113,38 @@ pub(crate) fn ChangeForm(
     .into_any()
 }
 
-/// Returns what was typed into a form earlier.
-fn load(slot: &str) -> Option<Vec<String>> {
-    serde_json::from_str(&tab_storage::load(slot)?).ok()
+/// Loads the saved input of a form.
+fn load(storage_key: &str) -> Option<Vec<String>> {
+    serde_json::from_str(&tab_storage::load(storage_key)?).ok()
 }
 
-/// Stores what is typed whenever it changes, and nothing while it is as in the beginning.
-fn keep_typed(
-    slot: String,
-    typed: RwSignal<Vec<String>>,
+/// Saves the input whenever it changes, and deletes the saved copy when it equals the initial values.
+fn save_on_change(
+    storage_key: String,
+    values: RwSignal<Vec<String>>,
     initial: Vec<String>,
     fields: &[FormField],
 ) {
     let kinds: Vec<FieldKind> = fields.iter().map(|field| field.kind).collect();
     Effect::new(move || {
-        let kept = typed.with(|typed| without_passwords(typed, &kinds));
-        match serde_json::to_string(&kept) {
-            Ok(text) if kept != initial => tab_storage::keep(&slot, &text),
-            _ => tab_storage::remove(&slot),
+        let saved = values.with(|values| without_passwords(values, &kinds));
+        match serde_json::to_string(&saved) {
+            Ok(text) if saved != initial => tab_storage::save(&storage_key, &text),
+            _ => tab_storage::remove(&storage_key),
         }
     });
 }
 
-fn without_passwords(typed: &[String], kinds: &[FieldKind]) -> Vec<String> {
-    let fields = typed.iter().zip(kinds);
-    let keep = |(value, kind): (&String, &FieldKind)| match kind {
+fn without_passwords(values: &[String], kinds: &[FieldKind]) -> Vec<String> {
+    let fields = values.iter().zip(kinds);
+    let redact = |(value, kind): (&String, &FieldKind)| match kind {
         FieldKind::Password => String::new(),
         _ => value.clone(),
     };
-    fields.map(keep).collect()
+    fields.map(redact).collect()
 }
 
-fn view_field(field: FormField, index: usize, typed: RwSignal<Vec<String>>) -> AnyView {
+fn view_field(field: FormField, index: usize, values: RwSignal<Vec<String>>) -> AnyView {
     let FormField {
         id,
         label,
@@ -152,16 +152,16 @@ fn view_field(field: FormField, index: usize, typed: RwSignal<Vec<String>>) -> A
         kind,
     } = field;
 
-    let value = move || typed.with(|typed| typed.get(index).cloned().unwrap_or_default());
+    let value = move || values.with(|values| values.get(index).cloned().unwrap_or_default());
     let change = move |event| {
-        typed.update(|typed| {
-            if let Some(place) = typed.get_mut(index) {
-                *place = event_target_value(&event);
+        values.update(|values| {
+            if let Some(value) = values.get_mut(index) {
+                *value = event_target_value(&event);
             }
         });
     };
 
-    let (input_type, fills) = match kind {
+    let (input_type, autocomplete) = match kind {
         FieldKind::Password => ("password", "new-password"),
         _ => ("text", "off"),
     };
@@ -177,7 +177,7 @@ fn view_field(field: FormField, index: usize, typed: RwSignal<Vec<String>>) -> A
             <input
                 id=id
                 type=input_type
-                autocomplete=fills
+                autocomplete=autocomplete
                 autocapitalize="none"
                 spellcheck="false"
                 required=kind != FieldKind::Optional
@@ -192,7 +192,7 @@ fn view_field(field: FormField, index: usize, typed: RwSignal<Vec<String>>) -> A
         <div class="field">
             <label for=id>{label}</label>
             {input}
-            {(!hint.is_empty()).then(|| view! { <p class="quiet small">{hint}</p> })}
+            {(!hint.is_empty()).then(|| view! { <p class="muted small">{hint}</p> })}
         </div>
     }
     .into_any()
@@ -204,8 +204,8 @@ mod tests {
 
     #[test]
     fn passwords_are_not_stored() {
-        let typed = ["ada", "secret", "app"].map(str::to_owned);
+        let values = ["ada", "secret", "app"].map(str::to_owned);
         let kinds = [FieldKind::Text, FieldKind::Password, FieldKind::Optional];
-        assert_eq!(without_passwords(&typed, &kinds), ["ada", "", "app"]);
+        assert_eq!(without_passwords(&values, &kinds), ["ada", "", "app"]);
     }
 }

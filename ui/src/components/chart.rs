@@ -1,4 +1,4 @@
-//! Line chart: SVG paths and HTML labels over a time that all charts of a page share.
+//! Line chart made of SVG paths and HTML labels. All charts on a page share the time axis and the cursor.
 
 use kvorum_console_api::format;
 use leptos::ev::PointerEvent;
@@ -10,7 +10,7 @@ use crate::charts::history::Line;
 use crate::charts::plot::{self, HEIGHT, Mark, PlotRange, TimeRange, Unit, WIDTH};
 use crate::charts::time_axis::TimeTick;
 
-/// What the charts of a page have in common, shared by context.
+/// State shared by all charts on a page, provided as a context.
 #[derive(Clone, Copy)]
 pub(crate) struct ChartGroup {
     pub(crate) time: Memo<TimeRange>,
@@ -19,17 +19,17 @@ pub(crate) struct ChartGroup {
     pub(crate) marks: Memo<Vec<Mark>>,
     /// Position of the cursor as a fraction of the width.
     pub(crate) cursor: RwSignal<Option<f64>>,
-    /// Time under the cursor as text.
-    pub(crate) moment: Memo<Option<String>>,
+    /// Formatted time under the cursor.
+    pub(crate) cursor_label: Memo<Option<String>>,
 }
 
 impl ChartGroup {
-    /// Returns the time under the cursor, or else the newest one.
-    fn chosen_ms(self) -> u64 {
+    /// Returns the time under the cursor, or the end of the range if there is no cursor.
+    fn selected_ms(self) -> u64 {
         let time = self.time.get();
         self.cursor
             .get()
-            .map_or(time.end_ms, |part| time.time_at(part))
+            .map_or(time.end_ms, |fraction| time.time_at(fraction))
     }
 }
 
@@ -55,16 +55,16 @@ pub(crate) fn Chart(
 
     let scale = Signal::derive(move || {
         let top = range.get().top;
-        let label = |part: f64| (part, format::plain(&unit.show(top * (1.0 - part))));
+        let label = |fraction: f64| (fraction, format::plain(&unit.show(top * (1.0 - fraction))));
         vec![label(0.0), label(0.5)]
     });
-    let curves = move || lines.with(|lines| curves(lines, range.get())).into_any();
+    let series = move || lines.with(|lines| series(lines, range.get())).into_any();
     let legend = view! { <Legend lines unit/> }.into_any();
-    view! { <ChartFrame title note summary scale legend>{curves}</ChartFrame> }.into_any()
+    view! { <ChartFrame title note summary scale legend>{series}</ChartFrame> }.into_any()
 }
 
-/// Frame of a chart: title, legend, axes, leader changes and cursor. `children` are drawn in SVG, and `scale` has the
-/// labels of the value axis with their distance from the top as a fraction.
+/// Chart frame with title, legend, axes, leader change markers and cursor. `children` are SVG elements. `scale` holds
+/// the value axis labels, each with its offset from the top as a fraction of the height.
 #[component]
 pub(crate) fn ChartFrame(
     title: &'static str,
@@ -79,7 +79,7 @@ pub(crate) fn ChartFrame(
     let rule = |y: f64| view! { <path class="rule" d=format!("M0 {y}H{WIDTH}")/> };
     let mark = |mark: Mark| {
         let line = format!("M{:.1} 0V{HEIGHT}", mark.x);
-        // A wide, invisible line makes the thin one easy to point at.
+        // A wide, invisible line enlarges the hover target.
         view! {
             <g class="leader-change">
                 <title>{mark.title}</title>
@@ -92,22 +92,22 @@ pub(crate) fn ChartFrame(
     let under_cursor = move || {
         cursor
             .get()
-            .map(|part| format!("M{:.1} 0V{HEIGHT}", part * WIDTH))
+            .map(|fraction| format!("M{:.1} 0V{HEIGHT}", fraction * WIDTH))
     };
-    let label = |(part, label): (f64, String)| {
-        view! { <span class="tick" style:top=format!("{:.1}%", part * 100.0)>{label}</span> }
+    let label = |(fraction, label): (f64, String)| {
+        view! { <span class="tick" style:top=format!("{:.1}%", fraction * 100.0)>{label}</span> }
     };
 
     view! {
         <figure class="card chart">
             <figcaption>
                 <h2>{title}</h2>
-                <p class="quiet small">{note}</p>
+                <p class="muted small">{note}</p>
                 {legend}
             </figcaption>
             <div
                 class="plot"
-                on:pointermove=move |event| cursor.set(part_of_width(&event))
+                on:pointermove=move |event| cursor.set(pointer_fraction(&event))
                 on:pointerleave=move |_| cursor.set(None)
             >
                 <svg viewBox=format!("0 0 {WIDTH} {HEIGHT}") preserveAspectRatio="none" role="img" aria-label=summary>
@@ -124,29 +124,29 @@ pub(crate) fn ChartFrame(
     .into_any()
 }
 
-/// Times below a chart, and the one under the cursor.
+/// Time axis labels and the time under the cursor.
 #[component]
 fn TimeAxis() -> impl IntoView {
     let group: ChartGroup = expect_context();
     let tick = |tick: TimeTick| {
-        view! { <span style:left=format!("{:.2}%", tick.part * 100.0)>{tick.label}</span> }
+        view! { <span style:left=format!("{:.2}%", tick.fraction * 100.0)>{tick.label}</span> }
     };
-    let moment = move || {
-        let part = group.cursor.get()?;
-        // At the edges the text stays within the card.
-        let left = format!("{:.2}%", part.clamp(0.12, 0.88) * 100.0);
-        Some(view! { <b style:left=left>{group.moment.get()}</b> })
+    let cursor_label = move || {
+        let fraction = group.cursor.get()?;
+        // Clamp the position so that the label stays inside the card.
+        let left = format!("{:.2}%", fraction.clamp(0.12, 0.88) * 100.0);
+        Some(view! { <b style:left=left>{group.cursor_label.get()}</b> })
     };
 
     view! {
         <div class="times" aria-hidden="true">
             {move || group.ticks.get().into_iter().map(tick).collect_view()}
-            {moment}
+            {cursor_label}
         </div>
     }
 }
 
-/// Returns a description of the chart as text.
+/// Returns a text alternative for screen readers.
 fn summarize(title: &str, lines: &[Line], time: TimeRange, unit: Unit) -> String {
     let span = format::duration(time.span_ms);
     let mut text = format!("{title}, last {span}.");
@@ -154,30 +154,30 @@ fn summarize(title: &str, lines: &[Line], time: TimeRange, unit: Unit) -> String
         let now = plot::value_at(&line.points, time.end_ms);
         let now = now.map_or_else(|| "none".to_owned(), |now| unit.show(now));
         let peak = unit.show(plot::peak([&line.points], time));
-        text += &format!(" {}: now {now}, highest {peak}.", line.name);
+        text += &format!(" {}: current {now}, max {peak}.", line.name);
     }
     text
 }
 
-fn curves(lines: &[Line], range: PlotRange) -> impl IntoView + use<> {
-    // Areas of more lines would cover each other.
+fn series(lines: &[Line], range: PlotRange) -> impl IntoView + use<> {
+    // With more than two lines, the filled areas would obscure each other.
     let has_areas = lines.len() <= 2;
-    let curve = |line: &Line| {
+    let paths = |line: &Line| {
         let area = has_areas.then(|| plot::area(&line.points, range));
         view! {
             <path class="area" data-tone=line.tone d=area/>
             <path class="stroke" data-tone=line.tone d=plot::line(&line.points, range)/>
         }
     };
-    lines.iter().map(curve).collect_view()
+    lines.iter().map(paths).collect_view()
 }
 
-/// Names and values of the lines, at the cursor or else the newest ones.
+/// Name of each line with its value at the cursor, or its latest value.
 #[component]
 fn Legend(lines: Signal<Vec<Line>>, unit: Unit) -> impl IntoView {
     let group: ChartGroup = expect_context();
     let entry = move |line: &Line| {
-        let value = plot::value_at(&line.points, group.chosen_ms());
+        let value = plot::value_at(&line.points, group.selected_ms());
         let value = value.map_or_else(|| "–".to_owned(), |value| unit.show(value));
         view! {
             <span class="legend">
@@ -192,9 +192,9 @@ fn Legend(lines: Signal<Vec<Line>>, unit: Unit) -> impl IntoView {
 }
 
 /// Returns the pointer position as a fraction of the width, from 0 at the left edge to 1 at the right.
-fn part_of_width(event: &PointerEvent) -> Option<f64> {
+fn pointer_fraction(event: &PointerEvent) -> Option<f64> {
     let plot: Element = event.current_target()?.dyn_into().ok()?;
     let bounds = plot.get_bounding_client_rect();
-    let part = (f64::from(event.client_x()) - bounds.left()) / bounds.width();
-    part.is_finite().then(|| part.clamp(0.0, 1.0))
+    let fraction = (f64::from(event.client_x()) - bounds.left()) / bounds.width();
+    fraction.is_finite().then(|| fraction.clamp(0.0, 1.0))
 }

@@ -1,4 +1,4 @@
-//! Confirmation of changes that cannot be undone or affect others.
+//! Confirmation dialog for irreversible or disruptive actions.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -13,31 +13,32 @@ use leptos_router::hooks::use_location;
 use crate::api::ApiError;
 use crate::components::{CommandLine, Field, FormError};
 
-/// Change in progress.
+/// Pending request that modifies the cluster.
 pub(crate) type ChangeFuture = Pin<Box<dyn Future<Output = Result<(), ApiError>>>>;
 
-/// Change to confirm.
+/// Contents of a confirmation dialog, and the action to run.
 #[derive(Clone)]
 pub(crate) struct Confirmation {
     pub(crate) title: String,
     pub(crate) text: String,
-    /// Label of the button that makes the change.
-    pub(crate) yes: &'static str,
-    /// Command that makes the same change; empty if there is none.
+    /// Label of the confirm button.
+    pub(crate) confirm_label: &'static str,
+    /// Equivalent CLI command, or empty if there is none.
     pub(crate) command: String,
-    /// Text that must be typed, with a hint.
-    pub(crate) typed: Option<(String, String)>,
-    /// The change takes nothing away, so its button is not red.
-    is_harmless: bool,
+    /// Text that the user must type to confirm, and a hint about it.
+    pub(crate) challenge: Option<(String, String)>,
+    /// Whether the confirm button is red.
+    is_destructive: bool,
     run: Arc<dyn Fn() -> ChangeFuture + Send + Sync>,
 }
 
 impl Confirmation {
-    /// Creates the question for a change. `run` makes it.
+    /// Creates a confirmation for a destructive action, which `run` performs.
     pub(crate) fn new<F>(
         title: String,
         text: String,
-        (yes, command): (&'static str, String),
+        confirm_label: &'static str,
+        command: String,
         run: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self
     where
@@ -46,29 +47,29 @@ impl Confirmation {
         Self {
             title,
             text,
-            yes,
+            confirm_label,
             command,
-            typed: None,
-            is_harmless: false,
+            challenge: None,
+            is_destructive: true,
             run: Arc::new(move || Box::pin(run())),
         }
     }
 
-    /// Returns the question for a change that takes nothing away.
-    pub(crate) fn harmless(self) -> Self {
+    /// Marks the action as non-destructive.
+    pub(crate) fn non_destructive(self) -> Self {
         Self {
-            is_harmless: true,
+            is_destructive: false,
             ..self
         }
     }
 }
 
-/// Change that waits for confirmation, shared by context.
+/// Pending confirmation, provided as a context.
 #[derive(Clone, Copy)]
 pub(crate) struct ConfirmContext(RwSignal<Option<Confirmation>>);
 
 impl ConfirmContext {
-    /// Makes the context available to the components of a page.
+    /// Provides the context to the current page.
     pub(crate) fn provide() -> Self {
         let context = Self(RwSignal::new(None));
         provide_context(context);
@@ -76,126 +77,130 @@ impl ConfirmContext {
     }
 
     /// Opens the dialog.
-    pub(crate) fn ask(self, change: impl Into<Confirmation>) {
-        self.0.set(Some(change.into()));
+    pub(crate) fn open(self, pending: impl Into<Confirmation>) {
+        self.0.set(Some(pending.into()));
     }
 }
 
-/// Confirmation dialog. It keeps the focus and closes on Esc. `again` is incremented after a change.
+/// Modal confirmation dialog. Increments `refresh` after the action succeeds.
 #[component]
-pub(crate) fn ConfirmDialog(asking: ConfirmContext, again: RwSignal<u32>) -> impl IntoView {
+pub(crate) fn ConfirmDialog(confirm: ConfirmContext, refresh: RwSignal<u32>) -> impl IntoView {
     let dialog = NodeRef::<Dialog>::new();
-    let ConfirmContext(change) = asking;
+    let ConfirmContext(pending) = confirm;
     Effect::new(move || {
         let Some(dialog) = dialog.get() else { return };
-        match change.with(Option::is_some) {
-            true if !dialog.open() => {
-                // Fails only for a dialog outside of the document.
-                let _ = dialog.show_modal();
-            }
-            false if dialog.open() => dialog.close(),
-            _ => {}
+        let is_pending = pending.with(Option::is_some);
+        if is_pending && !dialog.open() {
+            // Fails only if the dialog is not in the DOM.
+            let _ = dialog.show_modal();
+        } else if !is_pending && dialog.open() {
+            dialog.close();
         }
     });
 
-    // The question belongs to the page that asked it.
+    // Close the dialog on navigation.
     let location = use_location();
-    Effect::new(move |before: Option<(String, String)>| {
-        let now = (location.pathname.get(), location.search.get());
-        if before.is_some_and(|before| before != now) {
-            change.set(None);
+    Effect::new(move |previous: Option<(String, String)>| {
+        let current = (location.pathname.get(), location.search.get());
+        if previous.is_some_and(|previous| previous != current) {
+            pending.set(None);
         }
-        now
+        current
     });
 
-    let question = move || {
-        change
+    let content = move || {
+        pending
             .get()
-            .map(|asked| view! { <Question asked change again/> })
+            .map(|confirmation| view! { <DialogContent confirmation pending refresh/> })
     };
 
     view! {
         <dialog
-            class="help ask"
+            class="help confirm"
             node_ref=dialog
-            aria-labelledby="ask-title"
-            on:cancel=move |_: leptos::ev::Event| change.set(None)
-            on:close=move |_| change.set(None)
+            aria-labelledby="confirm-title"
+            on:cancel=move |_: leptos::ev::Event| pending.set(None)
+            on:close=move |_| pending.set(None)
         >
-            {question}
+            {content}
         </dialog>
     }
 }
 
 #[component]
-fn Question(
-    asked: Confirmation,
-    change: RwSignal<Option<Confirmation>>,
-    again: RwSignal<u32>,
+fn DialogContent(
+    confirmation: Confirmation,
+    pending: RwSignal<Option<Confirmation>>,
+    refresh: RwSignal<u32>,
 ) -> impl IntoView {
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
-    let typed = RwSignal::new(String::new());
-    let wanted = asked.typed.as_ref().map(|(word, _)| word.clone());
-    let unsure = Memo::new(move |_| {
-        let differs = wanted
+    let input = RwSignal::new(String::new());
+    let expected = confirmation
+        .challenge
+        .as_ref()
+        .map(|(word, _)| word.clone());
+    let is_blocked = Memo::new(move |_| {
+        let differs = expected
             .as_ref()
-            .is_some_and(|word| typed.with(|typed| typed.trim() != word));
+            .is_some_and(|word| input.with(|input| input.trim() != word));
         differs || busy.get()
     });
 
-    let run = asked.run;
+    let run = confirmation.run;
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        if unsure.get_untracked() {
+        if is_blocked.get_untracked() {
             return;
         }
 
         busy.set(true);
         failure.set(None);
-        let running = run();
+        let request = run();
         spawn_local(async move {
-            let answer = running.await;
+            let result = request.await;
             let _ = busy.try_set(false);
-            match answer {
+            match result {
                 Ok(()) => {
-                    change.set(None);
-                    let _ = again.try_update(|again| *again += 1);
+                    pending.set(None);
+                    let _ = refresh.try_update(|count| *count += 1);
                 }
-                Err(refused) => {
-                    let _ = failure.try_set(Some(refused));
+                Err(error) => {
+                    let _ = failure.try_set(Some(error));
                 }
             }
         });
     };
 
-    let command = if asked.command.is_empty() {
-        view! { <p class="quiet small ask-same">"No command of etcdctl does the same."</p> }
+    let command = if confirmation.command.is_empty() {
+        view! { <p class="muted small command-label">"No equivalent etcdctl command."</p> }
             .into_any()
     } else {
         view! {
-            <p class="quiet small ask-same">"The same in a shell:"</p>
-            <CommandLine text=asked.command/>
+            <p class="muted small command-label">"Equivalent command:"</p>
+            <CommandLine text=confirmation.command/>
         }
         .into_any()
     };
 
-    let field = asked.typed.map(|(_, hint)| {
+    let field = confirmation.challenge.map(|(_, hint)| {
         view! {
-            <p class="quiet small">{hint}</p>
-            <Field id="ask-word" label="Type it to confirm" value=typed fills="off" focus=true/>
+            <p class="muted small">{hint}</p>
+            <Field id="confirm-input" label="Confirmation" value=input autocomplete="off" focus=true/>
         }
     });
 
     view! {
-        <h2 id="ask-title">{asked.title}</h2>
-        <p class="ask-text">{asked.text}</p>
+        <h2 id="confirm-title">{confirmation.title}</h2>
+        <p class="confirm-text">{confirmation.text}</p>
         <form class="form" on:submit=submit>
             {field}
             <FormError failure/>
-            <div class="ask-buttons">
-                <button type="button" on:click=move |_| change.set(None)>"Cancel"</button>
-                <button class="primary" class:danger=!asked.is_harmless type="submit" disabled=unsure>{asked.yes}</button>
+            <div class="form-buttons">
+                <button type="button" on:click=move |_| pending.set(None)>"Cancel"</button>
+                <button class="primary" class:danger=confirmation.is_destructive type="submit" disabled=is_blocked>
+                    {confirmation.confirm_label}
+                </button>
             </div>
         </form>
         {command}

@@ -1,4 +1,4 @@
-//! Button that copies a text and confirms it.
+//! Copy-to-clipboard button.
 
 use std::time::Duration;
 
@@ -7,9 +7,9 @@ use wasm_bindgen_futures::JsFuture;
 
 use crate::components::{Icon, IconName};
 
-const SAID_FOR: Duration = Duration::from_millis(1500);
+const FEEDBACK_DURATION: Duration = Duration::from_millis(1500);
 
-/// Button that copies `text`; `what` completes the label "Copy …".
+/// Copies `text` to the clipboard. The button's label is "Copy `what`".
 #[component]
 pub(crate) fn CopyButton(#[prop(into)] text: Signal<String>, what: &'static str) -> impl IntoView {
     let copied = RwSignal::new(false);
@@ -19,14 +19,14 @@ pub(crate) fn CopyButton(#[prop(into)] text: Signal<String>, what: &'static str)
             .clipboard()
             .write_text(&text.get_untracked());
         leptos::task::spawn_local(async move {
-            // Rejected without a secure context or permission; the text can still be selected.
+            // Fails without a secure context or permission. The user can still select the text.
             if JsFuture::from(promise).await.is_ok() {
-                // The button may no longer exist, and setting its signal has no effect then.
-                let say = move |said| {
-                    let _ = copied.try_set(said);
+                // No-op if the button has been unmounted.
+                let set_copied = move |value| {
+                    let _ = copied.try_set(value);
                 };
-                say(true);
-                set_timeout(move || say(false), SAID_FOR);
+                set_copied(true);
+                set_timeout(move || set_copied(false), FEEDBACK_DURATION);
             }
         });
     };

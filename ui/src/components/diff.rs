@@ -1,50 +1,49 @@
-//! Difference of two texts, line by line.
+//! Line-based diff view, with changed words highlighted.
 
 use kvorum_console_api::format;
 use leptos::prelude::*;
 use similar::algorithms::{Capture, Replace, myers};
 use similar::{DiffOp, DiffTag, group_diff_ops};
 
-use crate::text::bytes::distinct;
+use crate::text::bytes::escape_invisible;
 
-/// Unchanged lines that are shown around a change.
+/// Number of unchanged lines shown around a change.
 const CONTEXT: usize = 3;
-/// Lines of both texts together, or words of two lines, above which a comparison would block the page.
+/// Maximum combined number of lines, or of words in a line pair, to compare. More would block the UI.
 const COMPARED_MAX: usize = 20_000;
-/// Unchanged characters of a line that are shown on each side of a change.
+/// Number of unchanged characters shown on each side of a change within a line.
 const CONTEXT_CHARS: usize = 60;
 
-/// Line of a difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum DiffLine {
     Same(String),
     Removed(Vec<LinePart>),
     Added(Vec<LinePart>),
-    /// Number of unchanged lines that are left out.
+    /// Number of collapsed unchanged lines.
     Gap(usize),
 }
 
 /// Part of a removed or added line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum LinePart {
-    /// Text that is in the other line, too, or of a line that is compared with none.
+    /// Unchanged text, or a whole line that has no counterpart.
     Plain(String),
-    /// Text that the other line does not have.
+    /// Text that differs from the other line.
     Changed(String),
-    /// Number of unchanged characters that are left out.
+    /// Number of collapsed unchanged characters.
     Gap(usize),
 }
 
-/// Difference of two texts, announced as `label`.
+/// Diff of two texts. `label` is its accessible name.
 #[component]
 pub(crate) fn Diff(before: String, after: String, label: &'static str) -> impl IntoView {
-    let before = distinct(before);
-    let after = distinct(after);
+    let before = escape_invisible(before);
+    let after = escape_invisible(after);
     if before == after {
-        return view! { <p class="absent">"No difference."</p> }.into_any();
+        return view! { <p class="empty-text">"No changes."</p> }.into_any();
     }
     if before.lines().count() + after.lines().count() > COMPARED_MAX {
-        return view! { <p class="absent">"Too many lines to compare here."</p> }.into_any();
+        return view! { <p class="empty-text">"Too large to compare."</p> }.into_any();
     }
 
     let lines = compare(&before, &after).into_iter().map(line);
@@ -58,7 +57,7 @@ fn line(line: DiffLine) -> AnyView {
         DiffLine::Removed(parts) => view! { <del>{view_parts(parts)}</del> }.into_any(),
         DiffLine::Added(parts) => view! { <ins>{view_parts(parts)}</ins> }.into_any(),
         DiffLine::Gap(lines) => {
-            let lines = format::plural(lines as u64, "equal line", "equal lines");
+            let lines = format::plural(lines as u64, "unchanged line", "unchanged lines");
             view! { <i>{lines}</i> }.into_any()
         }
     }
@@ -70,14 +69,14 @@ fn view_parts(parts: Vec<LinePart>) -> Vec<AnyView> {
         LinePart::Changed(text) => view! { <mark>{text}</mark> }.into_any(),
         LinePart::Gap(chars) => {
             let chars = format::count(chars as u64);
-            view! { <i>" … "{chars}" equal characters … "</i> }.into_any()
+            view! { <i>" … "{chars}" unchanged characters … "</i> }.into_any()
         }
     };
     parts.into_iter().map(part).collect()
 }
 
-/// Compares lines, or the words of two lines. One algorithm for one type: `TextDiff` would bring all of them, 60 KB of
-/// what a first visit downloads.
+/// Diffs lines or words. Calls Myers' algorithm directly, because `TextDiff` links in all algorithms and would add
+/// 60 kB to the bundle.
 fn find_changes(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
     let mut captured = Replace::new(Capture::new());
     let Ok(()) = myers::diff(&mut captured, old, 0..old.len(), new, 0..new.len());
@@ -85,11 +84,11 @@ fn find_changes(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
 }
 
 fn compare(before: &str, after: &str) -> Vec<DiffLine> {
-    // A last line without a line end differs from the same line with one. Only then is the line end shown.
+    // Point out a missing trailing newline only if the two texts differ in that respect.
     let marks_end = !before.is_empty() && before.ends_with('\n') != after.ends_with('\n');
     let text = |line: &&str| match line.strip_suffix('\n') {
-        Some(whole) => whole.to_owned(),
-        None if marks_end => format!("{line}  (no line end)"),
+        Some(content) => content.to_owned(),
+        None if marks_end => format!("{line}  (no newline at end)"),
         None => (*line).to_owned(),
     };
 
@@ -98,9 +97,9 @@ fn compare(before: &str, after: &str) -> Vec<DiffLine> {
     let mut lines = Vec::new();
     let mut shown = 0;
     for group in group_diff_ops(find_changes(&old, &new), CONTEXT) {
-        let begin = group.first().map_or(shown, |op| op.old_range().start);
-        if begin > shown {
-            lines.push(DiffLine::Gap(begin - shown));
+        let start = group.first().map_or(shown, |op| op.old_range().start);
+        if start > shown {
+            lines.push(DiffLine::Gap(start - shown));
         }
 
         for op in &group {
@@ -126,7 +125,7 @@ fn compare(before: &str, after: &str) -> Vec<DiffLine> {
     lines
 }
 
-/// Marks what has changed inside of lines that replace as many others.
+/// Highlights the changed words, if the same number of lines was removed and added.
 fn mark_changes(old: Vec<String>, new: Vec<String>) -> (Vec<Vec<LinePart>>, Vec<Vec<LinePart>>) {
     if old.len() == new.len() {
         let pairs = old.iter().zip(&new);
@@ -170,15 +169,15 @@ fn compare_words(old: &str, new: &str) -> (Vec<LinePart>, Vec<LinePart>) {
     (removed, added)
 }
 
-/// Leaves out the middle of a long unchanged text.
+/// Collapses the middle of a long unchanged text.
 fn shorten(text: String) -> Vec<LinePart> {
-    let place = |(at, _)| at;
-    let begin = text.char_indices().nth(CONTEXT_CHARS).map(place);
-    let end = text.char_indices().nth_back(CONTEXT_CHARS - 1).map(place);
-    match (begin, end) {
-        (Some(begin), Some(end)) if end > begin + CONTEXT_CHARS => vec![
-            LinePart::Plain(text[..begin].to_owned()),
-            LinePart::Gap(text[begin..end].chars().count()),
+    let offset = |(at, _)| at;
+    let start = text.char_indices().nth(CONTEXT_CHARS).map(offset);
+    let end = text.char_indices().nth_back(CONTEXT_CHARS - 1).map(offset);
+    match (start, end) {
+        (Some(start), Some(end)) if end > start + CONTEXT_CHARS => vec![
+            LinePart::Plain(text[..start].to_owned()),
+            LinePart::Gap(text[start..end].chars().count()),
             LinePart::Plain(text[end..].to_owned()),
         ],
         _ => vec![LinePart::Plain(text)],
@@ -194,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_lines_far_from_a_change_are_counted() {
+    fn collapses_distant_unchanged_lines() {
         let before: String = (0..20).map(|n| format!("{n}\n")).collect();
         let after = before.replace("10\n", "ten\n");
         let lines = compare(&before, &after);
@@ -206,16 +205,19 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_line_end_is_visible() {
+    fn shows_missing_trailing_newline() {
         let lines = compare("a\n", "a");
         assert_eq!(lines[0], DiffLine::Removed(vec![changed("a")]));
-        assert_eq!(lines[1], DiffLine::Added(vec![changed("a  (no line end)")]));
+        assert_eq!(
+            lines[1],
+            DiffLine::Added(vec![changed("a  (no newline at end)")])
+        );
         let added = DiffLine::Added(vec![changed("b")]);
         assert_eq!(compare("a", "b")[1], added);
     }
 
     #[test]
-    fn what_has_changed_inside_a_line_is_marked() {
+    fn highlights_changed_words() {
         let plain = |text: &str| LinePart::Plain(text.into());
         let line = |size: &str| format!("{{\"name\":\"a\",\"size\":{size}}}");
         let lines = compare(&line("3"), &line("41"));

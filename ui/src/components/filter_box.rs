@@ -1,4 +1,4 @@
-//! Field for a text that the shown lines contain.
+//! Text filter input.
 
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -7,8 +7,7 @@ use leptos_router::hooks::{use_location, use_navigate};
 use crate::charts::chart_span::replace_parameters;
 use crate::query::use_query;
 
-/// Field for a text that the shown lines contain. `filter` has it at once, and `parameter` of the address once the field
-/// is left.
+/// Text filter input. Updates `filter` on every keystroke, and the query parameter `parameter` on Enter or blur.
 #[component]
 pub(crate) fn FilterBox(
     filter: RwSignal<String>,

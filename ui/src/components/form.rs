@@ -6,20 +6,20 @@ use leptos::prelude::*;
 use crate::api::ApiError;
 use crate::tab_storage;
 
-/// Text field. `kind` and `fills` are the HTML attributes `type` and `autocomplete`. With `kept`, what is typed stays in
-/// the browser's tab until its account signs out.
+/// Labeled text input. `kind` is the HTML `type` attribute. With `persist`, the input is saved in session storage until
+/// the user signs out.
 #[component]
 pub(crate) fn Field(
     id: &'static str,
     label: &'static str,
     value: RwSignal<String>,
     #[prop(default = "text")] kind: &'static str,
-    fills: &'static str,
+    autocomplete: &'static str,
     #[prop(optional)] hint: &'static str,
     #[prop(optional)] focus: bool,
-    #[prop(optional)] fixed: bool,
-    #[prop(optional)] may_be_empty: bool,
-    #[prop(optional)] kept: bool,
+    #[prop(optional)] readonly: bool,
+    #[prop(optional)] optional: bool,
+    #[prop(optional)] persist: bool,
 ) -> impl IntoView {
     let input = NodeRef::<Input>::new();
     if focus {
@@ -30,22 +30,22 @@ pub(crate) fn Field(
         });
     }
 
-    let slot = kept.then(|| format!("field.{id}"));
-    if let Some(earlier) = slot.as_deref().and_then(tab_storage::load) {
-        value.set(earlier);
+    let storage_key = persist.then(|| format!("field.{id}"));
+    if let Some(saved) = storage_key.as_deref().and_then(tab_storage::load) {
+        value.set(saved);
     }
 
-    let typed = move |event| {
+    let on_input = move |event| {
         let text = event_target_value(&event);
-        if let Some(slot) = &slot {
-            tab_storage::keep(slot, &text);
+        if let Some(storage_key) = &storage_key {
+            tab_storage::save(storage_key, &text);
         }
         value.set(text);
     };
 
     let hint_id = format!("{id}-hint");
     let described = (!hint.is_empty()).then(|| hint_id.clone());
-    let hint = (!hint.is_empty()).then(|| view! { <p class="quiet small" id=hint_id>{hint}</p> });
+    let hint = (!hint.is_empty()).then(|| view! { <p class="muted small" id=hint_id>{hint}</p> });
     view! {
         <div class="field">
             <label for=id>{label}</label>
@@ -53,14 +53,14 @@ pub(crate) fn Field(
                 id=id
                 node_ref=input
                 type=kind
-                autocomplete=fills
+                autocomplete=autocomplete
                 autocapitalize="none"
                 spellcheck="false"
-                required=!may_be_empty
-                readonly=fixed
+                required=!optional
+                readonly=readonly
                 aria-describedby=described
                 prop:value=value
-                on:input=typed
+                on:input=on_input
             />
             {hint}
         </div>
@@ -75,7 +75,7 @@ pub(crate) fn SubmitButton(
 ) -> impl IntoView {
     view! {
         <button class="primary" type="submit" disabled=busy aria-busy=move || busy.get().to_string()>
-            {move || if busy.get() { "One moment" } else { label.get() }}
+            {move || if busy.get() { "Please wait…" } else { label.get() }}
         </button>
     }
 }
@@ -86,15 +86,15 @@ pub(crate) fn FormError(failure: RwSignal<Option<ApiError>>) -> impl IntoView {
     let text = move || failure.get().map(|failure| sentence(&failure.message));
     view! {
         <div role="alert">
-            {move || text().map(|text| view! { <p class="refused">{text}</p> })}
+            {move || text().map(|text| view! { <p class="form-error">{text}</p> })}
         </div>
     }
 }
 
-/// Formats an error of the server as a sentence, with a capital letter and a full stop.
+/// Formats a server error as a sentence, with an initial capital and a period.
 pub(crate) fn sentence(message: &str) -> String {
     let mut text = message.to_owned();
-    // Only ASCII letters: the tables for others are large, and the messages are English.
+    // ASCII only: messages are in English, and Unicode case tables would enlarge the bundle.
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();
     }
@@ -109,7 +109,7 @@ mod tests {
     use super::sentence;
 
     #[test]
-    fn a_refusal_reads_as_a_sentence() {
+    fn formats_error_as_sentence() {
         assert_eq!(sentence("the name is wrong"), "The name is wrong.");
         assert_eq!(sentence("Élan."), "Élan.");
     }

@@ -1,4 +1,4 @@
-//! Charts of the recorded history: choice of the time span, notes on what is missing, and a shared cursor.
+//! Container for metrics charts: time range selector, shared cursor, and notices about missing data.
 
 use kvorum_console_api::explain;
 use leptos::prelude::*;
@@ -8,14 +8,14 @@ use crate::charts::chart_span::{self, ChartSpan, replace_parameters};
 use crate::charts::history::{HistoryContext, SpanHistory};
 use crate::charts::{plot, time_axis};
 use crate::components::chart::ChartGroup;
-use crate::components::{Answered, LinkTab, LinkTabs, MissingMembers};
-use crate::last_answer;
+use crate::components::{LinkTab, LinkTabs, MissingMembers, PolledView};
+use crate::last_response;
 use crate::leader_changes::LeaderChanges;
 
-/// Steps of the cursor when it is moved by keyboard.
+/// Number of cursor positions for keyboard navigation.
 const CURSOR_STEPS: f64 = 120.0;
 
-/// Choice of the time span.
+/// Time range selector.
 #[component]
 pub(crate) fn SpanTabs() -> impl IntoView {
     let location = use_location();
@@ -28,77 +28,81 @@ pub(crate) fn SpanTabs() -> impl IntoView {
             LinkTab {
                 label: choice.label(),
                 href: replace_parameters(&path, &search, &[(chart_span::PARAMETER, name)]),
-                chosen: span.get() == choice,
+                selected: span.get() == choice,
             }
         };
         ChartSpan::ALL.map(choice).to_vec()
     });
-    view! { <LinkTabs label="Time shown" choices/> }
+    view! { <LinkTabs label="Time range" choices/> }
 }
 
-/// Charts of the history, in a grid. They are dimmed while they show another span than the chosen one, or old figures.
+/// Grid of metrics charts. It is dimmed while a new span is loading or the data is stale.
 #[component]
 pub(crate) fn HistoryCharts(label: &'static str, children: ChildrenFn) -> impl IntoView {
     let history: HistoryContext = expect_context();
     let group = provide_group(history, expect_context());
-    let status = last_answer::status(history.state);
+    let status = last_response::status(history.state);
     let missing = Memo::new(move |_| {
-        let shown = history.shown.get();
-        shown.map_or_else(Vec::new, |shown| shown.missing.clone())
+        let latest = history.latest.get();
+        latest.map_or_else(Vec::new, |latest| latest.missing.clone())
     });
     let is_outdated = Memo::new(move |_| status.with(|status| status.failure.is_some()));
 
     let is_stale = Memo::new(move |_| {
         let span = history.span.get();
         history
-            .shown
-            .with(|shown| shown.as_ref().is_some_and(|shown| shown.span != span))
+            .latest
+            .with(|latest| latest.as_ref().is_some_and(|latest| latest.span != span))
     });
 
     view! {
-        <Answered status again=history.again lines=9>
+        <PolledView status refresh=history.refresh lines=9>
             <MissingMembers missing/>
             <section class="grid" class:outdated=is_outdated class:stale=is_stale aria-label=label>
                 {children()}
             </section>
             <Show when=move || group.marks.with(|marks| !marks.is_empty())>
-                <p class="quiet small">"The vertical lines are leader changes. Point at one to see the reason."</p>
+                <p class="muted small">"Vertical lines mark leader changes. Hover over a line for details."</p>
             </Show>
             <CursorInput group/>
-        </Answered>
+        </PolledView>
     }
     .into_any()
 }
 
-/// Provides what the charts have in common.
+/// Provides the state shared by all charts.
 fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup {
     let time = Memo::new(move |_| {
         let time = history
-            .shown
-            .with(|shown| shown.as_deref().map(SpanHistory::time));
+            .latest
+            .with(|latest| latest.as_deref().map(SpanHistory::time));
         time.unwrap_or_default()
     });
 
     let ticks = Memo::new(move |_| {
         let tick_s = history
-            .shown
-            .with(|shown| shown.as_ref().map(|shown| shown.span.tick_s()));
+            .latest
+            .with(|latest| latest.as_ref().map(|latest| latest.span.tick_s()));
         tick_s.map_or_else(Vec::new, |tick_s| {
             time_axis::ticks(time.get(), tick_s, offset_ms)
         })
     });
 
-    let moment = move |unix_ms| time_axis::moment(unix_ms, time.get().span_ms, offset_ms);
-    let known = last_answer::answer(changes.state);
+    let format_time =
+        move |unix_ms| time_axis::format_cursor_time(unix_ms, time.get().span_ms, offset_ms);
+    let changes_value = last_response::response(changes.state);
     let marks = Memo::new(move |_| {
-        let known = known.get();
-        let events = known.iter().flat_map(|known| known.iter()).map(|change| {
-            let explanation = explain::explain_leader_change(change);
-            (
-                change.unix_ms,
-                format!("{}: {explanation}", moment(change.unix_ms)),
-            )
-        });
+        let changes_value = changes_value.get();
+        let events = changes_value
+            .iter()
+            .flat_map(|changes_value| changes_value.iter())
+            .map(|change| {
+                let explanation = explain::explain_leader_change(change);
+                (
+                    change.unix_ms,
+                    format!("{}: {explanation}", format_time(change.unix_ms)),
+                )
+            });
         plot::marks(events, time.get())
     });
 
@@ -108,19 +112,23 @@ fn provide_group(history: HistoryContext, changes: LeaderChanges) -> ChartGroup 
         ticks,
         marks,
         cursor,
-        moment: Memo::new(move |_| cursor.get().map(|part| moment(time.get().time_at(part)))),
+        cursor_label: Memo::new(move |_| {
+            cursor
+                .get()
+                .map(|fraction| format_time(time.get().time_at(fraction)))
+        }),
     };
     provide_context(group);
     group
 }
 
-/// Returns local time minus UTC.
+/// Returns the local UTC offset at the given time.
 fn offset_ms(unix_ms: u64) -> i64 {
     let date = js_sys::Date::new(&(unix_ms as f64).into());
     -(date.get_timezone_offset() as i64) * 60_000
 }
 
-/// Moves the cursor by keyboard. It is visible while it has the focus.
+/// Slider that moves the chart cursor by keyboard. Visible only while focused.
 #[component]
 fn CursorInput(group: ChartGroup) -> impl IntoView {
     let set = move |event| {
@@ -133,15 +141,17 @@ fn CursorInput(group: ChartGroup) -> impl IntoView {
         <div class="card cursor-input">
             <input
                 type="range"
-                aria-label="Time in the charts"
+                aria-label="Chart cursor"
                 min="0"
                 max=CURSOR_STEPS.to_string()
                 value=CURSOR_STEPS.to_string()
-                aria-valuetext=move || group.moment.get()
+                aria-valuetext=move || group.cursor_label.get()
                 on:input=set
                 on:blur=move |_| group.cursor.set(None)
             />
-            <b aria-hidden="true">{move || group.moment.get().unwrap_or_else(|| "Move with the arrow keys".to_owned())}</b>
+            <b aria-hidden="true">
+                {move || group.cursor_label.get().unwrap_or_else(|| "Use the arrow keys".to_owned())}
+            </b>
         </div>
     }
 }

@@ -1,8 +1,7 @@
-//! Line icons of 20 by 20 units, in the color of the surrounding text.
+//! Line icons on a 20×20 grid, drawn in the current text color.
 
 use leptos::prelude::*;
 
-/// Icon to draw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IconName {
     Gauge,
@@ -83,7 +82,7 @@ impl IconName {
     }
 }
 
-/// Icon next to a text with the same meaning.
+/// Decorative icon, hidden from screen readers.
 #[component]
 pub(crate) fn Icon(shape: IconName) -> impl IntoView {
     view! {

@@ -1,13 +1,12 @@
-//! Row of choices as links, so that the choice is part of the address.
+//! Tabs implemented as links, so that the selection is stored in the URL.
 
 use leptos::prelude::*;
 
-/// Choice of the row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LinkTab<L = &'static str> {
     pub(crate) label: L,
     pub(crate) href: String,
-    pub(crate) chosen: bool,
+    pub(crate) selected: bool,
 }
 
 #[component]
@@ -22,7 +21,7 @@ where
                 href=choice.href
                 prop:replace=true
                 data-noscroll=""
-                aria-current=choice.chosen.then_some("true")
+                aria-current=choice.selected.then_some("true")
             >
                 {label}
             </a>

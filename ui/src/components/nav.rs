@@ -1,4 +1,4 @@
-//! Navigation on the left.
+//! Sidebar navigation.
 
 use leptos::prelude::*;
 use leptos_router::components::A;
@@ -14,14 +14,14 @@ use crate::page_list::{PAGES, PageInfo};
 pub(crate) fn Nav() -> impl IntoView {
     let is_root = use_auth().is_root();
     let pages = move || {
-        let shown = |page: &&PageInfo| !page.for_root || is_root.get();
+        let is_visible = |page: &&PageInfo| !page.requires_root || is_root.get();
         let link = |page: &'static PageInfo| view! { <li><PageLink page/></li> };
-        PAGES.iter().filter(shown).map(link).collect_view()
+        PAGES.iter().filter(is_visible).map(link).collect_view()
     };
 
     view! {
         <nav class="nav" aria-label="Pages">
-            <A href="/" exact=true attr:class="brand" attr:aria-label="kvorum, to the overview">
+            <A href="/" exact=true attr:class="brand" attr:aria-label="kvorum home">
                 <Logo/>
                 <span>"kvorum"</span>
             </A>
@@ -29,12 +29,12 @@ pub(crate) fn Nav() -> impl IntoView {
                 {pages}
                 <li class="nav-last"><ManualLink/></li>
             </ul>
-            <Foot/>
+            <Footer/>
         </nav>
     }
 }
 
-/// Link to the manual, which is not a page of this app: the browser loads it.
+/// Link to the manual. The server renders it, so the link bypasses the router.
 #[component]
 fn ManualLink() -> impl IntoView {
     view! {
@@ -59,7 +59,7 @@ fn PageLink(page: &'static PageInfo) -> impl IntoView {
 
 /// Name and version of the member.
 #[component]
-fn Foot() -> impl IntoView {
+fn Footer() -> impl IntoView {
     let live = use_live().live;
     let name = move || {
         live.with(|live| {
@@ -80,7 +80,7 @@ fn Foot() -> impl IntoView {
     view! {
         <p class="nav-foot">
             <span class="nav-member">{name}</span>
-            <span class="quiet">{version}</span>
+            <span class="muted">{version}</span>
         </p>
     }
 }

@@ -1,4 +1,4 @@
-//! Placeholders for missing data: skeleton, error, or first steps.
+//! Placeholders for loading, error and empty states.
 
 use kvorum_console_api::ErrorCode;
 use leptos::prelude::*;
@@ -6,65 +6,64 @@ use leptos::prelude::*;
 use crate::api::ApiError;
 use crate::components::{CopyButton, sentence};
 
-/// Gray bars in place of the lines to be loaded.
+/// Loading skeleton with `lines` gray bars.
 #[component]
 pub(crate) fn Skeleton(lines: usize) -> impl IntoView {
     view! {
         <div class="skeleton" aria-busy="true">
-            <span class="unseen">"Loading"</span>
+            <span class="sr-only">"Loading"</span>
             {(0..lines).map(|_| view! { <i></i> }).collect_view()}
         </div>
     }
 }
 
-/// Error with its request id for the log, and a way to continue: a retry, or `newest` if the error is about a
-/// revision.
+/// Error message with its request ID. Offers a retry or, if the revision is unavailable, a link to `latest`.
 #[component]
 pub(crate) fn ErrorView(
     failure: ApiError,
-    again: RwSignal<u32>,
-    #[prop(into)] newest: String,
+    refresh: RwSignal<u32>,
+    #[prop(into)] latest: String,
 ) -> impl IntoView {
     let title = title(failure.code);
-    let of_revision = matches!(
+    let is_revision_error = matches!(
         failure.code,
         Some(ErrorCode::Compacted | ErrorCode::FutureRevision)
     );
     let is_forbidden = failure.code == Some(ErrorCode::Forbidden);
-    let way_on = if is_forbidden {
+    let action = if is_forbidden {
         ().into_any()
-    } else if of_revision {
-        view! { <a href=newest class="button">"To the newest revision"</a> }.into_any()
+    } else if is_revision_error {
+        view! { <a href=latest class="button">"Go to latest revision"</a> }.into_any()
     } else {
-        let retry = move |_| again.update(|again| *again += 1);
-        view! { <button on:click=retry>"Try again"</button> }.into_any()
+        let retry = move |_| refresh.update(|count| *count += 1);
+        view! { <button on:click=retry>"Retry"</button> }.into_any()
     };
 
     let request = failure.request_id.map(|id| {
-        view! { <p class="quiet small">"Request " <code>{id}</code></p> }
+        view! { <p class="muted small">"Request ID " <code>{id}</code></p> }
     });
     view! {
         <div class="notice" data-level=(!is_forbidden).then_some("critical") role="alert">
             <h2>{title}</h2>
             <p>{sentence(&failure.message)}</p>
             {request}
-            {way_on}
+            {action}
         </div>
     }
 }
 
 fn title(code: Option<ErrorCode>) -> &'static str {
     match code {
-        None => "No connection",
-        Some(ErrorCode::Compacted) => "This revision is compacted",
-        Some(ErrorCode::FutureRevision) => "This revision does not exist yet",
-        Some(ErrorCode::Unavailable) => "The member cannot answer now",
-        Some(ErrorCode::Forbidden) => "Not allowed",
-        Some(_) => "That did not work",
+        None => "Connection failed",
+        Some(ErrorCode::Compacted) => "Revision compacted",
+        Some(ErrorCode::FutureRevision) => "Revision not found",
+        Some(ErrorCode::Unavailable) => "Member unavailable",
+        Some(ErrorCode::Forbidden) => "Permission denied",
+        Some(_) => "Request failed",
     }
 }
 
-/// First steps for an empty page: its purpose, and the command that creates the first entry.
+/// Empty state with a description and an optional command to get started.
 #[component]
 pub(crate) fn EmptyView(
     title: &'static str,
@@ -81,7 +80,7 @@ pub(crate) fn EmptyView(
     }
 }
 
-/// Command line to copy.
+/// Shell command with a copy button.
 #[component]
 pub(crate) fn CommandLine(#[prop(into)] text: String) -> impl IntoView {
     let copied = text.clone();

@@ -1,4 +1,4 @@
-//! List of keyboard shortcuts in a modal dialog of the browser, which keeps the focus and closes on Esc.
+//! Modal dialog that lists the keyboard shortcuts.
 
 use leptos::html::Dialog;
 use leptos::prelude::*;
@@ -12,7 +12,7 @@ pub(crate) fn ShortcutDialog(open: RwSignal<bool>) -> impl IntoView {
     Effect::new(move || {
         let Some(dialog) = dialog.get() else { return };
         if open.get() && !dialog.open() {
-            // Fails only for a dialog outside of the document.
+            // Fails only if the dialog is not in the DOM.
             let _ = dialog.show_modal();
         }
     });
@@ -23,7 +23,7 @@ pub(crate) fn ShortcutDialog(open: RwSignal<bool>) -> impl IntoView {
         }
     };
 
-    // Esc triggers `cancel` at once, but `close` only later, when the next key may have been pressed already.
+    // Handle `cancel` as well: Esc fires it immediately, while `close` can arrive after the next key press.
     view! {
         <dialog
             class="help"
@@ -43,23 +43,22 @@ pub(crate) fn ShortcutDialog(open: RwSignal<bool>) -> impl IntoView {
     }
 }
 
-/// List of shortcuts.
 #[component]
 pub(crate) fn Shortcuts() -> impl IntoView {
-    let line = |first: &'static str, key: &'static str, meaning: String| {
+    let line = |first: &'static str, key: &'static str, description: String| {
         let first = (!first.is_empty()).then(|| view! { <kbd>{first}</kbd> });
-        view! { <div><dt>{first}<kbd>{key}</kbd></dt><dd>{meaning}</dd></div> }.into_any()
+        view! { <div><dt>{first}<kbd>{key}</kbd></dt><dd>{description}</dd></div> }.into_any()
     };
     let pages = PAGES.iter();
     let pages = pages.map(|page| line("g", page.key, format!("Go to {}", page.name)));
 
     view! {
         <dl class="shortcuts">
-            {line("Ctrl", "k", "Find a page, a task or a key".to_owned())}
-            {line("", "/", "Jump to the prefix box".to_owned())}
+            {line("Ctrl", "k", "Open command palette".to_owned())}
+            {line("", "/", "Focus search field".to_owned())}
             {pages.collect_view()}
-            {line("", "?", "Show this list".to_owned())}
-            {line("", "Esc", "Close what is open, or leave a field".to_owned())}
+            {line("", "?", "Show keyboard shortcuts".to_owned())}
+            {line("", "Esc", "Close panel or leave field".to_owned())}
         </dl>
     }
 }

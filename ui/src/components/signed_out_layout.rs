@@ -1,17 +1,16 @@
-//! Frame of the login and setup pages.
+//! Layout of the login and setup pages.
 
 use leptos::prelude::*;
 
 use super::{Logo, ThemeSwitch};
 
-/// Frame of the pages that need no session.
 #[component]
 pub(crate) fn SignedOutLayout(title: &'static str, children: Children) -> impl IntoView {
     document().set_title(&format!("{title} · kvorum"));
     let host = window().location().host().unwrap_or_default();
     view! {
-        <div class="gate">
-            <header class="gate-top">
+        <div class="auth">
+            <header class="auth-header">
                 <p class="brand"><Logo/><span>"kvorum"</span></p>
                 <ThemeSwitch/>
             </header>
@@ -19,7 +18,7 @@ pub(crate) fn SignedOutLayout(title: &'static str, children: Children) -> impl I
                 <h1 tabindex="-1">{title}</h1>
                 {children()}
             </main>
-            <footer class="gate-foot quiet small">
+            <footer class="auth-footer muted small">
                 "Console at " <code>{host}</code> " · " <a href="/manual" rel="external">"Manual"</a>
             </footer>
         </div>

@@ -13,7 +13,7 @@ use crate::settings::{Theme, settings};
 
 #[component]
 pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl IntoView {
-    let now = use_live();
+    let context = use_live();
     let cluster = move || {
         let named = |live: &crate::live::LiveState| {
             let name = live
@@ -22,25 +22,29 @@ pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl Into
                 .map(|overview| overview.identity.cluster_name.clone());
             name.filter(|name| !name.is_empty())
         };
-        now.live.with(named).unwrap_or_else(|| "kvorum".to_owned())
+        context
+            .live
+            .with(named)
+            .unwrap_or_else(|| "kvorum".to_owned())
     };
 
-    // Says on a page about one member which one it is; all others are about the cluster.
+    // Pages are cluster-wide by default. Name the member on those that are not.
     let path = use_location().pathname;
     let member = move || {
-        let of_member = path.with(|path| page_list::find(path).is_some_and(|it| it.of_member));
+        let is_member_local =
+            path.with(|path| page_list::find(path).is_some_and(|info| info.is_member_local));
         let name = |live: &crate::live::LiveState| {
             let overview = live.overview.as_ref()?;
             Some(format!(" · member {} only", overview.identity.member_name))
         };
-        of_member.then(|| now.live.with(name))
+        is_member_local.then(|| context.live.with(name))
     };
 
     view! {
         <header class="top">
-            <p class="cluster"><span class="quiet">"Cluster"</span> <strong>{cluster}</strong>{member}</p>
+            <p class="cluster"><span class="muted">"Cluster"</span> <strong>{cluster}</strong>{member}</p>
             <Health/>
-            <span class="spring"></span>
+            <span class="spacer"></span>
             <button on:click=move |_| palette.set(true)>"Go to…" <kbd>"Ctrl K"</kbd></button>
             <Connection/>
             <ThemeSwitch/>
@@ -57,21 +61,21 @@ pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl Into
     }
 }
 
-/// Signed-in account with the sign-out button; empty if the console has no login.
+/// Signed-in user and sign-out button. Empty if login is disabled.
 #[component]
 fn Account() -> impl IntoView {
-    let access = use_auth();
-    let who = access.who();
+    let auth = use_auth();
+    let current_user = auth.current_user();
     move || {
-        who.get().map(|name| {
+        current_user.get().map(|name| {
             view! {
                 <p class="account">
-                    <a href="/security" title="Your account">{name}</a>
+                    <a href="/security" title="Account">{name}</a>
                     <button
                         class="ghost square"
                         aria-label="Sign out"
                         title="Sign out"
-                        on:click=move |_| access.sign_out()
+                        on:click=move |_| auth.sign_out()
                     >
                         <Icon shape=IconName::Leave/>
                     </button>
@@ -81,7 +85,7 @@ fn Account() -> impl IntoView {
     }
 }
 
-/// Title of the health summary.
+/// Cluster health badge.
 #[component]
 fn Health() -> impl IntoView {
     let summary = use_live().summary;
@@ -103,41 +107,41 @@ fn Health() -> impl IntoView {
     }
 }
 
-/// Connection status, with the age of the data if it is outdated.
+/// Connection status, with the data's age if it is stale.
 #[component]
 fn Connection() -> impl IntoView {
-    let now = use_live();
-    let word = move || match now.link() {
+    let context = use_live();
+    let label = move || match context.connection_status() {
         ConnectionStatus::Connecting => "Connecting",
         ConnectionStatus::Live => "Live",
         ConnectionStatus::Stale => "Stale",
         ConnectionStatus::Reconnecting => "Reconnecting",
     };
 
-    let state = move || match now.link() {
+    let state = move || match context.connection_status() {
         ConnectionStatus::Live => "live",
         ConnectionStatus::Connecting => "connecting",
         ConnectionStatus::Stale | ConnectionStatus::Reconnecting => "lost",
     };
     view! {
         <p class="link" data-state=state>
-            <i class="beat"></i>
-            {word}
-            {move || age(now)}
+            <i class="pulse"></i>
+            {label}
+            {move || age(context)}
         </p>
     }
 }
 
-/// Returns the age of the data, if it is outdated.
-fn age(now: LiveContext) -> Option<String> {
-    let link = now.link();
-    let clock_ms = now.clock_ms.get();
-    let age_ms = now.live.with(|live| live.age_ms(clock_ms));
+/// Returns the data's age if it is stale.
+fn age(context: LiveContext) -> Option<String> {
+    let status = context.connection_status();
+    let clock_ms = context.clock_ms.get();
+    let age_ms = context.live.with(|live| live.age_ms(clock_ms));
     matches!(
-        link,
+        status,
         ConnectionStatus::Stale | ConnectionStatus::Reconnecting
     )
-    .then(|| format!(" · figures are {} old", format::duration(age_ms)))
+    .then(|| format!(" · updated {} ago", format::duration(age_ms)))
 }
 
 #[component]
@@ -145,7 +149,7 @@ pub(crate) fn ThemeSwitch() -> impl IntoView {
     let theme = settings().theme;
     let button = move |choice: Theme| {
         let (shape, label) = match choice {
-            Theme::System => (IconName::Screen, "Theme of the system"),
+            Theme::System => (IconName::Screen, "System theme"),
             Theme::Light => (IconName::Sun, "Light theme"),
             Theme::Dark => (IconName::Moon, "Dark theme"),
         };

@@ -1,4 +1,4 @@
-//! About page: the member, access to the console, and the user's preferences.
+//! About page: member details, console access, and user preferences.
 
 use kvorum_console_api::MemberIdentity;
 use kvorum_console_api::format;
@@ -23,61 +23,76 @@ pub(crate) fn AboutPage() -> impl IntoView {
 
 #[component]
 fn Server() -> impl IntoView {
-    let now = use_live();
+    let context = use_live();
     let identity = Memo::new(move |_| {
-        now.live
-            .with(|live| live.overview.as_ref().map(|it| it.identity.clone()))
+        context.live.with(|live| {
+            live.overview
+                .as_ref()
+                .map(|overview| overview.identity.clone())
+        })
     });
-    let of = move |pick: fn(&MemberIdentity) -> &String| {
+    let field = move |pick: fn(&MemberIdentity) -> &String| {
         Signal::derive(move || {
-            identity.with(|it| it.as_ref().map(|it| pick(it).clone()).unwrap_or_default())
+            identity.with(|identity| {
+                identity
+                    .as_ref()
+                    .map(|identity| pick(identity).clone())
+                    .unwrap_or_default()
+            })
         })
     };
-    let version = of(|it| &it.version);
-    let member = of(|it| &it.member_name);
+    let version = field(|identity| &identity.version);
+    let member = field(|identity| &identity.member_name);
 
-    let cluster_id = of(|it| &it.cluster_id);
-    let member_id = of(|it| &it.member_id);
+    let cluster_id = field(|identity| &identity.cluster_id);
+    let member_id = field(|identity| &identity.member_id);
     let uptime = move || {
-        let started = identity.with(|it| it.as_ref().map(|it| it.started_unix_ms));
-        started.map(|started| format::duration(now.clock_ms.get().saturating_sub(started)))
+        let started =
+            identity.with(|identity| identity.as_ref().map(|identity| identity.started_unix_ms));
+        started.map(|started| format::duration(context.clock_ms.get().saturating_sub(started)))
     };
 
     view! {
         <section class="card">
-            <h2>"This member"</h2>
+            <h2>"Member"</h2>
             <dl class="facts">
                 <div><dt>"Name"</dt><dd>{member}</dd></div>
                 <div><dt>"Version"</dt><dd>"kvorum "{version}</dd></div>
-                <div><dt>"Running for"</dt><dd>{uptime}</dd></div>
-                <div><dt>"Member id"</dt><dd><code>{member_id}</code><CopyButton text=member_id what="member id"/></dd></div>
-                <div><dt>"Cluster id"</dt><dd><code>{cluster_id}</code><CopyButton text=cluster_id what="cluster id"/></dd></div>
+                <div><dt>"Uptime"</dt><dd>{uptime}</dd></div>
+                <div>
+                    <dt>"Member ID"</dt>
+                    <dd><code>{member_id}</code><CopyButton text=member_id what="member ID"/></dd>
+                </div>
+                <div>
+                    <dt>"Cluster ID"</dt>
+                    <dd><code>{cluster_id}</code><CopyButton text=cluster_id what="cluster ID"/></dd>
+                </div>
             </dl>
         </section>
     }
 }
 
-/// Access rules of the console, as operators need them to decide where the port may be reachable.
+/// Explains the console's access control, so that operators can decide where to expose its port.
 #[component]
 fn Access() -> impl IntoView {
-    let who = use_auth().who();
-    let open = || {
+    let current_user = use_auth().current_user();
+    let login_disabled = || {
         view! {
             <p>
-                "This console has no login: whoever can reach this port can read every key. That is why it is bound to "
-                "loopback, answers only for host names it knows, and refuses requests that come from other sites."
+                "Login is disabled: anyone who can reach this port can read all keys. The console therefore listens "
+                "only on loopback, accepts only known host names, and rejects cross-site requests."
             </p>
         }
     };
 
     view! {
         <section class="card prose">
-            <h2>"Who may use this console"</h2>
-            <Show when=move || who.get().is_some() fallback=open>
+            <h2>"Console access"</h2>
+            <Show when=move || current_user.get().is_some() fallback=login_disabled>
                 <p>
-                    "The users of the store, with the same passwords as for etcdctl. Their roles decide which keys they see "
-                    "and change; users with the role root may do everything. Sessions end after half an hour without use, "
-                    "after twelve hours, and when the password changes."
+                    "Users sign in with their etcdctl credentials. Roles determine which keys they can read and write; "
+                    "the root role grants full access. Sessions expire after 30 minutes of inactivity, after 12 hours, "
+                    "or when the password changes."
                 </p>
             </Show>
         </section>
@@ -90,7 +105,7 @@ fn Preferences() -> impl IntoView {
     let theme = settings.theme;
     let option = move |choice: Theme| {
         let label = match choice {
-            Theme::System => "As the system",
+            Theme::System => "System",
             Theme::Light => "Light",
             Theme::Dark => "Dark",
         };
@@ -120,7 +135,7 @@ fn Preferences() -> impl IntoView {
                         prop:checked=settings.shortcuts
                         on:change=move |_| settings.shortcuts.update(|on| *on = !*on)
                     />
-                    "Shortcuts"
+                    "Enable shortcuts"
                 </label>
             </fieldset>
             <Shortcuts/>

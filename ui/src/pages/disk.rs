@@ -1,4 +1,4 @@
-//! Disk page: room that is left at each member, syncs and writes, and what takes the room.
+//! Disk page: free space per member, disk metrics, and storage usage by prefix.
 
 mod members;
 mod prefixes;
@@ -29,18 +29,18 @@ pub(crate) fn DiskPage() -> impl IntoView {
         <div class="page disk">
             <header class="head">
                 <h1 tabindex="-1">"Disk"</h1>
-                <span class="spring"></span>
+                <span class="spacer"></span>
                 <SpanTabs/>
             </header>
             <MemberDisks/>
-            <HistoryCharts label="Use of the disks">
-                {chart("Log syncs", "99 of 100 took at most this long; each write waits for one", syncs, Unit::Millis)}
-                {chart("Written", "by the server to its disks", written, Unit::BytesPerSecond)}
-                {chart("Database size", "writes are refused at the quota", size, Unit::Bytes)}
-                {chart("Free space", "of the file system with the data directory", free, Unit::Bytes)}
+            <HistoryCharts label="Disk metrics">
+                {chart("WAL fsync latency (p99)", "Every write waits for an fsync", syncs, Unit::Millis)}
+                {chart("Disk write throughput", "Bytes written by the server process", written, Unit::BytesPerSecond)}
+                {chart("Database size", "Writes are rejected at the quota", size, Unit::Bytes)}
+                {chart("Free space", "File system of the data directory", free, Unit::Bytes)}
             </HistoryCharts>
-            // It names keys of all users.
-            {use_auth().reads_all().then(|| view! { <Prefixes/> })}
+            // Reveals key names, so it requires read access to all keys.
+            {use_auth().can_read_all().then(|| view! { <Prefixes/> })}
         </div>
     }
 }

@@ -1,19 +1,19 @@
-//! Keys page: folders and keys under a prefix, with the opened key and its history.
+//! Keys page: browses folders and keys under a prefix, with a side panel for a key, the editor or bulk actions.
 
 mod bulk;
-mod difference;
 mod draft;
 mod editor;
 mod history;
-mod jumps;
+mod jump_controls;
 mod listing;
 mod panel;
+mod prefix_panel;
 mod requests;
 mod revision;
 mod search;
 mod toolbar;
 mod value;
-mod whole;
+mod version_diff;
 
 use kvorum_console_api::{ByteString, ErrorCode, KeyListing};
 use leptos::prelude::*;
@@ -30,52 +30,52 @@ use crate::shortcuts::{self, EscapeTarget};
 use editor::KeyEditor;
 use listing::Listing;
 use panel::KeyPanel;
+use prefix_panel::PrefixPanel;
 use revision::RevisionBadge;
 use search::SearchResults;
 use toolbar::Toolbar;
-use whole::WholePrefix;
 
-/// State shared by the parts of the page.
+/// State shared by the page's components.
 #[derive(Clone, Copy)]
 struct KeysContext {
-    address: Memo<KeysUrl>,
+    url: Memo<KeysUrl>,
     listing: RwSignal<AsyncValue<KeyListing>>,
     /// Incremented to repeat the request.
-    again: RwSignal<u32>,
+    refresh: RwSignal<u32>,
 }
 
 #[component]
 pub(crate) fn KeysPage() -> impl IntoView {
     let query = use_query();
-    let address = Memo::new(move |_| query.with(|query| KeysUrl::parse(|name| query.get(name))));
-    let again = RwSignal::new(0);
-    let listed = Memo::new(move |_| address.with(KeysUrl::listing));
+    let url = Memo::new(move |_| query.with(|query| KeysUrl::parse(|name| query.get(name))));
+    let refresh = RwSignal::new(0);
+    let listed = Memo::new(move |_| url.with(KeysUrl::listing));
     let auth = use_auth();
-    let listing = use_async_value(listed, again, move |address| async move {
-        auth.check_read(&address.prefix)?;
-        api::keys(&address).await
+    let listing = use_async_value(listed, refresh, move |url| async move {
+        auth.check_read(&url.prefix)?;
+        api::keys(&url).await
     });
     provide_context(KeysContext {
-        address,
+        url,
         listing,
-        again,
+        refresh,
     });
-    close_on_esc(address);
+    close_on_esc(url);
     if query.with_untracked(|query| query.get("focus").is_some()) {
         request_animation_frame(|| {
             shortcuts::focus_search();
         });
     }
 
-    let searching = Memo::new(move |_| address.with(|address| address.find.is_some()));
-    let opened = Memo::new(move |_| address.with(OpenPanel::of));
+    let searching = Memo::new(move |_| url.with(|url| url.find.is_some()));
+    let opened = Memo::new(move |_| url.with(OpenPanel::of));
     let panel = move || match opened.get()? {
         OpenPanel::Editor => Some(view! { <KeyEditor/> }.into_any()),
         OpenPanel::Key => Some(view! { <KeyPanel/> }.into_any()),
-        OpenPanel::Whole => Some(view! { <WholePrefix/> }.into_any()),
+        OpenPanel::Prefix => Some(view! { <PrefixPanel/> }.into_any()),
     };
 
-    let asking = ConfirmContext::provide();
+    let confirm = ConfirmContext::provide();
     view! {
         <div class="page keys" class:opened=move || opened.with(Option::is_some)>
             <header class="head">
@@ -83,103 +83,105 @@ pub(crate) fn KeysPage() -> impl IntoView {
                 <RevisionBadge/>
             </header>
             <div class="columns">
-                <section class="browser" aria-label="Keys under the prefix">
+                <section class="browser" aria-label="Key browser">
                     <Toolbar/>
-                    {move || match searching.get() {
-                        true => view! { <SearchResults/> }.into_any(),
-                        false => view! { <ListingView/> }.into_any(),
+                    {move || if searching.get() {
+                        view! { <SearchResults/> }.into_any()
+                    } else {
+                        view! { <ListingView/> }.into_any()
                     }}
                 </section>
                 {panel}
             </div>
-            <ConfirmDialog asking again/>
+            <ConfirmDialog confirm refresh/>
         </div>
     }
 }
 
-/// Panel beside the listing.
+/// Side panel next to the listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OpenPanel {
     Key,
     Editor,
-    /// Actions for all keys under the prefix.
-    Whole,
+    /// Bulk actions for all keys under the prefix.
+    Prefix,
 }
 
 impl OpenPanel {
-    fn of(address: &KeysUrl) -> Option<Self> {
-        match address.key {
-            _ if address.edit => Some(Self::Editor),
+    fn of(url: &KeysUrl) -> Option<Self> {
+        match url.key {
+            _ if url.edit => Some(Self::Editor),
             Some(_) => Some(Self::Key),
-            None => address.whole.then_some(Self::Whole),
+            None => url.bulk_actions.then_some(Self::Prefix),
         }
     }
 }
 
-/// Listing in its current state: loading, failed, empty or loaded.
+/// Renders the listing according to its `ListingState`.
 #[component]
 fn ListingView() -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let state = Memo::new(move |_| {
-        let first = shown.address.with(|address| address.cursor.is_none());
-        shown
+        let is_first_page = context.url.with(|url| url.cursor.is_none());
+        context
             .listing
-            .with(|listing| ListingState::of(listing, first))
+            .with(|listing| ListingState::of(listing, is_first_page))
     });
     move || match state.get() {
         ListingState::Loading => view! { <div class="card"><Skeleton lines=8/></div> }.into_any(),
         ListingState::Empty => view! { <NoKeys/> }.into_any(),
-        ListingState::There => view! { <Listing/> }.into_any(),
+        ListingState::Loaded => view! { <Listing/> }.into_any(),
         ListingState::Failed => {
-            let failure = shown
+            let failure = context
                 .listing
                 .with_untracked(|listing| listing.failure.clone());
-            let newest = shown
-                .address
-                .with_untracked(|address| address.newest().href());
+            let latest = context.url.with_untracked(|url| url.latest().href());
             let is_forbidden = |failure: &ApiError| failure.code == Some(ErrorCode::Forbidden);
             match failure {
-                Some(failure) if is_forbidden(&failure) => view! { <Readable/> }.into_any(),
+                Some(failure) if is_forbidden(&failure) => view! { <ReadablePrefixes/> }.into_any(),
                 failure => failure
-                    .map(|failure| view! { <ErrorView failure again=shown.again newest/> })
+                    .map(|failure| view! { <ErrorView failure refresh=context.refresh latest/> })
                     .into_any(),
             }
         }
     }
 }
 
-/// Links to what the user may read, in place of a prefix that is forbidden.
+/// Shown instead of a forbidden prefix. Links to the readable prefixes, or redirects from the root if there is only
+/// one.
 #[component]
-fn Readable() -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let address = shown.address.get_untracked();
+fn ReadablePrefixes() -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let url = context.url.get_untracked();
     let link = |key: ByteString| {
         let key = key.bytes();
-        let href = address.under(&key).href();
+        let href = url.under(&key).href();
         view! { <li><a href=href><code>{crate::text::bytes::escaped(&key)}</code></a></li> }
     };
 
     let readable = use_auth().readable();
-    if let ([only], true) = (&readable[..], address.prefix.is_empty()) {
+    if let [only] = &readable[..]
+        && url.prefix.is_empty()
+    {
         let options = NavigateOptions {
             replace: true,
             ..NavigateOptions::default()
         };
         let navigate = use_navigate();
-        let to = address.under(&only.bytes()).href();
+        let to = url.under(&only.bytes()).href();
         request_animation_frame(move || navigate(&to, options));
     }
 
     let links: Vec<_> = readable.into_iter().map(link).collect();
-    let (title, text) = match (links.is_empty(), address.prefix.is_empty()) {
+    let (title, text) = match (links.is_empty(), url.prefix.is_empty()) {
         (true, _) => (
-            "You may read no keys",
-            "An administrator can change this by a role. If your roles let you write, you can create keys all the same.",
+            "No readable keys",
+            "Ask an administrator for a role with read access. With write access, you can still create keys.",
         ),
-        (false, true) => ("Your keys", "Your roles let you read the keys under:"),
+        (false, true) => ("Your keys", "You have read access to these prefixes:"),
         (false, false) => (
-            "These keys are not yours to read",
-            "Your roles let you read the keys under:",
+            "Permission denied",
+            "You have read access to these prefixes:",
         ),
     };
 
@@ -198,52 +200,49 @@ enum ListingState {
     Loading,
     Failed,
     Empty,
-    There,
+    Loaded,
 }
 
 impl ListingState {
-    /// Returns the state. An empty page means that there are no keys only if it is both the first and the last.
-    fn of(fetched: &AsyncValue<KeyListing>, first: bool) -> Self {
+    /// An empty page means that there are no keys only if it is both the first and the last page.
+    fn of(fetched: &AsyncValue<KeyListing>, is_first_page: bool) -> Self {
         match (&fetched.value, &fetched.failure) {
-            (Some(listed), _) if first && has_nothing(listed) => Self::Empty,
-            (Some(_), _) => Self::There,
+            (Some(listed), _) if is_first_page && is_exhausted(listed) => Self::Empty,
+            (Some(_), _) => Self::Loaded,
             (None, _) if fetched.loading => Self::Loading,
             (None, _) => Self::Failed,
         }
     }
 }
 
-fn has_nothing(page: &KeyListing) -> bool {
+fn is_exhausted(page: &KeyListing) -> bool {
     page.folders.is_empty() && page.keys.is_empty() && page.next_cursor.is_none()
 }
 
 #[component]
 fn NoKeys() -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let prefix = shown
-        .address
-        .with_untracked(|address| address.prefix.clone());
+    let context: KeysContext = expect_context();
+    let prefix = context.url.with_untracked(|url| url.prefix.clone());
     let (title, text) = if prefix.is_empty() {
         (
             "No keys yet",
-            "Keys that clients write appear here.".to_owned(),
+            "Keys written by clients appear here.".to_owned(),
         )
     } else {
         let prefix = crate::text::bytes::escaped(&prefix);
         (
-            "Nothing under this prefix",
-            format!("No key begins with {prefix} at this revision."),
+            "No keys found",
+            format!("No keys with prefix {prefix} exist at this revision."),
         )
     };
     view! { <EmptyView title text/> }
 }
 
-/// Closes the opened key on Esc.
-fn close_on_esc(address: Memo<KeysUrl>) {
+/// Closes the side panel on Esc.
+fn close_on_esc(url: Memo<KeysUrl>) {
     let dismiss: EscapeTarget = expect_context();
     Effect::new(move || {
-        let closed =
-            address.with(|address| OpenPanel::of(address).map(|_| address.closed().href()));
+        let closed = url.with(|url| OpenPanel::of(url).map(|_| url.closed().href()));
         dismiss.0.set(closed);
     });
     on_cleanup(move || dismiss.0.set(None));
@@ -255,7 +254,7 @@ mod tests {
 
     use super::*;
 
-    fn answered(page: KeyListing) -> AsyncValue<KeyListing> {
+    fn loaded(page: KeyListing) -> AsyncValue<KeyListing> {
         AsyncValue {
             value: Some(page),
             failure: None,
@@ -264,42 +263,42 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_request_does_not_hide_what_is_there() {
-        let there = KeyListing {
+    fn keeps_listing_visible_while_reloading() {
+        let page = KeyListing {
             keys: vec![KeySummary::default()],
             ..KeyListing::default()
         };
         let fetched = AsyncValue {
             loading: true,
-            ..answered(there)
+            ..loaded(page)
         };
-        assert_eq!(ListingState::of(&fetched, true), ListingState::There);
+        assert_eq!(ListingState::of(&fetched, true), ListingState::Loaded);
     }
 
     #[test]
-    fn an_answer_without_lines_is_empty_and_not_loading() {
+    fn distinguishes_empty_from_loading() {
         assert_eq!(
             ListingState::of(&AsyncValue::default(), true),
             ListingState::Loading
         );
-        let fetched = answered(KeyListing::default());
+        let fetched = loaded(KeyListing::default());
         assert_eq!(ListingState::of(&fetched, true), ListingState::Empty);
     }
 
     #[test]
-    fn a_page_without_lines_is_not_empty_while_others_lead_to_it_or_on() {
+    fn empty_page_with_neighbors_is_not_empty_listing() {
         assert_eq!(
-            ListingState::of(&answered(KeyListing::default()), false),
-            ListingState::There
+            ListingState::of(&loaded(KeyListing::default()), false),
+            ListingState::Loaded
         );
 
-        let leads_on = KeyListing {
+        let with_next_page = KeyListing {
             next_cursor: Some("YQ".into()),
             ..KeyListing::default()
         };
         assert_eq!(
-            ListingState::of(&answered(leads_on), true),
-            ListingState::There
+            ListingState::of(&loaded(with_next_page), true),
+            ListingState::Loaded
         );
     }
 }

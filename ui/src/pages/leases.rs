@@ -1,4 +1,4 @@
-//! Leases page: the leases of the cluster with their keys and clients, and the locks and elections made with them.
+//! Leases page: the cluster's leases with their keys and clients, and the locks and elections built on them.
 
 mod lease_table;
 mod lock_tables;
@@ -19,13 +19,13 @@ use crate::keys_url::escape;
 use crate::query::use_query;
 use crate::shortcuts::SEARCH_ID;
 
-/// Intervals of the requests, milliseconds. Locks are found by visiting all keys.
-const LEASES_MS: u32 = 2000;
-const LOCKS_MS: u32 = 5000;
+const LEASES_REFRESH_MS: u32 = 2000;
+/// Longer, because finding locks requires a scan of all keys.
+const LOCKS_REFRESH_MS: u32 = 5000;
 const HREF: &str = "/leases";
 const LOCKS_HREF: &str = "/leases?view=locks";
 
-/// Returns the address of the page with a single lease, or with all if the id is empty.
+/// Returns the page URL for a single lease, or for all leases if `id` is empty.
 fn lease_href(id: &str) -> String {
     match id.trim() {
         "" => HREF.to_owned(),
@@ -39,18 +39,18 @@ pub(crate) fn LeasesPage() -> impl IntoView {
     let parameter = move |name: &str| query.with(|query| query.get(name).unwrap_or_default());
     let is_locks = Memo::new(move |_| parameter("view") == "locks");
     let id = Memo::new(move |_| parameter("id"));
-    let again = RwSignal::new(0);
-    let asking = ConfirmContext::provide();
+    let refresh = RwSignal::new(0);
+    let confirm = ConfirmContext::provide();
     let body = move || {
         if is_locks.get() {
-            let question = Memo::new(|_| String::new());
-            view! { <DataTables question ask=lock_tables::ask refresh_ms=LOCKS_MS again asking/> }
+            let params = Memo::new(|_| String::new());
+            view! { <DataTables params fetch=lock_tables::fetch refresh_ms=LOCKS_REFRESH_MS refresh confirm/> }
                 .into_any()
         } else {
             view! {
                 <div class="toolbar"><IdBox id/></div>
-                <DataTables question=id ask=lease_table::ask refresh_ms=LEASES_MS again asking/>
-                <GrantForm again/>
+                <DataTables params=id fetch=lease_table::fetch refresh_ms=LEASES_REFRESH_MS refresh confirm/>
+                <GrantForm refresh/>
             }
             .into_any()
         }
@@ -60,12 +60,12 @@ pub(crate) fn LeasesPage() -> impl IntoView {
         <div class="page leases">
             <header class="head">
                 <h1 tabindex="-1">"Leases and locks"</h1>
-                <span class="quiet small">"of the whole cluster"</span>
-                <span class="spring"></span>
+                <span class="muted small">"Cluster-wide"</span>
+                <span class="spacer"></span>
                 <LinkTabs label="View" choices=choices(is_locks)/>
             </header>
             {body}
-            <ConfirmDialog asking again/>
+            <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()
@@ -73,10 +73,10 @@ pub(crate) fn LeasesPage() -> impl IntoView {
 
 fn choices(is_locks: Memo<bool>) -> Memo<Vec<LinkTab>> {
     Memo::new(move |_| {
-        let choice = |label, href: &str, of_locks| LinkTab {
+        let choice = |label, href: &str, shows_locks| LinkTab {
             label,
             href: href.to_owned(),
-            chosen: is_locks.get() == of_locks,
+            selected: is_locks.get() == shows_locks,
         };
         vec![
             choice("Leases", HREF, false),
@@ -85,20 +85,20 @@ fn choices(is_locks: Memo<bool>) -> Memo<Vec<LinkTab>> {
     })
 }
 
-/// Field for the id of a single lease.
+/// Input for looking up a lease by ID.
 #[component]
 fn IdBox(id: Memo<String>) -> impl IntoView {
     let input = NodeRef::<Input>::new();
     let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        let typed = input.get_untracked().map(|input| input.value());
-        let href = lease_href(&typed.unwrap_or_default());
+        let text = input.get_untracked().map(|input| input.value());
+        let href = lease_href(&text.unwrap_or_default());
         navigate(&href, NavigateOptions::default());
     };
     view! {
         <form class="prefix" role="search" on:submit=submit>
-            <label for=SEARCH_ID>"Lease id"</label>
+            <label for=SEARCH_ID>"Lease ID"</label>
             <input
                 id=SEARCH_ID
                 node_ref=input
@@ -114,11 +114,11 @@ fn IdBox(id: Memo<String>) -> impl IntoView {
     .into_any()
 }
 
-/// Form for a new lease, if there is a login.
+/// Form for granting a lease, shown to signed-in users.
 #[component]
-fn GrantForm(again: RwSignal<u32>) -> impl IntoView {
-    let who = use_auth().who();
-    let may_grant = Memo::new(move |_| who.with(Option::is_some));
+fn GrantForm(refresh: RwSignal<u32>) -> impl IntoView {
+    let current_user = use_auth().current_user();
+    let can_grant = Memo::new(move |_| current_user.with(Option::is_some));
     let field = |id, label, hint, kind| FormField {
         id,
         label,
@@ -130,30 +130,37 @@ fn GrantForm(again: RwSignal<u32>) -> impl IntoView {
         let fields = vec![
             field(
                 "lease-ttl",
-                "Time, in seconds",
-                "The lease ends after this time unless a client renews it.",
+                "TTL (seconds)",
+                "The lease expires after this time unless it is renewed.",
                 FieldKind::Text,
             ),
             field(
                 "lease-id",
-                "Id",
-                "Up to 16 hexadecimal digits. Leave it empty, and the member chooses one.",
+                "ID",
+                "Up to 16 hex digits. Leave empty to generate one.",
                 FieldKind::Optional,
             ),
         ];
-        may_grant.get().then(|| {
+        can_grant.get().then(|| {
             view! {
                 <section class="card" aria-label="New lease">
-                    <ChangeForm summary="Grant a lease" fields yes="Grant" command=grant_command run=grant again/>
+                    <ChangeForm
+                        summary="Grant lease"
+                        fields
+                        submit_label="Grant"
+                        command=grant_command
+                        run=grant
+                        refresh
+                    />
                 </section>
             }
         })
     }
 }
 
-/// Returns the command that grants the same lease. etcdctl cannot choose the id.
-fn grant_command(typed: &[String]) -> String {
-    match typed {
+/// Returns the equivalent etcdctl command. There is none for a custom ID, which etcdctl does not support.
+fn grant_command(values: &[String]) -> String {
+    match values {
         [ttl, id] if id.trim().is_empty() && ttl.trim().parse::<u32>().is_ok() => {
             format!("etcdctl lease grant {}", ttl.trim())
         }
@@ -161,12 +168,12 @@ fn grant_command(typed: &[String]) -> String {
     }
 }
 
-fn grant(typed: Vec<String>) -> ChangeFuture {
+fn grant(values: Vec<String>) -> ChangeFuture {
     Box::pin(async move {
-        let [ttl, id] = <[String; 2]>::try_from(typed).unwrap_or_default();
+        let [ttl, id] = <[String; 2]>::try_from(values).unwrap_or_default();
         let ttl_s = ttl.trim().parse().map_err(|_| ApiError {
             code: None,
-            message: "the time must be a whole number of seconds".to_owned(),
+            message: "the TTL must be a whole number of seconds".to_owned(),
             request_id: None,
         })?;
         api::grant_lease(ttl_s, id).await.map(drop)
@@ -178,7 +185,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_shown_only_if_it_grants_the_same_lease() {
+    fn shows_command_only_when_equivalent() {
         let command = |ttl: &str, id: &str| grant_command(&[ttl.to_owned(), id.to_owned()]);
         assert_eq!(command(" 60 ", ""), "etcdctl lease grant 60");
         assert_eq!(command("60", "7a1b"), "");

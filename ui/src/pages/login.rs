@@ -11,13 +11,13 @@ use crate::auth::{AuthStatus, use_auth};
 use crate::components::{CommandLine, Field, FormError, SignedOutLayout, Skeleton, SubmitButton};
 use crate::pages::setup;
 
-/// Command that creates a setup link on the member's machine.
+/// Command that creates a setup link when run on a member's host.
 const LOGIN_LINK: &str = "kvorum admin login-link";
 
 #[component]
 pub(crate) fn LoginPage() -> impl IntoView {
-    let access = use_auth();
-    let shown = Memo::new(move |_| match access.standing.get() {
+    let auth = use_auth();
+    let state = Memo::new(move |_| match auth.status.get() {
         AuthStatus::Known(SessionState::SignedOut {
             first_run,
             certificate,
@@ -26,17 +26,17 @@ pub(crate) fn LoginPage() -> impl IntoView {
             certificate,
         },
         AuthStatus::Failed(failure) => LoginView::Failed(failure),
-        _ => LoginView::Nothing,
+        _ => LoginView::Loading,
     });
-    move || match shown.get() {
-        LoginView::Nothing => {
+    move || match state.get() {
+        LoginView::Loading => {
             view! { <SignedOutLayout title="Console"><Skeleton lines=3/></SignedOutLayout> }
                 .into_any()
         }
         LoginView::Failed(failure) => view! {
-            <SignedOutLayout title="No answer">
-                <p class="gate-lead">{crate::components::sentence(&failure.message)}</p>
-                <button class="primary" on:click=move |_| access.refresh()>"Try again"</button>
+            <SignedOutLayout title="Connection failed">
+                <p class="auth-lead">{crate::components::sentence(&failure.message)}</p>
+                <button class="primary" on:click=move |_| auth.refresh()>"Retry"</button>
             </SignedOutLayout>
         }
         .into_any(),
@@ -56,7 +56,7 @@ pub(crate) fn LoginPage() -> impl IntoView {
 
 #[derive(Clone, Debug, PartialEq)]
 enum LoginView {
-    Nothing,
+    Loading,
     Failed(ApiError),
     Login {
         first_run: bool,
@@ -66,7 +66,7 @@ enum LoginView {
 
 #[component]
 fn SignIn(certificate: Option<String>) -> impl IntoView {
-    let access = use_auth();
+    let auth = use_auth();
     let user = RwSignal::new(String::new());
     let password = RwSignal::new(String::new());
     let busy = RwSignal::new(false);
@@ -82,63 +82,63 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
         let name = user.get_untracked();
         let secret = password.get_untracked();
         spawn_local(async move {
-            let answer = api::sign_in(name.trim(), &secret).await;
+            let result = api::sign_in(name.trim(), &secret).await;
             busy.set(false);
-            match answer {
-                Ok(state) => access.take(AuthStatus::Known(state)),
-                Err(refused) => {
+            match result {
+                Ok(state) => auth.set_status(AuthStatus::Known(state)),
+                Err(error) => {
                     password.set(String::new());
-                    failure.set(Some(refused));
+                    failure.set(Some(error));
                 }
             }
         });
     };
 
     let notice = move || {
-        access.expired.get().then(|| {
-            view! { <p class="gate-note" role="status">"Your session has ended. Sign in to go on where you were."</p> }
+        auth.expired.get().then(|| {
+            view! { <p class="callout" role="status">"Your session has expired. Sign in to continue."</p> }
         })
     };
     view! {
         {notice}
         <form class="form" on:submit=submit>
-            <Field id="user" label="User" value=user fills="username" focus=true/>
-            <Field id="password" label="Password" kind="password" value=password fills="current-password"/>
+            <Field id="user" label="User" value=user autocomplete="username" focus=true/>
+            <Field id="password" label="Password" kind="password" value=password autocomplete="current-password"/>
             <FormError failure/>
             <SubmitButton label="Sign in" busy/>
         </form>
-        <ByCertificate certificate/>
-        <details class="gate-help">
-            <summary>"Forgot the password?"</summary>
-            <p>"On a member's machine, this prints a link that sets a new one:"</p>
+        <CertificateSignIn certificate/>
+        <details class="auth-help">
+            <summary>"Forgot password?"</summary>
+            <p>"Run this command on a member's host to get a password reset link:"</p>
             <CommandLine text=LOGIN_LINK/>
         </details>
     }
 }
 
-/// Sign-in button for clients that have presented a certificate.
+/// Sign-in button for browsers that presented a client certificate.
 #[component]
-fn ByCertificate(certificate: Option<String>) -> impl IntoView {
-    let access = use_auth();
+fn CertificateSignIn(certificate: Option<String>) -> impl IntoView {
+    let auth = use_auth();
     let failure = RwSignal::new(None);
-    let go = move || {
+    let sign_in = move || {
         spawn_local(async move {
             match api::sign_in_by_certificate().await {
-                Ok(state) => access.take(AuthStatus::Known(state)),
-                Err(refused) => failure.set(Some(refused)),
+                Ok(state) => auth.set_status(AuthStatus::Known(state)),
+                Err(error) => failure.set(Some(error)),
             }
         });
     };
 
-    // A client certificate signs in automatically, but not after a session has ended or the user has signed out.
-    if certificate.is_some() && access.is_fresh() {
-        go();
+    // Sign in automatically with a client certificate, except after a sign-out or session expiry.
+    if certificate.is_some() && auth.is_fresh() {
+        sign_in();
     }
 
     certificate.map(|name| {
         view! {
-            <div class="gate-or">
-                <button on:click=move |_| go()>"Continue as " <b>{name}</b> " by certificate"</button>
+            <div class="auth-alternative">
+                <button on:click=move |_| sign_in()>"Sign in as " <b>{name}</b> " with certificate"</button>
                 <FormError failure/>
             </div>
         }
@@ -151,21 +151,21 @@ fn FirstRun(certificate: Option<String>) -> impl IntoView {
     let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        let code = setup::code_of(&link.get_untracked());
-        setup::keep(code);
+        let code = setup::parse_code(&link.get_untracked());
+        setup::store_code(code);
         navigate("/setup", Default::default());
     };
 
     view! {
-        <p class="gate-lead">
-            "There is no administrator yet. The member has written a link to its log that sets the password of root; it "
-            "works once, for 15 minutes. This prints another:"
+        <p class="auth-lead">
+            "No administrator exists yet. To set the root password, use the setup link in the member's log. The link "
+            "is single-use and expires after 15 minutes. To generate a new one, run:"
         </p>
         <CommandLine text=LOGIN_LINK/>
         <form class="form" on:submit=submit>
-            <Field id="link" label="Link or code" value=link fills="off" focus=true/>
-            <SubmitButton label="Go on" busy=RwSignal::new(false)/>
+            <Field id="link" label="Setup link or code" value=link autocomplete="off" focus=true/>
+            <SubmitButton label="Continue" busy=RwSignal::new(false)/>
         </form>
-        <ByCertificate certificate/>
+        <CertificateSignIn certificate/>
     }
 }

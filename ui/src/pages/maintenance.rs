@@ -1,4 +1,4 @@
-//! Maintenance page: alarms, room for data, compactions, backups, snapshots, and how to restore one.
+//! Maintenance page: alarms, storage usage, compaction, backups, snapshots and restore instructions.
 
 mod backups;
 mod restore;
@@ -16,11 +16,11 @@ use crate::live_context::use_live;
 use crate::query::use_query;
 use snapshots::Snapshots;
 
-/// Interval between questions about alarms and disks, milliseconds.
-const ALARMS_MS: u32 = 10_000;
-/// Interval between questions for which a member visits all keys, milliseconds.
-const ROOM_MS: u32 = 60_000;
-/// Parameter of the address: number of revisions that one of the compactions keeps.
+/// Polling interval for alarms and backups.
+const FAST_POLL_MS: u32 = 10_000;
+/// Polling interval for expensive requests, such as those that scan all keys.
+const SLOW_POLL_MS: u32 = 60_000;
+/// Query parameter with the number of revisions to retain in the custom compaction plan.
 const KEEP: &str = "keep";
 const KEEP_DEFAULT: &str = "1000";
 
@@ -33,49 +33,53 @@ pub(crate) fn MaintenancePage() -> impl IntoView {
         keep.unwrap_or_else(|| KEEP_DEFAULT.to_owned())
     });
 
-    let asking = ConfirmContext::provide();
+    let confirm = ConfirmContext::provide();
     let changed = RwSignal::new(0);
     let alarms = RwSignal::new(0);
-    let room = RwSignal::new(0);
+    let storage = RwSignal::new(0);
     let live = use_live().live;
-    let raised = Memo::new(move |_| {
-        live.with(|live| live.overview.as_ref().map_or(0, |it| it.alarms.len()))
+    let alarm_count = Memo::new(move |_| {
+        live.with(|live| {
+            live.overview
+                .as_ref()
+                .map_or(0, |overview| overview.alarms.len())
+        })
     });
 
-    // Alarms come and go also without this page.
-    Effect::new(move |before: Option<()>| {
+    // Refresh after an action, and when an alarm is raised or cleared elsewhere.
+    Effect::new(move |previous: Option<()>| {
         changed.track();
-        // `track` alone would never compute the memo, and it would hear of no change.
-        raised.with(|_| ());
-        if before.is_some() {
-            alarms.update(|again: &mut u32| *again += 1);
-            room.update(|again: &mut u32| *again += 1);
+        // Memos are lazy: with `track` alone, this one would never be computed and never notify.
+        alarm_count.with(|_| ());
+        if previous.is_some() {
+            alarms.update(|count: &mut u32| *count += 1);
+            storage.update(|count: &mut u32| *count += 1);
         }
     });
 
-    let nothing = Memo::new(|_| String::new());
+    let no_params = Memo::new(|_| String::new());
     view! {
         <div class="page narrow security">
             <header class="head">
                 <h1 tabindex="-1">"Maintenance"</h1>
-                <span class="quiet">"of the whole cluster"</span>
+                <span class="muted">"Cluster-wide"</span>
             </header>
-            <DataTables question=nothing ask=tables::ask_alarms refresh_ms=ALARMS_MS again=alarms asking/>
-            <DataTables question=keep ask=tables::ask_room refresh_ms=ROOM_MS again=room asking/>
-            <KeepForm keep/>
-            <DataTables question=nothing ask=backups::ask refresh_ms=ALARMS_MS again=RwSignal::new(0) asking/>
+            <DataTables params=no_params fetch=tables::fetch_alarms refresh_ms=FAST_POLL_MS refresh=alarms confirm/>
+            <DataTables params=keep fetch=tables::fetch_storage refresh_ms=SLOW_POLL_MS refresh=storage confirm/>
+            <RetentionForm keep/>
+            <DataTables params=no_params fetch=backups::fetch refresh_ms=FAST_POLL_MS refresh=RwSignal::new(0) confirm/>
             <Snapshots/>
-            <DataTables question=nothing ask=restore::ask refresh_ms=ROOM_MS again=RwSignal::new(0) asking/>
-            <ConfirmDialog asking again=changed/>
+            <DataTables params=no_params fetch=restore::fetch refresh_ms=SLOW_POLL_MS refresh=RwSignal::new(0) confirm/>
+            <ConfirmDialog confirm refresh=changed/>
         </div>
     }
     .into_any()
 }
 
-/// Form for the number of revisions that one of the compactions keeps.
+/// Form for the number of revisions to retain.
 #[component]
-fn KeepForm(keep: Memo<String>) -> impl IntoView {
-    let typed = RwSignal::new(keep.get_untracked());
+fn RetentionForm(keep: Memo<String>) -> impl IntoView {
+    let text = RwSignal::new(keep.get_untracked());
     let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
@@ -83,15 +87,15 @@ fn KeepForm(keep: Memo<String>) -> impl IntoView {
             scroll: false,
             ..NavigateOptions::default()
         };
-        let keep = typed.with_untracked(|typed| escape(typed.trim()));
+        let keep = text.with_untracked(|text| escape(text.trim()));
         navigate(&format!("/maintenance?{KEEP}={keep}"), options);
     };
 
     view! {
         <section class="card">
             <form class="form" on:submit=submit>
-                <Field id="keep" label="Number of revisions to keep" value=typed fills="off"/>
-                <div><button type="submit">"Show what a compaction would remove"</button></div>
+                <Field id="keep" label="Revisions to keep" value=text autocomplete="off"/>
+                <div><button type="submit">"Preview compaction"</button></div>
             </form>
         </section>
     }

@@ -1,4 +1,4 @@
-//! Members page: all members with their state, and their changes, each with what it does to the quorum.
+//! Members page: member status and membership changes, each with its effect on the quorum.
 
 mod actions;
 mod card;
@@ -12,26 +12,26 @@ use crate::api;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, ConfirmDialog, Icon, IconName, Skeleton};
 use crate::keys_url::escape;
-use crate::last_answer::{self, use_repeated_value};
+use crate::last_response::{self, use_polled_value};
 use crate::live_context::use_live;
-use crate::polling::repeat_while_open;
+use crate::polling::poll_while_mounted;
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use card::MemberCard;
 use join::{JoinSteps, NewMemberEffect};
 use replace::ReplaceSteps;
 
-/// Interval between questions to all members about their processes.
+/// Polling interval for the members' version and uptime.
 const REFRESH_MS: u32 = 10_000;
 const HREF: &str = "/members";
 const ADD: &str = "add";
 const REPLACE: &str = "replace";
 
-/// Guide that is open, as the address has it.
+/// Step-by-step guide selected by the URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Guide {
     Add,
-    /// Replacement of the member with this id.
+    /// Replaces the member with this ID.
     Replace(String),
 }
 
@@ -52,60 +52,59 @@ impl Guide {
 
 #[component]
 pub(crate) fn MembersPage() -> impl IntoView {
-    let now = use_live();
+    let context = use_live();
     let query = use_query();
     let guide = Memo::new(move |_| query.with(|query| Guide::parse(|name| query.get(name))));
     close_on_esc(guide);
 
-    let asking = ConfirmContext::provide();
-    let again = RwSignal::new(0);
-    let known = Memo::new(move |_| now.live.with(|live| live.overview.is_some()));
+    let confirm = ConfirmContext::provide();
+    let refresh = RwSignal::new(0);
+    let is_loaded = Memo::new(move |_| context.live.with(|live| live.overview.is_some()));
     let open_guide = move || {
         guide
             .get()
-            .map(|guide| view! { <GuideCard guide asking/> }.into_any())
+            .map(|guide| view! { <GuideCard guide confirm/> }.into_any())
     };
 
     view! {
         <div class="page">
             <header class="head">
                 <h1 tabindex="-1">"Members"</h1>
-                <span class="spring"></span>
-                <a class="button" href=Guide::Add.href() data-noscroll="">"Add a member"</a>
+                <span class="spacer"></span>
+                <a class="button" href=Guide::Add.href() data-noscroll="">"Add member"</a>
             </header>
-            <NoLogin/>
-            <Show when=move || known.get() fallback=|| view! { <Skeleton lines=9/> }>
+            <ReadOnlyNotice/>
+            <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 {open_guide}
-                <Roster again asking/>
+                <MemberList refresh confirm/>
             </Show>
-            <ConfirmDialog asking again/>
+            <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()
 }
 
-/// Says why nothing can be changed by this user, or on a console without login.
+/// Explains why the page is read-only: login is disabled, or the user lacks the root role.
 #[component]
-fn NoLogin() -> impl IntoView {
-    let who = use_auth().who();
+fn ReadOnlyNotice() -> impl IntoView {
+    let current_user = use_auth().current_user();
     let is_root = use_auth().is_root();
     move || {
-        match (who.with(Option::is_some), is_root.get()) {
-        (true, true) => None,
-        (true, false) => {
-            let text = "Only users with the role root can change members.";
-            Some(view! { <p class="remark"><span>{text}</span></p> }.into_any())
+        if current_user.with(Option::is_none) {
+            let notice = view! {
+                <p class="inline-notice">
+                    <span>
+                        "Membership changes require a login, so that they can be audited. Enable it with "
+                        <code>"--console-login required"</code>", or use "<code>"kvorum member"</code>"."
+                    </span>
+                </p>
+            };
+            return Some(notice.into_any());
         }
-        (false, _) => Some(
-            view! {
-                <p class="remark"><span>
-                    "This console has no login, so members cannot be changed here: nobody could be recorded for it. Turn "
-                    "the login on with "<code>"--console-login required"</code>", or use "<code>"kvorum member"</code>"."
-                </span></p>
-            }
-            .into_any(),
-        ),
-    }
+
+        let text = "Membership changes require the root role.";
+        (!is_root.get())
+            .then(|| view! { <p class="inline-notice"><span>{text}</span></p> }.into_any())
     }
 }
 
@@ -120,15 +119,15 @@ fn close_on_esc(guide: Memo<Option<Guide>>) {
 }
 
 #[component]
-fn GuideCard(guide: Guide, asking: ConfirmContext) -> impl IntoView {
+fn GuideCard(guide: Guide, confirm: ConfirmContext) -> impl IntoView {
     let (title, steps) = match guide {
         Guide::Add => {
             let steps = view! { <NewMemberEffect/> <JoinSteps/> }.into_any();
-            ("Add a member", steps)
+            ("Add member", steps)
         }
         Guide::Replace(id) => {
-            let steps = view! { <ReplaceSteps id asking/> }.into_any();
-            ("Replace a lost member", steps)
+            let steps = view! { <ReplaceSteps id confirm/> }.into_any();
+            ("Replace failed member", steps)
         }
     };
     view! {
@@ -145,45 +144,49 @@ fn GuideCard(guide: Guide, asking: ConfirmContext) -> impl IntoView {
     .into_any()
 }
 
-/// All members, and what the cluster tolerates.
+/// Member cards and the cluster's fault tolerance.
 #[component]
-fn Roster(again: RwSignal<u32>, asking: ConfirmContext) -> impl IntoView {
-    repeat_while_open(again, REFRESH_MS);
-    let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::member_processes());
-    let processes = last_answer::answer(state);
-    let now = use_live();
+fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView {
+    poll_while_mounted(refresh, REFRESH_MS);
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::member_processes());
+    let processes = last_response::response(state);
+    let context = use_live();
 
-    // A member that begins to answer has a new process.
-    let answering = Memo::new(move |_| {
-        now.live.with(|live| {
+    // Refetch when a member comes online, because its version and uptime may have changed.
+    let online = Memo::new(move |_| {
+        context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
-            let answering = members.filter(|member| member.silent_since_unix_ms.is_none());
-            let names = answering.map(|member| (member.id.clone(), member.name.clone()));
+            let online = members.filter(|member| member.silent_since_unix_ms.is_none());
+            let names = online.map(|member| (member.id.clone(), member.name.clone()));
             names.collect::<Vec<_>>()
         })
     });
-    Effect::new(move |before: Option<()>| {
-        // `track` alone would never compute the memo, and it would hear of no change.
-        answering.with(|_| ());
-        if before.is_some() {
-            again.update(|again: &mut u32| *again += 1);
+    Effect::new(move |previous: Option<()>| {
+        // Memos are lazy: with `track` alone, this one would never be computed and never notify.
+        online.with(|_| ());
+        if previous.is_some() {
+            refresh.update(|count: &mut u32| *count += 1);
         }
     });
 
     let quorum = Memo::new(move |_| {
-        now.live.with(|live| {
+        context.live.with(|live| {
             let overview = live.overview.as_ref();
             overview.map(|overview| Quorum::of(&overview.members))
         })
     });
 
-    let outdated = Memo::new(move |_| now.live.with(|live| live.is_outdated(now.clock_ms.get())));
+    let outdated = Memo::new(move |_| {
+        context
+            .live
+            .with(|live| live.is_outdated(context.clock_ms.get()))
+    });
     let tolerance = move || {
         if outdated.get() {
-            return now.summary.get().map(|summary| summary.reason);
+            return context.summary.get().map(|summary| summary.reason);
         }
         let quorum = quorum.get();
-        quorum.map(|it| format!("{}; {}.", it.describe(), it.describe_tolerance()))
+        quorum.map(|quorum| format!("{}; {}.", quorum.describe(), quorum.describe_tolerance()))
     };
 
     let level = move || match quorum.get() {
@@ -194,7 +197,7 @@ fn Roster(again: RwSignal<u32>, asking: ConfirmContext) -> impl IntoView {
     };
 
     let ids = Memo::new(move |_| {
-        now.live.with(|live| {
+        context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
             members.map(|member| member.id.clone()).collect::<Vec<_>>()
         })
@@ -202,11 +205,11 @@ fn Roster(again: RwSignal<u32>, asking: ConfirmContext) -> impl IntoView {
 
     view! {
         <div class:outdated=outdated>
-            <p class="sum" data-level=level><i class="dot"></i><span>{tolerance}</span></p>
-            // Without a role, Safari does not call an unmarked list a list.
-            <ul class="roster" role="list">
+            <p class="status-line" data-level=level><i class="dot"></i><span>{tolerance}</span></p>
+            // Safari drops the list semantics of an unstyled list unless it has an explicit role.
+            <ul class="member-cards" role="list">
                 <For each=move || ids.get() key=Clone::clone let:id>
-                    <MemberCard id processes asking/>
+                    <MemberCard id processes confirm/>
                 </For>
             </ul>
         </div>
@@ -219,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_reads_back_as_written() {
+    fn url_round_trips() {
         for guide in [Guide::Add, Guide::Replace("8e9e05c52164694d".into())] {
             let href = guide.href();
             let query = href.split_once('?').map_or("", |(_, query)| query);

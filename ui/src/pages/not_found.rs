@@ -1,4 +1,4 @@
-//! Page for unknown addresses.
+//! Fallback page for unknown URLs.
 
 use leptos::prelude::*;
 
@@ -6,9 +6,9 @@ use leptos::prelude::*;
 pub(crate) fn NotFoundPage() -> impl IntoView {
     view! {
         <div class="page">
-            <h1 tabindex="-1">"No such page"</h1>
-            <p class="lead">"The address does not name a page of this console."</p>
-            <p><a href="/" class="button">"To the overview"</a></p>
+            <h1 tabindex="-1">"Page not found"</h1>
+            <p class="lead">"The requested page does not exist."</p>
+            <p><a href="/" class="button">"Go to Overview"</a></p>
         </div>
     }
 }

@@ -1,4 +1,4 @@
-//! Overview page: health, statistics, recorded history, leader changes, and details.
+//! Overview page: health, key metrics, charts, leader changes and details.
 
 mod cards;
 mod charts;
@@ -20,20 +20,24 @@ use tiles::Tiles;
 
 #[component]
 pub(crate) fn OverviewPage() -> impl IntoView {
-    let now = use_live();
+    let context = use_live();
     HistoryContext::provide();
     LeaderChanges::provide();
-    let known = Memo::new(move |_| now.live.with(|live| live.overview.is_some()));
-    let outdated = Memo::new(move |_| now.live.with(|live| live.is_outdated(now.clock_ms.get())));
+    let is_loaded = Memo::new(move |_| context.live.with(|live| live.overview.is_some()));
+    let outdated = Memo::new(move |_| {
+        context
+            .live
+            .with(|live| live.is_outdated(context.clock_ms.get()))
+    });
 
     view! {
         <div class="page overview">
             <header class="head">
                 <h1 tabindex="-1">"Overview"</h1>
-                <span class="spring"></span>
+                <span class="spacer"></span>
                 <SpanTabs/>
             </header>
-            <Show when=move || known.get() fallback=|| view! { <Skeleton lines=9/> }>
+            <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 <ClusterCard/>
                 <div class:outdated=outdated><Tiles/></div>
                 <Charts/>

@@ -1,4 +1,4 @@
-//! Setup page, opened by a one-time link: sets the password of root or of another user.
+//! Setup page, opened by a one-time link. Sets the password of root or another user.
 
 use std::cell::RefCell;
 
@@ -15,31 +15,32 @@ use crate::components::{
 };
 
 thread_local! {
-    /// Code from the link. It is passed outside of the URL, so that it appears neither in the history nor in a log.
+    /// Code from the setup link. It is kept out of the URL so that it does not end up in the browser history or in
+    /// logs.
     static CODE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 /// Stores a code for the setup page.
-pub(crate) fn keep(code: String) {
-    CODE.with_borrow_mut(|kept| *kept = code);
+pub(crate) fn store_code(code: String) {
+    CODE.with_borrow_mut(|stored| *stored = code);
 }
 
-/// Returns the part of a link after `#`. A code alone is accepted as well.
-pub(crate) fn code_of(link: &str) -> String {
+/// Extracts the code from a link's fragment. Also accepts a bare code.
+pub(crate) fn parse_code(link: &str) -> String {
     let link = link.trim();
     link.rsplit_once('#')
         .map_or(link, |(_, code)| code)
         .to_owned()
 }
 
-/// Removes the code from the URL, so that it does not stay in the history.
+/// Returns the code and removes it from the URL, so that it does not remain in the browser history.
 fn take_code() -> String {
     let hash = window().location().hash().unwrap_or_default();
     if hash.len() > 1 {
-        keep(code_of(&hash));
+        store_code(parse_code(&hash));
         if let Ok(history) = window().history() {
-            let nothing = wasm_bindgen::JsValue::NULL;
-            let _ = history.replace_state_with_url(&nothing, "", Some("/setup"));
+            let state = wasm_bindgen::JsValue::NULL;
+            let _ = history.replace_state_with_url(&state, "", Some("/setup"));
         }
     }
     CODE.with_borrow(Clone::clone)
@@ -47,52 +48,52 @@ fn take_code() -> String {
 
 #[derive(Clone, Debug, PartialEq)]
 enum SetupLinkState {
-    Asking,
-    Usable(SetupLinkCheckResponse),
-    Refused(ApiError),
+    Checking,
+    Valid(SetupLinkCheckResponse),
+    Invalid(ApiError),
 }
 
 #[component]
 pub(crate) fn SetupPage() -> impl IntoView {
     let code = StoredValue::new(take_code());
-    let link = RwSignal::new(SetupLinkState::Asking);
+    let link = RwSignal::new(SetupLinkState::Checking);
     spawn_local(async move {
-        let answer = api::set_up_check(&code.get_value()).await;
-        let told = answer.map_or_else(SetupLinkState::Refused, SetupLinkState::Usable);
-        let _ = link.try_set(told);
+        let result = api::check_setup_link(&code.get_value()).await;
+        let state = result.map_or_else(SetupLinkState::Invalid, SetupLinkState::Valid);
+        let _ = link.try_set(state);
     });
 
     move || match link.get() {
-        SetupLinkState::Asking => {
-            view! { <SignedOutLayout title="Set-up"><Skeleton lines=3/></SignedOutLayout> }
+        SetupLinkState::Checking => {
+            view! { <SignedOutLayout title="Setup"><Skeleton lines=3/></SignedOutLayout> }
                 .into_any()
         }
-        SetupLinkState::Refused(failure) => view! {
-            <SignedOutLayout title="This link cannot be used">
-                <p class="gate-lead" role="alert">{sentence(&failure.message)}</p>
-                <p class="gate-lead">"On a member's machine, this makes a new one:"</p>
+        SetupLinkState::Invalid(failure) => view! {
+            <SignedOutLayout title="Invalid setup link">
+                <p class="auth-lead" role="alert">{sentence(&failure.message)}</p>
+                <p class="auth-lead">"To generate a new link, run this on a member's host:"</p>
                 <CommandLine text="kvorum admin login-link"/>
-                <p class="gate-or"><a class="button" href="/">"To the console"</a></p>
+                <p class="auth-alternative"><a class="button" href="/">"Go to console"</a></p>
             </SignedOutLayout>
         }
         .into_any(),
-        SetupLinkState::Usable(link) if link.first_run => view! {
-            <SignedOutLayout title="Create the user root"><SetUp code link/></SignedOutLayout>
+        SetupLinkState::Valid(link) if link.first_run => view! {
+            <SignedOutLayout title="Create root user"><SetupForm code link/></SignedOutLayout>
         }
         .into_any(),
-        SetupLinkState::Usable(link) => view! {
-            <SignedOutLayout title="Set a password"><SetUp code link/></SignedOutLayout>
+        SetupLinkState::Valid(link) => view! {
+            <SignedOutLayout title="Set password"><SetupForm code link/></SignedOutLayout>
         }
         .into_any(),
     }
 }
 
 #[component]
-fn SetUp(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoView {
-    let access = use_auth();
+fn SetupForm(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoView {
+    let auth = use_auth();
     let user = RwSignal::new(link.user.clone());
     let password = RwSignal::new(String::new());
-    let again = RwSignal::new(String::new());
+    let confirmation = RwSignal::new(String::new());
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
     let navigate = StoredValue::new_local(use_navigate());
@@ -102,7 +103,7 @@ fn SetUp(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoVi
         if busy.get_untracked() {
             return;
         }
-        if password.get_untracked() != again.get_untracked() {
+        if password.get_untracked() != confirmation.get_untracked() {
             failure.set(Some(password_mismatch()));
             return;
         }
@@ -111,40 +112,40 @@ fn SetUp(code: StoredValue<String>, link: SetupLinkCheckResponse) -> impl IntoVi
         failure.set(None);
         let secret = password.get_untracked();
         spawn_local(async move {
-            let answer = api::set_up(&code.get_value(), &secret).await;
+            let result = api::complete_setup(&code.get_value(), &secret).await;
             busy.set(false);
-            match answer {
+            match result {
                 Ok(state) => {
-                    keep(String::new());
-                    access.take(AuthStatus::Known(state));
+                    store_code(String::new());
+                    auth.set_status(AuthStatus::Known(state));
                     navigate.with_value(|navigate| navigate("/", Default::default()));
                 }
-                Err(refused) => failure.set(Some(refused)),
+                Err(error) => failure.set(Some(error)),
             }
         });
     };
 
     let lead = if link.first_run {
-        "The user root may see and change everything, here and with etcdctl. Choose its password."
+        "Choose a password for the root user, which has full access in the console and with etcdctl."
     } else {
-        "This becomes the password of the user, and all sessions of the user end."
+        "Setting a new password signs the user out of all sessions."
     };
     view! {
-        <p class="gate-lead">{lead}</p>
+        <p class="auth-lead">{lead}</p>
         <form class="form" on:submit=submit>
-            <Field id="user" label="User" value=user fills="username" fixed=true/>
-            <NewPassword password again focus=true/>
+            <Field id="user" label="User" value=user autocomplete="username" readonly=true/>
+            <NewPassword password confirmation focus=true/>
             <FormError failure/>
             <SubmitButton label="Save and sign in" busy/>
         </form>
     }
 }
 
-/// Fields for a new password and its repetition.
+/// Inputs for a new password and its confirmation.
 #[component]
 pub(crate) fn NewPassword(
     password: RwSignal<String>,
-    again: RwSignal<String>,
+    confirmation: RwSignal<String>,
     #[prop(optional)] focus: bool,
 ) -> impl IntoView {
     view! {
@@ -153,32 +154,37 @@ pub(crate) fn NewPassword(
             label="New password"
             kind="password"
             value=password
-            fills="new-password"
-            hint="At least 12 characters. A few words in a row are easy to remember."
+            autocomplete="new-password"
+            hint="At least 12 characters."
             focus
         />
-        <Field id="again" label="The same again" kind="password" value=again fills="new-password"/>
+        <Field
+            id="confirm-password"
+            label="Confirm password"
+            kind="password"
+            value=confirmation
+            autocomplete="new-password"
+        />
     }
 }
 
-/// Returns the error for two different passwords.
 pub(crate) fn password_mismatch() -> ApiError {
     ApiError {
         code: None,
-        message: "The two passwords are not the same.".into(),
+        message: "Passwords do not match.".into(),
         request_id: None,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::code_of;
+    use super::parse_code;
 
     #[test]
-    fn a_code_is_found_in_a_link_and_alone() {
+    fn parses_code_from_link_or_bare_code() {
         let code = "00ff";
         for link in ["https://a.example:2382/setup#00ff", "#00ff", " 00ff\n"] {
-            assert_eq!(code_of(link), code);
+            assert_eq!(parse_code(link), code);
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Users page: users and roles of the store, their permissions, and who may use which keys.
+//! Users page: users, roles, permissions, and an access check.
 
 mod access;
-mod address;
 mod changes;
 mod tables;
+mod url;
 
 use leptos::prelude::*;
 
@@ -12,19 +12,18 @@ use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 
 use access::AccessCard;
-use address::{UsersUrl, UsersView};
 use changes::{AddForms, GrantForm, PasswordForm};
+use url::{UsersUrl, UsersView};
 
-/// Interval between two requests, milliseconds.
 const REFRESH_MS: u32 = 10_000;
 
 #[component]
 pub(crate) fn UsersPage() -> impl IntoView {
     let query = use_query();
-    let address = Memo::new(move |_| query.with(|query| UsersUrl::parse(|name| query.get(name))));
-    let view = Memo::new(move |_| address.with(|address| address.view.clone()));
-    let asking = ConfirmContext::provide();
-    let again = RwSignal::new(0);
+    let url = Memo::new(move |_| query.with(|query| UsersUrl::parse(|name| query.get(name))));
+    let view = Memo::new(move |_| url.with(|url| url.view.clone()));
+    let confirm = ConfirmContext::provide();
+    let refresh = RwSignal::new(0);
     close_on_esc(view);
 
     let back = move || {
@@ -34,23 +33,23 @@ pub(crate) fn UsersPage() -> impl IntoView {
     };
     let cards = move |view: UsersView| {
         let name = view.name().to_owned();
-        let (ask, forms): (fn(String) -> _, _) = match view {
-            UsersView::All => (tables::ask_all, view! { <AddForms again/> }.into_any()),
+        let (fetch, forms): (fn(String) -> _, _) = match view {
+            UsersView::All => (tables::fetch_all, view! { <AddForms refresh/> }.into_any()),
             UsersView::User(user) => (
-                tables::ask_user,
-                view! { <PasswordForm user again/> }.into_any(),
+                tables::fetch_user,
+                view! { <PasswordForm user refresh/> }.into_any(),
             ),
             UsersView::Role(role) => (
-                tables::ask_role,
-                view! { <GrantForm role again/> }.into_any(),
+                tables::fetch_role,
+                view! { <GrantForm role refresh/> }.into_any(),
             ),
         };
 
-        let question = Memo::new(move |_| name.clone());
+        let params = Memo::new(move |_| name.clone());
         view! {
-            // Before the lists, which push down what follows them when they arrive.
+            // The forms come first, so that the tables do not push them down when they load.
             {forms}
-            <DataTables question ask refresh_ms=REFRESH_MS again asking/>
+            <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm/>
         }
         .into_any()
     };
@@ -59,14 +58,14 @@ pub(crate) fn UsersPage() -> impl IntoView {
         <div class="page narrow security">
             <header class="head">
                 <h1 tabindex="-1">"Users"</h1>
-                <span class="quiet">"of the whole cluster"</span>
-                <span class="spring"></span>
+                <span class="muted">"Cluster-wide"</span>
+                <span class="spacer"></span>
                 {back}
             </header>
-            // With a key, as a form that was left open would otherwise become one of the next view.
+            // Keyed by view, so that an expanded form is not reused for the next view.
             <For each=move || [view.get()] key=UsersView::href let:view>{cards(view)}</For>
-            <AccessCard address again asking/>
-            <ConfirmDialog asking again/>
+            <AccessCard url refresh confirm/>
+            <ConfirmDialog confirm refresh/>
         </div>
     }
     .into_any()

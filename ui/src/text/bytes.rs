@@ -1,4 +1,4 @@
-//! Formatting of keys and values: as text if possible, otherwise escaped, never as markup.
+//! Formats keys and values: as text where possible, otherwise escaped, and never as markup.
 
 use std::fmt::Write;
 
@@ -30,58 +30,58 @@ fn escape_into(c: char, line: &mut String) {
         c if c.is_ascii_control() => {
             let _ = write!(line, "\\x{:02x}", c as u32);
         }
-        c if c.is_control() || misleads(c) || c == '\u{a0}' => {
+        c if c.is_control() || is_confusable(c) || c == '\u{a0}' => {
             let _ = write!(line, "\\u{{{:x}}}", c as u32);
         }
         c => line.push(c),
     }
 }
 
-/// Returns `true` for characters that reorder others or are invisible, and could make different keys look alike.
-fn misleads(c: char) -> bool {
+/// Returns `true` for bidirectional control and invisible characters, which can make different keys look identical.
+fn is_confusable(c: char) -> bool {
     matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// Returns the text if the bytes are UTF-8 without control characters other than line ends and tabs.
+/// Returns the text if the bytes are UTF-8 without control characters other than newlines and tabs.
 pub(crate) fn readable(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?;
     let plain = |c: char| !c.is_control() || matches!(c, '\n' | '\r' | '\t');
     text.chars().all(plain).then_some(text)
 }
 
-/// Shows the characters that reorder others as escapes, so that a text does not look like another one.
-pub(crate) fn in_order(text: String) -> String {
-    escape(text, reorders)
+/// Escapes bidirectional control characters, which could be used to disguise a text.
+pub(crate) fn escape_bidi(text: String) -> String {
+    escape(text, is_bidi_control)
 }
 
-/// Shows all invisible characters as escapes, so that texts look alike only if they are equal.
-pub(crate) fn distinct(text: String) -> String {
-    escape(text, |c| misleads(c) || c == '\u{a0}')
+/// Escapes all invisible characters, so that only equal texts look identical.
+pub(crate) fn escape_invisible(text: String) -> String {
+    escape(text, |c| is_confusable(c) || c == '\u{a0}')
 }
 
-fn escape(text: String, hides: fn(char) -> bool) -> String {
-    if !text.contains(hides) {
+fn escape(text: String, needs_escape: fn(char) -> bool) -> String {
+    if !text.contains(needs_escape) {
         return text;
     }
 
-    let mut shown = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     for c in text.chars() {
-        if hides(c) {
-            escape_into(c, &mut shown)
+        if needs_escape(c) {
+            escape_into(c, &mut output)
         } else {
-            shown.push(c)
+            output.push(c)
         }
     }
 
-    shown
+    output
 }
 
-/// Shows a text on one line.
+/// Collapses whitespace so that a text fits on one line.
 pub(crate) fn one_line(text: &str) -> String {
-    in_order(text.split_whitespace().collect::<Vec<_>>().join(" "))
+    escape_bidi(text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-fn reorders(c: char) -> bool {
+fn is_bidi_control(c: char) -> bool {
     matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -90,14 +90,14 @@ pub(crate) fn hex_dump(bytes: &[u8]) -> String {
     let mut dump = String::new();
     for (line, chunk) in bytes.chunks(HEX_LINE_BYTES).enumerate() {
         let _ = write!(dump, "{:08x}  ", line * HEX_LINE_BYTES);
-        for place in 0..HEX_LINE_BYTES {
-            match chunk.get(place) {
+        for column in 0..HEX_LINE_BYTES {
+            match chunk.get(column) {
                 Some(byte) => {
                     let _ = write!(dump, "{byte:02x} ");
                 }
                 None => dump.push_str("   "),
             }
-            if place == HEX_LINE_BYTES / 2 - 1 {
+            if column == HEX_LINE_BYTES / 2 - 1 {
                 dump.push(' ');
             }
         }
@@ -135,19 +135,19 @@ pub(crate) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Formats a key, or the range from `key` to `end`, exclusive. An end of one zero byte means no end.
+/// Formats a key, or the range from `key` to `end` (exclusive). An `end` of `\0` means that the range is unbounded.
 pub(crate) fn range(key: &[u8], end: Option<&[u8]>) -> String {
     let name = escaped(key);
     match end {
         None => name,
         Some([0]) if key.is_empty() || key == [0] => "all keys".to_owned(),
         Some(end) if end == prefix_end(key) => format!("keys under {name}"),
-        Some([0]) => format!("keys from {name} on"),
+        Some([0]) => format!("keys from {name} onward"),
         Some(end) => format!("keys from {name} to {}", escaped(end)),
     }
 }
 
-/// Quotes a key as the last argument of a command. One that begins with a dash must not become an option.
+/// Quotes a key as a command's last argument, adding `--` if it would otherwise be parsed as an option.
 pub(crate) fn shell_key(key: &[u8]) -> String {
     let dashes = if key.starts_with(b"-") { "-- " } else { "" };
     format!("{dashes}{}", shell_word(key))
@@ -160,8 +160,8 @@ pub(crate) fn shell_word(bytes: &[u8]) -> String {
         return String::from_utf8_lossy(bytes).into_owned();
     }
 
-    match readable(bytes).filter(|text| !text.contains(reorders)) {
-        // A terminal takes a pasted carriage return for the Enter key.
+    match readable(bytes).filter(|text| !text.contains(is_bidi_control)) {
+        // Terminals interpret a pasted carriage return as Enter.
         Some(text) if text.contains('\r') => {
             let text = text.replace('\\', "\\\\").replace('\'', "\\'");
             format!("$'{}'", text.replace('\r', "\\r"))
@@ -183,25 +183,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ordinary_keys_are_shown_as_they_are() {
+    fn leaves_plain_text_unescaped() {
         assert_eq!(escaped("app/straße/東京".as_bytes()), "app/straße/東京");
     }
 
     #[test]
-    fn bytes_that_are_no_text_are_escaped_one_by_one() {
+    fn escapes_non_text_bytes() {
         assert_eq!(escaped(b"a\xff\x00\xc3b"), "a\\xff\\x00\\xc3b");
     }
 
     #[test]
-    fn a_key_cannot_pose_as_another_by_direction_marks() {
+    fn escapes_bidi_controls() {
         assert_eq!(escaped("a\u{202e}b".as_bytes()), "a\\u{202e}b");
         assert_eq!(escaped(b"a\\xff"), "a\\\\xff");
         let value = "\u{202e}gnp.exe\n".to_owned();
-        assert_eq!(in_order(value), "\\u{202e}gnp.exe\n");
+        assert_eq!(escape_bidi(value), "\\u{202e}gnp.exe\n");
     }
 
     #[test]
-    fn a_hex_dump_aligns_its_last_line() {
+    fn hex_dump_aligns_last_line() {
         let dump = hex_dump(b"0123456789abcdefG");
         let lines: Vec<&str> = dump.lines().collect();
         assert_eq!(
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_quote_what_a_shell_would_split() {
+    fn quotes_shell_words() {
         assert_eq!(shell_word(b"app/x"), "app/x");
         assert_eq!(shell_word(b"it's"), "'it'\\''s'");
         assert_eq!(shell_word(b""), "''");
@@ -224,18 +224,18 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_named_by_what_they_contain() {
-        let shown = |key: &[u8], end: &[u8]| range(key, Some(end));
+    fn formats_ranges() {
+        let output = |key: &[u8], end: &[u8]| range(key, Some(end));
         assert_eq!(range(b"a", None), "a");
-        assert_eq!(shown(b"app/", b"app0"), "keys under app/");
-        assert_eq!(shown(b"a\xff", b"b"), "keys under a\\xff");
-        assert_eq!(shown(b"\0", b"\0"), "all keys");
-        assert_eq!(shown(b"b", b"\0"), "keys from b on");
-        assert_eq!(shown(b"a", b"c"), "keys from a to c");
+        assert_eq!(output(b"app/", b"app0"), "keys under app/");
+        assert_eq!(output(b"a\xff", b"b"), "keys under a\\xff");
+        assert_eq!(output(b"\0", b"\0"), "all keys");
+        assert_eq!(output(b"b", b"\0"), "keys from b onward");
+        assert_eq!(output(b"a", b"c"), "keys from a to c");
     }
 
     #[test]
-    fn binary_values_are_not_offered_as_text() {
+    fn binary_is_not_readable() {
         assert!(readable(b"k8s\0").is_none());
         assert!(readable(b"line\nline").is_some());
     }

@@ -1,10 +1,10 @@
-//! Names of clients in lists.
+//! Display names for clients.
 
 use kvorum_console_api::ClientOrigin;
 
 use crate::text::bytes;
 
-/// Returns the name of a client, and what else is known of it.
+/// Returns a client's primary name and its remaining details.
 pub(crate) fn describe_client(client: &ClientOrigin) -> (String, String) {
     let known = [&client.user, &client.address, &client.user_agent];
     let mut known = known

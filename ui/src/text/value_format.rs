@@ -1,4 +1,4 @@
-//! Display formats of a value, and JSON formatting that preserves every token.
+//! Display formats for values, and a JSON pretty-printer that preserves every token.
 
 use serde::de::IgnoredAny;
 
@@ -13,7 +13,7 @@ const INDENT: &str = "  ";
 pub(crate) enum ValueFormat {
     Text,
     Json,
-    /// JSON or an object of Kubernetes, as translated by the server.
+    /// JSON or a Kubernetes object, converted by the server.
     Yaml,
     Hex,
 }
@@ -21,7 +21,7 @@ pub(crate) enum ValueFormat {
 impl ValueFormat {
     pub(crate) const ALL: [Self; 4] = [Self::Text, Self::Json, Self::Yaml, Self::Hex];
 
-    /// Returns the name in the URL.
+    /// Returns the query parameter value.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Text => "text",
@@ -31,7 +31,6 @@ impl ValueFormat {
         }
     }
 
-    /// Returns the label of the button.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::Text => "Text",
@@ -42,7 +41,7 @@ impl ValueFormat {
     }
 
     pub(crate) fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|form| form.name() == name)
+        Self::ALL.into_iter().find(|format| format.name() == name)
     }
 
     /// Returns `true` if the value can be shown in this format.
@@ -58,11 +57,14 @@ impl ValueFormat {
     /// Returns the most readable format.
     pub(crate) fn best(value: &[u8], has_yaml: bool) -> Self {
         let structured = matches!(value.first(), Some(b'{' | b'['));
-        match () {
-            () if structured && is_json(value) => Self::Json,
-            () if bytes::readable(value).is_some() => Self::Text,
-            () if has_yaml => Self::Yaml,
-            () => Self::Hex,
+        if structured && is_json(value) {
+            Self::Json
+        } else if bytes::readable(value).is_some() {
+            Self::Text
+        } else if has_yaml {
+            Self::Yaml
+        } else {
+            Self::Hex
         }
     }
 }
@@ -77,8 +79,8 @@ pub(crate) enum JsonTokenKind {
     Key,
     Text,
     Number,
-    Word,
-    Mark,
+    Literal,
+    Punctuation,
 }
 
 impl JsonTokenKind {
@@ -87,76 +89,76 @@ impl JsonTokenKind {
             Self::Key => "json-key",
             Self::Text => "json-text",
             Self::Number => "json-number",
-            Self::Word => "json-word",
-            Self::Mark => "json-mark",
+            Self::Literal => "json-literal",
+            Self::Punctuation => "json-punctuation",
         }
     }
 }
 
-/// Returns the hex dump of a value, and `true` if it was shortened.
+/// Returns a value's hex dump and whether it was truncated.
 pub(crate) fn hex(value: &[u8]) -> (String, bool) {
     match value.get(..HEX_BYTES_MAX) {
-        Some(beginning) if value.len() > HEX_BYTES_MAX => (bytes::hex_dump(beginning), true),
+        Some(head) if value.len() > HEX_BYTES_MAX => (bytes::hex_dump(head), true),
         _ => (bytes::hex_dump(value), false),
     }
 }
 
-/// Formats valid JSON; numbers, order and escapes stay as written.
+/// Pretty-prints valid JSON, preserving number notation, key order and escapes.
 pub(crate) fn format_json(json: &str) -> Vec<(JsonTokenKind, String)> {
-    let mut layout = Layout::default();
+    let mut printer = PrettyPrinter::default();
     let mut rest = json.trim();
     while let Some(first) = rest.chars().next() {
         let len = token_len(rest, first);
-        let (token, behind) = rest.split_at(len);
-        rest = behind.trim_start();
-        layout.add(token, first, rest);
+        let (token, tail) = rest.split_at(len);
+        rest = tail.trim_start();
+        printer.add(token, first, rest);
     }
-    layout.pieces
+    printer.pieces
 }
 
 #[derive(Default)]
-struct Layout {
+struct PrettyPrinter {
     pieces: Vec<(JsonTokenKind, String)>,
     depth: usize,
 }
 
-impl Layout {
+impl PrettyPrinter {
     fn add(&mut self, token: &str, first: char, rest: &str) {
         match first {
-            '{' | '[' if rest.starts_with(['}', ']']) => self.mark(token.to_owned()),
+            '{' | '[' if rest.starts_with(['}', ']']) => self.punctuation(token.to_owned()),
             '{' | '[' => {
                 self.depth += 1;
-                self.mark(format!("{token}{}", self.line_end()));
+                self.punctuation(format!("{token}{}", self.newline()));
             }
-            '}' | ']' if self.just_opened() => self.mark(token.to_owned()),
+            '}' | ']' if self.just_opened() => self.punctuation(token.to_owned()),
             '}' | ']' => {
                 self.depth = self.depth.saturating_sub(1);
-                self.mark(format!("{}{token}", self.line_end()));
+                self.punctuation(format!("{}{token}", self.newline()));
             }
-            ',' => self.mark(format!(",{}", self.line_end())),
-            ':' => self.mark(": ".to_owned()),
+            ',' => self.punctuation(format!(",{}", self.newline())),
+            ':' => self.punctuation(": ".to_owned()),
             '"' if rest.starts_with(':') => {
                 self.pieces.push((JsonTokenKind::Key, token.to_owned()))
             }
             '"' => self.pieces.push((JsonTokenKind::Text, token.to_owned())),
             '-' | '0'..='9' => self.pieces.push((JsonTokenKind::Number, token.to_owned())),
-            _ => self.pieces.push((JsonTokenKind::Word, token.to_owned())),
+            _ => self.pieces.push((JsonTokenKind::Literal, token.to_owned())),
         }
     }
 
-    fn mark(&mut self, text: String) {
+    fn punctuation(&mut self, text: String) {
         match self.pieces.last_mut() {
-            Some((JsonTokenKind::Mark, last)) => last.push_str(&text),
-            _ => self.pieces.push((JsonTokenKind::Mark, text)),
+            Some((JsonTokenKind::Punctuation, last)) => last.push_str(&text),
+            _ => self.pieces.push((JsonTokenKind::Punctuation, text)),
         }
     }
 
     /// Returns `true` between the brackets of an empty object or array, where no line break follows.
     fn just_opened(&self) -> bool {
-        matches!(self.pieces.last(), Some((JsonTokenKind::Mark, last)) if last.ends_with(['{', '[']))
+        matches!(self.pieces.last(), Some((JsonTokenKind::Punctuation, last)) if last.ends_with(['{', '[']))
     }
 
-    fn line_end(&self) -> String {
+    fn newline(&self) -> String {
         format!("\n{}", INDENT.repeat(self.depth))
     }
 }
@@ -175,11 +177,11 @@ fn token_len(rest: &str, first: char) -> usize {
 
 fn string_len(rest: &str) -> usize {
     let mut escaped = false;
-    for (place, c) in rest.char_indices().skip(1) {
+    for (index, c) in rest.char_indices().skip(1) {
         match c {
             _ if escaped => escaped = false,
             '\\' => escaped = true,
-            '"' => return place + 1,
+            '"' => return index + 1,
             _ => {}
         }
     }
@@ -191,7 +193,7 @@ fn string_len(rest: &str) -> usize {
 mod tests {
     use super::*;
 
-    fn laid_out(json: &str) -> String {
+    fn pretty(json: &str) -> String {
         format_json(json)
             .into_iter()
             .map(|(_, text)| text)
@@ -199,28 +201,28 @@ mod tests {
     }
 
     #[test]
-    fn json_is_laid_out_in_its_own_order() {
+    fn preserves_key_order_and_numbers() {
         let json = r#"{"b":[1,2.50e+3],"a":{"x":null},"e":{},"f":[]}"#;
-        let wanted = "{\n  \"b\": [\n    1,\n    2.50e+3\n  ],\n  \"a\": {\n    \"x\": null\n  },\n  \"e\": {},\n  \"f\": []\n}";
-        assert_eq!(laid_out(json), wanted);
-        assert_eq!(laid_out(wanted), wanted);
+        let expected = "{\n  \"b\": [\n    1,\n    2.50e+3\n  ],\n  \"a\": {\n    \"x\": null\n  },\n  \"e\": {},\n  \"f\": []\n}";
+        assert_eq!(pretty(json), expected);
+        assert_eq!(pretty(expected), expected);
     }
 
     #[test]
-    fn marks_inside_strings_are_text() {
+    fn ignores_punctuation_in_strings() {
         let json = r#"["a{,\"}:b\\",true]"#;
-        assert_eq!(laid_out(json), "[\n  \"a{,\\\"}:b\\\\\",\n  true\n]");
+        assert_eq!(pretty(json), "[\n  \"a{,\\\"}:b\\\\\",\n  true\n]");
     }
 
     #[test]
-    fn names_and_values_are_told_apart() {
+    fn distinguishes_keys_from_values() {
         let pieces = format_json(r#"{"k":"v"}"#);
         assert!(pieces.contains(&(JsonTokenKind::Key, "\"k\"".into())));
         assert!(pieces.contains(&(JsonTokenKind::Text, "\"v\"".into())));
     }
 
     #[test]
-    fn the_form_follows_the_value() {
+    fn detects_best_format() {
         for (value, has_yaml, best) in [
             (&b"{\"a\":1}"[..], true, ValueFormat::Json),
             (b"{a:1}", false, ValueFormat::Text),
@@ -234,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_broken_hangs_the_layout() {
+    fn terminates_on_invalid_json() {
         for json in ["", "\"open", "}}}]", "\\", "ü,", "[1 2", "\u{7f}"] {
-            let _ = laid_out(json);
+            let _ = pretty(json);
         }
     }
 
     #[test]
-    fn a_long_dump_says_that_it_was_cut() {
+    fn reports_truncated_hex_dump() {
         assert!(hex(&vec![0; HEX_BYTES_MAX + 1]).1);
         assert!(!hex(&vec![0; HEX_BYTES_MAX]).1);
     }

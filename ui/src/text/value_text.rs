@@ -1,4 +1,4 @@
-//! Values in a text field, as text or hexadecimal digits, so that an edit changes no other byte.
+//! Lossless conversion between values and the editor's text, so that an edit never changes unrelated bytes.
 
 use std::fmt::Write as _;
 
@@ -9,16 +9,23 @@ use crate::text::bytes;
 /// Bytes per line of hexadecimal digits.
 const HEX_LINE_BYTES: usize = 16;
 
-/// Notation of a value in a text field. Browsers reduce all line ends of a text field to `\n`.
+/// Representation of a value in the editor. Browsers normalize all line endings in a text area to `\n`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Notation {
-    /// Text, with `\n` as line end.
+    /// Text with `\n` line endings.
     #[default]
     Text,
     /// Text in which all lines end with `\r\n`.
     DosText,
     /// Hexadecimal digits.
     Hex,
+}
+/// Editor text that is not a sequence of two-digit hex bytes.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: \"{digits}\" is not a two-digit hex byte")]
+pub(crate) struct InvalidHex {
+    line: usize,
+    digits: String,
 }
 
 impl Notation {
@@ -31,7 +38,7 @@ impl Notation {
         }
     }
 
-    /// Returns the content of the text field for a value.
+    /// Converts a value to editor text.
     pub(crate) fn write(self, value: &[u8]) -> String {
         match self {
             Self::Text => String::from_utf8_lossy(value).into_owned(),
@@ -40,11 +47,8 @@ impl Notation {
         }
     }
 
-    /// Returns the value of a text field's content.
-    ///
-    /// # Errors
-    /// Returns a description of text that is not hexadecimal.
-    pub(crate) fn read(self, text: &str) -> Result<Vec<u8>, String> {
+    /// Converts editor text back to a value.
+    pub(crate) fn read(self, text: &str) -> Result<Vec<u8>, InvalidHex> {
         match self {
             Self::Text => Ok(text.as_bytes().to_vec()),
             Self::DosText => Ok(text.replace('\n', "\r\n").into_bytes()),
@@ -55,9 +59,9 @@ impl Notation {
 
 fn digits(value: &[u8]) -> String {
     let mut text = String::with_capacity(value.len() * 3);
-    for (place, byte) in value.iter().enumerate() {
-        if place > 0 {
-            text.push(if place % HEX_LINE_BYTES == 0 {
+    for (index, byte) in value.iter().enumerate() {
+        if index > 0 {
+            text.push(if index % HEX_LINE_BYTES == 0 {
                 '\n'
             } else {
                 ' '
@@ -69,7 +73,7 @@ fn digits(value: &[u8]) -> String {
     text
 }
 
-fn parse_digits(text: &str) -> Result<Vec<u8>, String> {
+fn parse_digits(text: &str) -> Result<Vec<u8>, InvalidHex> {
     let mut value = Vec::with_capacity(text.len() / 2);
     for (line, words) in text.lines().enumerate() {
         let digits: Vec<char> = words.chars().filter(|c| !c.is_whitespace()).collect();
@@ -77,11 +81,9 @@ fn parse_digits(text: &str) -> Result<Vec<u8>, String> {
             let word: String = pair.iter().collect();
             let byte = u8::from_str_radix(&word, 16).ok();
             let byte = byte.filter(|_| pair.len() == 2 && pair[0] != '+');
-            value.push(byte.ok_or_else(|| {
-                format!(
-                    "Line {}: \"{word}\" is not a byte of two hexadecimal digits.",
-                    line + 1
-                )
+            value.push(byte.ok_or(InvalidHex {
+                line: line + 1,
+                digits: word,
             })?);
         }
     }
@@ -89,25 +91,23 @@ fn parse_digits(text: &str) -> Result<Vec<u8>, String> {
     Ok(value)
 }
 
-/// Describes why a value that was JSON no longer is; `None` if it still is, or never was.
-pub(crate) fn json_damage(before: &[u8], after: &[u8]) -> Option<String> {
+/// Returns a warning if an edit turns valid JSON into invalid JSON.
+pub(crate) fn json_warning(before: &[u8], after: &[u8]) -> Option<String> {
     use serde::de::IgnoredAny;
 
     serde_json::from_slice::<IgnoredAny>(before).ok()?;
     let error = serde_json::from_slice::<IgnoredAny>(after).err()?;
-    Some(format!(
-        "This value was valid JSON and no longer is: {error}."
-    ))
+    Some(format!("The value is no longer valid JSON: {error}."))
 }
 
 /// Returns the etcdctl command that writes a value. An existing key keeps its lease, as in the console.
 pub(crate) fn put_command(key: &[u8], value: &[u8], exists: bool) -> String {
-    const TYPED_BYTES_MAX: usize = 400;
+    const INLINE_BYTES_MAX: usize = 400;
 
     let lease = if exists { " --ignore-lease" } else { "" };
     let key = bytes::shell_word(key);
     match bytes::readable(value) {
-        Some(_) if value.len() <= TYPED_BYTES_MAX => {
+        Some(_) if value.len() <= INLINE_BYTES_MAX => {
             format!("etcdctl put{lease} -- {key} {}", bytes::shell_word(value))
         }
         _ => format!("etcdctl put{lease} -- {key} < FILE"),
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_survives_the_text_field() {
+    fn values_round_trip() {
         for value in [
             &b""[..],
             b"a\nb\n",
@@ -140,23 +140,23 @@ mod tests {
     }
 
     #[test]
-    fn wrong_digits_are_named_with_their_line() {
+    fn invalid_hex_reports_line() {
         assert_eq!(Notation::Hex.read("0a 0B\n\n0c"), Ok(vec![10, 11, 12]));
         for (text, word) in [
-            ("00\n0g", "Line 2: \"0g\""),
+            ("00\n0g", "line 2: \"0g\""),
             ("0", "\"0\""),
             ("+1", "\"+1\""),
         ] {
-            let refused = Notation::Hex.read(text).expect_err(text);
-            assert!(refused.contains(word), "{refused}");
+            let error = Notation::Hex.read(text).expect_err(text).to_string();
+            assert!(error.contains(word), "{error}");
         }
     }
 
     #[test]
-    fn only_json_can_be_damaged() {
-        assert_eq!(json_damage(b"text", b"{"), None);
-        assert_eq!(json_damage(b"{}", b"[1]"), None);
-        let damage = json_damage(b"{}", b"{\n\"a\": }").expect("is damaged");
-        assert!(damage.contains("line 2"), "{damage}");
+    fn warns_only_when_json_becomes_invalid() {
+        assert_eq!(json_warning(b"text", b"{"), None);
+        assert_eq!(json_warning(b"{}", b"[1]"), None);
+        let warning = json_warning(b"{}", b"{\n\"a\": }").expect("invalid JSON");
+        assert!(warning.contains("line 2"), "{warning}");
     }
 }

@@ -1,4 +1,4 @@
-//! What takes the room, by prefix: folders lead to what is in them, keys to the Keys page.
+//! Storage usage by prefix. Folders can be drilled into, and each row links to the Keys page.
 
 use kvorum_console_api::{PrefixUsage, base64, format};
 use leptos::prelude::*;
@@ -7,7 +7,7 @@ use leptos_router::hooks::use_location;
 use crate::api;
 use crate::async_value::use_async_value;
 use crate::charts::chart_span::replace_parameters;
-use crate::components::{Crumbs, ErrorView, Icon, IconName, Skeleton};
+use crate::components::{Breadcrumbs, ErrorView, Icon, IconName, Skeleton};
 use crate::keys_url::{KeysUrl, ancestors};
 use crate::query::use_query;
 use crate::text::bytes;
@@ -25,22 +25,22 @@ pub(super) fn Prefixes() -> impl IntoView {
     };
     let crumbs = Memo::new(move |_| {
         let mut crumbs = vec![("All keys".to_owned(), link(b""))];
-        let above = prefix.with(|prefix| ancestors(prefix)).into_iter();
-        crumbs.extend(above.map(|(name, prefix)| (name, link(&prefix))));
+        let parents = prefix.with(|prefix| ancestors(prefix)).into_iter();
+        crumbs.extend(parents.map(|(name, prefix)| (name, link(&prefix))));
         crumbs
     });
 
-    let again = RwSignal::new(0);
-    let usage = use_async_value(prefix, again, |prefix| async move {
+    let refresh = RwSignal::new(0);
+    let usage = use_async_value(prefix, refresh, |prefix| async move {
         let usage = api::prefix_usage(&prefix).await?;
         Ok((prefix, usage))
     });
-    let measure = move |_| again.update(|again| *again = again.wrapping_add(1));
+    let on_refresh = move |_| refresh.update(|count| *count = count.wrapping_add(1));
     let body = move || {
         usage.with(|usage| match (&usage.value, &usage.failure) {
             (Some((prefix, usage)), _) => table(usage, prefix, &link),
             (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() again newest=""/> }.into_any()
+                view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
             }
             (None, None) => view! { <Skeleton lines=5/> }.into_any(),
         })
@@ -49,32 +49,32 @@ pub(super) fn Prefixes() -> impl IntoView {
     view! {
         <section class="browser usage" aria-labelledby="usage">
             <header class="head">
-                <h2 id="usage">"What takes the room"</h2>
-                <span class="quiet small">"estimated from a sample, with all retained versions"</span>
-                <span class="spring"></span>
-                <button on:click=measure>"Measure again"</button>
+                <h2 id="usage">"Storage by prefix"</h2>
+                <span class="muted small">"Sampled estimate, including retained versions"</span>
+                <span class="spacer"></span>
+                <button on:click=on_refresh>"Refresh"</button>
             </header>
-            <Crumbs links=crumbs/>
+            <Breadcrumbs links=crumbs/>
             <div class:stale=move || usage.with(|usage| usage.loading)>{body}</div>
         </section>
     }
     .into_any()
 }
 
-/// Returns the address of this page for another prefix.
+/// Returns this page's URL for another prefix.
 fn with_prefix(path: &str, search: &str, prefix: &[u8]) -> String {
-    let coded = base64::encode_url(prefix);
+    let encoded = base64::encode_url(prefix);
     let changes = match bytes::readable(prefix) {
         Some("") => [("prefix", None), ("prefix64", None)],
         Some(text) => [("prefix", Some(text)), ("prefix64", None)],
-        None => [("prefix", None), ("prefix64", Some(&*coded))],
+        None => [("prefix", None), ("prefix64", Some(&*encoded))],
     };
     replace_parameters(path, search, &changes)
 }
 
 fn table(usage: &[PrefixUsage], parent: &[u8], link: &dyn Fn(&[u8]) -> String) -> AnyView {
     if usage.is_empty() {
-        return view! { <p class="card quiet">"No keys here."</p> }.into_any();
+        return view! { <p class="card muted">"No keys found."</p> }.into_any();
     }
 
     let total: u64 = usage.iter().map(|used| used.bytes).sum();
@@ -87,9 +87,9 @@ fn table(usage: &[PrefixUsage], parent: &[u8], link: &dyn Fn(&[u8]) -> String) -
                         <th scope="col">"Prefix"</th>
                         <th scope="col" class="number">"Size"</th>
                         <th scope="col" class="number">"Share"</th>
-                        <th scope="col" class="number roomy">"Keys"</th>
-                        <th scope="col" class="number roomy">"Versions"</th>
-                        <th scope="col"><span class="unseen">"Keys page"</span></th>
+                        <th scope="col" class="number wide-only">"Keys"</th>
+                        <th scope="col" class="number wide-only">"Versions"</th>
+                        <th scope="col"><span class="sr-only">"Actions"</span></th>
                     </tr>
                 </thead>
                 <tbody>{usage.iter().map(row).collect_view()}</tbody>
@@ -133,17 +133,19 @@ fn row(
             </th>
             <td class="number">{format::bytes(used.bytes)}</td>
             <td class="number">{format::percent(share)}</td>
-            <td class="number roomy">{format::count(used.keys)}</td>
-            <td class="number roomy">{format::count(used.versions)}</td>
-            <td class="number"><a href=keys class="to-keys" title=label.clone() aria-label=label><Icon shape=IconName::Key/></a></td>
+            <td class="number wide-only">{format::count(used.keys)}</td>
+            <td class="number wide-only">{format::count(used.versions)}</td>
+            <td class="number">
+                <a href=keys class="to-keys" title=label.clone() aria-label=label><Icon shape=IconName::Key/></a>
+            </td>
         </tr>
     }
 }
 
-/// Names the place of keys that are in no folder.
+/// Names the parent of keys that are not in a subfolder.
 fn describe_parent(prefix: &[u8]) -> String {
     match prefix {
-        [] => "the store".to_owned(),
+        [] => "the root".to_owned(),
         prefix => bytes::escaped(prefix),
     }
 }
@@ -153,14 +155,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_prefix_is_in_the_address_beside_the_span() {
+    fn prefix_link_preserves_span() {
         let search = "span=1h&prefix=app/";
-        for (prefix, address) in [
+        for (prefix, url) in [
             (&b""[..], "/disk?span=1h"),
             (b"app/config/", "/disk?span=1h&prefix=app/config/"),
             (b"\xff", "/disk?span=1h&prefix64=_w"),
         ] {
-            assert_eq!(with_prefix("/disk", search, prefix), address);
+            assert_eq!(with_prefix("/disk", search, prefix), url);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Newest change of many keys: its progress, its result, and what can follow.
+//! Bulk operations (delete, restore, import): progress, result and follow-up actions.
 
 use std::time::Duration;
 
@@ -12,45 +12,45 @@ use web_sys::{File, HtmlInputElement};
 use super::requests;
 use crate::api::ApiError;
 use crate::async_value::use_async_value;
-use crate::components::{ConfirmContext, Confirmation, ErrorView, FormError, Moment};
+use crate::components::{ConfirmContext, Confirmation, ErrorView, FormError, Timestamp};
 use crate::text::bytes;
 
-/// Interval at which the progress is requested.
-const POLL_EVERY: Duration = Duration::from_millis(400);
-/// Pause after a request that failed.
-const POLL_AFTER_ERROR: Duration = Duration::from_secs(5);
+/// Polling interval while an operation is running.
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// Delay before retrying a failed poll.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Newest change of many keys, and the file of an import.
+/// State of the latest bulk operation, and the file selected for import.
 #[derive(Clone, Copy)]
 pub(super) struct Bulk {
     change: RwSignal<Option<BulkChange>>,
     failure: RwSignal<Option<ApiError>>,
-    /// Last file that this page has compared, and the prefix of its keys.
+    /// Last file previewed on this page, and its key prefix.
     file: StoredValue<Option<(File, Vec<u8>)>, LocalStorage>,
-    /// Result of its comparison.
+    /// Result of that preview.
     compared: RwSignal<Option<BulkChange>>,
-    /// Timer of the next request.
+    /// Timer for the next poll.
     timer: StoredValue<Option<TimeoutHandle>>,
     /// Incremented when keys have changed.
-    again: RwSignal<u32>,
+    refresh: RwSignal<u32>,
 }
 
 impl Bulk {
-    /// Requests the newest change, and follows it while it is running.
-    pub(super) fn new(again: RwSignal<u32>) -> Self {
+    /// Fetches the latest operation and polls it while it is running.
+    pub(super) fn new(refresh: RwSignal<u32>) -> Self {
         let bulk = Self {
             change: RwSignal::new(None),
             failure: RwSignal::new(None),
             file: StoredValue::new_local(None),
             compared: RwSignal::new(None),
             timer: StoredValue::new(None),
-            again,
+            refresh,
         };
         bulk.poll();
         Effect::new(move |was_running: Option<bool>| {
             let is_running = bulk.change.with(is_running);
             if is_running {
-                bulk.poll_after(POLL_EVERY);
+                bulk.poll_after(POLL_INTERVAL);
             } else if was_running == Some(true) {
                 bulk.refresh();
             }
@@ -59,41 +59,41 @@ impl Bulk {
         bulk
     }
 
-    /// Requests the newest change; again later if there is no answer. A hidden browser tab asks nothing.
+    /// Fetches the latest operation, retrying on failure. Sends no requests while the tab is hidden.
     fn poll(self) {
         if self.change.is_disposed() {
             return;
         }
         if document().hidden() {
-            self.poll_after(POLL_EVERY);
+            self.poll_after(POLL_INTERVAL);
             return;
         }
 
         spawn_local(async move {
             match requests::bulk_change().await {
-                Ok(newest) => {
+                Ok(latest) => {
                     let _ = self
                         .change
-                        .try_update(|change| *change = newest_after(change.take(), newest));
+                        .try_update(|change| *change = merge_status(change.take(), latest));
                 }
-                Err(_) => self.poll_after(POLL_AFTER_ERROR),
+                Err(_) => self.poll_after(RETRY_DELAY),
             }
         });
     }
 
-    /// Sets the time of the next request.
-    fn poll_after(self, pause: Duration) {
-        // The browser's error value cannot be stored.
-        let timer = set_timeout_with_handle(move || self.poll(), pause).ok();
-        let before = self
+    /// Schedules the next poll, replacing any pending one.
+    fn poll_after(self, delay: Duration) {
+        // The error is a `JsValue`, which is not `Send` and cannot be stored.
+        let timer = set_timeout_with_handle(move || self.poll(), delay).ok();
+        let previous = self
             .timer
             .try_update_value(|current| std::mem::replace(current, timer));
-        if let Some(Some(before)) = before {
-            before.clear();
+        if let Some(Some(previous)) = previous {
+            previous.clear();
         }
     }
 
-    /// Shows a change that has begun, or one that has ended already.
+    /// Displays an operation, which may already have finished.
     fn show(self, change: Option<BulkChange>) {
         let was_running = self.change.try_with_untracked(is_running);
         let has_ended = !is_running(&change);
@@ -104,72 +104,74 @@ impl Bulk {
         }
     }
 
-    /// Shows the change that a request has begun.
+    /// Handles the response to a request that starts an operation.
     ///
     /// # Errors
-    /// Returns the error of the request. Only the answer may be lost, so that the change is looked for all the same.
-    pub(super) fn begun(
+    /// Returns the request's error. The operation may have started anyway, so its status is still polled.
+    pub(super) fn handle_start(
         self,
-        answer: Result<Option<BulkChange>, ApiError>,
+        result: Result<Option<BulkChange>, ApiError>,
     ) -> Result<(), ApiError> {
-        match answer {
+        match result {
             Ok(change) => self.show(change),
-            Err(refused) => {
+            Err(error) => {
                 self.poll();
-                return Err(refused);
+                return Err(error);
             }
         }
         Ok(())
     }
 
-    /// Requests the keys again after a change.
+    /// Reloads the keys after an operation other than a preview.
     fn refresh(self) {
         let is_comparison = |change: &Option<BulkChange>| {
             let kind = change.as_ref().map(|change| change.kind);
             kind == Some(BulkChangeKind::Compare)
         };
         if self.change.try_with_untracked(is_comparison) == Some(false) {
-            self.again.update(|again| *again += 1);
+            self.refresh.update(|count| *count += 1);
         }
     }
 
-    /// Compares the chosen file, whose keys have this prefix, with the store.
+    /// Previews the import of the selected file by comparing it with the keys under `prefix`.
     pub(super) fn compare(self, event: &Event, prefix: Vec<u8>) {
         let input = event
             .target()
-            .and_then(|it| it.dyn_into::<HtmlInputElement>().ok());
+            .and_then(|target| target.dyn_into::<HtmlInputElement>().ok());
         let Some(input) = input else { return };
         let file = input.files().and_then(|files| files.get(0));
 
-        // The browser reports only another choice, and the same file may be compared again.
+        // Reset the input, or selecting the same file again would not fire a change event.
         input.set_value("");
         if let Some(file) = file {
-            self.send_file((file, prefix), None);
+            self.send_file(file, prefix, None);
         }
     }
 
-    /// Asks before the compared file is imported.
+    /// Builds the confirmation for importing the previewed file.
     fn import(self, created: u64, replaced: u64, revision: i64) -> Confirmation {
-        let created = format::plural(created, "new key", "new keys");
-        let replaced = format::plural(replaced, "key gets", "keys get");
+        let created = format::plural(created, "key", "keys");
+        let replaced = format::plural(replaced, "key", "keys");
         Confirmation::new(
-            "Import the file?".to_owned(),
+            "Import file?".to_owned(),
             format!(
-                "It has {created}, and {replaced} another value. Old values stay in the history of each key until it is compacted; there is no undo for all at once."
+                "This creates {created} and overwrites {replaced}. Previous values remain in each key's history \
+                 until compaction, but the import cannot be undone as a whole."
             ),
-            ("Import", String::new()),
+            "Import",
+            String::new(),
             move || {
-                if let Some(file) = self.file.get_value() {
-                    self.send_file(file, Some(revision));
+                if let Some((file, prefix)) = self.file.get_value() {
+                    self.send_file(file, prefix, Some(revision));
                 }
                 async { Ok(()) }
             },
         )
     }
 
-    fn send_file(self, (file, prefix): (File, Vec<u8>), seen: Option<i64>) {
-        // The answer comes at the end; until then, the progress is requested.
-        self.poll_after(POLL_EVERY);
+    fn send_file(self, file: File, prefix: Vec<u8>, seen: Option<i64>) {
+        // The response arrives only when the operation finishes, so poll for progress in the meantime.
+        self.poll_after(POLL_INTERVAL);
         self.run(async move {
             let change = requests::import(file.clone(), &prefix, seen).await?;
             if seen.is_none() {
@@ -180,9 +182,9 @@ impl Bulk {
         });
     }
 
-    /// Returns the question whether to restore the keys under a prefix that existed at a revision, with its time if it is
-    /// known, and do not exist now.
-    pub(super) fn restoration(
+    /// Builds the confirmation for restoring the keys under `prefix` that existed at `revision` and have since been
+    /// deleted. `unix_ms` is the time of that revision, if known.
+    pub(super) fn confirm_restore(
         self,
         prefix: Vec<u8>,
         revision: i64,
@@ -190,8 +192,9 @@ impl Bulk {
     ) -> Confirmation {
         let time = unix_ms.map(|unix_ms| format!(" ({})", format::moment(unix_ms as i64)));
         let text = format!(
-            "This creates {} again that existed at revision {}{} and do not exist now, whoever has deleted them. Keys that had a lease, like those of locks, are left out.",
-            name_keys(&prefix),
+            "This recreates {} that existed at revision {}{} and have since been deleted by any user. Keys that had \
+             a lease, such as lock keys, are skipped.",
+            describe_keys(&prefix),
             format::signed(revision),
             time.unwrap_or_default(),
         );
@@ -199,16 +202,16 @@ impl Bulk {
         let title = "Restore deleted keys?".to_owned();
         let restore = move || {
             let prefix = prefix.clone();
-            async move { self.begun(requests::restore(&prefix, revision).await) }
+            async move { self.handle_start(requests::restore(&prefix, revision).await) }
         };
-        Confirmation::new(title, text, ("Restore", String::new()), restore).harmless()
+        Confirmation::new(title, text, "Restore", String::new(), restore).non_destructive()
     }
 
-    /// Shows the result of a request.
+    /// Sends a request and displays its result.
     fn run(self, request: impl Future<Output = Result<Option<BulkChange>, ApiError>> + 'static) {
         spawn_local(async move {
-            if let Err(refused) = self.begun(request.await) {
-                let _ = self.failure.try_set(Some(refused));
+            if let Err(error) = self.handle_start(request.await) {
+                let _ = self.failure.try_set(Some(error));
             }
         });
     }
@@ -220,23 +223,23 @@ fn is_running(change: &Option<BulkChange>) -> bool {
         .is_some_and(|change| change.state == BulkChangeState::Running)
 }
 
-/// Returns the change to show after an answer. A member that restarts forgets its changes: the last known one stays, and
-/// has failed if it was running.
-fn newest_after(known: Option<BulkChange>, newest: Option<BulkChange>) -> Option<BulkChange> {
-    newest.or_else(|| {
+/// Returns the operation to display after a poll. A member forgets its operations when it restarts; in that case the
+/// last known operation is kept, and marked as failed if it was running.
+fn merge_status(known: Option<BulkChange>, latest: Option<BulkChange>) -> Option<BulkChange> {
+    latest.or_else(|| {
         let mut known = known?;
         if known.state == BulkChangeState::Running {
             known.state = BulkChangeState::Failed;
-            known.error = "the member has restarted, and does not know how far it came".to_owned();
+            known.error = "the member restarted and progress is unknown".to_owned();
         }
         Some(known)
     })
 }
 
-/// The newest change, if there was one since the start of the member. Screen readers read its begin and its end only.
+/// Latest bulk operation since the member started. Screen readers announce only its start and its result.
 #[component]
 pub(super) fn BulkView(bulk: Bulk) -> impl IntoView {
-    let news = move || bulk.change.with(|change| change.as_ref().map(sentence));
+    let status = move || bulk.change.with(|change| change.as_ref().map(describe));
     let running = Memo::new(move |_| {
         bulk.change.with(|change| {
             let change = change.as_ref()?;
@@ -250,9 +253,9 @@ pub(super) fn BulkView(bulk: Bulk) -> impl IntoView {
     });
 
     view! {
-        <section aria-label="Last change of many keys">
+        <section aria-label="Last bulk operation">
             <FormError failure=bulk.failure/>
-            <p role="status">{news}</p>
+            <p role="status">{status}</p>
             {move || running.get().map(|number| view! { <Progress number bulk/> })}
             {move || ended.get().map(|change| view! { <Outcome change bulk/> })}
         </section>
@@ -260,7 +263,7 @@ pub(super) fn BulkView(bulk: Bulk) -> impl IntoView {
     .into_any()
 }
 
-/// Progress of a running change, with a button that stops it.
+/// Progress bar and stop button for a running operation.
 #[component]
 fn Progress(number: i64, bulk: Bulk) -> impl IntoView {
     let progress = move || {
@@ -278,43 +281,43 @@ fn Progress(number: i64, bulk: Bulk) -> impl IntoView {
                 max=move || progress().1
                 prop:value=move || progress().0
             ></progress>
-            <span class="quiet">{text}</span>
+            <span class="muted">{text}</span>
             <button on:click=stop>"Stop"</button>
         </div>
     }
     .into_any()
 }
 
-/// Time of a finished change, keys that it names, and what can follow.
+/// Start time, listed keys and follow-up action of a finished operation.
 #[component]
 fn Outcome(change: BulkChange, bulk: Bulk) -> impl IntoView {
-    let named = (!change.keys.is_empty()).then(|| {
+    let key_list = (!change.keys.is_empty()).then(|| {
         let keys = change.keys.iter();
         let keys = keys.map(|key| view! { <li><code>{bytes::escaped(&key.bytes())}</code></li> });
         view! {
             <details>
-                <summary>{naming(&change)}</summary>
+                <summary>{key_list_title(&change)}</summary>
                 <ul>{keys.collect_view()}</ul>
             </details>
         }
     });
     view! {
-        <p class="quiet small">"Begun: "<Moment unix_ms=change.started_unix_ms/></p>
-        {named}
+        <p class="muted small">"Started: "<Timestamp unix_ms=change.started_unix_ms/></p>
+        {key_list}
         {import_button(change, bulk)}
     }
     .into_any()
 }
 
-/// Button that imports a file after its comparison.
+/// Button that imports a previewed file.
 fn import_button(change: BulkChange, bulk: Bulk) -> Option<impl IntoView> {
-    let asking: ConfirmContext = expect_context();
+    let confirm: ConfirmContext = expect_context();
     let created = change.created;
     let replaced = change.replaced;
     let is_ready = change.kind == BulkChangeKind::Compare && change.state == BulkChangeState::Done;
-    let import = move |_| asking.ask(bulk.import(created, replaced, change.revision));
+    let import = move |_| confirm.open(bulk.import(created, replaced, change.revision));
 
-    // The newest comparison may be that of another page, with another file.
+    // The latest preview may come from another tab and a different file.
     let button = move || {
         let is_own = bulk.compared.with(|own| own.as_ref() == Some(&change));
         let (file, _) = bulk.file.get_value().filter(|_| is_own)?;
@@ -324,19 +327,19 @@ fn import_button(change: BulkChange, bulk: Bulk) -> Option<impl IntoView> {
     (is_ready && created + replaced > 0).then_some(button)
 }
 
-/// Deletions that can be undone, also those before a restart or another change.
+/// Lists the prefix deletions that can be undone, including those from before a restart or a later operation.
 #[component]
 pub(super) fn Deletions(bulk: Bulk) -> impl IntoView {
-    let deletions = use_async_value(Memo::new(|_| ()), bulk.again, |()| requests::deletions());
+    let deletions = use_async_value(Memo::new(|_| ()), bulk.refresh, |()| requests::deletions());
     let list = move || {
         let known = deletions.get();
         let rows: Vec<_> = known.value.into_iter().flatten().collect();
         let failure = known.failure.map(|failure| {
-            view! { <ErrorView failure again=bulk.again newest=String::new()/> }
+            view! { <ErrorView failure refresh=bulk.refresh latest=String::new()/> }
         });
         let rows = (!rows.is_empty()).then(|| {
             let rows = rows.into_iter().map(|row| view! { <Deletion row bulk/> });
-            view! { <h3>"Deletions that can be undone"</h3> <ul>{rows.collect_view()}</ul> }
+            view! { <h3>"Recoverable deletions"</h3> <ul>{rows.collect_view()}</ul> }
         });
         (failure, rows)
     };
@@ -345,81 +348,82 @@ pub(super) fn Deletions(bulk: Bulk) -> impl IntoView {
 
 #[component]
 fn Deletion(row: PrefixDeletion, bulk: Bulk) -> impl IntoView {
-    let asking: ConfirmContext = expect_context();
+    let confirm: ConfirmContext = expect_context();
     let prefix = row.prefix.bytes();
     let unix_ms = row.unix_ms;
-    let keys = name_keys(&prefix);
-    let undo = move |_| asking.ask(bulk.restoration(prefix.clone(), row.revision, Some(unix_ms)));
+    let keys = describe_keys(&prefix);
+    let undo =
+        move |_| confirm.open(bulk.confirm_restore(prefix.clone(), row.revision, Some(unix_ms)));
 
     view! {
         <li class="actions">
-            <span>{row.user}" deleted "{keys}", "<Moment unix_ms/></span>
-            <button on:click=undo>"Undo the deletion"</button>
+            <span>{row.user}" deleted "{keys}", "<Timestamp unix_ms/></span>
+            <button on:click=undo>"Undo deletion"</button>
         </li>
     }
 }
 
-/// Describes the keys that are named.
-fn naming(change: &BulkChange) -> &'static str {
+/// Returns the heading for the operation's key list.
+fn key_list_title(change: &BulkChange) -> &'static str {
     match change.kind {
-        BulkChangeKind::Compare => "Keys that get another value",
-        BulkChangeKind::Restore => "Keys that had a lease, or were created again meanwhile",
-        _ => "Keys that were left as they are",
+        BulkChangeKind::Compare => "Keys to overwrite",
+        BulkChangeKind::Restore => "Skipped keys (leased or already recreated)",
+        _ => "Skipped keys",
     }
 }
 
-fn name_keys(prefix: &[u8]) -> String {
+fn describe_keys(prefix: &[u8]) -> String {
     match prefix {
         [] => "all keys".to_owned(),
         prefix => format!("keys under {}", bytes::escaped(prefix)),
     }
 }
 
-/// Describes a running change, or the result of a finished one.
-fn sentence(change: &BulkChange) -> String {
-    let keys = name_keys(&change.prefix.bytes());
-    let what = match change.kind {
+/// Describes a running operation or the result of a finished one.
+fn describe(change: &BulkChange) -> String {
+    let keys = describe_keys(&change.prefix.bytes());
+    let operation = match change.kind {
         BulkChangeKind::Delete => format!("Deletion of {keys}"),
-        BulkChangeKind::Restore => format!("Restoration of {keys}"),
-        BulkChangeKind::Compare => "Comparison of a file".to_owned(),
+        BulkChangeKind::Restore => format!("Restore of {keys}"),
+        BulkChangeKind::Compare => "Import preview".to_owned(),
         BulkChangeKind::Import => "Import".to_owned(),
     };
     let end = match change.state {
-        BulkChangeState::Running => return format!("{what} is running."),
+        BulkChangeState::Running => return format!("{operation} in progress."),
         BulkChangeState::Done => String::new(),
         BulkChangeState::Stopped => ", then stopped".to_owned(),
-        BulkChangeState::Failed => format!(". It failed: {}", change.error),
+        BulkChangeState::Failed => format!(". Failed: {}", change.error),
     };
 
     let counts = counts(change);
     match change.kind {
         BulkChangeKind::Compare => {
-            format!("Compared with the store: {counts}{end}. Nothing is written yet.")
+            format!("{operation}: {counts}{end}. No keys have been written.")
         }
-        _ => format!("{what}: {counts}{end}."),
+        _ => format!("{operation}: {counts}{end}."),
     }
 }
 
-/// Describes the numbers of keys so far.
+/// Formats the operation's non-zero key counts.
 fn counts(change: &BulkChange) -> String {
     let counts = match change.kind {
         BulkChangeKind::Compare => [
             (change.created, "new"),
             (change.replaced, "changed"),
-            (change.unchanged, "equal"),
-            (change.skipped, "left out, as they had a lease"),
+            (change.unchanged, "unchanged"),
+            (change.skipped, "skipped (leased)"),
         ],
         _ => [
             (change.deleted, "deleted"),
             (change.created + change.replaced, "written"),
-            (change.skipped + change.unchanged, "left as they are"),
+            (change.skipped + change.unchanged, "skipped"),
             (0, ""),
         ],
     };
 
     let counts = counts.iter().filter(|(keys, _)| *keys > 0);
     let counts: Vec<String> = counts
-        .map(|(keys, what)| format!("{} {what}", format::count(*keys)))
+        .map(|(keys, label)| format!("{} {label}", format::count(*keys)))
         .collect();
     if counts.is_empty() {
         "no keys".to_owned()
@@ -435,7 +439,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_told_in_a_sentence() {
+    fn describes_operation() {
         let change = BulkChange {
             number: 1,
             started_unix_ms: 0,
@@ -454,11 +458,12 @@ mod tests {
             keys: Vec::new(),
         };
 
-        let text = "Deletion of keys under app/ is running.";
-        assert_eq!(sentence(&change), text);
-        let interrupted = newest_after(Some(change.clone()), None).expect("it is still known");
-        let text = "Deletion of keys under app/: 1,200 deleted, 3 left as they are. It failed: the member has restarted, and does not know how far it came.";
-        assert_eq!(sentence(&interrupted), text);
+        let text = "Deletion of keys under app/ in progress.";
+        assert_eq!(describe(&change), text);
+        let interrupted = merge_status(Some(change.clone()), None).expect("the operation is kept");
+        let text = "Deletion of keys under app/: 1,200 deleted, 3 skipped. \
+                    Failed: the member restarted and progress is unknown.";
+        assert_eq!(describe(&interrupted), text);
 
         let compared = BulkChange {
             kind: BulkChangeKind::Compare,
@@ -468,8 +473,7 @@ mod tests {
             ..change
         };
 
-        let text = "Compared with the store: 2 new, 3 left out, as they had a lease. It failed: line 7 is not JSON. \
-             Nothing is written yet.";
-        assert_eq!(sentence(&compared), text);
+        let text = "Import preview: 2 new, 3 skipped (leased). Failed: line 7 is not JSON. No keys have been written.";
+        assert_eq!(describe(&compared), text);
     }
 }

@@ -1,10 +1,10 @@
-//! Unsaved edit of a key. It stays in the browser's tab until its account signs out, so that a reload or an expired
-//! login loses nothing.
+//! Unsaved edit of a key. It is kept in session storage until the user signs out, so that it survives a reload or a
+//! session expiry.
 
 use kvorum_console_api::{KeyDetail, base64};
 use serde::{Deserialize, Serialize};
 
-use super::difference::version;
+use super::version_diff::version;
 use crate::api::ApiError;
 use crate::keys_url::KeysUrl;
 use crate::tab_storage;
@@ -19,15 +19,14 @@ pub(super) struct BaseVersion {
 }
 
 impl From<Option<KeyDetail>> for BaseVersion {
-    fn from(view: Option<KeyDetail>) -> Self {
-        view.map_or_else(Self::default, |view| Self {
-            value: view.value.bytes(),
-            revision: view.row.mod_revision,
+    fn from(detail: Option<KeyDetail>) -> Self {
+        detail.map_or_else(Self::default, |detail| Self {
+            value: detail.value.bytes(),
+            revision: detail.row.mod_revision,
         })
     }
 }
 
-/// Unsaved edit.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Draft {
     /// Name of a new key.
@@ -36,32 +35,32 @@ pub(super) struct Draft {
     pub(super) text: String,
     pub(super) notation: Notation,
     pub(super) base: BaseVersion,
-    /// The edit was begun earlier.
+    /// Whether the draft was restored from session storage.
     #[serde(skip)]
     pub(super) is_kept: bool,
 }
 
 impl Draft {
-    /// Returns the edit that the address asks for: an unsaved one, or a new one from the shown version.
+    /// Returns the saved draft for this URL, or starts a new one from the displayed version.
     ///
     /// # Errors
     /// Returns an error if the key cannot be read, or is too large for a text field.
-    pub(super) async fn open(address: &KeysUrl) -> Result<Self, ApiError> {
-        if let Some(kept) = Self::load(address) {
+    pub(super) async fn open(url: &KeysUrl) -> Result<Self, ApiError> {
+        if let Some(saved) = Self::load(url) {
             return Ok(Self {
                 is_kept: true,
-                ..kept
+                ..saved
             });
         }
-        let Some(key) = &address.key else {
+        let Some(key) = &url.key else {
             return Ok(Self {
-                new_key: String::from_utf8(address.prefix.clone()).unwrap_or_default(),
+                new_key: String::from_utf8(url.prefix.clone()).unwrap_or_default(),
                 ..Self::default()
             });
         };
 
         let base = BaseVersion::from(version(key, None).await?);
-        let start = match address.at {
+        let start = match url.at {
             Some(at) => BaseVersion::from(version(key, Some(at)).await?).value,
             None => base.value.clone(),
         };
@@ -74,25 +73,24 @@ impl Draft {
         })
     }
 
-    fn load(address: &KeysUrl) -> Option<Self> {
-        serde_json::from_str(&tab_storage::load(&slot(address))?).ok()
+    fn load(url: &KeysUrl) -> Option<Self> {
+        serde_json::from_str(&tab_storage::load(&storage_key(url))?).ok()
     }
 
-    /// Stores the edit. Without storage, as in private mode, it lives as long as the page.
-    pub(super) fn keep(&self, address: &KeysUrl) {
+    /// Saves the draft. If storage is unavailable, as in private browsing, it lasts only until the page is closed.
+    pub(super) fn save(&self, url: &KeysUrl) {
         if let Ok(text) = serde_json::to_string(self) {
-            tab_storage::keep(&slot(address), &text);
+            tab_storage::save(&storage_key(url), &text);
         }
     }
 }
 
-/// Deletes the unsaved edit of this address.
-pub(super) fn discard(address: &KeysUrl) {
-    tab_storage::remove(&slot(address));
+/// Deletes the saved draft for this URL.
+pub(super) fn discard(url: &KeysUrl) {
+    tab_storage::remove(&storage_key(url));
 }
 
-/// Returns the name under which an edit is stored.
-fn slot(address: &KeysUrl) -> String {
-    let key = base64::encode_url(address.key.as_deref().unwrap_or_default());
-    format!("{key}.{}", address.at.unwrap_or_default())
+fn storage_key(url: &KeysUrl) -> String {
+    let key = base64::encode_url(url.key.as_deref().unwrap_or_default());
+    format!("{key}.{}", url.at.unwrap_or_default())
 }

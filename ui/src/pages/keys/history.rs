@@ -1,4 +1,4 @@
-//! History of a key: all retained changes, deletions included, newest first.
+//! Key history: all retained versions, including deletions, newest first.
 
 use kvorum_console_api::{ChangeKind, KeyHistory, KeyVersion};
 use leptos::prelude::*;
@@ -8,96 +8,95 @@ use super::listing::preview;
 use crate::api;
 use crate::async_value::{AsyncValue, use_async_value};
 use crate::auth::use_auth;
-use crate::components::{ErrorView, Moment, Skeleton};
+use crate::components::{ErrorView, Skeleton, Timestamp};
 use crate::keys_url::KeysUrl;
 use kvorum_console_api::format;
 
 #[component]
-pub(super) fn HistorySection(question: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let key = Memo::new(move |_| question.with(|(key, _)| key.clone()));
+pub(super) fn HistorySection(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let key = Memo::new(move |_| params.with(|(key, _)| key.clone()));
     let auth = use_auth();
-    let past = use_async_value(key, shown.again, move |key| async move {
+    let history = use_async_value(key, context.refresh, move |key| async move {
         auth.check_read(&key)?;
         api::history(&key).await
     });
     view! {
-        <section class="past" aria-label="History">
-            <header><h3>"History"</h3><span class="quiet small">{move || past.with(count)}</span></header>
-            {move || face(past, shown)}
+        <section class="history" aria-label="History">
+            <header><h3>"History"</h3><span class="muted small">{move || history.with(count)}</span></header>
+            {move || body(history, context)}
         </section>
     }
 }
 
-fn count(past: &AsyncValue<KeyHistory>) -> Option<String> {
-    let past = past.value.as_ref()?;
-    let changes = format::plural(past.versions.len() as u64, "change", "changes");
-    Some(if past.cut {
-        format!("the newest {changes}")
+fn count(history: &AsyncValue<KeyHistory>) -> Option<String> {
+    let history = history.value.as_ref()?;
+    let changes = format::plural(history.versions.len() as u64, "change", "changes");
+    Some(if history.cut {
+        format!("latest {changes}")
     } else {
         changes
     })
 }
 
-fn face(past: RwSignal<AsyncValue<KeyHistory>>, shown: KeysContext) -> AnyView {
-    past.with(|past| match (&past.value, &past.failure) {
-        (Some(past), _) if past.versions.is_empty() => {
-            view! { <p class="absent">"No change of this key is retained."</p> }.into_any()
+fn body(history: RwSignal<AsyncValue<KeyHistory>>, context: KeysContext) -> AnyView {
+    history.with(|history| match (&history.value, &history.failure) {
+        (Some(history), _) if history.versions.is_empty() => {
+            view! { <p class="empty-text">"No history is retained for this key."</p> }.into_any()
         }
-        (Some(past), _) => {
-            let lines = past
+        (Some(history), _) => {
+            let entries = history
                 .versions
                 .iter()
-                .map(|version| line(shown.address, version, past.compact_revision))
+                .map(|version| entry(context.url, version, history.compact_revision))
                 .collect_view();
-            view! { <ol class="timeline">{lines}</ol> {end(past)} }.into_any()
+            view! { <ol class="timeline">{entries}</ol> {compaction_note(history)} }.into_any()
         }
         (None, Some(failure)) => {
-            view! { <ErrorView failure=failure.clone() again=shown.again newest=String::new()/> }
+            view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=String::new()/> }
                 .into_any()
         }
         (None, None) => view! { <Skeleton lines=3/> }.into_any(),
     })
 }
 
-fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl IntoView + use<> {
-    // The oldest retained version can be read at the compact revision, and no earlier.
+fn entry(url: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl IntoView + use<> {
+    // The oldest retained version is readable only at or after the compact revision.
     let revision = version.revision.max(compacted);
-    let written = version.revision;
+    let mod_revision = version.revision;
     let href = move || {
-        address.with(|it| {
+        url.with(|url| {
             KeysUrl {
                 at: Some(revision),
-                ..it.clone()
+                ..url.clone()
             }
             .href()
         })
     };
 
-    let current = move || address.with(|it| it.at == Some(revision)).then_some("true");
+    let current = move || url.with(|url| url.at == Some(revision)).then_some("true");
     let compare = move || {
-        address.with(|it| {
+        url.with(|url| {
             KeysUrl {
                 compared: Some(revision),
-                ..it.clone()
+                ..url.clone()
             }
             .href()
         })
     };
 
     let compared = move || {
-        address
-            .with(|it| it.compared == Some(revision))
+        url.with(|url| url.compared == Some(revision))
             .then_some("true")
     };
-    let (kind, what, text) = match &version.change {
+    let (kind, action, text) = match &version.change {
         ChangeKind::Put { row } => {
-            let what = if row.version == 1 {
+            let action = if row.version == 1 {
                 "created".to_owned()
             } else {
                 format!("version {}", row.version)
             };
-            ("put", what, preview(row))
+            ("put", action, preview(row))
         }
         ChangeKind::Delete => ("delete", "deleted".to_owned(), String::new()),
     };
@@ -105,10 +104,10 @@ fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl In
     view! {
         <li data-kind=kind>
             <a href=href prop:replace=true data-noscroll="" class="row" aria-current=current>
-                <b>{format::signed(written)}</b>
-                <span class="what">{what}</span>
+                <b>{format::signed(mod_revision)}</b>
+                <span class="event-type">{action}</span>
                 <span class="preview">{text}</span>
-                {version.unix_s.map(|unix_s| view! { <Moment unix_ms=unix_s * 1000/> })}
+                {version.unix_s.map(|unix_s| view! { <Timestamp unix_ms=unix_s * 1000/> })}
             </a>
             <a
                 href=compare
@@ -116,7 +115,7 @@ fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl In
                 data-noscroll=""
                 class="compare"
                 aria-current=compared
-                aria-label=format!("Compare with revision {written}")
+                aria-label=format!("Compare with revision {mod_revision}")
             >
                 "Compare"
             </a>
@@ -124,12 +123,15 @@ fn line(address: Memo<KeysUrl>, version: &KeyVersion, compacted: i64) -> impl In
     }
 }
 
-/// Note on the start of the history, if compaction may have shortened it.
-fn end(past: &KeyHistory) -> Option<impl IntoView + use<>> {
-    let first = past.versions.last()?;
-    let whole = matches!(&first.change, ChangeKind::Put { row } if row.version == 1 && row.create_revision > past.compact_revision);
-    (past.compact_revision > 0 && !whole).then(|| {
-        let revision = format::signed(past.compact_revision);
-        view! { <p class="quiet small">"Older changes are compacted (up to revision "{revision}")."</p> }
+/// Returns a note if compaction may have removed older versions.
+fn compaction_note(history: &KeyHistory) -> Option<impl IntoView + use<>> {
+    let first = history.versions.last()?;
+    let is_complete = matches!(
+        &first.change,
+        ChangeKind::Put { row } if row.version == 1 && row.create_revision > history.compact_revision
+    );
+    (history.compact_revision > 0 && !is_complete).then(|| {
+        let revision = format::signed(history.compact_revision);
+        view! { <p class="muted small">"History before revision "{revision}" has been compacted."</p> }
     })
 }

@@ -1,34 +1,34 @@
-//! Page of keys: folders, then keys, then the link to the next page.
+//! One page of the key listing: folders, keys and pagination.
 
 use kvorum_console_api::format;
 use kvorum_console_api::{CommonPrefix, KeyListing, KeySummary};
 use leptos::prelude::*;
 
 use super::KeysContext;
-use super::jumps::Jumps;
+use super::jump_controls::JumpControls;
 use crate::components::{Icon, IconName};
 use crate::keys_url::KeysUrl;
 use crate::text::bytes;
 
 #[component]
 pub(super) fn Listing() -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let listing = Memo::new(move |_| {
-        shown
+        context
             .listing
-            .with(|it| it.value.clone().unwrap_or_default())
+            .with(|listing| listing.value.clone().unwrap_or_default())
     });
-    let loading = move || shown.listing.with(|it| it.loading);
+    let loading = move || context.listing.with(|listing| listing.loading);
 
     let rows = move || {
         listing.with(|listing| {
-            let address = shown.address.get();
-            let parent = parent_of(&address, &listing.prefix.bytes());
+            let url = context.url.get();
+            let parent = parent_of(&url, &listing.prefix.bytes());
             let folders = listing.folders.iter();
             let keys = listing.keys.iter();
             folders
-                .map(|folder| folder_row(&address, folder))
-                .chain(keys.map(|row| key_row(shown.address, &parent, row)))
+                .map(|folder| folder_row(&url, folder))
+                .chain(keys.map(|row| key_row(context.url, &parent, row)))
                 .collect_view()
         })
     };
@@ -36,12 +36,12 @@ pub(super) fn Listing() -> impl IntoView {
     view! {
         <div class="card listing" class:stale=loading aria-busy=move || loading().to_string()>
             <KeyTable>{rows}</KeyTable>
-            <Foot listing/>
+            <Footer listing/>
         </div>
     }
 }
 
-/// Table of keys with these rows.
+/// Key table whose rows are `children`.
 #[component]
 pub(super) fn KeyTable(children: Children) -> impl IntoView {
     view! {
@@ -49,8 +49,8 @@ pub(super) fn KeyTable(children: Children) -> impl IntoView {
             <thead>
                 <tr>
                     <th scope="col">"Key"</th>
-                    <th scope="col" class="roomy">"Value"</th>
-                    <th scope="col" class="number roomy">"Size"</th>
+                    <th scope="col" class="wide-only">"Value"</th>
+                    <th scope="col" class="number wide-only">"Size"</th>
                     <th scope="col" class="number">"Version"</th>
                     <th scope="col" class="number">"Revision"</th>
                 </tr>
@@ -61,59 +61,58 @@ pub(super) fn KeyTable(children: Children) -> impl IntoView {
     .into_any()
 }
 
-/// Returns the common prefix that is not repeated in each line; a flat list shows complete keys.
-fn parent_of(address: &KeysUrl, prefix: &[u8]) -> Vec<u8> {
+/// Returns the folder prefix to strip from each row. The flat view shows full keys.
+fn parent_of(url: &KeysUrl, prefix: &[u8]) -> Vec<u8> {
     let folder_end = prefix
         .iter()
         .rposition(|byte| *byte == crate::keys_url::DELIMITER);
     match folder_end {
-        Some(end) if !address.flat => prefix[..=end].to_vec(),
+        Some(end) if !url.flat => prefix[..=end].to_vec(),
         _ => Vec::new(),
     }
 }
 
-fn folder_row(address: &KeysUrl, folder: &CommonPrefix) -> AnyView {
+fn folder_row(url: &KeysUrl, folder: &CommonPrefix) -> AnyView {
     let prefix = folder.prefix.bytes();
-    let parent = parent_of(address, &address.prefix);
+    let parent = parent_of(url, &url.prefix);
     let name = bytes::escaped(bytes::last_segment(&prefix, &parent));
-    let count = counted(folder.count, folder.count_capped);
+    let count = format_count(folder.count, folder.count_capped);
 
     view! {
         <tr class="folder">
             <th scope="row">
-                <a href=address.under(&prefix).href() class="row" title=bytes::escaped(&prefix)>
+                <a href=url.under(&prefix).href() class="row" title=bytes::escaped(&prefix)>
                     <Icon shape=IconName::Folder/>
                     <span class="key">{name}</span>
                 </a>
             </th>
-            <td class="inside" colspan="4">{count}</td>
+            <td class="folder-count" colspan="4">{count}</td>
         </tr>
     }
     .into_any()
 }
 
-/// Row of a key, without the part of its name that is `parent`.
-pub(super) fn key_row(address: Memo<KeysUrl>, parent: &[u8], row: &KeySummary) -> AnyView {
+/// Renders a key's row, with `parent` stripped from its name.
+pub(super) fn key_row(url: Memo<KeysUrl>, parent: &[u8], row: &KeySummary) -> AnyView {
     let key = row.key.bytes();
     let name = bytes::escaped(bytes::last_segment(&key, parent));
-    let whole = bytes::escaped(&key);
+    let full_key = bytes::escaped(&key);
     let linked = key.clone();
     let compared = key;
-    let href = move || address.with(|address| address.open(&linked).href());
+    let href = move || url.with(|url| url.open(&linked).href());
     let current = move || {
-        address
-            .with(|address| address.key.as_deref() == Some(&compared))
+        url.with(|url| url.key.as_deref() == Some(&compared))
             .then_some("true")
     };
     view! {
         <tr aria-current=current>
             <th scope="row">
-                <a href=href class="row" title=whole>
+                <a href=href class="row" title=full_key>
                     <span class="key">{name}</span>
                 </a>
             </th>
-            <td class="roomy preview">{preview(row)}</td>
-            <td class="number roomy">{format::bytes(row.value_bytes)}</td>
+            <td class="wide-only preview">{preview(row)}</td>
+            <td class="number wide-only">{format::bytes(row.value_bytes)}</td>
             <td class="number">{format::signed(row.version)}</td>
             <td class="number">{format::signed(row.mod_revision)}</td>
         </tr>
@@ -123,20 +122,20 @@ pub(super) fn key_row(address: Memo<KeysUrl>, parent: &[u8], row: &KeySummary) -
 
 /// Formats the start of a value on one line.
 pub(super) fn preview(row: &KeySummary) -> String {
-    let shown = row.preview.bytes();
-    let more = if row.value_bytes > shown.len() as u64 {
+    let start = row.preview.bytes();
+    let ellipsis = if row.value_bytes > start.len() as u64 {
         "…"
     } else {
         ""
     };
-    match bytes::readable(&shown) {
-        Some(text) => bytes::one_line(text) + more,
-        None => bytes::escaped(&shown) + more,
+    match bytes::readable(&start) {
+        Some(text) => bytes::one_line(text) + ellipsis,
+        None => bytes::escaped(&start) + ellipsis,
     }
 }
 
 /// Formats a number of keys, with a plus sign if counting stopped early.
-fn counted(keys: u64, capped: bool) -> String {
+fn format_count(keys: u64, capped: bool) -> String {
     if capped {
         format!("{}+ keys", format::count(keys))
     } else {
@@ -144,22 +143,22 @@ fn counted(keys: u64, capped: bool) -> String {
     }
 }
 
-/// Describes the position of the page. It may be empty although others follow, as deleted keys are not shown.
-fn place(page: &KeyListing, position: Option<u64>) -> String {
+/// Describes the page's position. A page can be empty even though more follow, because deleted keys are skipped.
+fn describe_position(page: &KeyListing, position: Option<u64>) -> String {
     let lines = (page.folders.len() + page.keys.len()) as u64;
-    let keys = counted(page.count, page.count_capped);
+    let keys = format_count(page.count, page.count_capped);
     let lines = match (lines, position) {
-        (0, _) if page.next_cursor.is_some() => "Only deleted keys in this part".to_owned(),
-        (0, _) => "Nothing follows".to_owned(),
+        (0, _) if page.next_cursor.is_some() => "Only deleted keys in this range".to_owned(),
+        (0, _) => "No more keys".to_owned(),
         (_, Some(before)) => {
             let from = format::count(before + 1);
             let to = format::count(before + lines);
-            format!("Lines {from} to {to}")
+            format!("Rows {from} to {to}")
         }
-        (_, None) => format::plural(lines, "line", "lines"),
+        (_, None) => format::plural(lines, "row", "rows"),
     };
 
-    // The slider below tells the number of all lines, however many there are.
+    // Omit a capped count, because the slider below shows the exact total.
     let has_pages = page.next_cursor.is_some() || position != Some(0);
     if has_pages && page.count_capped {
         lines
@@ -169,36 +168,37 @@ fn place(page: &KeyListing, position: Option<u64>) -> String {
 }
 
 #[component]
-fn Foot(listing: Memo<KeyListing>) -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let lines = move || listing.with(|it| (it.folders.len() + it.keys.len()) as u64);
+fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let lines = move || listing.with(|listing| (listing.folders.len() + listing.keys.len()) as u64);
     let count = move || {
-        let position = shown.address.with(KeysUrl::position);
-        listing.with(|it| place(it, position))
+        let position = context.url.with(KeysUrl::position);
+        listing.with(|listing| describe_position(listing, position))
     };
     let first = move || {
-        let later = shown.address.with(|address| address.cursor.is_some());
-        let href = shown.address.with(|address| address.first_page().href());
+        let later = context.url.with(|url| url.cursor.is_some());
+        let href = context.url.with(|url| url.first_page().href());
         later.then(|| view! { <a href=href class="button">"First page"</a> })
     };
 
     let next = move || {
-        let (cursor, revision) = listing.with(|it| (it.next_cursor.clone(), it.revision));
+        let (cursor, revision) =
+            listing.with(|listing| (listing.next_cursor.clone(), listing.revision));
         let href = |cursor: String| {
-            shown
-                .address
-                .with(|it| it.next_page(&cursor, lines(), revision).href())
+            context
+                .url
+                .with(|url| url.next_page(&cursor, lines(), revision).href())
         };
         cursor.map(|cursor| view! { <a href=href(cursor) class="button">"Next page"</a> })
     };
 
     view! {
         <footer>
-            <span class="quiet">{count}</span>
-            <span class="spring"></span>
+            <span class="muted">{count}</span>
+            <span class="spacer"></span>
             {first}
             {next}
-            <Jumps listing/>
+            <JumpControls listing/>
         </footer>
     }
 }
@@ -218,22 +218,22 @@ mod tests {
     }
 
     #[test]
-    fn a_preview_is_one_line_and_says_that_more_follows() {
+    fn preview_is_single_line_with_ellipsis() {
         assert_eq!(preview(&row(b"{\n  \"a\": 1\n}", 12)), "{ \"a\": 1 }");
         assert_eq!(preview(&row(b"abc", 900)), "abc…");
         assert_eq!(preview(&row(b"\x00\xff", 2)), "\\x00\\xff");
     }
 
     #[test]
-    fn a_count_that_stopped_early_is_never_shown_as_all() {
-        assert_eq!(counted(1000, true), "1,000+ keys");
-        assert_eq!(counted(1, true), "1+ keys");
-        assert_eq!(counted(1000, false), "1,000 keys");
-        assert_eq!(counted(1, false), "1 key");
+    fn capped_count_has_plus_sign() {
+        assert_eq!(format_count(1000, true), "1,000+ keys");
+        assert_eq!(format_count(1, true), "1+ keys");
+        assert_eq!(format_count(1000, false), "1,000 keys");
+        assert_eq!(format_count(1, false), "1 key");
     }
 
     #[test]
-    fn a_page_without_lines_does_not_number_them() {
+    fn describes_page_position() {
         let listed = |lines: usize, next: Option<&str>| KeyListing {
             keys: vec![KeySummary::default(); lines],
             count: 7,
@@ -241,29 +241,20 @@ mod tests {
             count_capped: true,
             ..KeyListing::default()
         };
-        let first = place(&listed(2, None), Some(0));
-        assert_eq!(first, "Lines 1 to 2 · 7+ keys under this prefix");
+        let first = describe_position(&listed(2, None), Some(0));
+        assert_eq!(first, "Rows 1 to 2 · 7+ keys under this prefix");
 
-        let place = |lines, next| place(&listed(lines, next), Some(100));
-        assert_eq!(place(2, None), "Lines 101 to 102");
-        assert!(place(0, Some("YQ")).starts_with("Only deleted keys in this part"));
-        assert!(place(0, None).starts_with("Nothing follows"));
+        let describe_position = |lines, next| describe_position(&listed(lines, next), Some(100));
+        assert_eq!(describe_position(2, None), "Rows 101 to 102");
+        assert!(describe_position(0, Some("YQ")).starts_with("Only deleted keys in this range"));
+        assert!(describe_position(0, None).starts_with("No more keys"));
     }
 
     #[test]
-    fn only_whole_folders_are_left_out_of_names() {
-        let address = KeysUrl::default();
-        assert_eq!(parent_of(&address, b"app/con"), b"app/");
-        assert_eq!(parent_of(&address, b"con"), b"");
-        assert_eq!(
-            parent_of(
-                &KeysUrl {
-                    flat: true,
-                    ..address
-                },
-                b"app/con"
-            ),
-            b""
-        );
+    fn strips_only_complete_folders() {
+        let url = KeysUrl::default();
+        assert_eq!(parent_of(&url, b"app/con"), b"app/");
+        assert_eq!(parent_of(&url, b"con"), b"");
+        assert_eq!(parent_of(&KeysUrl { flat: true, ..url }, b"app/con"), b"");
     }
 }

@@ -1,4 +1,4 @@
-//! Requests of the Keys page for many keys: search, outline, deletion, restoration and import.
+//! Keys page requests that span many keys: search, outline, delete, restore and import.
 
 use kvorum_console_api::{
     BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, PrefixDeletion,
@@ -9,49 +9,49 @@ use web_sys::File;
 use crate::api::{self, ApiError};
 use crate::keys_url::{DELIMITER, KeysUrl, escape};
 
-/// Returns the next part of a search: the first one, or the one that begins at a cursor.
+/// Returns the first page of search results, or the page at the cursor and revision in `next`.
 pub(super) async fn search(
-    at: &KeysUrl,
+    page: &KeysUrl,
     next: Option<(String, i64)>,
 ) -> Result<KeySearchPage, ApiError> {
-    let text = at.find.as_deref().unwrap_or_default();
-    let (cursor, revision) = next.unwrap_or((String::new(), at.revision.unwrap_or_default()));
+    let text = page.find.as_deref().unwrap_or_default();
+    let (cursor, revision) = next.unwrap_or((String::new(), page.revision.unwrap_or_default()));
     api::get(&format!(
         "/admin/v1/keys/search?text={}&values={}&prefix64={}&cursor={cursor}&revision={revision}",
         escape(text),
-        at.in_values,
-        base64::encode_url(&at.prefix),
+        page.in_values,
+        base64::encode_url(&page.prefix),
     ))
     .await
 }
 
 /// Returns the outline of a listing, or of all keys under its prefix if it is flat.
-pub(super) async fn outline(at: &KeysUrl) -> Result<KeyOutline, ApiError> {
-    let delimiter = if at.flat {
+pub(super) async fn outline(page: &KeysUrl) -> Result<KeyOutline, ApiError> {
+    let delimiter = if page.flat {
         String::new()
     } else {
         char::from(DELIMITER).to_string()
     };
     api::get(&format!(
         "/admin/v1/keys/outline?delimiter={delimiter}&prefix64={}&revision={}",
-        base64::encode_url(&at.prefix),
-        at.revision.unwrap_or_default()
+        base64::encode_url(&page.prefix),
+        page.revision.unwrap_or_default()
     ))
     .await
 }
 
-/// Returns the address of a file with all keys under a prefix.
+/// Returns the download URL for exporting all keys under a prefix.
 pub(super) fn export_href(prefix: &[u8], revision: i64) -> String {
     let prefix = base64::encode_url(prefix);
     format!("/admin/v1/keys/export?prefix64={prefix}&revision={revision}")
 }
 
-/// Returns the newest change of many keys.
+/// Returns the latest bulk operation.
 pub(super) async fn bulk_change() -> Result<Option<BulkChange>, ApiError> {
     api::get("/admin/v1/keys/bulk").await
 }
 
-/// Stops a change if it is still running, and returns the newest one.
+/// Stops a bulk operation if it is still running, and returns the latest operation.
 pub(super) async fn stop(number: i64) -> Result<Option<BulkChange>, ApiError> {
     api::post(
         "/admin/v1/keys/bulk/stop",
@@ -60,17 +60,17 @@ pub(super) async fn stop(number: i64) -> Result<Option<BulkChange>, ApiError> {
     .await
 }
 
-/// Begins to delete the keys under a prefix that have not changed since a revision.
+/// Starts deleting the keys under a prefix that have not been modified since `revision`.
 pub(super) async fn delete(prefix: &[u8], revision: i64) -> Result<Option<BulkChange>, ApiError> {
     api::post("/admin/v1/keys/delete", &request(prefix, revision)).await
 }
 
-/// Begins to create the keys under a prefix that existed at a revision and do not exist now.
+/// Starts restoring the keys under a prefix that existed at `revision` and have since been deleted.
 pub(super) async fn restore(prefix: &[u8], revision: i64) -> Result<Option<BulkChange>, ApiError> {
     api::post("/admin/v1/keys/restore", &request(prefix, revision)).await
 }
 
-/// Returns the deletions of prefixes that can be undone, newest first.
+/// Returns the prefix deletions that can be undone, newest first.
 pub(super) async fn deletions() -> Result<Vec<PrefixDeletion>, ApiError> {
     api::get("/admin/v1/keys/deletions").await
 }
@@ -82,8 +82,8 @@ fn request(prefix: &[u8], revision: i64) -> BulkChangeRequest {
     }
 }
 
-/// Compares a file with the store, or writes it if the comparison at revision `seen` was looked at.
-/// All keys of the file must have the prefix.
+/// Previews an import or, given the revision `seen` of a preview, performs it. All keys in the file must start with
+/// `prefix`.
 pub(super) async fn import(
     file: File,
     prefix: &[u8],

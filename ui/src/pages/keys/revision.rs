@@ -1,4 +1,4 @@
-//! Revision of the listing, and the number of newer ones.
+//! Badge with the listing's revision and how far it is behind the latest revision.
 
 use kvorum_console_api::format;
 use leptos::prelude::*;
@@ -8,27 +8,31 @@ use crate::live_context::use_live;
 
 #[component]
 pub(super) fn RevisionBadge() -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let live = use_live().live;
-    let newest = Memo::new(move |_| {
-        live.with(|live| live.overview.as_ref().map(|it| it.now.store.revision))
+    let latest = Memo::new(move |_| {
+        live.with(|live| {
+            live.overview
+                .as_ref()
+                .map(|overview| overview.now.store.revision)
+        })
     });
     let read_at = Memo::new(move |_| {
-        let listed = shown
+        let listed = context
             .listing
-            .with(|listing| listing.value.as_ref().map(|it| it.revision));
-        let pinned = shown.address.with(|address| address.revision);
-        listed.or(pinned).or(newest.get())
+            .with(|listing| listing.value.as_ref().map(|page| page.revision));
+        let pinned = context.url.with(|url| url.revision);
+        listed.or(pinned).or(latest.get())
     });
 
     let newer = Memo::new(move |_| {
-        newest
+        latest
             .get()
             .zip(read_at.get())
             .map_or(0, |(new, old)| (new - old).max(0))
     });
 
-    let pinned = Memo::new(move |_| shown.address.with(|address| address.revision.is_some()));
+    let pinned = Memo::new(move |_| context.url.with(|url| url.revision.is_some()));
     view! {
         <p class="pin" role="status">
             <span>
@@ -42,20 +46,20 @@ pub(super) fn RevisionBadge() -> impl IntoView {
 
 #[component]
 fn Newer(newer: Memo<i64>, pinned: Memo<bool>) -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let text = move || format!("{} newer", format::signed(newer.get()));
-    let refresh = move |_| shown.again.update(|again| *again += 1);
-    let to_newest = move || {
+    let on_refresh = move |_| context.refresh.update(|count| *count += 1);
+    let to_latest = move || {
         if pinned.get() {
-            let href = shown.address.with(|address| address.newest().href());
-            view! { <a href=href class="button">"To the newest"</a> }.into_any()
+            let href = context.url.with(|url| url.latest().href());
+            view! { <a href=href class="button">"Go to latest"</a> }.into_any()
         } else {
-            view! { <button on:click=refresh>"Refresh"</button> }.into_any()
+            view! { <button on:click=on_refresh>"Refresh"</button> }.into_any()
         }
     };
 
     view! {
-        <span class="quiet">{text}</span>
-        {to_newest}
+        <span class="muted">{text}</span>
+        {to_latest}
     }
 }

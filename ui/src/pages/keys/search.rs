@@ -1,5 +1,5 @@
-//! Search for any part of a key, and of a value on request. The server searches for a moment at a time, and the page
-//! asks for the next part until it has enough matches.
+//! Substring search in keys and, optionally, values. The server limits the time spent per request, so the page keeps
+//! requesting until it has enough matches.
 
 use kvorum_console_api::{KeySearchPage, KeySummary, format};
 use leptos::ev::SubmitEvent;
@@ -16,13 +16,12 @@ use crate::auth::{AuthContext, use_auth};
 use crate::components::ErrorView;
 use crate::keys_url::KeysUrl;
 
-/// Matches after which a search waits until more are wanted.
+/// Number of new matches after which a search pauses.
 const MATCHES_SHOWN: usize = 100;
 
-/// Field for the searched text.
 #[component]
 pub(super) fn SearchBox() -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let text = NodeRef::<Input>::new();
     let in_values = NodeRef::<Input>::new();
     let navigate = StoredValue::new_local(use_navigate());
@@ -31,27 +30,27 @@ pub(super) fn SearchBox() -> impl IntoView {
         else {
             return;
         };
-        let to = shown
-            .address
-            .with_untracked(|it| it.search(&text.value(), in_values.checked()));
-        navigate.with_value(|go| go(&to.href(), NavigateOptions::default()));
+        let to = context
+            .url
+            .with_untracked(|url| url.search(&text.value(), in_values.checked()));
+        navigate.with_value(|navigate| navigate(&to.href(), NavigateOptions::default()));
     };
 
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         search();
     };
-    let is_searching = move || shown.address.with(|address| address.find.is_some());
+    let is_searching = move || context.url.with(|url| url.find.is_some());
 
     view! {
-        <form class="prefix" role="search" aria-label="Search in keys" on:submit=submit>
+        <form class="prefix" role="search" aria-label="Search keys" on:submit=submit>
             <label for="find">"Search"</label>
             <input
                 id="find"
                 node_ref=text
                 type="search"
-                prop:value=move || shown.address.with(|it| it.find.clone().unwrap_or_default())
-                placeholder="part of a key"
+                prop:value=move || context.url.with(|url| url.find.clone().unwrap_or_default())
+                placeholder="key substring"
                 autocomplete="off"
                 spellcheck="false"
             />
@@ -59,32 +58,31 @@ pub(super) fn SearchBox() -> impl IntoView {
                 <input
                     node_ref=in_values
                     type="checkbox"
-                    prop:checked=move || shown.address.with(|address| address.in_values)
+                    prop:checked=move || context.url.with(|url| url.in_values)
                     on:change=move |_| if is_searching() { search() }
                 />
-                "values, too"
+                "Search values"
             </label>
         </form>
     }
     .into_any()
 }
 
-/// State of a search.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct SearchState {
     matches: Vec<KeySummary>,
     searched: u64,
     total: u64,
-    /// Cursor and revision of the next part; `None` before the first and after the last one.
+    /// Cursor and revision of the next page. `None` before the first page and after the last.
     next: Option<(String, i64)>,
     is_running: bool,
     failure: Option<ApiError>,
 }
 
 impl SearchState {
-    /// Adds a part, and returns `true` if the next one is wanted.
-    fn add(&mut self, answer: Result<KeySearchPage, ApiError>, matches_wanted: usize) -> bool {
-        match answer {
+    /// Adds a page of results. Returns `true` if the search should continue.
+    fn add(&mut self, result: Result<KeySearchPage, ApiError>, match_limit: usize) -> bool {
+        match result {
             Ok(page) => {
                 self.matches.extend(page.matches);
                 self.searched += page.searched;
@@ -94,22 +92,22 @@ impl SearchState {
             Err(failure) => self.failure = Some(failure),
         }
 
-        let is_open = self.failure.is_none() && self.next.is_some();
-        self.is_running = is_open && self.matches.len() < matches_wanted;
+        let has_more = self.failure.is_none() && self.next.is_some();
+        self.is_running = has_more && self.matches.len() < match_limit;
         self.is_running
     }
 
-    /// Tells that the search is running, or its result.
-    fn news(&self) -> String {
+    /// Returns the status text for screen readers.
+    fn status(&self) -> String {
         if self.is_running {
             "Searching…".to_owned()
         } else {
-            self.sentence()
+            self.describe()
         }
     }
 
     /// Describes progress and result.
-    fn sentence(&self) -> String {
+    fn describe(&self) -> String {
         let matches = format::plural(self.matches.len() as u64, "match", "matches");
         let searched = format::count(self.searched);
         match (self.is_running, &self.next) {
@@ -125,43 +123,47 @@ impl SearchState {
     }
 }
 
-/// Search in progress.
+/// Handle for continuing and stopping a search.
 #[derive(Clone, Copy)]
 struct Search {
     auth: AuthContext,
-    question: Memo<KeysUrl>,
+    params: Memo<KeysUrl>,
     state: RwSignal<SearchState>,
-    /// Number of the newest run. Answers to older ones are dropped.
-    run: StoredValue<u32>,
+    /// Generation counter. Responses from earlier generations are discarded.
+    generation: StoredValue<u32>,
 }
 
 impl Search {
-    /// Asks for parts until there are enough further matches.
-    fn go_on(self) {
-        let this = self.run.with_value(|run| run.wrapping_add(1));
-        self.run.set_value(this);
-        let question = self.question.get_untracked();
+    /// Fetches pages until `MATCHES_SHOWN` more matches are found or all keys have been searched.
+    fn resume(self) {
+        let generation = self
+            .generation
+            .with_value(|generation| generation.wrapping_add(1));
+        self.generation.set_value(generation);
+        let params = self.params.get_untracked();
         self.state.update(|state| {
             state.is_running = true;
             state.failure = None;
         });
 
-        let wanted = self.state.with_untracked(|state| state.matches.len()) + MATCHES_SHOWN;
+        let match_limit = self.state.with_untracked(|state| state.matches.len()) + MATCHES_SHOWN;
         spawn_local(async move {
             loop {
                 let next = self.state.try_with_untracked(|state| state.next.clone());
-                let answer = match self.auth.check_read(&question.prefix) {
-                    Ok(()) => requests::search(&question, next.flatten()).await,
-                    Err(refused) => Err(refused),
+                let result = match self.auth.check_read(&params.prefix) {
+                    Ok(()) => requests::search(&params, next.flatten()).await,
+                    Err(error) => Err(error),
                 };
 
-                // `None` if the page no longer exists.
-                if self.run.try_get_value() != Some(this) {
+                // Stop if the search was superseded or the component has been unmounted.
+                if self.generation.try_get_value() != Some(generation) {
                     return;
                 }
 
-                let is_wanted = self.state.try_update(|state| state.add(answer, wanted));
-                if is_wanted != Some(true) {
+                let should_continue = self
+                    .state
+                    .try_update(|state| state.add(result, match_limit));
+                if should_continue != Some(true) {
                     return;
                 }
             }
@@ -169,52 +171,49 @@ impl Search {
     }
 
     fn stop(self) {
-        self.run.update_value(|run| *run = run.wrapping_add(1));
+        self.generation
+            .update_value(|generation| *generation = generation.wrapping_add(1));
         self.state.update(|state| state.is_running = false);
     }
 }
 
-/// Matches of the search in the address, with its progress.
+/// Results and progress of the search in the URL.
 #[component]
 pub(super) fn SearchResults() -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let search = Search {
         auth: use_auth(),
-        question: Memo::new(move |_| shown.address.with(KeysUrl::closed)),
+        params: Memo::new(move |_| context.url.with(KeysUrl::closed)),
         state: RwSignal::default(),
-        run: StoredValue::new(0),
+        generation: StoredValue::new(0),
     };
     let state = search.state;
-    let again = RwSignal::new(0);
+    let refresh = RwSignal::new(0);
     Effect::new(move || {
-        search.question.track();
-        shown.again.track();
-        again.track();
+        search.params.track();
+        context.refresh.track();
+        refresh.track();
         state.set(SearchState::default());
-        search.go_on();
+        search.resume();
     });
 
     let rows = move || {
         state.with(|state| {
             let rows = state.matches.iter();
-            rows.map(|row| key_row(shown.address, &[], row))
+            rows.map(|row| key_row(context.url, &[], row))
                 .collect_view()
         })
     };
 
     let failure = Memo::new(move |_| state.with(|state| state.failure.clone()));
-    let newest = move || {
-        shown
-            .address
-            .with_untracked(|address| address.newest().href())
-    };
+    let latest = move || context.url.with_untracked(|url| url.latest().href());
 
     let failed = move || {
         failure
             .get()
-            .map(|failure| view! { <ErrorView failure again newest=newest()/> })
+            .map(|failure| view! { <ErrorView failure refresh latest=latest()/> })
     };
-    let close = move || shown.address.with(|address| address.listing().href());
+    let close = move || context.url.with(|url| url.listing().href());
 
     view! {
         <div class="card listing">
@@ -226,12 +225,12 @@ pub(super) fn SearchResults() -> impl IntoView {
                     max=move || state.with(|state| state.total.max(1))
                     prop:value=move || state.with(|state| state.searched as f64)
                 ></progress>
-                // Screen readers read begin and end only, not each step.
-                <span class="quiet" role="status">{move || state.with(SearchState::news)}</span>
-                <span class="quiet">
-                    {move || state.with(|state| state.is_running.then(|| state.sentence()))}
+                // Screen readers announce only the start and the result, not every step.
+                <span class="muted" role="status">{move || state.with(SearchState::status)}</span>
+                <span class="muted">
+                    {move || state.with(|state| state.is_running.then(|| state.describe()))}
                 </span>
-                <span class="spring"></span>
+                <span class="spacer"></span>
                 {move || button(search)}
                 <a href=close class="button">"Close search"</a>
             </footer>
@@ -240,19 +239,17 @@ pub(super) fn SearchResults() -> impl IntoView {
     .into_any()
 }
 
-/// Button that stops a running search, or continues one.
+/// Returns the button that stops or continues the search.
 fn button(search: Search) -> Option<AnyView> {
-    let (is_running, is_open) = search
+    let (is_running, has_more) = search
         .state
         .with(|state| (state.is_running, state.next.is_some()));
-    match (is_running, is_open) {
-        (true, _) => {
-            Some(view! { <button on:click=move |_| search.stop()>"Stop"</button> }.into_any())
-        }
-        (false, true) => {
-            Some(view! { <button on:click=move |_| search.go_on()>"Search on"</button> }.into_any())
-        }
-        (false, false) => None,
+    if is_running {
+        Some(view! { <button on:click=move |_| search.stop()>"Stop"</button> }.into_any())
+    } else if has_more {
+        Some(view! { <button on:click=move |_| search.resume()>"Load more"</button> }.into_any())
+    } else {
+        None
     }
 }
 
@@ -260,7 +257,7 @@ fn button(search: Search) -> Option<AnyView> {
 mod tests {
     use super::*;
 
-    fn part(matches: usize, next: Option<&str>) -> Result<KeySearchPage, ApiError> {
+    fn page(matches: usize, next: Option<&str>) -> Result<KeySearchPage, ApiError> {
         Ok(KeySearchPage {
             revision: 7,
             matches: vec![KeySummary::default(); matches],
@@ -271,23 +268,23 @@ mod tests {
     }
 
     #[test]
-    fn a_search_goes_on_until_there_are_enough_matches_or_no_more_keys() {
+    fn continues_until_enough_matches_or_end() {
         let mut state = SearchState {
             total: 3000,
             ..SearchState::default()
         };
-        assert!(state.add(part(60, Some("a")), 100));
+        assert!(state.add(page(60, Some("a")), 100));
         assert_eq!(state.next, Some(("a".into(), 7)));
-        assert!(!state.add(part(60, Some("b")), 100));
-        assert_eq!(state.sentence(), "120 matches in 2,000 of 3,000 keys");
-        assert!(!state.add(part(0, None), 200));
-        assert_eq!(state.sentence(), "120 matches in 3,000 keys");
+        assert!(!state.add(page(60, Some("b")), 100));
+        assert_eq!(state.describe(), "120 matches in 2,000 of 3,000 keys");
+        assert!(!state.add(page(0, None), 200));
+        assert_eq!(state.describe(), "120 matches in 3,000 keys");
     }
 
     #[test]
-    fn a_failed_part_can_be_asked_for_again() {
+    fn failed_page_keeps_cursor() {
         let mut state = SearchState::default();
-        state.add(part(1, Some("a")), 100);
+        state.add(page(1, Some("a")), 100);
         let failure = ApiError {
             code: None,
             message: String::new(),

@@ -1,4 +1,4 @@
-//! Toolbar of the listing: prefix and search fields, parent folders, and the choice between folders and one list.
+//! Listing toolbar: prefix and search inputs, breadcrumbs, and the folder/flat view switch.
 
 use leptos::ev::SubmitEvent;
 use leptos::html::Input;
@@ -9,44 +9,46 @@ use leptos_router::hooks::use_navigate;
 use super::KeysContext;
 use super::search::SearchBox;
 use crate::auth::use_auth;
-use crate::components::{Crumbs, LinkTab, LinkTabs};
+use crate::components::{Breadcrumbs, LinkTab, LinkTabs};
 use crate::keys_url::{KeysUrl, ancestors};
 use crate::shortcuts::SEARCH_ID;
 use crate::text::bytes;
 
 #[component]
 pub(super) fn Toolbar() -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let whole = move || {
-        let whole = |address: &KeysUrl| KeysUrl {
-            whole: true,
-            ..address.closed()
-        };
-        shown.address.with(|address| whole(address).href())
+    let context: KeysContext = expect_context();
+    let bulk_href = move || {
+        context.url.with(|url| {
+            KeysUrl {
+                bulk_actions: true,
+                ..url.closed()
+            }
+            .href()
+        })
     };
 
     view! {
         <div class="toolbar">
             <PrefixBox/>
-            <LinkTabs label="View" choices=choices(shown.address)/>
+            <LinkTabs label="View" choices=choices(context.url)/>
             <NewKey/>
         </div>
         <div class="toolbar">
             <SearchBox/>
-            <a href=whole class="button">"Bulk actions"</a>
+            <a href=bulk_href class="button">"Bulk actions"</a>
         </div>
-        <Crumbs links=folders_above(shown.address)/>
+        <Breadcrumbs links=breadcrumbs(context.url)/>
     }
 }
 
-/// Link to the editor for a new key, for clients that may create one.
+/// Link to the editor for a new key, shown to signed-in users.
 #[component]
 fn NewKey() -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let who = use_auth().who();
-    let href = move || shown.address.with(|it| it.closed().editing().href());
+    let context: KeysContext = expect_context();
+    let current_user = use_auth().current_user();
+    let href = move || context.url.with(|url| url.closed().editing().href());
     view! {
-        <Show when=move || who.with(Option::is_some)>
+        <Show when=move || current_user.with(Option::is_some)>
             <a href=href class="button">"New key"</a>
         </Show>
     }
@@ -54,7 +56,7 @@ fn NewKey() -> impl IntoView {
 
 #[component]
 fn PrefixBox() -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let input = NodeRef::<Input>::new();
     let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
@@ -62,19 +64,19 @@ fn PrefixBox() -> impl IntoView {
         let Some(input) = input.get_untracked() else {
             return;
         };
-        let to = shown
-            .address
-            .with_untracked(|address| address.under(input.value().as_bytes()));
+        let to = context
+            .url
+            .with_untracked(|url| url.under(input.value().as_bytes()));
         navigate(&to.href(), NavigateOptions::default());
     };
 
-    // Binary prefixes cannot be typed. The field shows them escaped, and the links to the parent folders work.
+    // A binary prefix cannot be typed. It is displayed escaped, and the breadcrumbs still work.
     let text = Memo::new(move |_| {
-        shown
-            .address
-            .with(|address| match std::str::from_utf8(&address.prefix) {
+        context
+            .url
+            .with(|url| match std::str::from_utf8(&url.prefix) {
                 Ok(text) => text.to_owned(),
-                Err(_) => bytes::escaped(&address.prefix),
+                Err(_) => bytes::escaped(&url.prefix),
             })
     });
 
@@ -96,25 +98,25 @@ fn PrefixBox() -> impl IntoView {
 }
 
 /// Returns links to the parent folders.
-fn folders_above(address: Memo<KeysUrl>) -> Memo<Vec<(String, String)>> {
+fn breadcrumbs(url: Memo<KeysUrl>) -> Memo<Vec<(String, String)>> {
     Memo::new(move |_| {
-        address.with(|address| {
-            let mut links = vec![("All keys".to_owned(), address.under(b"").href())];
-            let folders = ancestors(&address.prefix).into_iter();
-            links.extend(folders.map(|(name, prefix)| (name, address.under(&prefix).href())));
+        url.with(|url| {
+            let mut links = vec![("All keys".to_owned(), url.under(b"").href())];
+            let folders = ancestors(&url.prefix).into_iter();
+            links.extend(folders.map(|(name, prefix)| (name, url.under(&prefix).href())));
             links
         })
     })
 }
 
-fn choices(address: Memo<KeysUrl>) -> Memo<Vec<LinkTab>> {
+fn choices(url: Memo<KeysUrl>) -> Memo<Vec<LinkTab>> {
     Memo::new(move |_| {
-        address.with(|address| {
+        url.with(|url| {
             let to = |flat| {
                 KeysUrl {
                     flat,
                     find: None,
-                    ..address.first_page()
+                    ..url.first_page()
                 }
                 .href()
             };
@@ -122,12 +124,12 @@ fn choices(address: Memo<KeysUrl>) -> Memo<Vec<LinkTab>> {
                 LinkTab {
                     label: "Folders",
                     href: to(false),
-                    chosen: !address.flat,
+                    selected: !url.flat,
                 },
                 LinkTab {
                     label: "Flat",
                     href: to(true),
-                    chosen: address.flat,
+                    selected: url.flat,
                 },
             ]
         })

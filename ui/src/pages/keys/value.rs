@@ -1,4 +1,4 @@
-//! Value of a key as text, formatted JSON, YAML or hex dump; always rendered as text nodes, never as markup.
+//! Displays a value as text, formatted JSON, YAML or a hex dump. Values are always text nodes, never markup.
 
 use kvorum_console_api::KeyDetail;
 use kvorum_console_api::format;
@@ -13,22 +13,22 @@ use crate::text::value_format::{self, ValueFormat};
 
 #[component]
 pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
-    let shown: KeysContext = expect_context();
+    let context: KeysContext = expect_context();
     let value = StoredValue::new(view.value.bytes());
     let yaml = StoredValue::new(view.yaml.unwrap_or_default());
     let has_yaml = !yaml.with_value(String::is_empty);
-    let form = Memo::new(move |_| {
-        let wanted = shown.address.with(|address| address.form);
+    let format = Memo::new(move |_| {
+        let requested = context.url.with(|url| url.format);
         value.with_value(|value| {
-            wanted
-                .filter(|form| form.supports(value, has_yaml))
+            requested
+                .filter(|format| format.supports(value, has_yaml))
                 .unwrap_or_else(|| ValueFormat::best(value, has_yaml))
         })
     });
 
-    let is_cut = view.value_cut;
-    let copied = Signal::derive(move || match form.get() {
-        _ if is_cut => None,
+    let is_truncated = view.value_cut;
+    let copied = Signal::derive(move || match format.get() {
+        _ if is_truncated => None,
         ValueFormat::Yaml => Some(yaml.get_value()),
         _ => value.with_value(|value| bytes::readable(value).map(str::to_owned)),
     });
@@ -41,18 +41,18 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
     let size = format::bytes(view.row.value_bytes);
     let key = view.row.key.bytes();
     let command = format!("etcdctl get --print-value-only {}", bytes::shell_key(&key));
-    let cut = is_cut.then(|| {
-        view! { <p class="quiet small">"The beginning of "{size}". All of it: "<code>{command}</code></p> }
+    let truncated = is_truncated.then(|| {
+        view! { <p class="muted small">"Truncated ("{size}" total). Full value: "<code>{command}</code></p> }
     });
 
-    // What cannot be copied whole.
-    let is_file = is_cut || value.with_value(|value| bytes::readable(value).is_none());
+    // Offer a download for values that cannot be copied in full.
+    let is_file = is_truncated || value.with_value(|value| bytes::readable(value).is_none());
     let download = is_file.then(|| {
-        let at = shown.address.with_untracked(|address| address.at);
+        let at = context.url.with_untracked(|url| url.at);
         let name = bytes::escaped(key.rsplit(|byte| *byte == DELIMITER).next().unwrap_or(&key));
         view! {
             <p class="small">
-                <a href=api::value_href(&key, at) class="button" download=name rel="external">"Download the value"</a>
+                <a href=api::value_href(&key, at) class="button" download=name rel="external">"Download value"</a>
             </p>
         }
     });
@@ -62,31 +62,33 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
             <header>
                 <h3>"Value"</h3>
                 {copy}
-                <span class="spring"></span>
-                <LinkTabs label="Shown as" choices=choices(shown.address, form, value, has_yaml)/>
+                <span class="spacer"></span>
+                <LinkTabs label="Format" choices=choices(context.url, format, value, has_yaml)/>
             </header>
-            {move || value.with_value(|value| yaml.with_value(|yaml| body(value, yaml, form.get())))}
-            {cut}
+            {move || value.with_value(|value| yaml.with_value(|yaml| body(value, yaml, format.get())))}
+            {truncated}
             {download}
         </section>
     }
 }
 
-fn body(value: &[u8], yaml: &str, form: ValueFormat) -> AnyView {
+fn body(value: &[u8], yaml: &str, format: ValueFormat) -> AnyView {
     if value.is_empty() {
-        return view! { <p class="absent">"The value is empty."</p> }.into_any();
+        return view! { <p class="empty-text">"The value is empty."</p> }.into_any();
     }
 
-    let text = bytes::in_order(match form {
+    let text = bytes::escape_bidi(match format {
         ValueFormat::Yaml => yaml.to_owned(),
         _ => String::from_utf8_lossy(value).into_owned(),
     });
-    match form {
+    match format {
         ValueFormat::Text | ValueFormat::Yaml => {
             view! { <pre tabindex="0">{text}</pre> }.into_any()
         }
         ValueFormat::Json => {
-            let piece = |(token, text): (value_format::JsonTokenKind, String)| view! { <span class=token.class()>{text}</span> };
+            let piece = |(token, text): (value_format::JsonTokenKind, String)| {
+                view! { <span class=token.class()>{text}</span> }
+            };
             let pieces = value_format::format_json(&text)
                 .into_iter()
                 .map(piece)
@@ -94,35 +96,36 @@ fn body(value: &[u8], yaml: &str, form: ValueFormat) -> AnyView {
             view! { <pre tabindex="0">{pieces}</pre> }.into_any()
         }
         ValueFormat::Hex => {
-            let (dump, cut) = value_format::hex(value);
-            let note = cut.then(|| view! { <p class="quiet small">"The first 8 KiB."</p> });
+            let (dump, truncated) = value_format::hex(value);
+            let note =
+                truncated.then(|| view! { <p class="muted small">"Showing the first 8 KiB."</p> });
             view! { <pre tabindex="0" class="hex">{dump}</pre> {note} }.into_any()
         }
     }
 }
 
-/// Choice of the formats that fit the value.
+/// Returns a tab for each format that supports the value.
 fn choices(
-    address: Memo<KeysUrl>,
-    form: Memo<ValueFormat>,
+    url: Memo<KeysUrl>,
+    format: Memo<ValueFormat>,
     value: StoredValue<Vec<u8>>,
     has_yaml: bool,
 ) -> Memo<Vec<LinkTab>> {
     Memo::new(move |_| {
-        let fitting = ValueFormat::ALL
+        let supported = ValueFormat::ALL
             .into_iter()
-            .filter(|form| value.with_value(|value| form.supports(value, has_yaml)));
-        fitting
+            .filter(|format| value.with_value(|value| format.supports(value, has_yaml)));
+        supported
             .map(|offered| LinkTab {
                 label: offered.label(),
-                href: address.with(|it| {
+                href: url.with(|url| {
                     KeysUrl {
-                        form: Some(offered),
-                        ..it.clone()
+                        format: Some(offered),
+                        ..url.clone()
                     }
                     .href()
                 }),
-                chosen: form.get() == offered,
+                selected: format.get() == offered,
             })
             .collect()
     })

@@ -1,23 +1,24 @@
-//! Tables of the locks and elections, and the questions before somebody is taken out of their queues.
+//! Lock and election tables, and the confirmations for removing a client from a queue.
 
 use kvorum_console_api::{LockPlace, LockReport, LockSummary, format};
 
 use super::lease_href;
-use super::lease_table::{client, client_name, deletion, revoke, silent_members, time_left};
+use super::lease_table::{
+    client, client_name, describe_deleted_keys, remaining_ttl, revoke, unreachable_note,
+};
 use crate::api;
 use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
 use crate::keys_url::KeysUrl;
 use crate::text::bytes;
 
-/// Requests the locks and elections.
-pub(super) fn ask(_: String) -> TablesFuture {
+pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async { api::locks().await.map(|report| tables(&report)) })
 }
 
 fn tables(report: &LockReport) -> Vec<DataTable> {
-    let mut remarks = Vec::from_iter(silent_members(&report.silent_members));
+    let mut notes = Vec::from_iter(unreachable_note(&report.silent_members));
     if report.is_cut {
-        remarks.push("There are more, of which those without a queue are left out first.".into());
+        notes.push("The list is truncated. Locks without waiters are omitted first.".into());
     }
 
     let rows = |is_election| {
@@ -27,19 +28,19 @@ fn tables(report: &LockReport) -> Vec<DataTable> {
     };
     let locks = DataTable {
         title: "Locks".to_owned(),
-        remarks,
-        columns: &["Lock", "Place", "Client", "Time left", "Lease"],
+        notes,
+        columns: &["Lock", "Status", "Client", "Remaining TTL", "Lease"],
         rows: rows(false),
         empty:
-            "Nobody holds a lock. Locks of etcdctl lock and of etcd's client libraries appear here."
+            "No locks are held. Locks acquired with etcdctl lock or an etcd client library appear here."
                 .to_owned(),
     };
 
     let elections = DataTable {
         title: "Elections".to_owned(),
-        columns: &["Election", "Place", "Client", "Time left", "Lease", "Value"],
+        columns: &["Election", "Status", "Client", "Remaining TTL", "Lease", "Value"],
         rows: rows(true),
-        empty: "There is no election. Those of etcdctl elect and of etcd's client libraries appear here."
+        empty: "No elections. Elections started with etcdctl elect or an etcd client library appear here."
             .to_owned(),
         ..DataTable::default()
     };
@@ -49,32 +50,32 @@ fn tables(report: &LockReport) -> Vec<DataTable> {
 fn rows(lock: &LockSummary) -> Vec<TableRow> {
     let prefix = [&lock.name.bytes()[..], b"/"].concat();
     let listing = KeysUrl::default().under(&prefix).href();
-    let places = lock.places.iter().enumerate();
-    places
-        .map(|(index, place)| {
-            let lease = place.lease.as_ref();
+    let entries = lock.places.iter().enumerate();
+    entries
+        .map(|(index, entry)| {
+            let lease = entry.lease.as_ref();
             let unknown = || Cell::text("unknown");
             let mut cells = vec![
                 Cell::Link(name(lock), listing.clone()),
                 position(lock, index),
                 lease.map_or_else(unknown, client),
-                lease.map_or_else(unknown, time_left),
-                Cell::Link(place.lease_id.clone(), lease_href(&place.lease_id)),
+                lease.map_or_else(unknown, remaining_ttl),
+                Cell::Link(entry.lease_id.clone(), lease_href(&entry.lease_id)),
             ];
             if lock.is_election {
-                cells.push(Cell::Code(bytes::escaped(&place.value.bytes())));
+                cells.push(Cell::Code(bytes::escaped(&entry.value.bytes())));
             }
 
             TableRow {
-                id: bytes::escaped(&place.key.bytes()),
+                id: bytes::escaped(&entry.key.bytes()),
                 cells,
-                changes: release(lock, index, place).into_iter().collect(),
+                actions: release(lock, index, entry).into_iter().collect(),
             }
         })
         .collect()
 }
 
-/// Returns the name of a lock; one without a name has only the slash of its keys.
+/// Returns the lock's name, or `/` if the name is empty.
 fn name(lock: &LockSummary) -> String {
     match &lock.name.bytes()[..] {
         [] => "/".to_owned(),
@@ -82,33 +83,34 @@ fn name(lock: &LockSummary) -> String {
     }
 }
 
-/// Says who holds a lock, who waits for it, and since when the place is taken.
+/// Describes a queue entry: whether it holds the lock or is waiting, and its age.
 fn position(lock: &LockSummary, index: usize) -> Cell {
-    let age = lock.places.get(index).and_then(|place| place.age_s);
-    let age = age.map(|age_s| format!("asked {} ago", format::duration(age_s * 1000)));
+    let age = lock.places.get(index).and_then(|entry| entry.age_s);
+    let age = age.map(|age_s| format!("requested {} ago", format::duration(age_s * 1000)));
     let hidden = lock.place_count.saturating_sub(lock.places.len() as u64);
     let more = (hidden > 0 && index + 1 == lock.places.len())
-        .then(|| format!("{} more wait", format::count(hidden)));
-    let remark = age.into_iter().chain(more).collect::<Vec<_>>().join(", ");
-    let place = match (index, lock.is_election) {
-        (0, false) => "holds it".to_owned(),
-        (0, true) => "leads".to_owned(),
-        (place, _) => format!("waits, place {place}"),
+        .then(|| format!("{} more waiting", format::count(hidden)));
+    let note = age.into_iter().chain(more).collect::<Vec<_>>().join(", ");
+    let status = match (index, lock.is_election) {
+        (0, false) => "Holder".to_owned(),
+        (0, true) => "Leader".to_owned(),
+        (position, _) => format!("Waiting (#{position})"),
     };
-    Cell::Text(place, remark)
+    Cell::Text(status, note)
 }
 
-/// Returns the change that takes a client out of the queue, with the question that says what it does to it.
+/// Returns the action that removes a client from the queue by revoking its lease.
 fn release(
     lock: &LockSummary,
     index: usize,
-    place: &LockPlace,
+    entry: &LockPlace,
 ) -> Option<(&'static str, Confirmation)> {
-    let lease = place.lease.as_ref()?;
-    let (lock_name, kind, holder) = if lock.is_election {
-        (name(lock), "election", "leader")
+    let lease = entry.lease.as_ref()?;
+    let lock_name = name(lock);
+    let (kind, holder) = if lock.is_election {
+        ("election", "leader")
     } else {
-        (name(lock), "lock", "holder")
+        ("lock", "holder")
     };
 
     let client = client_name(lease).map_or_else(String::new, |client| format!(" ({client})"));
@@ -119,29 +121,24 @@ fn release(
             format!("The next {holder} is {next}.")
         });
         let effect = format!(
-            "The {holder}{client} is not asked. Until it notices that its lease has ended, it may go on as if nothing had \
-             happened. {}",
-            next.unwrap_or_else(|| "Nobody waits to follow.".to_owned())
+            "The {holder}{client} is not notified and may keep running until it detects that its lease is gone. {}",
+            next.unwrap_or_else(|| "No clients are waiting.".to_owned())
         );
 
-        (
-            "Release",
-            format!("Release the {kind} {lock_name}?"),
-            effect,
-        )
+        ("Release", format!("Release {kind} {lock_name}?"), effect)
     } else {
         let effect = format!(
-            "The waiting client{client} loses its place. It gets an error when its turn would have come, or as soon as it \
-             notices that its lease has ended."
+            "The waiting client{client} loses its position in the queue. It receives an error when its turn comes or \
+             when it detects that its lease is gone."
         );
-        let title = format!("Remove a waiting client from the {kind} {lock_name}?");
+        let title = format!("Remove waiting client from {kind} {lock_name}?");
         ("Remove", title, effect)
     };
 
     let text = format!(
-        "{effect} This revokes the lease {}. {}",
+        "{effect} This revokes lease {}. {}",
         lease.id,
-        deletion(lease)
+        describe_deleted_keys(lease)
     );
     Some((label, revoke(lease, title, text, label)))
 }
@@ -152,7 +149,7 @@ mod tests {
 
     use super::*;
 
-    fn place(lock: &str, lease: &str, user: &str) -> LockPlace {
+    fn entry(lock: &str, lease: &str, user: &str) -> LockPlace {
         let key = ByteString::new(format!("{lock}/{lease}").as_bytes());
         LockPlace {
             key: key.clone(),
@@ -176,12 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_shows_its_holder_first_and_who_comes_next() {
+    fn lists_holder_before_waiters() {
         let mut lock = LockSummary {
             name: ByteString::new(b"deploy"),
             is_election: false,
             place_count: 9,
-            places: vec![place("deploy", "1a", "ada"), place("deploy", "2b", "eve")],
+            places: vec![entry("deploy", "1a", "ada"), entry("deploy", "2b", "eve")],
         };
         let report = LockReport {
             locks: vec![lock.clone()],
@@ -191,33 +188,37 @@ mod tests {
         assert_eq!((tables[0].rows.len(), tables[1].rows.len()), (2, 0));
 
         let [holder, waiter] = &tables[0].rows[..] else {
-            panic!("two places")
+            panic!("expected two rows")
         };
 
-        let text = |text: &str, remark: &str| Cell::Text(text.into(), remark.into());
-        assert_eq!(holder.cells[1], text("holds it", "asked 1 min 5 s ago"));
-        let waits = text("waits, place 1", "asked 1 min 5 s ago, 7 more wait");
-        assert_eq!(waiter.cells[1], waits);
+        let text = |text: &str, note: &str| Cell::Text(text.into(), note.into());
+        assert_eq!(holder.cells[1], text("Holder", "requested 1 min 5 s ago"));
+        let waiting = text("Waiting (#1)", "requested 1 min 5 s ago, 7 more waiting");
+        assert_eq!(waiter.cells[1], waiting);
 
-        let (label, question) = &holder.changes[0];
+        let (label, confirmation) = &holder.actions[0];
         assert_eq!(
-            (*label, &*question.title),
-            ("Release", "Release the lock deploy?")
+            (*label, &*confirmation.title),
+            ("Release", "Release lock deploy?")
         );
 
         for part in [
-            "The holder (ada) is not asked.",
+            "The holder (ada) is not notified",
             "The next holder is eve.",
             "This deletes the key deploy/1a.",
         ] {
-            assert!(question.text.contains(part), "{}", question.text);
+            assert!(confirmation.text.contains(part), "{}", confirmation.text);
         }
 
-        let (label, question) = &waiter.changes[0];
+        let (label, confirmation) = &waiter.actions[0];
         assert_eq!(*label, "Remove");
-        assert!(question.text.starts_with("The waiting client (eve) loses"));
+        assert!(
+            confirmation
+                .text
+                .starts_with("The waiting client (eve) loses")
+        );
 
         lock.places[0].lease = None;
-        assert!(rows(&lock)[0].changes.is_empty(), "the lease is unknown");
+        assert!(rows(&lock)[0].actions.is_empty(), "the lease is unknown");
     }
 }

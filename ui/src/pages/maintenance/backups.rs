@@ -1,12 +1,11 @@
-//! Table of the backups: where they are, and how old the last one is that is known to be restorable.
+//! Backup table: each target and the age of its last verified backup.
 
 use kvorum_console_api::{BackupReport, MemberReport, format};
 
 use crate::api;
 use crate::components::{Cell, DataTable, TableRow, TablesFuture};
 
-/// Requests the state of the backups.
-pub(super) fn ask(_: String) -> TablesFuture {
+pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
         let members = api::backups().await?;
         Ok(vec![table(&members, api::now_ms())])
@@ -15,25 +14,30 @@ pub(super) fn ask(_: String) -> TablesFuture {
 
 fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable {
     let row = |member: &MemberReport<_>, backups: &BackupReport| {
-        let proven = match backups.proven_unix_ms {
-            Some(then) => format!("{} ago", format::duration(now_ms.saturating_sub(then))),
+        let age = match backups.proven_unix_ms {
+            Some(verified_ms) => format!(
+                "{} ago",
+                format::duration(now_ms.saturating_sub(verified_ms))
+            ),
             None if backups.is_paused => "unknown".to_owned(),
-            None => "not yet".to_owned(),
+            None => "never".to_owned(),
         };
         let problem = backups.problem.clone().unwrap_or_default();
+        let verified = if backups.is_old {
+            Cell::Warning(age, problem)
+        } else {
+            Cell::Text(age, problem)
+        };
 
         TableRow {
             id: member.member_id.clone(),
             cells: vec![
                 Cell::Code(backups.place.clone()),
-                match backups.is_old {
-                    true => Cell::Warning(proven, problem),
-                    false => Cell::Text(proven, problem),
-                },
+                verified,
                 Cell::text(format::signed(backups.archived_revision)),
                 Cell::text(member.member_name.clone()),
             ],
-            changes: Vec::new(),
+            actions: Vec::new(),
         }
     };
 
@@ -44,16 +48,11 @@ fn table(members: &[MemberReport<Vec<BackupReport>>], now_ms: u64) -> DataTable 
 
     DataTable {
         title: "Backups".to_owned(),
-        remarks: Vec::new(),
-        columns: &[
-            "Place",
-            "Last proven restorable",
-            "Saved to revision",
-            "Saved by",
-        ],
+        notes: Vec::new(),
+        columns: &["Target", "Last verified", "Archived revision", "Member"],
         rows: rows.collect(),
         empty:
-            "No member saves backups. Set backup-to to a directory or an S3 bucket on all members."
+            "Backups are not configured. Set backup-to to a directory or S3 bucket on all members."
                 .to_owned(),
     }
 }
@@ -65,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_backups_stand_out() {
+    fn highlights_outdated_backup() {
         let member = |reports| MemberReport {
             member_id: "1".into(),
             member_name: "a".into(),

@@ -1,4 +1,4 @@
-//! Guide for a restore: the commands for each member of this cluster.
+//! Restore instructions, with the commands for each member of this cluster.
 
 use kvorum_console_api::{DiskReport, MemberReport, MemberStatus, Overview};
 
@@ -6,25 +6,28 @@ use crate::api;
 use crate::components::{Cell, DataTable, TableRow, TablesFuture};
 use crate::text::bytes::shell_word;
 
-/// Place of the snapshot on each machine, where the user of the service can read it.
+/// Snapshot path on each host. It must be readable by the service user.
 const FILE: &str = "/var/tmp/snapshot.db";
-/// Data directory of a member that does not answer.
+/// Data directory to assume for an unreachable member.
 const DATA_DIR: &str = "/var/lib/kvorum";
-const EVERY: &str = "every member";
+const ALL_MEMBERS: &str = "all members";
 
-/// Requests what the commands depend on.
-pub(super) fn ask(_: String) -> TablesFuture {
+/// Fetches the membership, data directories and CA status, and builds the instructions.
+pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async {
         let overview: Overview = api::get("/admin/v1/overview").await?;
         let disks = api::disk_reports().await?;
-        let has_ca = api::authority().await?.own.is_some();
+        let has_ca = api::ca_status().await?.own.is_some();
         Ok(vec![guide(&overview.members, &disks, has_ca)])
     })
 }
 
 fn guide(members: &[MemberStatus], disks: &[MemberReport<DiskReport>], has_ca: bool) -> DataTable {
     // A member without a name has never started.
-    let named: Vec<_> = members.iter().filter(|it| !it.name.is_empty()).collect();
+    let named: Vec<_> = members
+        .iter()
+        .filter(|member| !member.name.is_empty())
+        .collect();
     let urls = named.iter().flat_map(|member| {
         let urls = member.peer_urls.iter();
         urls.map(|url| format!("{}={url}", member.name))
@@ -38,54 +41,51 @@ fn guide(members: &[MemberStatus], disks: &[MemberReport<DiskReport>], has_ca: b
         (member.name.clone(), command)
     });
 
-    let every = |command: String| (EVERY.to_owned(), command);
-    // The name of each downloaded file matches. With several files, nothing is copied.
+    let on_all_members = |command: String| (ALL_MEMBERS.to_owned(), command);
+    // The glob matches the name of any downloaded snapshot. If it matches several files, nothing is copied.
     let copy = format!("sudo install -o kvorum -g kvorum -m 600 ./*-revision-*.db {FILE}");
-    let before = [copy, "sudo systemctl stop kvorum".to_owned()].map(every);
-    let after = every("sudo systemctl start kvorum".to_owned());
+    let before = [copy, "sudo systemctl stop kvorum".to_owned()].map(on_all_members);
+    let after = on_all_members("sudo systemctl start kvorum".to_owned());
     let steps = before.into_iter().chain(restore).chain([after]);
     let rows = steps.enumerate().map(|(number, (name, command))| TableRow {
         id: format!("step {}", number + 1),
         cells: vec![Cell::text(name), Cell::Command(command)],
-        changes: Vec::new(),
+        actions: Vec::new(),
     });
 
     DataTable {
-        title: "Restore a snapshot".to_owned(),
-        remarks: vec![
-            "a restore replaces the cluster by a new one with the data of the snapshot; everything written later is lost"
-                .to_owned(),
-            "the audit log and the curves of this console are not in the snapshot and stay in the old directories"
-                .to_owned(),
-            "copy the downloaded file to every machine, and run the first line in its directory there".to_owned(),
-            "run each line on the machines that it names, and begin a line only when the one before is done everywhere"
-                .to_owned(),
+        title: "Restore from snapshot".to_owned(),
+        notes: vec![
+            "a restore replaces the cluster with a new one built from the snapshot; later writes are lost".to_owned(),
+            "snapshots exclude the audit log and metrics history, which remain in the old data directories".to_owned(),
+            "copy the snapshot to every host and run the first command in the directory that contains it".to_owned(),
+            "run each command on the listed members, and complete each step everywhere before the next".to_owned(),
         ],
-        columns: &["On the machine of", "Run"],
+        columns: &["Run on", "Command"],
         rows: rows.collect(),
         empty: String::new(),
     }
 }
 
-/// Returns the command that moves the data directory away and restores the snapshot in its place.
+/// Returns the command that moves the data directory aside and restores the snapshot into a new one.
 fn restore_command(member: &MemberStatus, data_dir: &str, cluster: &str, has_ca: bool) -> String {
-    let word = |text: &str| shell_word(text.as_bytes());
+    let quote = |text: &str| shell_word(text.as_bytes());
     let old = format!("{data_dir}.old");
     let pki = if has_ca {
-        format!(" --pki-dir {}", word(&format!("{old}/pki")))
+        format!(" --pki-dir {}", quote(&format!("{old}/pki")))
     } else {
         String::new()
     };
 
-    let data_dir = word(data_dir);
-    let old = word(&old);
+    let data_dir = quote(data_dir);
+    let old = quote(&old);
     format!(
         "sudo mv -T {data_dir} {old} && sudo install -d -o kvorum -g kvorum -m 700 {data_dir} && sudo -u kvorum kvorum \
          snapshot restore {FILE} --data-dir {data_dir} --name {} --initial-cluster {} --initial-advertise-peer-urls {} \
          --bump-revision 1000000000 --mark-compacted{pki}",
-        word(&member.name),
-        word(cluster),
-        word(&member.peer_urls.join(",")),
+        quote(&member.name),
+        quote(cluster),
+        quote(&member.peer_urls.join(",")),
     )
 }
 
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_member_gets_its_own_command() {
+    fn generates_command_per_member() {
         let member = |id: &str, name: &str| MemberStatus {
             id: id.into(),
             name: name.into(),
@@ -122,7 +122,7 @@ mod tests {
 
         let steps: Vec<_> = steps.collect();
         let names: Vec<_> = steps.iter().map(|step| step.0).collect();
-        assert_eq!(names, [EVERY, EVERY, "a", "my b", EVERY]);
+        assert_eq!(names, [ALL_MEMBERS, ALL_MEMBERS, "a", "my b", ALL_MEMBERS]);
 
         let a = "sudo mv -T /data/a /data/a.old && sudo install -d -o kvorum -g kvorum -m 700 /data/a && sudo -u kvorum \
                  kvorum snapshot restore /var/tmp/snapshot.db --data-dir /data/a --name a --initial-cluster \

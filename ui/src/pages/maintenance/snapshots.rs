@@ -1,4 +1,4 @@
-//! Snapshots: download of a new one, and the check of a file.
+//! Snapshot download and verification.
 
 use kvorum_console_api::space::find_upload_obstacle;
 use kvorum_console_api::{Overview, SnapshotSummary, format};
@@ -16,24 +16,26 @@ use crate::live_context::use_live;
 #[component]
 pub(super) fn Snapshots() -> impl IntoView {
     let live = use_live().live;
-    let who = use_auth().who();
-    let about = Memo::new(move |_| live.with(|live| live.overview.as_ref().map(describe_next)));
+    let current_user = use_auth().current_user();
+    let estimate = Memo::new(move |_| live.with(|live| live.overview.as_ref().map(describe_next)));
     let failure = RwSignal::new(None);
-    let news = RwSignal::new(String::new());
-    let check = move |event: Event| {
-        let Some(file) = chosen(&event) else { return };
+    let status = RwSignal::new(String::new());
+    let verify = move |event: Event| {
+        let Some(file) = take_file(&event) else {
+            return;
+        };
         let name = file.name();
         failure.set(None);
-        news.set(format!("{name} is being checked."));
+        status.set(format!("Verifying {name}…"));
 
         spawn_local(async move {
-            let (text, refused) = match check(file).await {
+            let (text, error) = match verify(file).await {
                 Ok(summary) => (describe(&name, &summary), None),
-                Err(refused) => (String::new(), Some(refused)),
+                Err(error) => (String::new(), Some(error)),
             };
-            // Without effect if the page no longer exists.
-            let _ = news.try_set(text);
-            let _ = failure.try_set(refused);
+            // No-op if the component has been unmounted.
+            let _ = status.try_set(text);
+            let _ = failure.try_set(error);
         });
     };
 
@@ -41,21 +43,21 @@ pub(super) fn Snapshots() -> impl IntoView {
         <section class="card" aria-labelledby="snapshots">
             <h2 id="snapshots">"Snapshots"</h2>
             <div class="form">
-                <p class="quiet">
-                    "A snapshot is a file with all keys, leases, users and roles. kvorum and etcd can be restored from it. Store it "
-                    "on another machine, and protect it: it contains all data."
+                <p class="muted">
+                    "A snapshot contains all keys, leases, users and roles, and can be restored to kvorum or etcd. "
+                    "Store it securely on a separate host."
                 </p>
-                <p>{about}</p>
-                <Show when=move || who.with(Option::is_some)>
+                <p>{estimate}</p>
+                <Show when=move || current_user.with(Option::is_some)>
                     <div class="actions">
-                        <a href="/admin/v1/snapshot" class="button" download="" rel="external">"Download a snapshot"</a>
+                        <a href="/admin/v1/snapshot" class="button" download="" rel="external">"Download snapshot"</a>
                         <label class="file">
-                            <span>"Check a snapshot file"</span>
-                            <input type="file" on:change=check/>
+                            <span>"Verify snapshot"</span>
+                            <input type="file" on:change=verify/>
                         </label>
                     </div>
                 </Show>
-                <p role="status">{news}</p>
+                <p role="status">{status}</p>
                 <FormError failure/>
             </div>
         </section>
@@ -63,22 +65,22 @@ pub(super) fn Snapshots() -> impl IntoView {
     .into_any()
 }
 
-/// Returns the file of a file field, and clears the field, so that the same one can be chosen again.
-fn chosen(event: &Event) -> Option<File> {
+/// Returns the selected file and resets the input, so that the same file can be selected again.
+fn take_file(event: &Event) -> Option<File> {
     let input: HtmlInputElement = event.target()?.dyn_into().ok()?;
     let file = input.files()?.get(0);
     input.set_value("");
     file
 }
 
-async fn check(file: File) -> Result<SnapshotSummary, ApiError> {
+async fn verify(file: File) -> Result<SnapshotSummary, ApiError> {
     let disks = api::disk_reports().await?;
-    let own = disks.iter().find(|member| member.is_self);
-    let own = own.and_then(|member| member.report());
+    let local = disks.iter().find(|member| member.is_self);
+    let local = local.and_then(|member| member.report());
 
-    // A browser sends the whole file before it shows that the member has refused it.
-    let obstacle = own.and_then(|disk| find_upload_obstacle(file.size() as u64, disk.disk_free));
-    match obstacle {
+    // Check the size first, because browsers upload the whole file before they report a rejection.
+    let blocker = local.and_then(|disk| find_upload_obstacle(file.size() as u64, disk.disk_free));
+    match blocker {
         Some(message) => Err(ApiError {
             code: None,
             message,
@@ -92,7 +94,7 @@ async fn check(file: File) -> Result<SnapshotSummary, ApiError> {
 fn describe_next(overview: &Overview) -> String {
     let store = overview.now.store;
     format!(
-        "One taken now, from {}, has revision {} and about {}.",
+        "Source: {}, revision {}, about {}.",
         overview.identity.member_name,
         format::signed(store.revision),
         format::bytes(store.db_size)
@@ -101,11 +103,11 @@ fn describe_next(overview: &Overview) -> String {
 
 fn describe(name: &str, summary: &SnapshotSummary) -> String {
     let keys = summary.keys.map_or_else(
-        || "more keys than can be counted here".to_owned(),
+        || "too many keys to count".to_owned(),
         |keys| format::plural(keys, "key", "keys"),
     );
     format!(
-        "{name} is intact: revision {}, {keys}, {}, hash {}.",
+        "{name} is valid: revision {}, {keys}, {}, hash {}.",
         format::signed(summary.revision),
         format::bytes(summary.bytes),
         summary.hash

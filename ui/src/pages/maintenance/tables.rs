@@ -1,4 +1,4 @@
-//! Tables of the Maintenance page: alarms, what takes the room, what helps, and compactions.
+//! Maintenance tables: alarms, storage by prefix, recommended actions and compaction plans.
 
 use kvorum_console_api::health::{describe_alarm, member_label};
 use kvorum_console_api::space::{Advice, Benefit, Remedy, advise, find_alarm_obstacle};
@@ -11,12 +11,11 @@ use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
 use crate::keys_url::KeysUrl;
 use crate::text::bytes;
 
-/// Prefixes that are shown. The Disk page has all.
+/// Number of prefixes listed. The Disk page shows all of them.
 const PREFIXES_MAX: usize = 5;
 const NO_SPACE: &str = "NOSPACE";
 
-/// Requests the alarms.
-pub(super) fn ask_alarms(_: String) -> TablesFuture {
+pub(super) fn fetch_alarms(_: String) -> TablesFuture {
     Box::pin(async {
         let overview: Overview = api::get("/admin/v1/overview").await?;
         let disks = api::disk_reports().await?;
@@ -24,8 +23,8 @@ pub(super) fn ask_alarms(_: String) -> TablesFuture {
     })
 }
 
-/// Requests what takes the room and what helps. One of the compactions keeps this number of revisions.
-pub(super) fn ask_room(keep: String) -> TablesFuture {
+/// Fetches the storage usage, recommended actions and compaction plans. One plan retains `keep` revisions.
+pub(super) fn fetch_storage(keep: String) -> TablesFuture {
     Box::pin(async move {
         let plans = api::compactions(keep.parse().unwrap_or_default()).await?;
         let overview: Overview = api::get("/admin/v1/overview").await?;
@@ -36,7 +35,7 @@ pub(super) fn ask_room(keep: String) -> TablesFuture {
 
         Ok(vec![
             largest_prefixes(&usage, &disks),
-            remedies(advise(&disks, old_bytes.unwrap_or_default())),
+            recommended_actions(advise(&disks, old_bytes.unwrap_or_default())),
             compactions(&plans, is_raised, api::now_ms() / 1000),
         ])
     })
@@ -44,16 +43,15 @@ pub(super) fn ask_room(keep: String) -> TablesFuture {
 
 fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable {
     let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);
-    let obstacle = find_alarm_obstacle(disks);
-    let remark = match (is_raised, &obstacle) {
+    let blocker = find_alarm_obstacle(disks);
+    let note = match (is_raised, &blocker) {
         (false, _) => None,
         (true, None) => Some(
-            "the alarm can be cleared; it comes back if the data reaches the quota again"
+            "the alarm can be cleared; it is raised again if the database reaches the quota"
                 .to_owned(),
         ),
         (true, Some(_)) => Some(
-            "as long as there is no room, the alarm would soon come back: see below what helps"
-                .to_owned(),
+            "free up space before clearing the alarm; see the recommended actions below".to_owned(),
         ),
     };
 
@@ -61,41 +59,43 @@ fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable 
         let mut members = overview.members.iter();
         let member = members.find(|member| member.id == alarm.member_id);
         let member = member.map_or_else(|| alarm.member_id.clone(), member_label);
-        let is_blocked = alarm.kind == NO_SPACE && obstacle.is_some();
+        let is_blocked = alarm.kind == NO_SPACE && blocker.is_some();
         let clear = (!is_blocked).then(|| {
             (
                 "Clear",
-                clearing(alarm.clone(), &member, overview.alarms.len() == 1),
+                confirm_clear(alarm.clone(), &member, overview.alarms.len() == 1),
             )
         });
 
         TableRow {
-            id: format!("{} of {member}", alarm.kind),
+            id: format!("{} on {member}", alarm.kind),
             cells: vec![
                 Cell::Code(alarm.kind.clone()),
                 Cell::text(member),
                 Cell::text(describe_alarm(&alarm.kind)),
             ],
-            changes: clear.into_iter().collect(),
+            actions: clear.into_iter().collect(),
         }
     };
 
     DataTable {
         title: "Alarms".to_owned(),
-        remarks: remark.into_iter().collect(),
-        columns: &["Alarm", "Member", "Meaning"],
+        notes: note.into_iter().collect(),
+        columns: &["Alarm", "Member", "Description"],
         rows: overview.alarms.iter().map(row).collect(),
-        empty: "No alarm is raised.".to_owned(),
+        empty: "No active alarms.".to_owned(),
     }
 }
 
-fn clearing(alarm: Alarm, member: &str, is_only: bool) -> Confirmation {
-    // The command clears all alarms.
+fn confirm_clear(alarm: Alarm, member: &str, is_only: bool) -> Confirmation {
+    // `etcdctl alarm disarm` clears all alarms, so it is equivalent only if there is just one.
     let command = if is_only { "etcdctl alarm disarm" } else { "" };
     Confirmation::new(
-        format!("Clear {} of {member}?", alarm.kind),
-        "The members then accept changes again. The alarm comes back if its cause does.".to_owned(),
-        ("Clear", command.to_owned()),
+        format!("Clear {} on {member}?", alarm.kind),
+        "The cluster will accept writes again. The alarm is raised again if its cause recurs."
+            .to_owned(),
+        "Clear",
+        command.to_owned(),
         move || {
             let cleared = api::clear_alarm(alarm.clone());
             async move { cleared.await.map(drop) }
@@ -109,9 +109,9 @@ fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -
         let disk = member.report()?;
         let size = format::bytes(disk.db_size);
         Some(match disk.quota {
-            0 => format!("data of {name}: {size}, without a quota"),
+            0 => format!("database size on {name}: {size} (no quota)"),
             quota => format!(
-                "data of {name}: {size} of a quota of {}",
+                "database size on {name}: {size} of {} quota",
                 format::bytes(quota)
             ),
         })
@@ -120,12 +120,12 @@ fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -
     let row = |used: &PrefixUsage| {
         let prefix = used.prefix.bytes();
         let name = match prefix.as_slice() {
-            [] => "keys without a folder".to_owned(),
+            [] => "top-level keys".to_owned(),
             prefix => bytes::escaped(prefix),
         };
         let url = KeysUrl {
-            // Other keys than these are under the prefix, too.
-            whole: !used.is_direct,
+            // Bulk actions would also affect the subfolders, which this row does not count.
+            bulk_actions: !used.is_direct,
             prefix,
             ..KeysUrl::default()
         };
@@ -138,20 +138,20 @@ fn largest_prefixes(usage: &[PrefixUsage], disks: &[MemberReport<DiskReport>]) -
                 Cell::text(format::count(used.keys)),
                 Cell::text(format::count(used.versions)),
             ],
-            changes: Vec::new(),
+            actions: Vec::new(),
         }
     };
 
     DataTable {
-        title: "What takes the room".to_owned(),
-        remarks: sizes.collect(),
-        columns: &["Keys under", "Size", "Keys", "Versions"],
+        title: "Storage by prefix".to_owned(),
+        notes: sizes.collect(),
+        columns: &["Prefix", "Size", "Keys", "Versions"],
         rows: usage.iter().take(PREFIXES_MAX).map(row).collect(),
-        empty: "There are no keys.".to_owned(),
+        empty: "No keys.".to_owned(),
     }
 }
 
-fn remedies(advice: Vec<Advice>) -> DataTable {
+fn recommended_actions(advice: Vec<Advice>) -> DataTable {
     let row = |advice: Advice| {
         let remedy = match advice.remedy {
             Remedy::FreeDisk => "Free disk space",
@@ -159,39 +159,39 @@ fn remedies(advice: Vec<Advice>) -> DataTable {
             Remedy::Compact => "Compact old versions",
             Remedy::Defragment => "Defragment",
             Remedy::DeleteKeys => "Delete keys",
-            Remedy::RaiseQuota => "Raise the quota",
+            Remedy::RaiseQuota => "Increase quota",
         };
 
         let benefit = match advice.benefit {
             Benefit::Enough => "yes",
-            Benefit::Partial => "a little",
+            Benefit::Partial => "partially",
             Benefit::Useless => "no",
         };
 
         TableRow {
-            // A full disk may concern several members.
+            // The same action can be recommended for several members.
             id: format!("{remedy} {}", advice.text),
             cells: vec![
                 Cell::text(remedy),
                 Cell::text(benefit),
                 Cell::text(advice.text),
             ],
-            changes: Vec::new(),
+            actions: Vec::new(),
         }
     };
     DataTable {
-        title: "What helps".to_owned(),
-        remarks: Vec::new(),
-        columns: &["Remedy", "Helps now", "Reason"],
+        title: "Recommended actions".to_owned(),
+        notes: Vec::new(),
+        columns: &["Action", "Effective", "Details"],
         rows: advice.into_iter().map(row).collect(),
-        empty: "There is room for data, so nothing needs to be done.".to_owned(),
+        empty: "No action needed. There is enough free space.".to_owned(),
     }
 }
 
-/// Lists compactions with what they remove. While the alarm is raised, each may clear it.
+/// Lists the compaction plans. While a NOSPACE alarm is active, each plan can also clear it.
 fn compactions(plans: &[CompactionPlan], is_raised: bool, now_unix_s: u64) -> DataTable {
     let row = |plan: &CompactionPlan| {
-        let kept = describe_kept(plan.kept);
+        let kept = describe_retention(plan.kept);
         let age = plan.unix_s.map(|unix_s| now_unix_s.saturating_sub(unix_s));
         let age = age.map(|age_s| format!("about {} old", format::rough_duration(age_s)));
         let removed = format::plural(plan.versions, "version", "versions");
@@ -203,45 +203,43 @@ fn compactions(plans: &[CompactionPlan], is_raised: bool, now_unix_s: u64) -> Da
                 Cell::Text(format::signed(plan.revision), age.unwrap_or_default()),
                 Cell::Text(removed, format!("about {}", format::bytes(plan.bytes))),
             ],
-            changes: if is_raised {
+            actions: if is_raised {
                 vec![
-                    ("Compact and clear the alarm", compaction(plan, true)),
-                    ("Compact only", compaction(plan, false)),
+                    ("Compact and clear alarm", confirm_compact(plan, true)),
+                    ("Compact only", confirm_compact(plan, false)),
                 ]
             } else {
-                vec![("Compact", compaction(plan, false))]
+                vec![("Compact", confirm_compact(plan, false))]
             },
         }
     };
     DataTable {
-        title: "Compact old versions".to_owned(),
-        remarks: vec![
-            "every key keeps its newest value; older revisions can then no longer be read or restored".to_owned(),
+        title: "Compaction".to_owned(),
+        notes: vec![
+            "the latest value of each key is kept; compacted revisions cannot be read or restored"
+                .to_owned(),
         ],
-        columns: &["Keep", "First revision", "Removed"],
+        columns: &["Retention", "Compact revision", "Removes"],
         rows: plans.iter().map(row).collect(),
-        empty: "There are no old versions to remove.".to_owned(),
+        empty: "Nothing to compact.".to_owned(),
     }
 }
 
-fn describe_kept(kept: KeptHistory) -> String {
+fn describe_retention(kept: KeptHistory) -> String {
     match kept {
-        KeptHistory::LastHour => "the last hour".to_owned(),
-        KeptHistory::Revisions(0) => "only the newest values".to_owned(),
+        KeptHistory::LastHour => "last hour".to_owned(),
+        KeptHistory::Revisions(0) => "latest values only".to_owned(),
         KeptHistory::Revisions(count) => {
-            format!(
-                "the last {}",
-                format::plural(count, "revision", "revisions")
-            )
+            format!("last {}", format::plural(count, "revision", "revisions"))
         }
     }
 }
 
-fn compaction(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
+fn confirm_compact(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
     let revision = plan.revision;
     let mut text = format!(
-        "This removes {}, about {}. Revisions before {} can then no longer be read, so keys that were changed or deleted \
-         before cannot be restored. Watches that want to begin there get an error.",
+        "This removes {} (about {}). Revisions before {} become unreadable: earlier values cannot be restored, and \
+         watches that start there will fail.",
         format::plural(plan.versions, "old version", "old versions"),
         format::bytes(plan.bytes),
         format::signed(revision),
@@ -249,12 +247,12 @@ fn compaction(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
 
     let mut command = format!("etcdctl compact {revision}");
     if clear_alarm {
-        text += " The alarm is cleared as soon as there is room.";
+        text += " The alarm is cleared once enough space is free.";
         command = format!("etcdctl compact --physical {revision} && etcdctl alarm disarm");
     }
 
-    let title = format!("Keep {}?", describe_kept(plan.kept));
-    Confirmation::new(title, text, ("Compact", command), move || async move {
+    let title = format!("Compact and keep {}?", describe_retention(plan.kept));
+    Confirmation::new(title, text, "Compact", command, move || async move {
         api::compact(revision, clear_alarm).await.map(drop)
     })
 }
@@ -281,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_can_be_cleared_once_there_is_room() {
+    fn alarm_is_clearable_below_quota() {
         let alarm = |kind: &str| Alarm {
             kind: kind.into(),
             member_id: "1".into(),
@@ -297,15 +295,15 @@ mod tests {
         };
         for (db_size, clearable) in [(100 << 20, [0, 1]), (50 << 20, [1, 1])] {
             let table = alarms(&overview, &disks(db_size));
-            let changes: Vec<_> = table.rows.iter().map(|row| row.changes.len()).collect();
-            assert_eq!(changes, clearable);
-            assert_eq!(table.rows[0].id, "NOSPACE of a");
-            assert_eq!(table.remarks.len(), 1);
+            let actions: Vec<_> = table.rows.iter().map(|row| row.actions.len()).collect();
+            assert_eq!(actions, clearable);
+            assert_eq!(table.rows[0].id, "NOSPACE on a");
+            assert_eq!(table.notes.len(), 1);
         }
     }
 
     #[test]
-    fn a_compaction_says_what_is_lost_and_may_clear_the_alarm() {
+    fn compaction_plan_shows_impact_and_commands() {
         let plan = CompactionPlan {
             kept: KeptHistory::Revisions(1000),
             revision: 5000,
@@ -315,7 +313,7 @@ mod tests {
         };
         let table = compactions(std::slice::from_ref(&plan), true, 1000 + 7200);
         let row = &table.rows[0];
-        assert_eq!(row.id, "keep the last 1,000 revisions");
+        assert_eq!(row.id, "keep last 1,000 revisions");
         assert_eq!(
             row.cells[1..],
             [
@@ -324,7 +322,11 @@ mod tests {
             ]
         );
 
-        let commands: Vec<_> = row.changes.iter().map(|it| it.1.command.as_str()).collect();
+        let commands: Vec<_> = row
+            .actions
+            .iter()
+            .map(|(_, confirmation)| confirmation.command.as_str())
+            .collect();
         assert_eq!(
             commands,
             [
@@ -332,11 +334,11 @@ mod tests {
                 "etcdctl compact 5000"
             ]
         );
-        assert_eq!(compactions(&[plan], false, 0).rows[0].changes.len(), 1);
+        assert_eq!(compactions(&[plan], false, 0).rows[0].actions.len(), 1);
     }
 
     #[test]
-    fn keys_in_no_folder_are_not_offered_with_all_others() {
+    fn top_level_keys_have_no_bulk_actions() {
         let used = |prefix: &[u8], is_direct| PrefixUsage {
             prefix: kvorum_console_api::ByteString::new(prefix),
             is_direct,
@@ -349,9 +351,9 @@ mod tests {
             links,
             [
                 Cell::Link("app/".into(), "/keys?prefix=app/&whole=1".into()),
-                Cell::Link("keys without a folder".into(), "/keys".into()),
+                Cell::Link("top-level keys".into(), "/keys".into()),
             ]
         );
-        assert_eq!(table.remarks, ["data of a: 1 MiB of a quota of 100 MiB"]);
+        assert_eq!(table.notes, ["database size on a: 1 MiB of 100 MiB quota"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of one member: a button for each, disabled with the reason if it is impossible now, and the question before.
+//! Member actions: their buttons, the reasons why they are disabled, and their confirmations.
 
 use kvorum_console_api::health::member_label;
 use kvorum_console_api::{MemberAction, MemberRole, Overview};
@@ -12,8 +12,8 @@ use crate::components::{ConfirmContext, Confirmation};
 use crate::live_context::use_live;
 use crate::text::bytes::shell_word;
 
-/// Changes that make sense for a member of this role.
-const fn offered(role: MemberRole) -> &'static [MemberAction] {
+/// Returns the actions that apply to a member with this role.
+const fn available_actions(role: MemberRole) -> &'static [MemberAction] {
     match role {
         MemberRole::Leader => &[MemberAction::Remove],
         MemberRole::Follower => &[MemberAction::Lead, MemberAction::Remove],
@@ -23,69 +23,74 @@ const fn offered(role: MemberRole) -> &'static [MemberAction] {
 
 const fn label(action: MemberAction) -> &'static str {
     match action {
-        MemberAction::Lead => "Make leader",
+        MemberAction::Lead => "Transfer leadership",
         MemberAction::Promote => "Promote",
         MemberAction::Remove => "Remove",
     }
 }
 
-/// Buttons for all changes, and the reasons for those that are impossible.
+/// Action buttons, followed by the reason for each disabled one.
 #[component]
-pub(super) fn Actions(id: String, asking: ConfirmContext) -> impl IntoView {
-    let now = use_live();
-    let may_change = use_auth().is_root();
+pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
+    let context = use_live();
+    let can_modify = use_auth().is_root();
     let id = StoredValue::new(id);
     let member = Memo::new(move |_| {
-        now.live.with(|live| {
+        context.live.with(|live| {
             let member = id.with_value(|id| find(live, id))?;
-            let is_silent = member.silent_since_unix_ms.is_some();
-            Some((member_label(member), member.role, is_silent))
+            let is_unreachable = member.silent_since_unix_ms.is_some();
+            Some((member_label(member), member.role, is_unreachable))
         })
     });
-    let name = move || member.with(|it| it.as_ref().map(|(name, ..)| name.clone()));
+    let name = move || member.with(|member| member.as_ref().map(|(name, ..)| name.clone()));
 
-    // Buttons are created once for each change, as a new one would lose the focus.
-    let actions =
-        Memo::new(move |_| member.with(|it| it.as_ref().map_or(&[][..], |it| offered(it.1))));
-    let obstacle = move |action: MemberAction| {
-        now.live.with(|live| {
+    // Memoized so that the buttons are not recreated, which would drop the focus.
+    let actions = Memo::new(move |_| {
+        member.with(|member| {
+            member
+                .as_ref()
+                .map_or(&[][..], |(_, role, _)| available_actions(*role))
+        })
+    });
+    let blocker = move |action: MemberAction| {
+        context.live.with(|live| {
             let member = id.with_value(|id| find(live, id))?;
             action.find_obstacle(live.overview.as_ref()?, member)
         })
     };
 
-    let obstacles = Memo::new(move |_| {
-        let mut obstacles: Vec<String> =
-            actions.get().iter().copied().filter_map(obstacle).collect();
-        obstacles.dedup();
-        obstacles
+    let blockers = Memo::new(move |_| {
+        let mut blockers: Vec<String> = actions.get().iter().copied().filter_map(blocker).collect();
+        blockers.dedup();
+        blockers
     });
 
     let button = move |action: MemberAction| {
-        let is_impossible = Memo::new(move |_| obstacle(action).is_some());
-        let ask = move |_| {
-            let question = now.live.with_untracked(|live| {
-                id.with_value(|id| question(live.overview.as_ref()?, id, action))
+        let is_blocked = Memo::new(move |_| blocker(action).is_some());
+        let on_click = move |_| {
+            let confirmation = context.live.with_untracked(|live| {
+                id.with_value(|id| confirm_action(live.overview.as_ref()?, id, action))
             });
-            if let Some(question) = question {
-                asking.ask(question);
+            if let Some(confirmation) = confirmation {
+                confirm.open(confirmation);
             }
         };
 
         view! {
             <button
                 aria-label=move || name().map(|name| format!("{}: {name}", label(action)))
-                disabled=move || !may_change.get() || is_impossible.get()
-                on:click=ask
+                disabled=move || !can_modify.get() || is_blocked.get()
+                on:click=on_click
             >
                 {label(action)}
             </button>
         }
     };
 
-    let is_silent = Memo::new(move |_| member.with(|it| it.as_ref().is_some_and(|it| it.2)));
+    let is_unreachable =
+        Memo::new(move |_| member.with(|member| matches!(member, Some((_, _, true)))));
     let replace = move || {
-        is_silent.get().then(|| {
+        is_unreachable.get().then(|| {
             let href = Guide::Replace(id.get_value()).href();
             let label = name().map(|name| format!("Replace: {name}"));
             view! { <a class="button" href=href data-noscroll="" aria-label=label>"Replace"</a> }
@@ -99,13 +104,16 @@ pub(super) fn Actions(id: String, asking: ConfirmContext) -> impl IntoView {
             </For>
             {replace}
         </div>
-        {move || obstacles.get().into_iter().map(|reason| view! { <p class="quiet small">{reason}</p> }).collect_view()}
+        {move || {
+            let reasons = blockers.get().into_iter();
+            reasons.map(|reason| view! { <p class="muted small">{reason}</p> }).collect_view()
+        }}
     }
     .into_any()
 }
 
-/// Returns the question before a change, with what it does to the quorum; `None` if the member is gone.
-pub(super) fn question(
+/// Builds the confirmation for an action, including its effect on the quorum. Returns `None` for an unknown member.
+pub(super) fn confirm_action(
     overview: &Overview,
     id: &str,
     action: MemberAction,
@@ -117,7 +125,7 @@ pub(super) fn question(
     let (title, text, command) = match action {
         MemberAction::Lead => {
             let command = move_leader_command(overview, id);
-            (format!("Make {name} the leader?"), effect, command)
+            (format!("Transfer leadership to {name}?"), effect, command)
         }
         MemberAction::Promote => {
             let command = format!("kvorum member promote {id}");
@@ -125,8 +133,8 @@ pub(super) fn question(
         }
         MemberAction::Remove => {
             let text = format!(
-                "{effect} The removed member stops by itself and never comes back. To use its machine again, delete its \
-                 data directory and add it as a new member."
+                "{effect} The removed member shuts down and cannot rejoin. To reuse its host, delete its data \
+                 directory and add it as a new member."
             );
             let command = format!("kvorum member remove {id}");
             (format!("Remove {name}?"), text, command)
@@ -138,14 +146,14 @@ pub(super) fn question(
         let changed = api::change_member(action, id.clone());
         async move { changed.await.map(drop) }
     };
-    let question = Confirmation::new(title, text, (label(action), command), run);
+    let confirmation = Confirmation::new(title, text, label(action), command, run);
     Some(match action {
-        MemberAction::Remove => question,
-        MemberAction::Lead | MemberAction::Promote => question.harmless(),
+        MemberAction::Remove => confirmation,
+        MemberAction::Lead | MemberAction::Promote => confirmation.non_destructive(),
     })
 }
 
-/// Returns the command for a transfer, which only the leader accepts.
+/// Returns the `move-leader` command, which must be sent to the current leader.
 fn move_leader_command(overview: &Overview, to: &str) -> String {
     let mut members = overview.members.iter();
     let leader = members.find(|member| member.role == MemberRole::Leader);
@@ -161,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_has_the_quorum_and_the_command() {
+    fn confirmation_includes_quorum_and_command() {
         let member = |id: &str, role| MemberStatus {
             id: id.into(),
             name: format!("m{id}"),
@@ -178,17 +186,17 @@ mod tests {
             ],
             ..Overview::default()
         };
-        let ask = |id, action| question(&overview, id, action);
-        let remove = ask("3", MemberAction::Remove).expect("it exists");
+        let build = |id, action| confirm_action(&overview, id, action);
+        let remove = build("3", MemberAction::Remove).expect("member exists");
         assert_eq!(remove.title, "Remove m3?");
         assert!(remove.text.contains("2 voters remain"), "{}", remove.text);
         assert_eq!(remove.command, "kvorum member remove 3");
 
-        let lead = ask("2", MemberAction::Lead).expect("it exists");
+        let lead = build("2", MemberAction::Lead).expect("member exists");
         assert_eq!(
             lead.command,
             "etcdctl --endpoints=https://m1:2379 move-leader 2"
         );
-        assert!(ask("4", MemberAction::Promote).is_none());
+        assert!(build("4", MemberAction::Promote).is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! How a new machine joins: one line with a token, or etcd's steps in a cluster without a certificate authority of its own.
+//! Adding a member: a single join command with a token, or etcd's manual steps if the cluster has no CA of its own.
 
 use kvorum_console_api::members::describe_addition;
 use kvorum_console_api::{
@@ -11,11 +11,13 @@ use leptos::task::spawn_local;
 use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
-use crate::components::{CommandLine, ErrorView, Field, FormError, Moment, Skeleton, SubmitButton};
+use crate::components::{
+    CommandLine, ErrorView, Field, FormError, Skeleton, SubmitButton, Timestamp,
+};
 use crate::live_context::use_live;
 use crate::text::bytes::shell_word;
 
-/// Says what a new member does to the quorum.
+/// Describes a new member's effect on the quorum.
 #[component]
 pub(super) fn NewMemberEffect() -> impl IntoView {
     let members = use_members();
@@ -23,17 +25,17 @@ pub(super) fn NewMemberEffect() -> impl IntoView {
     view! { <p>{effect}</p> }.into_any()
 }
 
-/// Shows the steps that this cluster needs.
+/// Shows the join command or the manual steps, depending on whether the cluster has its own CA.
 #[component]
 pub(super) fn JoinSteps() -> impl IntoView {
-    let again = RwSignal::new(0);
-    let state = use_async_value(Memo::new(|_| ()), again, |()| api::authority());
+    let refresh = RwSignal::new(0);
+    let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::ca_status());
     (move || {
         state.with(|state| match (&state.value, &state.failure) {
-            (Some(told), _) if told.own.is_some() => view! { <JoinLine/> }.into_any(),
+            (Some(ca), _) if ca.own.is_some() => view! { <JoinCommand/> }.into_any(),
             (Some(_), _) => view! { <ManualSteps/> }.into_any(),
             (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() again newest=""/> }.into_any()
+                view! { <ErrorView failure=failure.clone() refresh latest=""/> }.into_any()
             }
             (None, None) => view! { <Skeleton lines=3/> }.into_any(),
         })
@@ -41,11 +43,11 @@ pub(super) fn JoinSteps() -> impl IntoView {
     .into_any()
 }
 
-/// Returns the members without what changes all the time.
+/// Returns the members without their replication lag, which changes constantly.
 fn use_members() -> Memo<Vec<MemberStatus>> {
-    let now = use_live();
+    let context = use_live();
     Memo::new(move |_| {
-        now.live.with(|live| {
+        context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
             let members = members.map(|member| MemberStatus {
                 behind: None,
@@ -56,17 +58,17 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
     })
 }
 
-/// Creates a join token, and shows the line to run on the new machine.
+/// Creates a join token and shows the command to run on the new host.
 #[component]
-fn JoinLine() -> impl IntoView {
+fn JoinCommand() -> impl IntoView {
     let members = use_members();
     let is_root = use_auth().is_root();
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
 
-    // Only this component has the token: it is a secret.
-    let made = RwSignal::new(None::<CreateJoinTokenResponse>);
-    let (known, news) = notice_newcomer(members, made);
+    // The token is a secret, so it is not stored outside this component.
+    let created = RwSignal::new(None::<CreateJoinTokenResponse>);
+    let (known_ids, joined_notice) = watch_for_new_member(members, created);
     let create = move |event: SubmitEvent| {
         event.prevent_default();
         if busy.get_untracked() {
@@ -75,48 +77,51 @@ fn JoinLine() -> impl IntoView {
 
         busy.set(true);
         failure.set(None);
-        let ids =
-            members.with_untracked(|members| members.iter().map(|it| it.id.clone()).collect());
-        known.set_value(ids);
+        let ids = members
+            .with_untracked(|members| members.iter().map(|member| member.id.clone()).collect());
+        known_ids.set_value(ids);
 
         spawn_local(async move {
-            let wish = CreateJoinTokenRequest {
+            let request = CreateJoinTokenRequest {
                 role: JoinTokenRole::Voter,
                 ..CreateJoinTokenRequest::default()
             };
-            let answer = api::create_token(&wish).await;
+            let result = api::create_token(&request).await;
 
-            // Without effect if the guide is closed.
+            // No-op if the guide has been closed.
             let _ = busy.try_set(false);
-            match answer {
-                Ok(token) => drop(made.try_set(Some(token))),
-                Err(refused) => drop(failure.try_set(Some(refused))),
+            match result {
+                Ok(token) => drop(created.try_set(Some(token))),
+                Err(error) => drop(failure.try_set(Some(error))),
             }
         });
     };
 
     let form = move || {
-        (made.with(Option::is_none) && is_root.get()).then(|| {
+        (created.with(Option::is_none) && is_root.get()).then(|| {
             view! {
                 <form class="form" on:submit=create>
                     <FormError failure/>
-                    <div><SubmitButton label="Create the join command" busy/></div>
+                    <div><SubmitButton label="Generate join command" busy/></div>
                 </form>
             }
         })
     };
 
-    let line = move || {
-        made.get().map(|token| {
+    let instructions = move || {
+        created.get().map(|token| {
             let command = format!("{} {}", JoinTokenRole::Voter.join_command(), token.token.0);
             let unix_ms = u64::try_from(token.expires_unix_s).unwrap_or_default() * 1000;
             view! {
-                <div class="made" role="status">
-                    <p>"Run this on the new machine, where kvorum is installed. It works once, until "<Moment unix_ms/>"."</p>
+                <div class="created" role="status">
+                    <p>
+                        "Install kvorum on the new host and run this command. The token is single-use and expires at "
+                        <Timestamp unix_ms/>"."
+                    </p>
                     <CommandLine text=command/>
                     <p class="small">
-                        "Then start kvorum there as the output says. The new member appears on this page by itself, and "
-                        "votes as soon as it has caught up."
+                        "Then start kvorum as shown in the output. The new member appears here automatically and "
+                        "becomes a voter once it has caught up."
                     </p>
                 </div>
             }
@@ -124,45 +129,45 @@ fn JoinLine() -> impl IntoView {
     };
 
     view! {
-        {news}
+        {joined_notice}
         {form}
-        {line}
-        <p class="quiet small">
-            "The new machine must reach "{move || members.with(|members| peer_addresses(members))}
-            ", and these members must reach its port for members, 2380 unless you set another one."
+        {instructions}
+        <p class="muted small">
+            "The new host must be able to reach "{move || members.with(|members| peer_addresses(members))}
+            ", and the existing members must be able to reach its peer port (default 2380)."
         </p>
     }
     .into_any()
 }
 
-/// Returns the ids of the members before the token was made, and the news that another one has joined, after which the
-/// token is forgotten.
-fn notice_newcomer(
+/// Watches for a new member, and discards the token once one has joined. Returns the slot for the member IDs at the
+/// time the token was created, and the success message.
+fn watch_for_new_member(
     members: Memo<Vec<MemberStatus>>,
-    made: RwSignal<Option<CreateJoinTokenResponse>>,
+    created: RwSignal<Option<CreateJoinTokenResponse>>,
 ) -> (StoredValue<Vec<String>>, impl IntoView) {
-    let known = StoredValue::new(Vec::<String>::new());
+    let known_ids = StoredValue::new(Vec::<String>::new());
     let joined = RwSignal::new(None::<String>);
     Effect::new(move || {
         let members = members.get();
         let is_new = |member: &&MemberStatus| {
-            !member.name.is_empty() && known.with_value(|ids| !ids.contains(&member.id))
+            !member.name.is_empty() && known_ids.with_value(|ids| !ids.contains(&member.id))
         };
-        let newcomer = members.iter().find(is_new);
-        if let Some(newcomer) = newcomer.filter(|_| made.with_untracked(Option::is_some)) {
-            made.set(None);
-            joined.set(Some(newcomer.name.clone()));
+        let new_member = members.iter().find(is_new);
+        if let Some(new_member) = new_member.filter(|_| created.with_untracked(Option::is_some)) {
+            created.set(None);
+            joined.set(Some(new_member.name.clone()));
         }
     });
 
-    let news = move || {
-        let joined = joined.get().filter(|_| made.with(Option::is_none));
+    let joined_notice = move || {
+        let joined = joined.get().filter(|_| created.with(Option::is_none));
         joined.map(|name| view! { <p class="done" role="status">{name}" has joined."</p> })
     };
-    (known, news)
+    (known_ids, joined_notice)
 }
 
-/// Lists the addresses at which the members reach each other.
+/// Lists the members' peer addresses.
 fn peer_addresses(members: &[MemberStatus]) -> String {
     let urls = members.iter().flat_map(|member| &member.peer_urls);
     let addresses = urls.map(|url| {
@@ -172,7 +177,7 @@ fn peer_addresses(members: &[MemberStatus]) -> String {
     addresses.collect::<Vec<_>>().join(", ")
 }
 
-/// Shows the commands of a cluster whose members have no certificates, or those of another authority.
+/// Shows the manual steps for a cluster without TLS or with an external CA.
 #[component]
 fn ManualSteps() -> impl IntoView {
     let members = use_members();
@@ -195,22 +200,22 @@ fn ManualSteps() -> impl IntoView {
 
     view! {
         <div class="form guide-fields">
-            <Field id="new-name" label="Name of the new member" value=name fills="off"/>
-            <Field id="new-url" label="Its URL for the other members" value=url fills="off"/>
+            <Field id="new-name" label="Member name" value=name autocomplete="off"/>
+            <Field id="new-url" label="Peer URL" value=url autocomplete="off"/>
         </div>
         <ol class="guide-steps">
             <li>
-                <p>"Tell the cluster about it, on the machine of any member:"</p>
+                <p>"Register the new member. Run this on any existing member's host:"</p>
                 {move || view! { <CommandLine text=commands.get().0/> }}
             </li>
             <li>
                 <p>
-                    "Start it on its machine, with an empty data directory and, besides these settings, those for its own "
-                    "addresses and certificates:"
+                    "Start it on its own host with an empty data directory, adding its listen addresses and "
+                    "certificates to these settings:"
                 </p>
                 {move || view! { <CommandLine text=commands.get().1/> }}
             </li>
-            <li><p>"It appears on this page by itself. Promote it here once it is up to date."</p></li>
+            <li><p>"The member appears here automatically. Promote it once it has caught up."</p></li>
         </ol>
     }
     .into_any()
@@ -219,7 +224,7 @@ fn ManualSteps() -> impl IntoView {
 /// Returns the command that adds a member, and the one that starts it.
 fn manual_commands(members: &[MemberStatus], name: &str, url: &str) -> (String, String) {
     let entries = members.iter().flat_map(|member| {
-        // Members are recognized by their URLs, so any name will do for one that has never started.
+        // Members are matched by URL, so any name works for a member that has never started.
         let name = if member.name.is_empty() {
             &member.id
         } else {
@@ -249,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_commands_name_every_member() {
+    fn manual_commands_include_all_members() {
         let member = |id: &str, name: &str| MemberStatus {
             id: id.into(),
             name: name.into(),

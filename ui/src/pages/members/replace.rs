@@ -1,10 +1,10 @@
-//! Guide for a member whose machine is lost: remove it, then let a new machine join.
+//! Guide for replacing a failed member: remove it, then add a new one.
 
 use kvorum_console_api::MemberAction;
 use kvorum_console_api::members::describe_replacement;
 use leptos::prelude::*;
 
-use super::actions::question;
+use super::actions::confirm_action;
 use super::card::find;
 use super::join::JoinSteps;
 use crate::auth::use_auth;
@@ -12,12 +12,12 @@ use crate::components::ConfirmContext;
 use crate::live_context::use_live;
 
 #[component]
-pub(super) fn ReplaceSteps(id: String, asking: ConfirmContext) -> impl IntoView {
-    let now = use_live();
-    let of = id.clone();
-    let is_member = Memo::new(move |_| now.live.with(|live| find(live, &of).is_some()));
+pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView {
+    let context = use_live();
+    let member_id = id.clone();
+    let is_member = Memo::new(move |_| context.live.with(|live| find(live, &member_id).is_some()));
 
-    // The cluster says how far the replacement has come, so that a reload changes nothing.
+    // The current step is derived from the membership, so it survives a reload.
     let state = move |step| match (step, is_member.get()) {
         (1, false) => "done",
         (1, true) | (2, false) => "now",
@@ -26,27 +26,28 @@ pub(super) fn ReplaceSteps(id: String, asking: ConfirmContext) -> impl IntoView 
 
     view! {
         <ol class="steps">
-            <li data-state=move || state(1)>"Remove the lost member"</li>
-            <li data-state=move || state(2)>"Let a new machine join"</li>
+            <li data-state=move || state(1)>"Remove failed member"</li>
+            <li data-state=move || state(2)>"Add replacement"</li>
         </ol>
-        {move || match is_member.get() {
-            true => view! { <Removal id=id.clone() asking/> }.into_any(),
-            false => view! { <JoinSteps/> }.into_any(),
+        {move || if is_member.get() {
+            view! { <Removal id=id.clone() confirm/> }.into_any()
+        } else {
+            view! { <JoinSteps/> }.into_any()
         }}
     }
     .into_any()
 }
 
-/// First step: what the replacement does to the quorum, and the removal.
+/// First step: explains the effect on the quorum and removes the member.
 #[component]
-fn Removal(id: String, asking: ConfirmContext) -> impl IntoView {
-    let now = use_live();
+fn Removal(id: String, confirm: ConfirmContext) -> impl IntoView {
+    let context = use_live();
     let is_root = use_auth().is_root();
     let id = StoredValue::new(id);
 
-    // The effect, the reason why it is impossible now, and whether the member is back.
+    // Effect on the quorum, the reason why removal is blocked, and whether the member is online again.
     let plan = Memo::new(move |_| {
-        now.live.with(|live| {
+        context.live.with(|live| {
             let member = id.with_value(|id| find(live, id))?;
             let overview = live.overview.as_ref()?;
             Some((
@@ -58,24 +59,26 @@ fn Removal(id: String, asking: ConfirmContext) -> impl IntoView {
     });
     let effect = move || plan.with(|plan| plan.as_ref().map(|plan| plan.0.clone()));
 
-    let obstacle = move || plan.with(|plan| plan.as_ref().and_then(|plan| plan.1.clone()));
-    let is_back = move || plan.with(|plan| plan.as_ref().is_some_and(|plan| plan.2));
-    let ask = move |_| {
-        let question = now.live.with_untracked(|live| {
-            id.with_value(|id| question(live.overview.as_ref()?, id, MemberAction::Remove))
+    let blocker = move || plan.with(|plan| plan.as_ref().and_then(|plan| plan.1.clone()));
+    let is_online = move || plan.with(|plan| plan.as_ref().is_some_and(|plan| plan.2));
+    let on_click = move |_| {
+        let confirmation = context.live.with_untracked(|live| {
+            id.with_value(|id| confirm_action(live.overview.as_ref()?, id, MemberAction::Remove))
         });
-        if let Some(question) = question {
-            asking.ask(question);
+        if let Some(confirmation) = confirmation {
+            confirm.open(confirmation);
         }
     };
 
     view! {
         <p>{effect}</p>
-        <Show when=is_back><p class="remark" role="status">"This member answers: it need not be replaced."</p></Show>
-        <p class="quiet small">{obstacle}</p>
+        <Show when=is_online>
+            <p class="inline-notice" role="status">"This member is online and does not need to be replaced."</p>
+        </Show>
+        <p class="muted small">{blocker}</p>
         <div class="actions">
-            <button disabled=move || !is_root.get() || obstacle().is_some() on:click=ask>
-                "Remove the lost member"
+            <button disabled=move || !is_root.get() || blocker().is_some() on:click=on_click>
+                "Remove failed member"
             </button>
         </div>
     }

@@ -1,4 +1,4 @@
-//! Details of the database, Raft and the member.
+//! Detail cards for the database, Raft and the local member.
 
 use kvorum_console_api::Overview;
 use kvorum_console_api::format;
@@ -8,8 +8,8 @@ use leptos::prelude::*;
 use crate::components::{CopyButton, UsageBar};
 use crate::live_context::use_live;
 
-/// Returns a text from the newest overview; empty before the first one.
-fn of(pick: fn(&Overview) -> String) -> Signal<String> {
+/// Derives a text from the latest overview. Empty until the first one arrives.
+fn select(pick: fn(&Overview) -> String) -> Signal<String> {
     let live = use_live().live;
     let text =
         Memo::new(move |_| live.with(|live| live.overview.as_ref().map(pick).unwrap_or_default()));
@@ -24,29 +24,29 @@ fn Fact(name: &'static str, #[prop(into)] value: Signal<String>) -> impl IntoVie
 #[component]
 pub(super) fn DatabaseCard() -> impl IntoView {
     let live = use_live().live;
-    let part = move |pick: fn(&Overview) -> f64| {
+    let ratio = move |pick: fn(&Overview) -> f64| {
         Signal::derive(move || {
             live.with(|live| live.overview.as_ref().map(pick).unwrap_or_default())
         })
     };
-    let used = part(|it| share(it, it.now.store.db_size_in_use));
-    let taken = part(|it| health::quota_used(it).unwrap_or_default());
+    let used = ratio(|overview| quota_ratio(overview, overview.now.store.db_size_in_use));
+    let allocated = ratio(|overview| health::quota_used(overview).unwrap_or_default());
 
     view! {
         <section class="card quarter database">
             <h2>"Database"</h2>
-            <p class="figure">{of(|it| format::bytes(it.now.store.db_size))}</p>
-            <p class="quiet small">{of(quota_note)}</p>
-            <UsageBar label="Database size against quota" used shadow=taken/>
+            <p class="stat">{select(|overview| format::bytes(overview.now.store.db_size))}</p>
+            <p class="muted small">{select(quota_note)}</p>
+            <UsageBar label="Quota usage" used allocated=allocated/>
             <dl class="facts">
-                <Fact name="In use" value=of(|it| format::bytes(it.now.store.db_size_in_use))/>
-                <Fact name="Left until the quota" value=of(left)/>
+                <Fact name="In use" value=select(|overview| format::bytes(overview.now.store.db_size_in_use))/>
+                <Fact name="Available" value=select(available)/>
             </dl>
         </section>
     }
 }
 
-fn share(overview: &Overview, bytes: u64) -> f64 {
+fn quota_ratio(overview: &Overview, bytes: u64) -> f64 {
     match overview.now.store.quota {
         0 => 0.0,
         quota => bytes as f64 / quota as f64,
@@ -66,7 +66,7 @@ fn quota_note(overview: &Overview) -> String {
     }
 }
 
-fn left(overview: &Overview) -> String {
+fn available(overview: &Overview) -> String {
     match overview.now.store.quota {
         0 => "unlimited".to_owned(),
         quota => format::bytes(quota.saturating_sub(overview.now.store.db_size)),
@@ -75,20 +75,21 @@ fn left(overview: &Overview) -> String {
 
 #[component]
 pub(super) fn RaftCard() -> impl IntoView {
-    let behind = |it: &Overview| match it.now.committed.saturating_sub(it.now.applied) {
-        0 => "none".to_owned(),
-        behind => format::plural(behind, "entry", "entries"),
-    };
+    let behind =
+        |overview: &Overview| match overview.now.committed.saturating_sub(overview.now.applied) {
+            0 => "none".to_owned(),
+            behind => format::plural(behind, "entry", "entries"),
+        };
     view! {
         <section class="card quarter">
             <h2>"Raft"</h2>
             <dl class="facts">
-                <Fact name="Leader" value=of(leader)/>
-                <Fact name="Term" value=of(|it| format::count(it.raft.term))/>
-                <Fact name="Committed index" value=of(|it| format::count(it.now.committed))/>
-                <Fact name="Not yet applied" value=of(behind)/>
-                <Fact name="Members" value=of(members)/>
-                <Fact name="Alarms" value=of(alarms)/>
+                <Fact name="Leader" value=select(leader)/>
+                <Fact name="Term" value=select(|overview| format::count(overview.raft.term))/>
+                <Fact name="Committed index" value=select(|overview| format::count(overview.now.committed))/>
+                <Fact name="Apply lag" value=select(behind)/>
+                <Fact name="Members" value=select(members)/>
+                <Fact name="Alarms" value=select(alarms)/>
             </dl>
         </section>
     }
@@ -98,7 +99,7 @@ fn leader(overview: &Overview) -> String {
     let raft = &overview.raft;
     match (raft.leader_id.is_empty(), raft.is_leader) {
         (true, _) => "none".to_owned(),
-        (_, true) => format!("{}, this member", raft.leader_name),
+        (_, true) => format!("{} (this member)", raft.leader_name),
         (_, false) if raft.leader_name.is_empty() => raft.leader_id.clone(),
         (_, false) => raft.leader_name.clone(),
     }
@@ -130,7 +131,7 @@ fn alarms(overview: &Overview) -> String {
         .join(", ")
 }
 
-/// Formats an uptime without seconds. They would make the browser draw an idle page every second.
+/// Formats an uptime without seconds, which would cause an idle page to re-render every second.
 fn uptime(ms: u64) -> String {
     const MINUTE_MS: u64 = 60_000;
     match ms / MINUTE_MS {
@@ -141,29 +142,38 @@ fn uptime(ms: u64) -> String {
 
 #[component]
 pub(super) fn MemberCard() -> impl IntoView {
-    let now = use_live();
+    let context = use_live();
     let started = Memo::new(move |_| {
-        now.live
-            .with(|live| live.overview.as_ref().map(|it| it.identity.started_unix_ms))
+        context.live.with(|live| {
+            live.overview
+                .as_ref()
+                .map(|overview| overview.identity.started_unix_ms)
+        })
     });
     let uptime = Signal::derive(move || {
         let running_ms = started
             .get()
-            .map(|started| now.clock_ms.get().saturating_sub(started));
+            .map(|started| context.clock_ms.get().saturating_sub(started));
         running_ms.map(uptime).unwrap_or_default()
     });
 
-    let member_id = of(|it| it.identity.member_id.clone());
-    let cluster_id = of(|it| it.identity.cluster_id.clone());
+    let member_id = select(|overview| overview.identity.member_id.clone());
+    let cluster_id = select(|overview| overview.identity.cluster_id.clone());
     view! {
         <section class="card member">
             <h2>"Member"</h2>
             <dl class="strip">
-                <Fact name="Name" value=of(|it| it.identity.member_name.clone())/>
-                <Fact name="Version" value=of(|it| it.identity.version.clone())/>
-                <Fact name="Running for" value=uptime/>
-                <div><dt>"Member id"</dt><dd><code>{member_id}</code><CopyButton text=member_id what="member id"/></dd></div>
-                <div><dt>"Cluster id"</dt><dd><code>{cluster_id}</code><CopyButton text=cluster_id what="cluster id"/></dd></div>
+                <Fact name="Name" value=select(|overview| overview.identity.member_name.clone())/>
+                <Fact name="Version" value=select(|overview| overview.identity.version.clone())/>
+                <Fact name="Uptime" value=uptime/>
+                <div>
+                    <dt>"Member ID"</dt>
+                    <dd><code>{member_id}</code><CopyButton text=member_id what="member ID"/></dd>
+                </div>
+                <div>
+                    <dt>"Cluster ID"</dt>
+                    <dd><code>{cluster_id}</code><CopyButton text=cluster_id what="cluster ID"/></dd>
+                </div>
             </dl>
         </section>
     }

@@ -1,4 +1,4 @@
-//! Charts of throughput, the duration of writes, and log syncs.
+//! Charts for throughput, write latency and WAL fsync latency.
 
 use leptos::prelude::*;
 
@@ -11,29 +11,25 @@ pub(super) fn Charts() -> impl IntoView {
     let history: HistoryContext = expect_context();
     let throughput = history.lines(|history| {
         vec![
-            // Every member applies all puts, but answers its own gets.
-            history::combined(history, ("puts", "a"), |point| point.puts_per_s, f64::max),
-            history::combined(
-                history,
-                ("gets", "b"),
-                |point| point.gets_per_s,
-                |a, b| a + b,
-            ),
+            // Every member applies all puts but serves only its own gets, so take the maximum of one and the sum of the
+            // other.
+            history::aggregate(history, "puts", "a", |point| point.puts_per_s, f64::max),
+            history::aggregate(history, "gets", "b", |point| point.gets_per_s, |a, b| a + b),
         ]
     });
 
     let writes = history.by_member(|point| Some(point.commit?.p99_ms));
     let syncs = history.by_member(|point| Some(point.sync?.p99_ms));
     view! {
-        <HistoryCharts label="History">
+        <HistoryCharts label="Metrics">
             <div class="third">
-                <Chart title="Throughput" note="requests per second, whole cluster" lines=throughput unit=Unit::Rate/>
+                <Chart title="Throughput" note="Cluster-wide requests per second" lines=throughput unit=Unit::Rate/>
             </div>
             <div class="third">
-                <Chart title="Writes" note="99 of 100 took at most this long" lines=writes unit=Unit::Millis/>
+                <Chart title="Write latency (p99)" note="Per member" lines=writes unit=Unit::Millis/>
             </div>
             <div class="third">
-                <Chart title="Log syncs" note="99 of 100 took at most this long" lines=syncs unit=Unit::Millis/>
+                <Chart title="WAL fsync latency (p99)" note="Per member" lines=syncs unit=Unit::Millis/>
             </div>
         </HistoryCharts>
     }

@@ -1,33 +1,33 @@
-//! Timeline of the last leader changes, with their reasons.
+//! Timeline of recent leader changes and their causes.
 
 use kvorum_console_api::{LeaderChange, explain, format};
 use leptos::prelude::*;
 
-use crate::components::{Answered, Moment};
-use crate::last_answer;
+use crate::components::{PolledView, Timestamp};
+use crate::last_response;
 use crate::leader_changes::LeaderChanges;
 
-/// Number of changes that are shown at once.
-const SHOWN: usize = 6;
+/// Number of changes shown before the list is expanded.
+const COLLAPSED_LEN: usize = 6;
 
 #[component]
 pub(super) fn LeaderCard() -> impl IntoView {
     let changes: LeaderChanges = expect_context();
-    let status = last_answer::status(changes.state);
-    let answer = last_answer::answer(changes.state);
+    let status = last_response::status(changes.state);
+    let response = last_response::response(changes.state);
 
-    // An answer with the same changes leaves the list, and what was opened in it, as it is.
-    let known: Memo<Vec<LeaderChange>> = Memo::new(move |_| {
-        let answer = answer.get();
-        answer.map_or_else(Vec::new, |changes| changes.to_vec())
+    // The memo ignores identical responses, so that an expanded list stays expanded.
+    let history: Memo<Vec<LeaderChange>> = Memo::new(move |_| {
+        let response = response.get();
+        response.map_or_else(Vec::new, |changes| changes.to_vec())
     });
 
     view! {
         <section class="card half leaders">
             <h2>"Leader changes"</h2>
-            <Answered status again=changes.again lines=4>
-                {move || known.with(|known| timeline(known))}
-            </Answered>
+            <PolledView status refresh=changes.refresh lines=4>
+                {move || history.with(|history| timeline(history))}
+            </PolledView>
         </section>
     }
     .into_any()
@@ -36,24 +36,24 @@ pub(super) fn LeaderCard() -> impl IntoView {
 fn timeline(changes: &[LeaderChange]) -> AnyView {
     if changes.is_empty() {
         return view! {
-            <p class="quiet">"None yet. When another member takes over, this list says when, from whom and why."</p>
+            <p class="muted">"No leader changes recorded."</p>
         }
         .into_any();
     }
 
-    let (newest, older) = changes.split_at(changes.len().min(SHOWN));
+    let (latest, older) = changes.split_at(changes.len().min(COLLAPSED_LEN));
     let older = (!older.is_empty()).then(|| {
         let count = format::plural(older.len() as u64, "older change", "older changes");
         view! { <details class="more"><summary>{count}</summary>{list(older)}</details> }
     });
-    view! { {list(newest)} {older} }.into_any()
+    view! { {list(latest)} {older} }.into_any()
 }
 
 fn list(changes: &[LeaderChange]) -> impl IntoView + use<> {
     let line = |change: &LeaderChange| {
         view! {
             <li>
-                <Moment unix_ms=change.unix_ms/>
+                <Timestamp unix_ms=change.unix_ms/>
                 <span>{explain::explain_leader_change(change)}</span>
                 <small>{format!("term {}", change.term)}</small>
             </li>

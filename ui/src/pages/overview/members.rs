@@ -1,20 +1,23 @@
-//! Cluster card: the health in one sentence, and all members with their state.
+//! Cluster card: health summary and the status of each member.
 
 use leptos::prelude::*;
 
-use crate::components::{Icon, IconName, Moment};
+use crate::components::{Icon, IconName, Timestamp};
 use crate::live_context::use_live;
-use crate::text::member_line::{MemberLine, line};
+use crate::text::member_summary::{MemberSummary, summarize};
 
 #[component]
 pub(super) fn ClusterCard() -> impl IntoView {
-    let now = use_live();
+    let context = use_live();
     let level = move || {
-        now.summary
-            .with(|summary| summary.as_ref().map_or("good", |it| it.severity.word()))
+        context.summary.with(|summary| {
+            summary
+                .as_ref()
+                .map_or("good", |summary| summary.severity.word())
+        })
     };
     let ids = Memo::new(move |_| {
-        now.live.with(|live| {
+        context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
             members.map(|member| member.id.clone()).collect::<Vec<_>>()
         })
@@ -23,7 +26,7 @@ pub(super) fn ClusterCard() -> impl IntoView {
     view! {
         <section class="card cluster-card" data-level=level aria-label="Cluster">
             <Summary/>
-            // Without a role, Safari does not call an unmarked list a list.
+            // Safari drops the list semantics of an unstyled list unless it has an explicit role.
             <ul class="members" role="list">
                 <For each=move || ids.get() key=Clone::clone let:id><Member id/></For>
             </ul>
@@ -31,7 +34,7 @@ pub(super) fn ClusterCard() -> impl IntoView {
     }
 }
 
-/// Health in one sentence.
+/// One-sentence health summary.
 #[component]
 fn Summary() -> impl IntoView {
     let summary = use_live().summary;
@@ -40,24 +43,28 @@ fn Summary() -> impl IntoView {
         _ => IconName::Alert,
     };
     let level = Memo::new(move |_| {
-        summary.with(|summary| summary.as_ref().map_or("good", |it| it.severity.word()))
+        summary.with(|summary| {
+            summary
+                .as_ref()
+                .map_or("good", |summary| summary.severity.word())
+        })
     });
     let live = use_live().live;
     let has_alarm = Memo::new(move |_| {
         live.with(|live| {
             live.overview
                 .as_ref()
-                .is_some_and(|it| !it.alarms.is_empty())
+                .is_some_and(|overview| !overview.alarms.is_empty())
         })
     });
 
     view! {
-        <p class="verdict">
+        <p class="health-summary">
             {move || view! { <Icon shape=icon(level.get())/> }}
-            <strong>{move || summary.get().map(|it| it.title)}</strong>
+            <strong>{move || summary.get().map(|summary| summary.title)}</strong>
             <span>
-                {move || summary.get().map(|it| it.reason)}" "
-                <Show when=move || has_alarm.get()><a href="/maintenance">"See what helps"</a></Show>
+                {move || summary.get().map(|summary| summary.reason)}" "
+                <Show when=move || has_alarm.get()><a href="/maintenance">"View recommended actions"</a></Show>
             </span>
         </p>
     }
@@ -65,31 +72,39 @@ fn Summary() -> impl IntoView {
 
 #[component]
 fn Member(id: String) -> impl IntoView {
-    let now = use_live();
-    let line = Memo::new(move |_| now.live.with(|live| line(live, &id, now.clock_ms.get())));
-    let text =
-        move |pick: fn(&MemberLine) -> String| move || line.with(|line| line.as_ref().map(pick));
-    let state = move || line.with(|line| line.as_ref().map(|line| line.state.word()));
+    let context = use_live();
+    let summary = Memo::new(move |_| {
+        context
+            .live
+            .with(|live| summarize(live, &id, context.clock_ms.get()))
+    });
+    let text = move |pick: fn(&MemberSummary) -> String| {
+        move || summary.with(|summary| summary.as_ref().map(pick))
+    };
+    let state =
+        move || summary.with(|summary| summary.as_ref().map(|summary| summary.state.as_str()));
     let since = move || {
-        line.with(|line| line.as_ref().and_then(|line| line.since_unix_ms))
+        summary
+            .with(|summary| summary.as_ref().and_then(|summary| summary.since_unix_ms))
             .map(since)
     };
-    let is_self = move || line.with(|line| line.as_ref().is_some_and(|line| line.is_self));
+    let is_self =
+        move || summary.with(|summary| summary.as_ref().is_some_and(|summary| summary.is_self));
 
     view! {
         <li data-state=state>
             <i class="member-mark"></i>
             <p class="member-name">
-                <a href="/members"><strong>{text(|line| line.name.clone())}</strong></a>
-                <Show when=is_self><span class="badge">"this console"</span></Show>
+                <a href="/members"><strong>{text(|summary| summary.name.clone())}</strong></a>
+                <Show when=is_self><span class="badge">"this member"</span></Show>
             </p>
-            <p class="member-status">{text(|line| line.status.clone())}</p>
-            <p class="member-note">{since}{text(|line| line.address.clone())}</p>
+            <p class="member-status">{text(|summary| summary.status.clone())}</p>
+            <p class="member-note">{since}{text(|summary| summary.address.clone())}</p>
         </li>
     }
 }
 
-/// Start of a silence.
+/// Time since which a member has been unreachable.
 fn since(unix_ms: u64) -> impl IntoView {
-    view! { "since "<Moment unix_ms/>" · " }
+    view! { "since "<Timestamp unix_ms/>" · " }
 }

@@ -12,36 +12,36 @@ use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, ConfirmDialog, EmptyView, ErrorView, Skeleton};
 
-/// Interval between updates during a root CA rotation.
-const LOOK_EVERY: std::time::Duration = std::time::Duration::from_secs(3);
+/// Polling interval during a root CA rotation.
+const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_secs(3);
 
 #[component]
-pub(crate) fn CaCards(again: RwSignal<u32>) -> impl IntoView {
-    // Separate counter, so that frequent updates do not reload the other cards.
-    let looks = RwSignal::new(0);
+pub(crate) fn CaCards(refresh: RwSignal<u32>) -> impl IntoView {
+    // Use a separate counter, so that polling does not reload the other cards.
+    let polls = RwSignal::new(0);
     Effect::new(move || {
-        again.track();
-        looks.update(|looks| *looks += 1);
+        refresh.track();
+        polls.update(|polls| *polls += 1);
     });
 
-    let state = use_async_value(Memo::new(|_| ()), looks, |()| api::authority());
-    let moving = Memo::new(move |_| {
+    let state = use_async_value(Memo::new(|_| ()), polls, |()| api::ca_status());
+    let is_rotating = Memo::new(move |_| {
         state.with(|state| {
-            let own = state.value.as_ref().and_then(|told| told.own.as_ref());
+            let own = state.value.as_ref().and_then(|ca| ca.own.as_ref());
             own.is_some_and(|own| own.rotation.is_some())
         })
     });
 
     let timer = set_interval_with_handle(
         move || {
-            if moving.get_untracked() {
-                looks.update(|looks| *looks += 1);
+            if is_rotating.get_untracked() {
+                polls.update(|polls| *polls += 1);
             }
         },
-        LOOK_EVERY,
+        POLL_INTERVAL,
     );
 
-    // The browser's error value cannot be stored.
+    // The error is a `JsValue`, which is not `Send`, so `on_cleanup` cannot capture it.
     let timer = timer.ok();
     on_cleanup(move || {
         if let Some(timer) = timer {
@@ -49,49 +49,54 @@ pub(crate) fn CaCards(again: RwSignal<u32>) -> impl IntoView {
         }
     });
 
-    let asking = ConfirmContext::provide();
+    let confirm = ConfirmContext::provide();
     // Keep the last response while the next request is in progress.
-    let told = Memo::new(move |before: Option<&Option<CaResponse>>| {
+    let ca = Memo::new(move |previous: Option<&Option<CaResponse>>| {
         let value = state.with(|state| state.value.clone());
-        value.or_else(|| before.cloned().flatten())
+        value.or_else(|| previous.cloned().flatten())
     });
     let failure = move || state.with(|state| state.failure.clone());
-    let body = move || match (told.get(), failure()) {
+    let body = move || match (ca.get(), failure()) {
         (_, Some(failure)) => {
-            view! { <section class="card"><ErrorView failure again newest=""/></section> }
+            view! { <section class="card"><ErrorView failure refresh latest=""/></section> }
                 .into_any()
         }
-        (Some(told), None) => view! { <Cards told asking again/> }.into_any(),
+        (Some(ca), None) => view! { <Cards ca confirm refresh/> }.into_any(),
         (None, None) => view! { <section class="card"><Skeleton lines=4/></section> }.into_any(),
     };
 
     view! {
         {body}
-        <ConfirmDialog asking again/>
+        <ConfirmDialog confirm refresh/>
     }
 }
 
 #[component]
-fn Cards(told: CaResponse, asking: ConfirmContext, again: RwSignal<u32>) -> impl IntoView {
-    let own = match told.own {
-        Some(own) => view! { <Own own asking again/> }.into_any(),
+fn Cards(ca: CaResponse, confirm: ConfirmContext, refresh: RwSignal<u32>) -> impl IntoView {
+    let cluster_ca = match ca.own {
+        Some(status) => view! { <ClusterCa status confirm refresh/> }.into_any(),
         None => view! {
             <EmptyView
-                title="This cluster has no authority of its own"
-                text="Its certificates come from files, or it speaks plain text. A cluster that starts without such files makes, renews and revokes its certificates itself."
+                title="Cluster CA is not enabled"
+                text="This cluster uses certificate files or no TLS. A cluster started without certificate files \
+                      issues, renews and revokes its own certificates."
                 command="kvorum --advertise node1.example"
             />
         }
         .into_any(),
     };
     view! {
-        {own}
-        {told.public.map(|public| view! { <PublicCertificateCard public/> })}
+        {cluster_ca}
+        {ca.public.map(|public| view! { <PublicCertificateCard public/> })}
     }
 }
 
 #[component]
-fn Own(own: ClusterCaStatus, asking: ConfirmContext, again: RwSignal<u32>) -> impl IntoView {
+fn ClusterCa(
+    status: ClusterCaStatus,
+    confirm: ConfirmContext,
+    refresh: RwSignal<u32>,
+) -> impl IntoView {
     let ClusterCaStatus {
         domain,
         roots,
@@ -100,15 +105,15 @@ fn Own(own: ClusterCaStatus, asking: ConfirmContext, again: RwSignal<u32>) -> im
         tokens,
         denied,
         rotation,
-    } = own;
+    } = status;
 
-    // Without a login there are no accounts, and only an account may make changes here.
-    let may_change = use_auth().is_root().get_untracked();
+    // These actions require a signed-in root user.
+    let can_modify = use_auth().is_root().get_untracked();
     view! {
-        <Certificates certificates denied rotating=rotation.is_some() may_change asking/>
+        <Certificates certificates denied rotating=rotation.is_some() can_modify confirm/>
         <div class="halves even">
-            <Tokens tokens may_change asking again/>
-            <RootCaCard domain roots issuer_not_after_unix_s rotation may_change asking/>
+            <Tokens tokens can_modify confirm refresh/>
+            <RootCaCard domain roots issuer_not_after_unix_s rotation can_modify confirm/>
         </div>
     }
 }

@@ -4,25 +4,27 @@ use kvorum_console_api::format;
 use kvorum_console_api::{CertificateKind, CertificateSummary, Revocation, RevocationTarget};
 use leptos::prelude::*;
 
-use super::confirm::ConfirmAction;
+use super::confirm::CaAction;
 use crate::components::{ConfirmContext, CopyButton, RelativeTime};
 use crate::live_context::use_live;
 
-/// Displayed digits of a serial number, enough to identify it.
-const SHOWN: usize = 12;
+/// Number of serial number digits displayed.
+const SERIAL_DIGITS: usize = 12;
+const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Remaining lifetime below which a certificate is overdue for renewal.
-const SOON_MS: u64 = 5 * 24 * 3600 * 1000;
+const EXPIRY_WARNING_MS: u64 = 5 * DAY_MS;
 
 #[component]
 pub(super) fn Certificates(
     certificates: Vec<CertificateSummary>,
     denied: Vec<Revocation>,
     rotating: bool,
-    may_change: bool,
-    asking: ConfirmContext,
+    can_modify: bool,
+    confirm: ConfirmContext,
 ) -> impl IntoView {
-    let row = move |certificate| view! { <Row certificate rotating may_change asking/> };
-    let refused = (!denied.is_empty()).then(|| view! { <Refusals denied may_change asking/> });
+    let row = move |certificate| view! { <Row certificate rotating can_modify confirm/> };
+    let revocations =
+        (!denied.is_empty()).then(|| view! { <Revocations denied can_modify confirm/> });
     view! {
         <section class="card certificates">
             <h2>"Certificates"</h2>
@@ -30,18 +32,18 @@ pub(super) fn Certificates(
                 <table class="table stacked">
                     <thead>
                         <tr>
-                            <th scope="col">"Whose"</th>
-                            <th scope="col">"For"</th>
+                            <th scope="col">"Subject"</th>
+                            <th scope="col">"Type"</th>
                             <th scope="col">"Serial number"</th>
-                            <th scope="col">"Ends"</th>
-                            <th scope="col">"Made by"</th>
-                            <th scope="col"><span class="unseen">"Revoke"</span></th>
+                            <th scope="col">"Expires"</th>
+                            <th scope="col">"Issued by"</th>
+                            <th scope="col"><span class="sr-only">"Actions"</span></th>
                         </tr>
                     </thead>
                     <tbody>{certificates.into_iter().map(row).collect_view()}</tbody>
                 </table>
             </div>
-            {refused}
+            {revocations}
         </section>
     }
 }
@@ -50,8 +52,8 @@ pub(super) fn Certificates(
 fn Row(
     certificate: CertificateSummary,
     rotating: bool,
-    may_change: bool,
-    asking: ConfirmContext,
+    can_modify: bool,
+    confirm: ConfirmContext,
 ) -> impl IntoView {
     let CertificateSummary {
         serial,
@@ -65,7 +67,7 @@ fn Row(
     } = certificate;
     let is_member = kind == CertificateKind::Member;
 
-    let of = match kind {
+    let kind_label = match kind {
         CertificateKind::Member => "member",
         CertificateKind::Client => "client",
         CertificateKind::Admin => "administrator",
@@ -74,20 +76,20 @@ fn Row(
         view! { " " <span class="badge" data-level="warning">"old root"</span> }
     });
 
-    let made_by = if is_member {
-        view! { <span class="quiet">"itself"</span> }.into_any()
+    let issuer = if is_member {
+        view! { <span class="muted">"automatic"</span> }.into_any()
     } else {
         issued_by.into_any()
     };
-    let label = format!("Revoke the certificate of {subject} with serial number {serial}");
-    let whom = format!("the certificate of {subject}");
+    let label = format!("Revoke certificate {serial} of {subject}");
+    let description = format!("the certificate of {subject}");
     let number = serial.clone();
     let revoke = move |_| {
-        let denied = RevocationTarget::Serial(number.clone());
-        asking.ask(ConfirmAction::Revoke(denied, whom.clone(), is_member));
+        let target = RevocationTarget::Serial(number.clone());
+        confirm.open(CaAction::Revoke(target, description.clone(), is_member));
     };
 
-    let last = match (denied, may_change) {
+    let action = match (denied, can_modify) {
         (true, _) => {
             view! { <span class="badge" data-level="critical">"Revoked"</span> }.into_any()
         }
@@ -100,36 +102,36 @@ fn Row(
     view! {
         <tr>
             <th scope="row">{subject} {old}</th>
-            <td>{of}</td>
+            <td>{kind_label}</td>
             <td><SerialNumber serial/></td>
             <td><ExpiryTime unix_s=not_after_unix_s/></td>
-            <td>{made_by}</td>
-            <td class="number">{last}</td>
+            <td>{issuer}</td>
+            <td class="number">{action}</td>
         </tr>
     }
 }
 
-/// First digits of a serial number, with a button that copies all of them.
+/// Abbreviated serial number, with a button that copies the full number.
 #[component]
 fn SerialNumber(serial: String) -> impl IntoView {
-    let shown = short(&serial);
-    let whole = serial.clone();
+    let shown = abbreviate(&serial);
+    let full = serial.clone();
     view! {
         <span class="serial">
             <code title=serial>{shown}</code>
-            <CopyButton text=Signal::derive(move || whole.clone()) what="serial number"/>
+            <CopyButton text=Signal::derive(move || full.clone()) what="serial number"/>
         </span>
     }
 }
 
-fn short(serial: &str) -> String {
-    match serial.get(..SHOWN) {
-        Some(first) if serial.len() > SHOWN => format!("{first}…"),
+fn abbreviate(serial: &str) -> String {
+    match serial.get(..SERIAL_DIGITS) {
+        Some(first) if serial.len() > SERIAL_DIGITS => format!("{first}…"),
         _ => serial.to_owned(),
     }
 }
 
-/// Remaining lifetime, with the exact time as a tooltip.
+/// Expiration date in UTC or, if less than a day remains, the remaining time. The tooltip has the exact time.
 #[component]
 pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
     let clock_ms = use_live().clock_ms;
@@ -137,16 +139,11 @@ pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
     let left_ms = move || unix_ms.unsigned_abs().saturating_sub(clock_ms.get());
     let level = move || match left_ms() {
         0 => "critical",
-        left if left < SOON_MS => "warning",
+        left if left < EXPIRY_WARNING_MS => "warning",
         _ => "good",
     };
 
-    let text = move || match left_ms() {
-        0 => "over".to_owned(),
-        // Certificates that do not expire are dated in the year 9999.
-        left if left > 5000 * 365 * 86_400_000 => "never".to_owned(),
-        left => format!("in {}", format::duration(left / 60_000 * 60_000)),
-    };
+    let text = move || format_expiry(unix_ms, left_ms());
 
     view! {
         <span class="result" data-level=level>
@@ -155,40 +152,57 @@ pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
         </span>
     }
 }
+fn format_expiry(unix_ms: i64, left_ms: u64) -> String {
+    match left_ms {
+        0 => "expired".to_owned(),
+        left if left < DAY_MS => format!("in {}", format::duration(left / 60_000 * 60_000)),
+        // Certificates that never expire are dated in the year 9999.
+        left if left > 5000 * 365 * DAY_MS => "never".to_owned(),
+        _ => {
+            let mut date = format::moment(unix_ms);
+            date.truncate("YYYY-MM-DD".len());
+            date
+        }
+    }
+}
 
 #[component]
-fn Refusals(denied: Vec<Revocation>, may_change: bool, asking: ConfirmContext) -> impl IntoView {
-    let row = move |denial: Revocation| {
-        let whom = match &denial.target {
-            RevocationTarget::Serial(serial) => format!("certificate {}", short(serial)),
+fn Revocations(
+    denied: Vec<Revocation>,
+    can_modify: bool,
+    confirm: ConfirmContext,
+) -> impl IntoView {
+    let row = move |revocation: Revocation| {
+        let description = match &revocation.target {
+            RevocationTarget::Serial(serial) => format!("certificate {}", abbreviate(serial)),
             RevocationTarget::User(user) => format!("user {user}"),
         };
-        let label = format!("Accept again: {whom}");
-        let asked = denial.target.clone();
-        let named = whom.clone();
-        let allow = move |_| asking.ask(ConfirmAction::Allow(asked.clone(), named.clone()));
-        let button = may_change
-            .then(|| view! { <button aria-label=label on:click=allow>"Accept again"</button> });
+        let label = format!("Reinstate {description}");
+        let target = revocation.target.clone();
+        let name = description.clone();
+        let reinstate = move |_| confirm.open(CaAction::Allow(target.clone(), name.clone()));
+        let button = can_modify
+            .then(|| view! { <button aria-label=label on:click=reinstate>"Reinstate"</button> });
 
         view! {
             <tr>
-                <th scope="row">{whom}</th>
-                <td><RelativeTime unix_ms=denial.since_unix_s.saturating_mul(1000)/></td>
-                <td>{denial.denied_by}</td>
+                <th scope="row">{description}</th>
+                <td><RelativeTime unix_ms=revocation.since_unix_s.saturating_mul(1000)/></td>
+                <td>{revocation.denied_by}</td>
                 <td class="number">{button}</td>
             </tr>
         }
     };
     view! {
-        <h3>"Not accepted any more"</h3>
-        <div class="scroll" tabindex="0" role="region" aria-label="Not accepted any more">
+        <h3>"Revocations"</h3>
+        <div class="scroll" tabindex="0" role="region" aria-label="Revocations">
             <table class="table stacked">
                 <thead>
                     <tr>
-                        <th scope="col">"What"</th>
-                        <th scope="col">"Since"</th>
+                        <th scope="col">"Target"</th>
+                        <th scope="col">"Date"</th>
                         <th scope="col">"Revoked by"</th>
-                        <th scope="col"><span class="unseen">"Accept again"</span></th>
+                        <th scope="col"><span class="sr-only">"Actions"</span></th>
                     </tr>
                 </thead>
                 <tbody>{denied.into_iter().map(row).collect_view()}</tbody>
@@ -199,12 +213,20 @@ fn Refusals(denied: Vec<Revocation>, may_change: bool, asking: ConfirmContext) -
 
 #[cfg(test)]
 mod tests {
-    use super::short;
+    use super::*;
 
     #[test]
-    fn long_numbers_are_cut_and_short_ones_are_not() {
-        assert_eq!(short("0a0b"), "0a0b");
-        assert_eq!(short("0123456789ab"), "0123456789ab");
-        assert_eq!(short("0123456789abc"), "0123456789ab…");
+    fn abbreviates_long_serial_numbers() {
+        assert_eq!(abbreviate("0a0b"), "0a0b");
+        assert_eq!(abbreviate("0123456789ab"), "0123456789ab");
+        assert_eq!(abbreviate("0123456789abc"), "0123456789ab…");
+    }
+    #[test]
+    fn formats_expiry() {
+        let unix_ms = 2_113_905_600_000;
+        assert_eq!(format_expiry(unix_ms, 3652 * DAY_MS), "2036-12-26");
+        assert_eq!(format_expiry(unix_ms, 30 * 60_000 + 999), "in 30 min");
+        assert_eq!(format_expiry(unix_ms, 0), "expired");
+        assert_eq!(format_expiry(unix_ms, 7000 * 365 * DAY_MS), "never");
     }
 }

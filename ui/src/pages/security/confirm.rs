@@ -1,17 +1,17 @@
-//! Changes of the cluster CA that are confirmed first.
+//! Confirmations for cluster CA actions.
 
 use kvorum_console_api::{Empty, RevocationTarget};
 
 use crate::api::{self, ApiError};
 use crate::components::Confirmation;
 
-/// Digits of the trust domain that must be typed to confirm a root CA rotation.
-const TYPED: usize = 8;
+/// Number of leading trust domain characters that must be typed to confirm a root CA rotation.
+const CHALLENGE_LEN: usize = 8;
 
-/// Change to confirm.
+/// Cluster CA action that requires confirmation.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum ConfirmAction {
-    /// Revoke a certificate or user, with its displayed name and whether it is a member's.
+pub(super) enum CaAction {
+    /// Revoke a certificate or user. Holds its display name and whether it is a member certificate.
     Revoke(RevocationTarget, String, bool),
     /// Undo a revocation.
     Allow(RevocationTarget, String),
@@ -23,60 +23,60 @@ pub(super) enum ConfirmAction {
     Force(String),
 }
 
-impl ConfirmAction {
+impl CaAction {
     fn title(&self) -> String {
         match self {
-            Self::Revoke(_, whom, _) => format!("Revoke {whom}?"),
-            Self::Allow(_, whom) => format!("Accept {whom} again?"),
-            Self::RevokeToken(_) => "Take the token back?".to_owned(),
-            Self::Rotate(_) => "Change the root?".to_owned(),
-            Self::Force(_) => "Go on without the others?".to_owned(),
+            Self::Revoke(_, name, _) => format!("Revoke {name}?"),
+            Self::Allow(_, name) => format!("Reinstate {name}?"),
+            Self::RevokeToken(_) => "Revoke token?".to_owned(),
+            Self::Rotate(_) => "Rotate root CA?".to_owned(),
+            Self::Force(_) => "Force rotation?".to_owned(),
         }
     }
 
     fn text(&self) -> &'static str {
         match self {
             Self::Revoke(_, _, true) => {
-                "Every member refuses it within seconds, and the member that shows it is cut off from the cluster until \
-                 it joins again with a token. Check that the others have a quorum."
+                "All members reject the certificate within seconds. Its member is disconnected from the cluster until \
+                 it rejoins with a token. Make sure that the remaining members have a quorum."
             }
             Self::Revoke(_, _, false) => {
-                "Every member refuses it within seconds. Connections that show it end, watches on them too."
+                "All members reject the certificate within seconds and close its connections, including watches."
             }
-            Self::Allow(..) => "Whoever has it can connect again at once, until it expires.",
+            Self::Allow(..) => "Clients can connect with it again immediately, until it expires.",
             Self::RevokeToken(_) => {
-                "Whoever holds it cannot join with it any more. A machine that joined with it stays."
+                "The token can no longer be used. Hosts that have already joined with it are not affected."
             }
             Self::Rotate(_) => {
-                "Members learn to trust a new root, get certificates of it, and drop the old one when no certificate in \
-                 use ends in it. Nothing stops meanwhile. The old root stays while a valid client certificate needs it."
+                "Members add a new root CA, reissue their certificates, and remove the old root once no valid \
+                 certificate depends on it, including client certificates. There is no downtime."
             }
             Self::Force(_) => {
-                "The change goes on without members that cannot be reached now, and the grace period ends. Such a member \
-                 needs a new certificate when it is back, and so does every client that is listed."
+                "The rotation skips unreachable members and ends the grace period. Those members and all listed \
+                 clients will need new certificates."
             }
         }
     }
 
-    fn yes(&self) -> &'static str {
+    fn confirm_label(&self) -> &'static str {
         match self {
             Self::Revoke(..) => "Revoke",
-            Self::Allow(..) => "Accept again",
-            Self::RevokeToken(_) => "Take it back",
-            Self::Rotate(_) => "Change the root",
-            Self::Force(_) => "Go on without them",
+            Self::Allow(..) => "Reinstate",
+            Self::RevokeToken(_) => "Revoke",
+            Self::Rotate(_) => "Rotate root CA",
+            Self::Force(_) => "Force rotation",
         }
     }
 
     /// Returns the equivalent shell command.
     fn command(&self) -> String {
-        let of = |verb: &str, denied: &RevocationTarget| match denied {
+        let cert_command = |verb: &str, target: &RevocationTarget| match target {
             RevocationTarget::Serial(serial) => format!("kvorum cert {verb} {serial}"),
             RevocationTarget::User(user) => format!("kvorum cert {verb} --user {user}"),
         };
         match self {
-            Self::Revoke(denied, ..) => of("revoke", denied),
-            Self::Allow(denied, _) => of("unrevoke", denied),
+            Self::Revoke(target, ..) => cert_command("revoke", target),
+            Self::Allow(target, _) => cert_command("unrevoke", target),
             Self::RevokeToken(id) => format!("kvorum token revoke {id}"),
             Self::Rotate(_) => "kvorum ca rotate".to_owned(),
             Self::Force(_) => "kvorum ca rotate --force".to_owned(),
@@ -84,10 +84,10 @@ impl ConfirmAction {
     }
 
     /// Returns the text that must be typed, if any.
-    fn word(&self) -> Option<String> {
+    fn required_text(&self) -> Option<String> {
         match self {
             Self::Rotate(domain) | Self::Force(domain) => {
-                Some(domain.chars().take(TYPED).collect())
+                Some(domain.chars().take(CHALLENGE_LEN).collect())
             }
             _ => None,
         }
@@ -95,8 +95,8 @@ impl ConfirmAction {
 
     async fn run(self) -> Result<Empty, ApiError> {
         match self {
-            Self::Revoke(denied, ..) => api::revoke(&denied).await,
-            Self::Allow(denied, _) => api::allow(&denied).await,
+            Self::Revoke(target, ..) => api::revoke(&target).await,
+            Self::Allow(target, _) => api::unrevoke(&target).await,
             Self::RevokeToken(id) => api::revoke_token(&id).await,
             Self::Rotate(domain) => api::rotate(&domain, false).await,
             Self::Force(domain) => api::rotate(&domain, true).await,
@@ -104,24 +104,26 @@ impl ConfirmAction {
     }
 }
 
-impl From<ConfirmAction> for Confirmation {
-    fn from(action: ConfirmAction) -> Self {
+impl From<CaAction> for Confirmation {
+    fn from(action: CaAction) -> Self {
         let title = action.title();
         let text = action.text().to_owned();
-        let yes = action.yes();
+        let confirm_label = action.confirm_label();
         let command = action.command();
-        let word = action.word();
+        let required_text = action.required_text();
         let run = move || {
             let change = action.clone().run();
             async move { change.await.map(|Empty {}| ()) }
         };
 
-        let typed = word.map(|word| {
-            let hint = format!("The first {TYPED} digits of this cluster's trust domain: {word}");
-            (word, hint)
+        let challenge = required_text.map(|required_text| {
+            let hint = format!(
+                "To confirm, type the first {CHALLENGE_LEN} characters of the trust domain: {required_text}"
+            );
+            (required_text, hint)
         });
-        let mut question = Self::new(title, text, (yes, command), run);
-        question.typed = typed;
-        question
+        let mut confirmation = Self::new(title, text, confirm_label, command, run);
+        confirmation.challenge = challenge;
+        confirmation
     }
 }

@@ -1,4 +1,4 @@
-//! Signed-in user: duration of the session, sign-out, and password change.
+//! Account card: the signed-in user, session expiry and password change.
 
 use kvorum_console_api::SessionState;
 use kvorum_console_api::format;
@@ -13,9 +13,9 @@ use crate::live_context::use_live;
 use crate::pages::setup::{NewPassword, password_mismatch};
 
 #[component]
-pub(crate) fn OwnUser(again: RwSignal<u32>) -> impl IntoView {
-    let access = use_auth();
-    let own = Memo::new(move |_| match access.standing.get() {
+pub(crate) fn AccountCard(refresh: RwSignal<u32>) -> impl IntoView {
+    let auth = use_auth();
+    let session = Memo::new(move |_| match auth.status.get() {
         AuthStatus::Known(SessionState::SignedIn {
             user,
             has_password,
@@ -24,32 +24,35 @@ pub(crate) fn OwnUser(again: RwSignal<u32>) -> impl IntoView {
         }) => Some((user, has_password, ends_unix_ms)),
         _ => None,
     });
-    let name = move || own.get().map(|(user, ..)| user);
+    let name = move || session.get().map(|(user, ..)| user);
     let clock_ms = use_live().clock_ms;
 
-    let left = move || {
-        let (_, _, ends) = own.get()?;
-        let left_ms = ends.unsigned_abs().saturating_sub(clock_ms.get());
+    let expires_in = move || {
+        let (_, _, expires_ms) = session.get()?;
+        let left_ms = expires_ms.unsigned_abs().saturating_sub(clock_ms.get());
         Some(format!(
             "in {}",
             format::duration(left_ms / 60_000 * 60_000)
         ))
     };
 
-    let has_password =
-        Memo::new(move |_| own.get().is_some_and(|(_, has_password, _)| has_password));
+    let has_password = Memo::new(move |_| {
+        session
+            .get()
+            .is_some_and(|(_, has_password, _)| has_password)
+    });
     view! {
         <section class="card">
-            <h2>"You"</h2>
+            <h2>"Account"</h2>
             <dl class="facts">
                 <div><dt>"Signed in as"</dt><dd>{name}</dd></div>
-                <div><dt>"Session ends"</dt><dd>{left}</dd></div>
+                <div><dt>"Session expires"</dt><dd>{expires_in}</dd></div>
             </dl>
             <Show
                 when=move || has_password.get()
-                fallback=|| view! { <p class="quiet small">"You sign in by certificate and have no password."</p> }
+                fallback=|| view! { <p class="muted small">"This account uses a certificate and has no password."</p> }
             >
-                <ChangePassword changed=again/>
+                <ChangePassword changed=refresh/>
             </Show>
         </section>
     }
@@ -57,10 +60,10 @@ pub(crate) fn OwnUser(again: RwSignal<u32>) -> impl IntoView {
 
 #[component]
 fn ChangePassword(changed: RwSignal<u32>) -> impl IntoView {
-    let access = use_auth();
+    let auth = use_auth();
     let live = use_live().live;
     let texts = [(); 3].map(|()| RwSignal::new(String::new()));
-    let [current, password, again] = texts;
+    let [current, password, confirmation] = texts;
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
     let done = RwSignal::new(false);
@@ -72,7 +75,7 @@ fn ChangePassword(changed: RwSignal<u32>) -> impl IntoView {
         }
 
         done.set(false);
-        if password.get_untracked() != again.get_untracked() {
+        if password.get_untracked() != confirmation.get_untracked() {
             failure.set(Some(password_mismatch()));
             return;
         }
@@ -82,36 +85,42 @@ fn ChangePassword(changed: RwSignal<u32>) -> impl IntoView {
         let old = current.get_untracked();
         let new = password.get_untracked();
         spawn_local(async move {
-            let answer = api::change_password(&old, &new).await;
+            let result = api::change_password(&old, &new).await;
             busy.set(false);
-            match answer {
+            match result {
                 Ok(state) => {
                     texts.iter().for_each(|text| text.set(String::new()));
-                    access.take(AuthStatus::Known(state));
+                    auth.set_status(AuthStatus::Known(state));
                     done.set(true);
                     changed.update(|changed| *changed += 1);
-                    // The event stream has ended with the old session.
+                    // The event stream was closed along with the old session.
                     api::subscribe(live);
                 }
-                Err(refused) => failure.set(Some(refused)),
+                Err(error) => failure.set(Some(error)),
             }
         });
     };
 
-    let told = move || {
+    let success_notice = move || {
         done.get()
-            .then(|| view! { <p class="done">"The password is changed. Your other sessions have ended."</p> })
+            .then(|| view! { <p class="done">"Password changed. Your other sessions were signed out."</p> })
     };
 
     view! {
         <details class="more">
-            <summary>"Change the password"</summary>
+            <summary>"Change password"</summary>
             <form class="form" on:submit=submit>
-                <Field id="current" label="Current password" kind="password" value=current fills="current-password"/>
-                <NewPassword password again/>
+                <Field
+                    id="current"
+                    label="Current password"
+                    kind="password"
+                    value=current
+                    autocomplete="current-password"
+                />
+                <NewPassword password confirmation/>
                 <FormError failure/>
-                <div role="status">{told}</div>
-                <SubmitButton label="Change the password" busy/>
+                <div role="status">{success_notice}</div>
+                <SubmitButton label="Change password" busy/>
             </form>
         </details>
     }

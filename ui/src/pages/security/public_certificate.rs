@@ -19,41 +19,43 @@ pub(super) fn PublicCertificateCard(public: PublicCertificateStatus) -> impl Int
         failures,
         last_error,
     } = public;
-    let ends = match not_after_unix_s {
+    let expires = match not_after_unix_s {
         Some(unix_s) => view! { <ExpiryTime unix_s/> }.into_any(),
-        None => view! { <span class="quiet">"none yet; browsers see the cluster's own"</span> }
-            .into_any(),
+        None => {
+            view! { <span class="muted">"not issued yet; using the cluster certificate"</span> }
+                .into_any()
+        }
     };
 
     let next = if ordering {
         view! { "now" }.into_any()
     } else {
-        view! { <Due unix_s=next_attempt_unix_s/> }.into_any()
+        view! { <Countdown unix_s=next_attempt_unix_s/> }.into_any()
     };
-    let trouble = last_error.filter(|_| failures > 0).map(|error| {
-        let tries = format::plural(u64::from(failures), "attempt", "attempts");
+    let error_notice = last_error.filter(|_| failures > 0).map(|error| {
+        let attempts = format::plural(u64::from(failures), "attempt", "attempts");
         view! {
-            <p class="refused">{tries} " failed. " {sentence(&error)}</p>
+            <p class="form-error">{attempts} " failed. " {sentence(&error)}</p>
         }
     });
 
     view! {
         <section class="card public">
-            <h2>"Public certificate of the console"</h2>
+            <h2>"Public console certificate"</h2>
             <dl class="facts">
-                <div><dt>"Names"</dt><dd>{names.join(", ")}</dd></div>
-                <div><dt>"Authority"</dt><dd><code>{directory_url}</code></dd></div>
-                <div><dt>"Ends"</dt><dd>{ends}</dd></div>
+                <div><dt>"Domains"</dt><dd>{names.join(", ")}</dd></div>
+                <div><dt>"ACME directory"</dt><dd><code>{directory_url}</code></dd></div>
+                <div><dt>"Expires"</dt><dd>{expires}</dd></div>
                 <div><dt>"Next attempt"</dt><dd>{next}</dd></div>
             </dl>
-            {trouble}
+            {error_notice}
         </section>
     }
 }
 
-/// Time until an event in the future.
+/// Time remaining until a future event.
 #[component]
-fn Due(unix_s: i64) -> impl IntoView {
+fn Countdown(unix_s: i64) -> impl IntoView {
     let clock_ms = use_live().clock_ms;
     let unix_ms = unix_s.saturating_mul(1000);
     let text = move || match unix_ms.unsigned_abs().saturating_sub(clock_ms.get()) {

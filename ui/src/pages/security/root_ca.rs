@@ -4,12 +4,12 @@ use kvorum_console_api::{RootCertificate, RotationStage, RotationStatus};
 use leptos::prelude::*;
 
 use super::certificates::ExpiryTime;
-use super::confirm::ConfirmAction;
+use super::confirm::CaAction;
 use crate::components::RelativeTime;
 use crate::components::{ConfirmContext, CopyButton};
 
-/// Displayed digits of a fingerprint.
-const SHOWN: usize = 16;
+/// Number of fingerprint digits displayed.
+const FINGERPRINT_DIGITS: usize = 16;
 
 #[component]
 pub(super) fn RootCaCard(
@@ -17,19 +17,19 @@ pub(super) fn RootCaCard(
     roots: Vec<RootCertificate>,
     issuer_not_after_unix_s: i64,
     rotation: Option<RotationStatus>,
-    may_change: bool,
-    asking: ConfirmContext,
+    can_modify: bool,
+    confirm: ConfirmContext,
 ) -> impl IntoView {
     let copied = domain.clone();
-    let of_rotation = domain.clone();
-    let part = match rotation {
+    let rotation_domain = domain.clone();
+    let rotation_view = match rotation {
         Some(rotation) => {
-            view! { <Progress rotation domain=of_rotation may_change asking/> }.into_any()
+            view! { <Progress rotation domain=rotation_domain can_modify confirm/> }.into_any()
         }
         None => {
-            let rotate = move |_| asking.ask(ConfirmAction::Rotate(of_rotation.clone()));
-            may_change
-                .then(|| view! { <p class="pager"><button on:click=rotate>"Change the root"</button></p> })
+            let rotate = move |_| confirm.open(CaAction::Rotate(rotation_domain.clone()));
+            can_modify
+                .then(|| view! { <p class="pager"><button on:click=rotate>"Rotate root CA"</button></p> })
                 .into_any()
         }
     };
@@ -40,67 +40,73 @@ pub(super) fn RootCaCard(
             <dl class="facts">
                 <div>
                     <dt>"Trust domain"</dt>
-                    <dd><code>{domain}</code><CopyButton text=Signal::derive(move || copied.clone()) what="trust domain"/></dd>
+                    <dd>
+                        <code>{domain}</code>
+                        <CopyButton text=Signal::derive(move || copied.clone()) what="trust domain"/>
+                    </dd>
                 </div>
-                <div><dt>"Issuing certificate ends"</dt><dd><ExpiryTime unix_s=issuer_not_after_unix_s/></dd></div>
+                <div><dt>"Issuing CA expires"</dt><dd><ExpiryTime unix_s=issuer_not_after_unix_s/></dd></div>
                 {roots.into_iter().map(root).collect_view()}
             </dl>
-            {part}
+            {rotation_view}
         </section>
     }
 }
 
 fn root(row: RootCertificate) -> impl IntoView {
-    let label = if row.signs { "Root" } else { "Other root" };
-    let whole = row.fingerprint.clone();
-    let shown = format!("{}…", row.fingerprint.get(..SHOWN).unwrap_or_default());
+    let label = if row.signs {
+        "Root CA"
+    } else {
+        "Inactive root CA"
+    };
+    let full = row.fingerprint.clone();
+    let shown = format!(
+        "{}…",
+        row.fingerprint
+            .get(..FINGERPRINT_DIGITS)
+            .unwrap_or_default()
+    );
     view! {
         <div>
             <dt>{label}</dt>
             <dd>
                 <code title=row.fingerprint>{shown}</code>
-                <CopyButton text=Signal::derive(move || whole.clone()) what="fingerprint of the root"/>
+                <CopyButton text=Signal::derive(move || full.clone()) what="root CA fingerprint"/>
             </dd>
         </div>
-        <div><dt>{label} " ends"</dt><dd><ExpiryTime unix_s=row.not_after_unix_s/></dd></div>
+        <div><dt>{label} " expires"</dt><dd><ExpiryTime unix_s=row.not_after_unix_s/></dd></div>
     }
 }
 
 const STAGES: [(RotationStage, &str); 5] = [
-    (
-        RotationStage::DistributeRoot,
-        "Members learn to trust the new root",
-    ),
-    (RotationStage::SwitchIssuer, "The new root signs"),
-    (
-        RotationStage::ReissueMembers,
-        "Members get new certificates",
-    ),
+    (RotationStage::DistributeRoot, "Distribute new root CA"),
+    (RotationStage::SwitchIssuer, "Switch issuing CA"),
+    (RotationStage::ReissueMembers, "Reissue member certificates"),
     (
         RotationStage::ClientGracePeriod,
-        "Clients get new certificates",
+        "Reissue client certificates",
     ),
-    (RotationStage::RemoveOldRoot, "The old root goes"),
+    (RotationStage::RemoveOldRoot, "Remove old root CA"),
 ];
 
 #[component]
 fn Progress(
     rotation: RotationStatus,
     domain: String,
-    may_change: bool,
-    asking: ConfirmContext,
+    can_modify: bool,
+    confirm: ConfirmContext,
 ) -> impl IntoView {
-    let at = rotation.stage;
+    let current = rotation.stage;
     let step = move |(stage, text): (RotationStage, &'static str)| {
-        let (state, said) = match stage.cmp(&at) {
+        let (state, status) = match stage.cmp(&current) {
             std::cmp::Ordering::Less => ("done", " (done)"),
-            std::cmp::Ordering::Equal => ("now", " (now)"),
+            std::cmp::Ordering::Equal => ("now", " (in progress)"),
             std::cmp::Ordering::Greater => ("later", ""),
         };
-        view! { <li data-state=state>{text}<span class="unseen">{said}</span></li> }
+        view! { <li data-state=state>{text}<span class="sr-only">{status}</span></li> }
     };
 
-    let force = move |_| asking.ask(ConfirmAction::Force(domain.clone()));
+    let force = move |_| confirm.open(CaAction::Force(domain.clone()));
     let list = |label: &'static str, names: &[String]| {
         let names = names.join(", ");
         (!names.is_empty()).then(|| view! { <div><dt>{label}</dt><dd>{names}</dd></div> })
@@ -108,20 +114,20 @@ fn Progress(
     let grace = (rotation.grace_until_unix_s > 0).then(|| {
         view! { <div><dt>"Grace period ends"</dt><dd><ExpiryTime unix_s=rotation.grace_until_unix_s/></dd></div> }
     });
-    let begun = format!("Begun by {}", rotation.begun_by);
+    let started_by = format!("Started by {}", rotation.begun_by);
 
     view! {
-        <h3>"The root changes"</h3>
+        <h3>"Rotation in progress"</h3>
         <ol class="steps">{STAGES.into_iter().map(step).collect_view()}</ol>
         <dl class="facts">
-            {list("Waits for", &rotation.waits_for)}
-            {list("Cannot be reached", &rotation.unreached)}
-            {list("Users with old certificates only", &rotation.old_users)}
+            {list("Waiting for", &rotation.waits_for)}
+            {list("Unreachable", &rotation.unreached)}
+            {list("Users with only old certificates", &rotation.old_users)}
             {grace}
         </dl>
-        <p class="quiet small">{begun} " " <RelativeTime unix_ms=rotation.begun_unix_s.saturating_mul(1000)/></p>
-        {may_change.then(|| view! {
-            <p class="pager"><button on:click=force>"Go on without waiting"</button></p>
+        <p class="muted small">{started_by} " " <RelativeTime unix_ms=rotation.begun_unix_s.saturating_mul(1000)/></p>
+        {can_modify.then(|| view! {
+            <p class="pager"><button on:click=force>"Force rotation"</button></p>
         })}
     }
 }
@@ -131,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stages_are_shown_in_their_order() {
+    fn stages_are_ordered() {
         assert!(STAGES.is_sorted_by_key(|(stage, _)| *stage));
     }
 }

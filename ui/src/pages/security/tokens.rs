@@ -8,49 +8,53 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::certificates::ExpiryTime;
-use super::confirm::ConfirmAction;
+use super::confirm::CaAction;
 use crate::api;
 use crate::components::{CommandLine, ConfirmContext, FormError, SubmitButton};
 
 #[component]
 pub(super) fn Tokens(
     tokens: Vec<JoinTokenSummary>,
-    may_change: bool,
-    asking: ConfirmContext,
-    again: RwSignal<u32>,
+    can_modify: bool,
+    confirm: ConfirmContext,
+    refresh: RwSignal<u32>,
 ) -> impl IntoView {
-    let open: Vec<JoinTokenSummary> = tokens
+    let active: Vec<JoinTokenSummary> = tokens
         .into_iter()
         .filter(|token| token.state == TokenState::Open)
         .collect();
-    let list = if open.is_empty() {
-        view! { <p class="quiet">"No token is open: nobody can join now."</p> }.into_any()
+    let list = if active.is_empty() {
+        view! { <p class="muted">"No active tokens."</p> }.into_any()
     } else {
-        view! { <Table tokens=open may_change asking/> }.into_any()
+        view! { <Table tokens=active can_modify confirm/> }.into_any()
     };
 
     view! {
         <section class="card">
-            <h2>"Open join tokens"</h2>
+            <h2>"Join tokens"</h2>
             {list}
-            {may_change.then(|| view! { <Create again/> })}
+            {can_modify.then(|| view! { <CreateForm refresh/> })}
         </section>
     }
 }
 
 #[component]
-fn Table(tokens: Vec<JoinTokenSummary>, may_change: bool, asking: ConfirmContext) -> impl IntoView {
+fn Table(
+    tokens: Vec<JoinTokenSummary>,
+    can_modify: bool,
+    confirm: ConfirmContext,
+) -> impl IntoView {
     let row = move |token: JoinTokenSummary| {
-        let label = format!("Take back the token {}", token.id);
+        let label = format!("Revoke token {}", token.id);
         let id = token.id.clone();
-        let revoke = move |_| asking.ask(ConfirmAction::RevokeToken(id.clone()));
-        let button = may_change
-            .then(|| view! { <button aria-label=label on:click=revoke>"Take back"</button> });
+        let revoke = move |_| confirm.open(CaAction::RevokeToken(id.clone()));
+        let button = can_modify
+            .then(|| view! { <button aria-label=label on:click=revoke>"Revoke"</button> });
         let role = match token.role {
             JoinTokenRole::Voter => "voter",
             JoinTokenRole::Learner => "learner",
             JoinTokenRole::Client => "client",
-            JoinTokenRole::Rejoin => "member that is back",
+            JoinTokenRole::Rejoin => "rejoin",
             JoinTokenRole::Admin => "administrator",
         };
 
@@ -62,21 +66,21 @@ fn Table(tokens: Vec<JoinTokenSummary>, may_change: bool, asking: ConfirmContext
         view! {
             <tr>
                 <th scope="row"><code>{token.id}</code></th>
-                <td>{role} <span class="quiet small">" " {name}</span></td>
+                <td>{role} <span class="muted small">" " {name}</span></td>
                 <td><ExpiryTime unix_s=token.expires_unix_s/></td>
                 <td class="number">{button}</td>
             </tr>
         }
     };
     view! {
-        <div class="scroll" tabindex="0" role="region" aria-label="Open join tokens">
+        <div class="scroll" tabindex="0" role="region" aria-label="Join tokens">
             <table class="table stacked">
                 <thead>
                     <tr>
                         <th scope="col">"Token"</th>
-                        <th scope="col">"For"</th>
-                        <th scope="col">"Ends"</th>
-                        <th scope="col"><span class="unseen">"Take back"</span></th>
+                        <th scope="col">"Type"</th>
+                        <th scope="col">"Expires"</th>
+                        <th scope="col"><span class="sr-only">"Actions"</span></th>
                     </tr>
                 </thead>
                 <tbody>{tokens.into_iter().map(row).collect_view()}</tbody>
@@ -85,24 +89,21 @@ fn Table(tokens: Vec<JoinTokenSummary>, may_change: bool, asking: ConfirmContext
     }
 }
 
-/// Token roles offered here, with their labels.
+/// Token types offered in the form, with their labels.
 const ROLES: [(JoinTokenRole, &str); 4] = [
-    (JoinTokenRole::Voter, "A member that votes"),
-    (
-        JoinTokenRole::Learner,
-        "A member that learns and never votes",
-    ),
-    (JoinTokenRole::Client, "A client"),
-    (JoinTokenRole::Admin, "An administrator"),
+    (JoinTokenRole::Voter, "Voter"),
+    (JoinTokenRole::Learner, "Learner"),
+    (JoinTokenRole::Client, "Client"),
+    (JoinTokenRole::Admin, "Administrator"),
 ];
 
 #[component]
-fn Create(again: RwSignal<u32>) -> impl IntoView {
+fn CreateForm(refresh: RwSignal<u32>) -> impl IntoView {
     let name = RwSignal::new(String::new());
     let role = RwSignal::new(JoinTokenRole::Voter);
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
-    let made = made();
+    let created = use_created_token();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         if busy.get_untracked() {
@@ -111,40 +112,41 @@ fn Create(again: RwSignal<u32>) -> impl IntoView {
 
         busy.set(true);
         failure.set(None);
-        let wish = CreateJoinTokenRequest {
+        let request = CreateJoinTokenRequest {
             role: role.get_untracked(),
             name: name.get_untracked().trim().to_owned(),
             life_s: 0,
         };
         spawn_local(async move {
-            let answer = api::create_token(&wish).await;
+            let result = api::create_token(&request).await;
             let _ = busy.try_set(false);
-            match answer {
+            match result {
                 Ok(token) => {
-                    made.set(Some((wish.role, token)));
-                    again.update(|again| *again += 1);
+                    created.set(Some((request.role, token)));
+                    refresh.update(|count| *count += 1);
                 }
-                Err(refused) => {
-                    let _ = failure.try_set(Some(refused));
+                Err(error) => {
+                    let _ = failure.try_set(Some(error));
                 }
             }
         });
     };
 
-    let label = Signal::derive(move || match role.get() {
-        JoinTokenRole::Admin => "Make a token for ten minutes",
-        _ => "Make a token for half an hour",
-    });
+    let lifetime = move || match role.get() {
+        JoinTokenRole::Admin => "The token expires after 10 minutes.",
+        _ => "The token expires after 30 minutes.",
+    };
 
     view! {
-        <Made/>
+        <CreatedTokenNotice/>
         <details class="more">
-            <summary>"Let somebody in"</summary>
+            <summary>"Create token"</summary>
             <form class="form" on:submit=submit>
                 <Roles role/>
                 <Name name role/>
+                <p class="muted small">{lifetime}</p>
                 <FormError failure/>
-                <SubmitButton label busy/>
+                <SubmitButton label="Create" busy/>
             </form>
         </details>
     }
@@ -167,7 +169,7 @@ fn Roles(role: RwSignal<JoinTokenRole>) -> impl IntoView {
     };
     view! {
         <fieldset>
-            <legend>"Who is to come in"</legend>
+            <legend>"Token type"</legend>
             {ROLES.into_iter().map(option).collect_view()}
         </fieldset>
     }
@@ -177,21 +179,17 @@ fn Roles(role: RwSignal<JoinTokenRole>) -> impl IntoView {
 fn Name(name: RwSignal<String>, role: RwSignal<JoinTokenRole>) -> impl IntoView {
     let is_user = move || role.get().is_user_role();
     let label = move || {
-        if is_user() {
-            "Name of the user"
-        } else {
-            "Name of the member"
-        }
+        if is_user() { "Username" } else { "Member name" }
     };
 
     let hint = move || match role.get() {
         JoinTokenRole::Client => {
-            "Its certificate says this name; with authentication on, it is this user."
+            "Subject of the certificate. With authentication enabled, the client acts as this user."
         }
         JoinTokenRole::Admin => {
-            "Whoever uses it may make tokens, revoke certificates and change the root."
+            "Administrators can create tokens, revoke certificates and rotate the root CA."
         }
-        _ => "Leave it empty for any name.",
+        _ => "Leave empty to allow any name.",
     };
 
     view! {
@@ -207,37 +205,37 @@ fn Name(name: RwSignal<String>, role: RwSignal<JoinTokenRole>) -> impl IntoView 
                 prop:value=name
                 on:input=move |event| name.set(event_target_value(&event))
             />
-            <p class="quiet small" id="token-name-hint">{hint}</p>
+            <p class="muted small" id="token-name-hint">{hint}</p>
         </div>
     }
 }
 
-/// Returns the last created token, which only this page stores.
-fn made() -> RwSignal<Option<(JoinTokenRole, CreateJoinTokenResponse)>> {
+/// Returns the most recently created token. Its secret exists only in this page's memory.
+fn use_created_token() -> RwSignal<Option<(JoinTokenRole, CreateJoinTokenResponse)>> {
     expect_context::<CreatedToken>().0
 }
 
-/// Last created token, shared by the page so that reloading the list does not remove it.
+/// Most recently created token. It is a page-level context so that it survives a reload of the token list.
 #[derive(Clone, Copy)]
 pub(super) struct CreatedToken(
     pub(super) RwSignal<Option<(JoinTokenRole, CreateJoinTokenResponse)>>,
 );
 
 #[component]
-fn Made() -> impl IntoView {
-    let token = made();
+fn CreatedTokenNotice() -> impl IntoView {
+    let token = use_created_token();
     move || {
-        token.get().map(|(role, made)| {
-            let command = format!("{} {}", role.join_command(), made.token.0);
+        token.get().map(|(role, created)| {
+            let command = format!("{} {}", role.join_command(), created.token.0);
             let text = if role.is_user_role() {
-"Run this on the user's machine: key and certificate are written where it is run. It is shown once \
-                     and works once."
-} else {
-"Run this on the machine that is to join. It is shown once and works once."
-};
+                "Run this on the user's host; it writes the key and certificate to the current directory. The token \
+                 is single-use and will not be shown again."
+            } else {
+                "Run this on the joining host. The token is single-use and will not be shown again."
+            };
 
             view! {
-                <div class="made" role="status">
+                <div class="created" role="status">
                     <p>{text}</p>
                     <CommandLine text=command/>
                     <button on:click=move |_| token.set(None)>"Done"</button>

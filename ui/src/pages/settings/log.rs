@@ -1,4 +1,4 @@
-//! Logs of the members: their newest lines as they are written, oldest first.
+//! Live view of the members' logs, oldest line first.
 
 use kvorum_console_api::{base64, health::member_label};
 use leptos::ev::MouseEvent;
@@ -6,19 +6,19 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use web_sys::Element;
 
-use super::log_lines::{LogLines, ShownLine};
+use super::log_lines::{LogEntry, LogLines};
 use super::{Options, choices, fixed};
 use crate::api;
-use crate::components::{Answered, FilterBox, LinkTabs, MissingMembers};
+use crate::components::{FilterBox, LinkTabs, MissingMembers, PolledView};
 use crate::keys_url::escape;
-use crate::last_answer::AnswerStatus;
+use crate::last_response::RequestStatus;
 use crate::live_context::use_live;
-use crate::polling::repeat_while_open;
+use crate::polling::poll_while_mounted;
 use crate::query::use_query;
 
-/// Interval between requests for new lines.
+/// Polling interval for new lines.
 const REFRESH_MS: u32 = 1500;
-/// Parameters of the filter, the same in the address of the page and in the request.
+/// Filter parameters, named the same in the page URL and in the API request.
 const FILTER: [&str; 4] = ["level", "part", "member", "text"];
 const LEVELS: [(&str, &str); 4] = [
     ("", "All levels"),
@@ -26,45 +26,44 @@ const LEVELS: [(&str, &str); 4] = [
     ("warn", "Warnings and errors"),
     ("error", "Errors"),
 ];
-const PARTS: [(&str, &str); 5] = [
-    ("", "All parts"),
+const COMPONENTS: [(&str, &str); 5] = [
+    ("", "All components"),
     ("member", "Member"),
     ("v3rpc", "API"),
     ("admin", "Console"),
-    ("kvorum", "Program"),
+    ("kvorum", "Server"),
 ];
 
-/// State of the list.
 #[derive(Clone, Copy)]
 struct LogState {
     lines: RwSignal<LogLines>,
-    status: RwSignal<AnswerStatus>,
-    /// Nothing is read during a pause. The members keep the lines meanwhile.
+    status: RwSignal<RequestStatus>,
+    /// Polling stops while paused. The members buffer new lines in the meantime.
     is_paused: RwSignal<bool>,
     /// Incremented to read new lines.
-    again: RwSignal<u32>,
+    refresh: RwSignal<u32>,
 }
 
 impl LogState {
-    /// Reads the lines that match a filter as long as the current component exists.
+    /// Polls for lines that match `filter` while the current component is mounted.
     fn follow(filter: Memo<String>) -> Self {
         let state = Self {
             lines: RwSignal::default(),
             status: RwSignal::default(),
             is_paused: RwSignal::new(false),
-            again: RwSignal::new(0),
+            refresh: RwSignal::new(0),
         };
-        repeat_while_open(state.again, REFRESH_MS);
-        Effect::new(move |before: Option<String>| {
-            state.again.track();
+        poll_while_mounted(state.refresh, REFRESH_MS);
+        Effect::new(move |previous: Option<String>| {
+            state.refresh.track();
             let filter = filter.get();
-            let is_other = before.as_ref() != Some(&filter);
-            if is_other {
+            let filter_changed = previous.as_ref() != Some(&filter);
+            if filter_changed {
                 state.lines.set(LogLines::new(filter.clone()));
-                state.status.set(AnswerStatus::default());
+                state.status.set(RequestStatus::default());
             }
 
-            if is_other || !state.is_paused.get_untracked() {
+            if filter_changed || !state.is_paused.get_untracked() {
                 spawn_local(state.read());
             }
             filter
@@ -75,20 +74,20 @@ impl LogState {
     async fn read(self) {
         let next = || self.lines.try_with_untracked(LogLines::request);
         let Some(request) = next() else { return };
-        let asked_ms = api::now_ms();
-        let answer = api::log(&request).await;
+        let requested_ms = api::now_ms();
+        let result = api::log(&request).await;
 
-        // A later request may have been faster, or the page may be gone.
+        // Discard the response if a later request finished first or the component has been unmounted.
         if next() != Some(request) {
             return;
         }
 
-        match answer {
+        match result {
             Ok(reports) => {
                 self.lines
                     .try_maybe_update(|lines| (lines.apply(reports), ()));
-                self.status.set(AnswerStatus {
-                    asked_ms: Some(asked_ms),
+                self.status.set(RequestStatus {
+                    requested_ms: Some(requested_ms),
                     failure: None,
                 });
             }
@@ -96,12 +95,12 @@ impl LogState {
         }
     }
 
-    /// Puts the lines into the address of a link that is being followed.
+    /// Sets the clicked link's target to a data URL that contains the lines.
     fn download(self, event: &MouseEvent) {
         let text = self.lines.with_untracked(LogLines::to_text);
         let text = base64::encode(text.as_bytes());
         let href = format!("data:text/plain;charset=utf-8;base64,{text}");
-        // Fails only for an invalid name of an attribute.
+        // Fails only for an invalid attribute name.
         let _ = event_target::<Element>(event).set_attribute("href", &href);
     }
 }
@@ -128,19 +127,19 @@ pub(super) fn MemberLogs() -> impl IntoView {
 
     view! {
         <div class="toolbar">
-            <FilterBox filter parameter="text" hint="text in the lines"/>
-            <button on:click=pause>{move || if paused.get() { "Go on" } else { "Pause" }}</button>
+            <FilterBox filter parameter="text" hint="message text"/>
+            <button on:click=pause>{move || if paused.get() { "Resume" } else { "Pause" }}</button>
             <a class="button" href="data:," download="kvorum-log.txt" on:click=download>"Download"</a>
         </div>
         <div class="toolbar">
             <LinkTabs label="Level" choices=choices("level", fixed(&LEVELS))/>
-            <LinkTabs label="Part of the program" choices=choices("part", fixed(&PARTS))/>
+            <LinkTabs label="Component" choices=choices("part", fixed(&COMPONENTS))/>
             <LinkTabs label="Member" choices=choices("member", members())/>
         </div>
-        <Answered status again=state.again lines=9>
+        <PolledView status refresh=state.refresh lines=9>
             <MissingMembers missing/>
             <Lines lines/>
-        </Answered>
+        </PolledView>
     }
     .into_any()
 }
@@ -150,7 +149,7 @@ fn members() -> Signal<Options> {
     let members = Memo::new(move |_| {
         let mut options = vec![(String::new(), "All members".to_owned())];
         live.with(|live| {
-            let members = live.overview.iter().flat_map(|it| &it.members);
+            let members = live.overview.iter().flat_map(|overview| &overview.members);
             options.extend(members.map(|member| (member.id.clone(), member_label(member))));
         });
         options
@@ -158,7 +157,7 @@ fn members() -> Signal<Options> {
     members.into()
 }
 
-/// The lines. The list follows its end, and keeps its place while somebody reads further up: `console.css` does that.
+/// Log lines. `console.css` keeps the list scrolled to the end unless the user has scrolled up.
 #[component]
 fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
     let is_empty = Memo::new(move |_| lines.with(|lines| lines.lines.is_empty()));
@@ -166,9 +165,11 @@ fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
     let list = move || {
         if is_empty.get() {
             view! {
-            <p class="absent">"No line matches. A member writes only lines of its "<code>"log-level"</code>" and above."</p>
-        }
-        .into_any()
+                <p class="empty-text">
+                    "No matching log lines. Members only log at their "<code>"log-level"</code>" and above."
+                </p>
+            }
+            .into_any()
         } else {
             view! {
                 <div class="card log" tabindex="0" role="region" aria-label="Log">
@@ -181,15 +182,15 @@ fn Lines(lines: RwSignal<LogLines>) -> impl IntoView {
 
     view! {
         {list}
-        <p class="quiet small">
-            "Times are in UTC. Each member keeps its newest lines in memory until it stops; its complete log is on its machine."
+        <p class="muted small">
+            "Times are in UTC. Members keep only recent lines in memory; see each host for the full log."
         </p>
     }
     .into_any()
 }
 
-fn log_line(line: ShownLine) -> AnyView {
-    let ShownLine {
+fn log_line(line: LogEntry) -> AnyView {
+    let LogEntry {
         time, level, text, ..
     } = line;
     view! { <li data-level=level><time>{time}</time>" "<b>{level}</b>" "{text}</li> }.into_any()

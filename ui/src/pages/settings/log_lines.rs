@@ -1,32 +1,31 @@
-//! Newest log lines of the members, merged by time.
+//! Recent log lines from all members, merged by time.
 
 use kvorum_console_api::{LogPage, MemberAnswer, MemberReport};
 
 use crate::charts::history::{member_name, missing};
 
-/// Number of lines that are kept. As text, they fit into an address, which holds 2 MiB.
+/// Maximum number of retained lines. The download must fit into a data URL, which is limited to 2 MiB.
 const LINES_MAX: usize = 1000;
 
-/// Line of the list.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct ShownLine {
+pub(super) struct LogEntry {
     pub(super) id: u64,
     pub(super) time: String,
     pub(super) level: &'static str,
-    /// Member, part of the program, and message.
+    /// Member, component and message.
     pub(super) text: String,
 }
 
 /// Lines of all members that match a filter.
 #[derive(Debug, Default)]
 pub(super) struct LogLines {
-    /// The filter, as parameters of the request.
+    /// Filter, as a query string.
     filter: String,
-    /// Number of the last line read from each member, by the member's id.
+    /// Member ID and the sequence number of the last line read from that member.
     positions: Vec<(String, u64)>,
     /// Lines, oldest first.
-    pub(super) lines: Vec<ShownLine>,
-    /// Members that did not answer, with the reason.
+    pub(super) lines: Vec<LogEntry>,
+    /// Name of each member that did not respond, with the reason.
     pub(super) missing: Vec<(String, String)>,
     last_id: u64,
 }
@@ -39,7 +38,7 @@ impl LogLines {
         }
     }
 
-    /// Returns the parameters of the request for the next lines.
+    /// Returns the query string for fetching the next lines.
     pub(super) fn request(&self) -> String {
         let positions = self.positions.iter();
         let after: Vec<String> = positions
@@ -48,7 +47,7 @@ impl LogLines {
         format!("{}&after={}", self.filter, after.join(","))
     }
 
-    /// Adds the answers to [`request`](Self::request). Returns `true` if something else is to be shown now.
+    /// Merges the responses to [`request`](Self::request). Returns `true` if the view needs to be updated.
     pub(super) fn apply(&mut self, reports: Vec<MemberReport<LogPage>>) -> bool {
         let last_id = self.last_id;
         let is_cluster = reports.len() > 1;
@@ -65,7 +64,7 @@ impl LogLines {
             match self
                 .positions
                 .iter_mut()
-                .find(|it| it.0 == report.member_id)
+                .find(|(id, _)| *id == report.member_id)
             {
                 Some(position) => position.1 = page.last,
                 None => self.positions.push((report.member_id, page.last)),
@@ -73,7 +72,7 @@ impl LogLines {
 
             if let Some(first) = page.lines.first().filter(|_| page.is_cut) {
                 let note = format!(
-                    "Lines of {name} may be missing here: it has started again, or wrote more than it keeps."
+                    "Lines from {name} may be missing: it restarted or its log buffer overflowed."
                 );
                 self.push(first.time.clone(), "note", note);
             }
@@ -90,7 +89,7 @@ impl LogLines {
         }
 
         if self.last_id > last_id {
-            // Lines of the same time stay in their order.
+            // The sort is stable, so lines with equal timestamps keep their order.
             self.lines.sort_by(|a, b| a.time.cmp(&b.time));
             let excess = self.lines.len().saturating_sub(LINES_MAX);
             self.lines.drain(..excess);
@@ -101,7 +100,7 @@ impl LogLines {
 
     fn push(&mut self, time: String, level: &'static str, text: String) {
         self.last_id += 1;
-        self.lines.push(ShownLine {
+        self.lines.push(LogEntry {
             id: self.last_id,
             time,
             level,
@@ -109,7 +108,7 @@ impl LogLines {
         });
     }
 
-    /// Returns the lines for a file.
+    /// Returns the lines as plain text for download.
     pub(super) fn to_text(&self) -> String {
         let lines = self.lines.iter();
         lines
@@ -148,17 +147,17 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_all_members_are_merged_by_time() {
+    fn merges_members_by_time() {
         let mut lines = LogLines::new("level=info".into());
         assert_eq!(lines.request(), "level=info&after=");
-        let silent = MemberReport {
-            answer: MemberAnswer::Missing("it does not answer".into()),
+        let unreachable = MemberReport {
+            answer: MemberAnswer::Missing("no response".into()),
             ..page("c", &[], 0)
         };
         assert!(lines.apply(vec![
             page("a", &[("1", "starts"), ("4", "leads")], 12),
             page("b", &[("2", "starts"), ("4", "follows")], 30),
-            silent.clone(),
+            unreachable.clone(),
         ]));
         assert_eq!(
             texts(&lines),
@@ -172,25 +171,25 @@ mod tests {
         assert_eq!(lines.missing.len(), 1);
         assert_eq!(lines.request(), "level=info&after=a:12,b:30");
 
-        // Nothing new, but the position moves on.
-        assert!(!lines.apply(vec![page("a", &[], 13), page("b", &[], 30), silent]));
+        // The position advances even without new lines.
+        assert!(!lines.apply(vec![page("a", &[], 13), page("b", &[], 30), unreachable]));
         assert_eq!(lines.request(), "level=info&after=a:13,b:30");
 
-        // A line that arrives late has its place, too.
+        // A line that arrives late is sorted into position.
         let mut restarted = page("b", &[("3", "late")], 2);
         if let MemberAnswer::Report(page) = &mut restarted.answer {
             page.is_cut = true;
         }
 
         assert!(lines.apply(vec![page("a", &[("5", "last")], 14), restarted]));
-        assert!(texts(&lines)[2].starts_with("Lines of b may be missing"));
+        assert!(texts(&lines)[2].starts_with("Lines from b may be missing"));
         assert_eq!(texts(&lines)[3], "b member: late");
         assert!(lines.to_text().ends_with("\n5 info a member: last\n"));
         assert!(lines.missing.is_empty());
     }
 
     #[test]
-    fn the_newest_lines_stay() {
+    fn retains_latest_lines() {
         let mut lines = LogLines::default();
         let many = vec![("1", "old"); LINES_MAX];
         lines.apply(vec![page("a", &many, 1)]);

@@ -1,4 +1,4 @@
-//! "May a user read or write these keys?": the question, and the answer with the role that decides.
+//! Access check: whether a user can read or write a key or prefix, and which role grants it.
 
 use kvorum_console_api::{AccessDecision, AccessResponse, ByteString, RolePermission};
 use leptos::ev::SubmitEvent;
@@ -6,57 +6,56 @@ use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::address::{AccessQuestion, UsersUrl, UsersView};
 use super::tables::access;
+use super::url::{AccessCheck, UsersUrl, UsersView};
 use crate::api;
 use crate::components::{
     Cell, ConfirmContext, DataTable, DataTables, Field, TableRow, TablesFuture,
 };
 use crate::text::bytes;
 
-/// Interval between answers to the same question.
 const REFRESH_MS: u32 = 60_000;
 
-/// Form for the question, and its answer once it is asked.
+/// Access check form and its result.
 #[component]
 pub(super) fn AccessCard(
-    address: Memo<UsersUrl>,
-    again: RwSignal<u32>,
-    asking: ConfirmContext,
+    url: Memo<UsersUrl>,
+    refresh: RwSignal<u32>,
+    confirm: ConfirmContext,
 ) -> impl IntoView {
     let query = Memo::new(move |_| {
-        let query = |url: &UsersUrl| url.question.as_ref().map(AccessQuestion::query);
-        address.with(query).unwrap_or_default()
+        let query = |url: &UsersUrl| url.check.as_ref().map(AccessCheck::query);
+        url.with(query).unwrap_or_default()
     });
-    let is_asked = Memo::new(move |_| query.with(|query| !query.is_empty()));
-    let answer = move || {
-        is_asked.get().then(|| {
-            view! { <DataTables question=query ask=ask_access refresh_ms=REFRESH_MS again asking/> }
+    let has_check = Memo::new(move |_| query.with(|query| !query.is_empty()));
+    let result = move || {
+        has_check.get().then(|| {
+            view! { <DataTables params=query fetch=fetch_access refresh_ms=REFRESH_MS refresh confirm/> }
         })
     };
 
     view! {
         <section class="card">
             <h2>"Check access"</h2>
-            <QuestionForm address/>
+            <CheckForm url/>
         </section>
-        {answer}
+        {result}
     }
     .into_any()
 }
 
 #[component]
-fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
+fn CheckForm(url: Memo<UsersUrl>) -> impl IntoView {
     let user = RwSignal::new(String::new());
     let name = RwSignal::new(String::new());
     let is_prefix = RwSignal::new(false);
     Effect::new(move || {
-        let UsersUrl { view, question } = address.get();
-        match (question, view) {
-            (Some(question), _) => {
-                user.set(question.user);
-                name.set(question.name);
-                is_prefix.set(question.is_prefix);
+        let UsersUrl { view, check } = url.get();
+        match (check, view) {
+            (Some(check), _) => {
+                user.set(check.user);
+                name.set(check.name);
+                is_prefix.set(check.is_prefix);
             }
             (None, UsersView::User(opened)) => user.set(opened),
             (None, _) => {}
@@ -67,15 +66,15 @@ fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         let name = name.get_untracked();
-        let question = AccessQuestion {
+        let check = AccessCheck {
             user: user.get_untracked(),
-            // No key is empty.
+            // Keys cannot be empty, so an empty name is always a prefix.
             is_prefix: is_prefix.get_untracked() || name.is_empty(),
             name,
         };
         let to = UsersUrl {
-            question: Some(question),
-            ..address.get_untracked()
+            check: Some(check),
+            ..url.get_untracked()
         };
 
         let options = NavigateOptions {
@@ -87,15 +86,15 @@ fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
 
     view! {
         <form class="form" on:submit=submit>
-            <Field id="may-user" label="User" value=user fills="off" kept=true/>
+            <Field id="may-user" label="User" value=user autocomplete="off" persist=true/>
             <Field
                 id="may-name"
                 label="Key or prefix"
                 value=name
-                fills="off"
-                hint="An empty prefix means all keys."
-                may_be_empty=true
-                kept=true
+                autocomplete="off"
+                hint="Leave empty to check all keys."
+                optional=true
+                persist=true
             />
             <label class="option">
                 <input
@@ -103,7 +102,7 @@ fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
                     prop:checked=is_prefix
                     on:change=move |event| is_prefix.set(event_target_checked(&event))
                 />
-                "All keys with this prefix"
+                "Match as prefix"
             </label>
             <div><button class="primary" type="submit">"Check"</button></div>
         </form>
@@ -111,71 +110,68 @@ fn QuestionForm(address: Memo<UsersUrl>) -> impl IntoView {
     .into_any()
 }
 
-fn ask_access(query: String) -> TablesFuture {
+fn fetch_access(query: String) -> TablesFuture {
     Box::pin(async move { Ok(vec![describe(&api::user_access(&query).await?)]) })
 }
 
-/// Puts the answer into sentences.
-fn describe(answer: &AccessResponse) -> DataTable {
-    let key = answer.keys.key.bytes();
-    let end = answer.keys.range_end.as_ref();
+/// Builds the result table, with one row each for read and write access.
+fn describe(response: &AccessResponse) -> DataTable {
+    let key = response.keys.key.bytes();
+    let end = response.keys.range_end.as_ref();
     let keys = bytes::range(&key, end.map(ByteString::bytes).as_deref());
-    let user = &answer.user;
+    let user = &response.user;
     let sentence = |verb: &str, decision: &AccessDecision| match decision {
         AccessDecision::Root => {
-            format!("Yes: {user} may {verb} {keys}, as the role root permits everything.")
+            format!("Allowed: {user} can {verb} {keys} (the root role grants full access).")
         }
-        AccessDecision::Allowed(by) => {
-            format!("Yes: {user} may {verb} {keys}, as {}.", name_roles(by))
+        AccessDecision::Allowed(grants) => {
+            format!(
+                "Allowed: {user} can {verb} {keys} ({}).",
+                describe_grants(grants)
+            )
         }
         AccessDecision::Denied(near) => {
             let nearest = match &near[..] {
                 [] => String::new(),
-                _ => format!(" The nearest: {}.", name_roles(near)),
+                _ => format!(" Closest match: {}.", describe_grants(near)),
             };
-            format!(
-                "No: {user} may not {verb} {keys}, as no role of this user permits it.{nearest}"
-            )
+            format!("Denied: {user} cannot {verb} {keys} (no matching permission).{nearest}")
         }
     };
 
-    let note = if answer.auth_enabled {
-        "This holds in this console, and for clients of the etcd API."
+    let note = if response.auth_enabled {
+        "Applies to the console and to etcd API clients."
     } else {
-        "This holds in this console. Clients of the etcd API may read and write all keys, as authentication is off."
+        "Applies to the console only. Authentication is disabled, so etcd API clients have full access."
     };
 
     DataTable {
-        title: format!("May {user} use {keys}?"),
-        remarks: vec![note.to_owned()],
-        columns: &["Answer"],
-        rows: [("read", &answer.read), ("write", &answer.write)]
+        title: format!("Access of {user} to {keys}"),
+        notes: vec![note.to_owned()],
+        columns: &["Result"],
+        rows: [("read", &response.read), ("write", &response.write)]
             .map(|(verb, decision)| TableRow {
                 id: verb.to_owned(),
                 cells: vec![Cell::text(sentence(verb, decision))],
-                changes: Vec::new(),
+                actions: Vec::new(),
             })
             .into(),
         empty: String::new(),
     }
 }
 
-fn name_roles(permissions: &[RolePermission]) -> String {
-    let name = |it: &RolePermission| {
-        let keys = &it.permission.keys;
+fn describe_grants(permissions: &[RolePermission]) -> String {
+    let name = |grant: &RolePermission| {
+        let keys = &grant.permission.keys;
         let end = keys.range_end.as_ref().map(ByteString::bytes);
         let keys = bytes::range(&keys.key.bytes(), end.as_deref());
         format!(
-            "the role {} may {} {keys}",
-            it.role,
-            access(it.permission.access)
+            "role {} can {} {keys}",
+            grant.role,
+            access(grant.permission.access)
         )
     };
-    permissions
-        .iter()
-        .map(name)
-        .collect::<Vec<_>>()
-        .join(", and ")
+    permissions.iter().map(name).collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
@@ -185,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_names_the_role_that_decides_or_comes_nearest() {
+    fn result_names_granting_or_closest_role() {
         let permission = RolePermission {
             role: "app".into(),
             permission: KeyPermission {
@@ -197,7 +193,7 @@ mod tests {
             },
         };
 
-        let answer = AccessResponse {
+        let response = AccessResponse {
             user: "ada".into(),
             keys: KeyRange {
                 key: ByteString::new(b"app/x"),
@@ -207,8 +203,8 @@ mod tests {
             write: AccessDecision::Denied(vec![permission]),
             auth_enabled: true,
         };
-        let shown = describe(&answer);
-        assert_eq!(shown.title, "May ada use app/x?");
+        let table = describe(&response);
+        assert_eq!(table.title, "Access of ada to app/x");
 
         let sentences = |table: &DataTable| -> Vec<Cell> {
             table
@@ -218,11 +214,11 @@ mod tests {
                 .collect()
         };
         assert_eq!(
-            sentences(&shown),
+            sentences(&table),
             [
-                "Yes: ada may read app/x, as the role app may read keys under app/.",
-                "No: ada may not write app/x, as no role of this user permits it. The nearest: the role app may read \
-                 keys under app/.",
+                "Allowed: ada can read app/x (role app can read keys under app/).",
+                "Denied: ada cannot write app/x (no matching permission). Closest match: \
+                 role app can read keys under app/.",
             ]
             .map(Cell::text)
         );
@@ -230,13 +226,13 @@ mod tests {
         let denied = AccessResponse {
             write: AccessDecision::Denied(Vec::new()),
             read: AccessDecision::Root,
-            ..answer
+            ..response
         };
         assert_eq!(
             sentences(&describe(&denied)),
             [
-                "Yes: ada may read app/x, as the role root permits everything.",
-                "No: ada may not write app/x, as no role of this user permits it.",
+                "Allowed: ada can read app/x (the root role grants full access).",
+                "Denied: ada cannot write app/x (no matching permission).",
             ]
             .map(Cell::text)
         );

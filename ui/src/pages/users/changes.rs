@@ -1,4 +1,4 @@
-//! Changes of users and roles: the forms, and the command of etcdctl for each change.
+//! Forms for modifying users and roles, and the equivalent etcdctl command for each change.
 
 use kvorum_console_api::{ByteString, GrantedAccess, KeyPermission, KeyRange, Secret, UserChange};
 use leptos::prelude::*;
@@ -7,15 +7,15 @@ use crate::api::{self, ApiError};
 use crate::components::{ChangeForm, ChangeFuture, FieldKind, FormField};
 use crate::text::bytes::{prefix_end, shell_word};
 
-/// Role that permits everything, and user that authentication needs.
+/// Name of both the role with full access and the user that is required to enable authentication.
 pub(super) const ROOT: &str = "root";
 
-/// Makes a change.
-pub(super) fn make(change: UserChange) -> ChangeFuture {
+/// Sends a change to the server.
+pub(super) fn apply(change: UserChange) -> ChangeFuture {
     Box::pin(async move { api::change_users(&change).await.map(drop) })
 }
 
-/// Returns the command that makes the same change, empty while a name is missing. etcdctl asks for passwords by itself.
+/// Returns the equivalent etcdctl command, or an empty string if a name is missing. etcdctl prompts for passwords.
 pub(super) fn command(change: &UserChange) -> String {
     let (words, names): (&str, Vec<&String>) = match change {
         UserChange::AddUser { name, .. } => ("user add", vec![name]),
@@ -82,145 +82,144 @@ const fn field(
     }
 }
 
-fn typed_at(typed: &[String], index: usize) -> String {
-    typed.get(index).cloned().unwrap_or_default()
+fn value_at(values: &[String], index: usize) -> String {
+    values.get(index).cloned().unwrap_or_default()
 }
 
-fn user_with_password(typed: &[String]) -> UserChange {
+fn user_with_password(values: &[String]) -> UserChange {
     UserChange::AddUser {
-        name: typed_at(typed, 0),
-        password: Some(Secret(typed_at(typed, 1))),
+        name: value_at(values, 0),
+        password: Some(Secret(value_at(values, 1))),
     }
 }
 
-/// Adds a user, and grants the role if there is one.
-fn add_user(typed: Vec<String>) -> ChangeFuture {
+/// Adds a user and grants the role, if one was entered.
+fn add_user(values: Vec<String>) -> ChangeFuture {
     Box::pin(async move {
-        let user = typed_at(&typed, 0);
-        let role = typed_at(&typed, 2);
-        let is_there = role.is_empty() || {
+        let user = value_at(&values, 0);
+        let role = value_at(&values, 2);
+        let role_exists = role.is_empty() || {
             let store = api::users().await?;
-            role == ROOT || store.roles.iter().any(|it| it.name == role)
+            role == ROOT || store.roles.iter().any(|existing| existing.name == role)
         };
-        if !is_there {
+        if !role_exists {
             return Err(ApiError {
                 code: None,
-                message: format!("there is no role {role}: add it first, or leave the field empty"),
+                message: format!("role {role} not found: add it first or leave the field empty"),
                 request_id: None,
             });
         }
 
-        make(user_with_password(&typed)).await?;
+        apply(user_with_password(&values)).await?;
         if role.is_empty() {
             return Ok(());
         }
 
-        let granted = make(UserChange::GrantRole { user, role }).await;
-        granted.map_err(|refused| ApiError {
+        let grant = apply(UserChange::GrantRole { user, role }).await;
+        grant.map_err(|error| ApiError {
             message: format!(
-                "the user is added, but without the role: {}",
-                refused.message
+                "user added, but failed to grant the role: {}",
+                error.message
             ),
-            ..refused
+            ..error
         })
     })
 }
 
-/// Returns the commands that add a user and grant the role, if there is one.
-fn add_user_command(typed: &[String]) -> String {
-    let user = typed_at(typed, 0);
-    let role = typed_at(typed, 2);
-    let add = command(&user_with_password(typed));
+/// Returns the commands that add a user and grant the role, if one was entered.
+fn add_user_command(values: &[String]) -> String {
+    let user = value_at(values, 0);
+    let role = value_at(values, 2);
+    let add = command(&user_with_password(values));
     match command(&UserChange::GrantRole { user, role }) {
         grant if grant.is_empty() => add,
         grant => format!("{add} && {grant}"),
     }
 }
 
-fn user_with_certificate(typed: &[String]) -> UserChange {
+fn user_with_certificate(values: &[String]) -> UserChange {
     UserChange::AddUser {
-        name: typed_at(typed, 0),
+        name: value_at(values, 0),
         password: None,
     }
 }
 
-fn new_role(typed: &[String]) -> UserChange {
+fn new_role(values: &[String]) -> UserChange {
     UserChange::AddRole {
-        name: typed_at(typed, 0),
+        name: value_at(values, 0),
     }
 }
 
-fn new_password(typed: &[String]) -> UserChange {
+fn new_password(values: &[String]) -> UserChange {
     UserChange::SetPassword {
-        name: typed_at(typed, 0),
-        password: Secret(typed_at(typed, 1)),
+        name: value_at(values, 0),
+        password: Secret(value_at(values, 1)),
     }
 }
 
 /// Forms that add users and roles.
 #[component]
-pub(super) fn AddForms(again: RwSignal<u32>) -> impl IntoView {
+pub(super) fn AddForms(refresh: RwSignal<u32>) -> impl IntoView {
     let name = FieldKind::Text;
     let password = FieldKind::Password;
     view! {
         <section class="card">
             <h2>"Add users and roles"</h2>
             <ChangeForm
-                summary="Add a user with a password"
+                summary="Add user with password"
                 fields=vec![
-                    field("user-name", "Name of the user", "", name),
-                    field("user-password", "Password of the user", "", password),
+                    field("user-name", "Username", "", name),
+                    field("user-password", "Password", "", password),
                     field("user-role", "Role", ROLE_HINT, FieldKind::Optional),
                 ]
-                yes="Add the user"
+                submit_label="Add user"
                 command=add_user_command
                 run=add_user
-                again
+                refresh
             />
             <ChangeForm
-                summary="Add a user with a client certificate only"
-                fields=vec![field("certified-name", "Name in the certificate", CERTIFICATE_HINT, name)]
-                yes="Add the user"
-                command=|typed| command(&user_with_certificate(typed))
-                run=|typed| make(user_with_certificate(&typed))
-                again
+                summary="Add certificate-only user"
+                fields=vec![field("certified-name", "Certificate name", CERTIFICATE_HINT, name)]
+                submit_label="Add user"
+                command=|values| command(&user_with_certificate(values))
+                run=|values| apply(user_with_certificate(&values))
+                refresh
             />
             <ChangeForm
-                summary="Add a role"
-                fields=vec![field("role-name", "Name of the role", "Then open it to grant permissions.", name)]
-                yes="Add the role"
-                command=|typed| command(&new_role(typed))
-                run=|typed| make(new_role(&typed))
-                again
+                summary="Add role"
+                fields=vec![field("role-name", "Role name", "Open the role afterward to grant permissions.", name)]
+                submit_label="Add role"
+                command=|values| command(&new_role(values))
+                run=|values| apply(new_role(&values))
+                refresh
             />
         </section>
     }
     .into_any()
 }
 
-const ROLE_HINT: &str =
-    "Name of a role, which says what the user may do. You can grant roles later, too.";
+const ROLE_HINT: &str = "Optional. Roles can also be granted later.";
 const CERTIFICATE_HINT: &str =
-    "kvorum cert client NAME creates a certificate. This user never gets a password.";
+    "Issue the certificate with kvorum cert client NAME. This user cannot have a password.";
 
-/// Form for a new password.
+/// Form that sets a user's password.
 #[component]
-pub(super) fn PasswordForm(user: String, again: RwSignal<u32>) -> impl IntoView {
-    let hint = "Sessions and tokens of the user end.";
+pub(super) fn PasswordForm(user: String, refresh: RwSignal<u32>) -> impl IntoView {
+    let hint = "Invalidates the user's sessions and tokens.";
     view! {
         <section class="card">
-            <h2>"Change the user"</h2>
+            <h2>"Edit user"</h2>
             <ChangeForm
-                summary="Set a new password"
+                summary="Change password"
                 fields=vec![
-                    field("user-name", "Name of the user", "", FieldKind::Text),
-                    field("user-password", "New password of the user", hint, FieldKind::Password),
+                    field("user-name", "Username", "", FieldKind::Text),
+                    field("user-password", "New password", hint, FieldKind::Password),
                 ]
-                given=vec![user]
-                yes="Set the password"
-                command=|typed| command(&new_password(typed))
-                run=|typed| make(new_password(&typed))
-                again
+                prefill=vec![user]
+                submit_label="Set password"
+                command=|values| command(&new_password(values))
+                run=|values| apply(new_password(&values))
+                refresh
             />
         </section>
     }
@@ -232,9 +231,9 @@ const KEY: &str = "key";
 const RANGE: &str = "range";
 const ALL: &str = "all";
 const RANGES: &[(&str, &str)] = &[
-    (PREFIX, "All keys with a prefix"),
-    (KEY, "One key"),
-    (RANGE, "All keys from one to another"),
+    (PREFIX, "Prefix"),
+    (KEY, "Single key"),
+    (RANGE, "Range"),
     (ALL, "All keys"),
 ];
 const READ: &str = "read";
@@ -247,29 +246,29 @@ const ACCESSES: &[(&str, &str)] = &[
 
 /// Form that grants a permission to a role.
 #[component]
-pub(super) fn GrantForm(role: String, again: RwSignal<u32>) -> impl IntoView {
-    let first = "Empty for all keys only.";
-    let end = "Only for a range, which ends before this key. Empty for all keys that follow.";
+pub(super) fn GrantForm(role: String, refresh: RwSignal<u32>) -> impl IntoView {
+    let key_hint = "Required unless the scope is all keys.";
+    let end = "Exclusive; only used for a range. Leave empty for an open-ended range.";
     view! {
         <section class="card">
-            <h2>"Change the role"</h2>
+            <h2>"Edit role"</h2>
             <ChangeForm
-                summary="Grant a permission"
+                summary="Grant permission"
                 fields=vec![
-                    field("role-name", "Name of the role", "", FieldKind::Text),
-                    field("grant-kind", "Keys", "", FieldKind::Choice(RANGES)),
-                    field("grant-key", "Prefix or key", first, FieldKind::Optional),
-                    field("grant-end", "End", end, FieldKind::Optional),
+                    field("role-name", "Role name", "", FieldKind::Text),
+                    field("grant-kind", "Scope", "", FieldKind::Choice(RANGES)),
+                    field("grant-key", "Prefix or key", key_hint, FieldKind::Optional),
+                    field("grant-end", "Range end", end, FieldKind::Optional),
                     field("grant-access", "Access", "", FieldKind::Choice(ACCESSES)),
                 ]
-                given=vec![role]
-                yes="Grant the permission"
-                command=|typed| granted(typed).as_ref().map(command).unwrap_or_default()
-                run=|typed| match granted(&typed) {
-                    Some(change) => make(change),
+                prefill=vec![role]
+                submit_label="Grant permission"
+                command=|values| grant(values).as_ref().map(command).unwrap_or_default()
+                run=|values| match grant(&values) {
+                    Some(change) => apply(change),
                     None => Box::pin(async { Err(missing_keys()) }),
                 }
-                again
+                refresh
             />
         </section>
     }
@@ -279,29 +278,29 @@ pub(super) fn GrantForm(role: String, again: RwSignal<u32>) -> impl IntoView {
 fn missing_keys() -> ApiError {
     ApiError {
         code: None,
-        message: "type the prefix or key, or choose \"All keys\" without one".to_owned(),
+        message: "enter a prefix or key, or select \"All keys\" and leave it empty".to_owned(),
         request_id: None,
     }
 }
 
-/// Returns the permission that is typed into the form; `None` if it does not say which keys it is for.
-fn granted(typed: &[String]) -> Option<UserChange> {
-    let kind = typed_at(typed, 1);
-    let key = typed_at(typed, 2).into_bytes();
+/// Builds the change from the form values. Returns `None` if the key does not fit the selected scope.
+fn grant(values: &[String]) -> Option<UserChange> {
+    let kind = value_at(values, 1);
+    let key = value_at(values, 2).into_bytes();
     if (kind == ALL) != key.is_empty() {
         return None;
     }
 
     let end = match &*kind {
         PREFIX | ALL => Some(prefix_end(&key)),
-        RANGE => Some(match typed_at(typed, 3).into_bytes() {
+        RANGE => Some(match value_at(values, 3).into_bytes() {
             end if end.is_empty() => vec![0],
             end => end,
         }),
         _ => None,
     };
 
-    // The store has no empty keys: all keys begin at the first possible one.
+    // Keys cannot be empty, so the range of all keys starts at the smallest possible key.
     let key = if key.is_empty() && end.is_some() {
         vec![0]
     } else {
@@ -309,13 +308,13 @@ fn granted(typed: &[String]) -> Option<UserChange> {
     };
 
     Some(UserChange::GrantPermission {
-        role: typed_at(typed, 0),
+        role: value_at(values, 0),
         permission: KeyPermission {
             keys: KeyRange {
                 key: ByteString::new(&key),
                 range_end: end.as_deref().map(ByteString::new),
             },
-            access: match &*typed_at(typed, 4) {
+            access: match &*value_at(values, 4) {
                 READ => GrantedAccess::Read,
                 WRITE => GrantedAccess::Write,
                 _ => GrantedAccess::ReadWrite,
@@ -329,10 +328,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_makes_the_same_change_and_has_no_password() {
+    fn command_omits_password() {
         let name = || "ada".to_owned();
         let password = || Secret("secret".into());
-        for (change, wanted) in [
+        for (change, expected) in [
             (
                 UserChange::AddUser {
                     name: name(),
@@ -362,26 +361,30 @@ mod tests {
                 "user grant-role ada app",
             ),
         ] {
-            assert_eq!(command(&change), format!("etcdctl {wanted}"));
+            assert_eq!(command(&change), format!("etcdctl {expected}"));
         }
     }
 
     #[test]
-    fn a_typed_permission_is_the_one_of_the_command() {
-        for (kind, key, end, access, wanted) in [
+    fn grant_form_matches_command() {
+        for (kind, key, end, access, expected) in [
             (PREFIX, "/app/", "", "both", "readwrite /app/ --prefix"),
             (ALL, "", "x", READ, "read '' --prefix"),
             (KEY, "motd", "x", WRITE, "write motd"),
             (RANGE, "a", "c", READ, "read a c"),
             (RANGE, "a", "", READ, "read a --from-key"),
         ] {
-            let typed = ["app", kind, key, end, access].map(str::to_owned);
-            let line = command(&granted(&typed).expect("complete"));
-            let wanted = format!("etcdctl role grant-permission app {wanted}");
-            assert_eq!(line, wanted);
+            let values = ["app", kind, key, end, access].map(str::to_owned);
+            let line = command(&grant(&values).expect("complete"));
+            let expected = format!("etcdctl role grant-permission app {expected}");
+            assert_eq!(line, expected);
         }
 
-        let nothing = ["app", PREFIX, "", "", READ].map(str::to_owned);
-        assert_eq!(granted(&nothing), None, "it would be all keys");
+        let empty_prefix = ["app", PREFIX, "", "", READ].map(str::to_owned);
+        assert_eq!(
+            grant(&empty_prefix),
+            None,
+            "an empty prefix would grant all keys"
+        );
     }
 }

@@ -1,28 +1,28 @@
-//! Tables of users, roles and permissions, with the questions before their changes.
+//! User, role and permission tables, and the confirmations for their actions.
 
 use kvorum_console_api::{
     ByteString, ClientOrigin, GrantedAccess, KeyPermission, KeyRange, MemberReport, UserChange,
     UserSummary, UsersResponse, WatchReport,
 };
 
-use super::address::UsersView;
-use super::changes::{ROOT, command, make};
+use super::changes::{ROOT, apply, command};
+use super::url::UsersView;
 use crate::api;
 use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
 use crate::text::bytes::{self, escaped, prefix_end};
 use crate::text::client_name::describe_client;
 
-/// Requests the lists of users and roles, and whether authentication is on.
-pub(super) fn ask_all(_: String) -> TablesFuture {
+/// Fetches the users, the roles and the authentication status.
+pub(super) fn fetch_all(_: String) -> TablesFuture {
     Box::pin(async {
         let store = api::users().await?;
-        // Who would lose access is only of interest before authentication is on.
+        // The clients that would lose access matter only while authentication is disabled.
         let watching = if store.auth_enabled {
             None
         } else {
             api::watches().await.ok()
         };
-        let clients = watching.map(|reports| find_strangers(&store, &reports));
+        let clients = watching.map(|reports| find_unknown_clients(&store, &reports));
 
         Ok(vec![
             list_users(&store),
@@ -32,48 +32,49 @@ pub(super) fn ask_all(_: String) -> TablesFuture {
     })
 }
 
-/// Requests the roles of a user.
-pub(super) fn ask_user(name: String) -> TablesFuture {
+/// Fetches a user's roles.
+pub(super) fn fetch_user(name: String) -> TablesFuture {
     Box::pin(async move { Ok(vec![roles_of(&api::users().await?, &name)]) })
 }
 
-/// Requests the permissions of a role.
-pub(super) fn ask_role(name: String) -> TablesFuture {
+/// Fetches a role's permissions.
+pub(super) fn fetch_role(name: String) -> TablesFuture {
     Box::pin(async move { Ok(vec![permissions_of(&api::users().await?, &name)]) })
 }
 
-/// Returns the question before a change.
-fn question(
+/// Builds a row action that applies `change` after confirmation.
+fn action(
     title: String,
     text: String,
-    yes: &'static str,
+    confirm_label: &'static str,
     change: UserChange,
 ) -> (&'static str, Confirmation) {
     let command = command(&change);
-    let run = move || make(change.clone());
-    (yes, Confirmation::new(title, text, (yes, command), run))
+    let run = move || apply(change.clone());
+    (
+        confirm_label,
+        Confirmation::new(title, text, confirm_label, command, run),
+    )
 }
 
-/// Adds a warning, and a word to type, to a change after which nobody is left who signs in with a password and may do
-/// everything.
+/// If `is_last`, adds a warning and a typed confirmation to an action that removes the last user with both a password
+/// and the root role.
 fn guard_last_root(
-    (yes, mut question): (&'static str, Confirmation),
+    (confirm_label, mut confirmation): (&'static str, Confirmation),
     is_last: bool,
     word: &str,
 ) -> (&'static str, Confirmation) {
     if is_last {
-        question.text += " Warning: nobody is left then who can sign in with a password and has the role root, so \
-                          nobody can manage users, roles and members in this console.";
-        let hint = "To get in again, you need kvorum admin login-link on the machine of a member.";
-        question.typed = Some((
-            word.to_owned(),
-            format!("{hint} Type {word} if you are sure."),
-        ));
+        confirmation.text += " Warning: no user with a password and the root role will remain, so users, roles and \
+                          members can no longer be managed in the console.";
+        let hint = "To regain access, run kvorum admin login-link on a member's host.";
+        confirmation.challenge =
+            Some((word.to_owned(), format!("{hint} To confirm, type: {word}")));
     }
-    (yes, question)
+    (confirm_label, confirmation)
 }
 
-/// Returns `true` if no other user than `name` has a password and the role `root`.
+/// Returns `true` if `name` is the only user with both a password and the root role.
 fn is_last_root(store: &UsersResponse, name: &str) -> bool {
     let mut roots = store.users.iter().filter(|user| is_root(user));
     roots.next().is_some_and(|user| user.name == name) && roots.next().is_none()
@@ -91,21 +92,21 @@ fn list_users(store: &UsersResponse) -> DataTable {
                 escaped(user.name.as_bytes()),
                 UsersView::User(user.name.clone()).href(),
             ),
-            Cell::text(sign_in(user)),
+            Cell::text(auth_methods(user)),
             Cell::text(or_dash(user.roles.join(", "))),
         ],
-        changes: vec![delete_user(store, &user.name)],
+        actions: vec![delete_user(store, &user.name)],
     };
     DataTable {
         title: "Users".to_owned(),
-        columns: &["Name", "Signs in with", "Roles"],
+        columns: &["Name", "Authentication", "Roles"],
         rows: store.users.iter().map(row).collect(),
-        empty: "There is no user yet.".to_owned(),
+        empty: "No users.".to_owned(),
         ..DataTable::default()
     }
 }
 
-const fn sign_in(user: &UserSummary) -> &'static str {
+const fn auth_methods(user: &UserSummary) -> &'static str {
     if user.has_password {
         "password or certificate"
     } else {
@@ -123,13 +124,13 @@ fn or_dash(text: String) -> String {
 
 fn delete_user(store: &UsersResponse, name: &str) -> (&'static str, Confirmation) {
     let clients = if store.auth_enabled {
-        "Its tokens become invalid, its open watches end, and a certificate with this name gives no more access."
+        "The user's tokens are invalidated, watches are canceled, and certificates no longer grant access."
     } else {
-        "Clients with this name keep their access, as authentication is off."
+        "Clients using this name keep their access, because authentication is disabled."
     };
-    let delete = question(
-        format!("Delete the user {name}?"),
-        format!("The user is signed out of this console everywhere. {clients}"),
+    let delete = action(
+        format!("Delete user {name}?"),
+        format!("The user is signed out of all console sessions. {clients}"),
         "Delete",
         UserChange::DeleteUser {
             name: name.to_owned(),
@@ -138,7 +139,7 @@ fn delete_user(store: &UsersResponse, name: &str) -> (&'static str, Confirmation
     guard_last_root(delete, is_last_root(store, name), name)
 }
 
-/// Returns the names of all roles. The role `root` counts even if nobody has added it.
+/// Returns all role names, including the built-in root role even if it was never added.
 fn role_names(store: &UsersResponse) -> Vec<&str> {
     let names = store.roles.iter().map(|role| role.name.as_str());
     let mut names: Vec<&str> = names.collect();
@@ -151,11 +152,17 @@ fn role_names(store: &UsersResponse) -> Vec<&str> {
 /// Summarizes the permissions of a role.
 fn summarize_role(store: &UsersResponse, name: &str) -> String {
     if name == ROOT {
-        return "everything".to_owned();
+        return "full access".to_owned();
     }
     let role = store.roles.iter().find(|role| role.name == name);
     let permissions = role.into_iter().flat_map(|role| &role.permissions);
-    let permission = |it: &KeyPermission| format!("{} {}", access(it.access), show_keys(&it.keys));
+    let permission = |permission: &KeyPermission| {
+        format!(
+            "{} {}",
+            access(permission.access),
+            format_range(&permission.keys)
+        )
+    };
     or_dash(permissions.map(permission).collect::<Vec<_>>().join(", "))
 }
 
@@ -168,7 +175,7 @@ pub(super) const fn access(access: GrantedAccess) -> &'static str {
 }
 
 /// Formats a range for a table: `/app/…` for a prefix.
-fn show_keys(keys: &KeyRange) -> String {
+fn format_range(keys: &KeyRange) -> String {
     let key = keys.key.bytes();
     let end = keys.range_end.as_ref();
     match end.map(ByteString::bytes) {
@@ -192,8 +199,8 @@ fn list_roles(store: &UsersResponse) -> DataTable {
                 Cell::text(summarize_role(store, name)),
                 Cell::text(or_dash(holders.join(", "))),
             ],
-            // The role root is there even if nobody has added it.
-            changes: if store.roles.iter().any(|role| role.name == name) {
+            // The built-in root role cannot be deleted unless it was added explicitly.
+            actions: if store.roles.iter().any(|role| role.name == name) {
                 vec![delete_role(store, name, &holders)]
             } else {
                 Vec::new()
@@ -218,11 +225,14 @@ fn delete_role(
     holders: &[&str],
 ) -> (&'static str, Confirmation) {
     let text = match holders {
-        [] => "No user has this role.".to_owned(),
-        _ => format!("These users lose what it permits: {}.", holders.join(", ")),
+        [] => "No users have this role.".to_owned(),
+        _ => format!(
+            "These users will lose its permissions: {}.",
+            holders.join(", ")
+        ),
     };
-    let delete = question(
-        format!("Delete the role {name}?"),
+    let delete = action(
+        format!("Delete role {name}?"),
         text,
         "Delete",
         UserChange::DeleteRole {
@@ -233,119 +243,124 @@ fn delete_role(
     guard_last_root(delete, is_last, name)
 }
 
-/// Returns the number of clients that watch keys now, and the names of those that name no user.
-fn find_strangers(
+/// Returns the number of clients with active watches, and the names of those that do not match a user.
+fn find_unknown_clients(
     store: &UsersResponse,
     reports: &[MemberReport<WatchReport>],
 ) -> (usize, Vec<String>) {
     let reports = reports.iter().filter_map(MemberReport::report);
     let watching = reports.flat_map(|report| &report.clients);
 
-    // A client may watch at several members.
+    // Deduplicate, because a client can have watches on several members.
     let mut clients: Vec<&ClientOrigin> = Vec::new();
-    for it in watching.filter(|it| it.watches > 0) {
-        if !clients.contains(&&it.client) {
-            clients.push(&it.client);
+    for watcher in watching.filter(|watcher| watcher.watches > 0) {
+        if !clients.contains(&&watcher.client) {
+            clients.push(&watcher.client);
         }
     }
 
     let is_user = |name: &str| store.users.iter().any(|user| user.name == name);
-    let strangers = clients.iter().filter(|client| !is_user(&client.user));
-    let names = strangers.map(|client| describe_client(client).0);
+    let unknown = clients.iter().filter(|client| !is_user(&client.user));
+    let names = unknown.map(|client| describe_client(client).0);
     (clients.len(), names.collect())
 }
 
 fn authentication(store: &UsersResponse, clients: Option<(usize, Vec<String>)>) -> DataTable {
     let root = store.users.iter().find(|user| user.name == ROOT);
     let root = root.filter(|user| has_role(user, ROOT));
-    let (state, meaning, changes) = match (store.auth_enabled, root) {
+    let (state, description, actions) = match (store.auth_enabled, root) {
         (true, _) => (
-            "On",
-            "Clients must sign in as a user, and may do what its roles permit.",
-            vec![turn_off()],
+            "Enabled",
+            "Clients must authenticate and are limited by their roles.",
+            vec![disable_auth()],
         ),
-        (false, Some(root)) => ("Off", OPEN, vec![turn_on(root, clients)]),
-        (false, None) => ("Off", OPEN, Vec::new()),
+        (false, Some(root)) => ("Disabled", AUTH_DISABLED, vec![enable_auth(root, clients)]),
+        (false, None) => ("Disabled", AUTH_DISABLED, Vec::new()),
     };
 
-    let mut remarks = vec!["This console asks for a user in any case.".to_owned()];
+    let mut notes = vec!["The console requires a login regardless of this setting.".to_owned()];
     if !store.auth_enabled && root.is_none() {
-        remarks.push(
-            "To turn authentication on, first add a user root with a password, and grant it the role root.".to_owned(),
+        notes.push(
+            "To enable authentication, first add a root user with a password and grant it the root role.".to_owned(),
         );
     }
 
     DataTable {
-        title: "Authentication of clients".to_owned(),
-        remarks,
-        columns: &["State", "Meaning"],
+        title: "Client authentication".to_owned(),
+        notes,
+        columns: &["Status", "Description"],
         rows: vec![TableRow {
             id: "authentication".to_owned(),
-            cells: vec![Cell::text(state), Cell::text(meaning)],
-            changes,
+            cells: vec![Cell::text(state), Cell::text(description)],
+            actions,
         }],
         empty: String::new(),
     }
 }
 
-const OPEN: &str = "Every client that can connect may read and change all keys.";
+const AUTH_DISABLED: &str = "Any client that can connect can read and write all keys.";
 
-/// Members know clients by their watches only.
-const UNLISTED: &str =
-    "Clients that only read and write are not listed here: they must sign in from then on, too.";
+/// Members track only clients that have watches.
+const UNLISTED: &str = "Clients without watches are not listed, but must also authenticate.";
 
-fn turn_on(
+fn enable_auth(
     root: &UserSummary,
     clients: Option<(usize, Vec<String>)>,
 ) -> (&'static str, Confirmation) {
     let affected = match clients {
         None => String::new(),
-        Some((0, _)) => format!("No client watches keys now. {UNLISTED} "),
-        Some((all, strangers)) if strangers.is_empty() => {
-            format!("Clients that watch keys now: {all}, all with the name of a user. {UNLISTED} ")
+        Some((0, _)) => format!("No clients have active watches. {UNLISTED} "),
+        Some((all, unknown)) if unknown.is_empty() => {
+            format!("Clients with active watches: {all}, all matching a user. {UNLISTED} ")
         }
-        Some((all, strangers)) => format!(
-            "Clients that watch keys now: {all}. These are no users of this cluster, and lose access: {}. {UNLISTED} ",
-            strangers.join(", ")
+        Some((all, unknown)) => format!(
+            "Clients with active watches: {all}. These match no user and will lose access: {}. {UNLISTED} ",
+            unknown.join(", ")
         ),
     };
 
     let root = if root.has_password {
-        "The user root, which is needed, exists and has a password."
+        "The required root user exists and has a password."
     } else {
-        "The user root has no password, so only a client with a certificate for root can be root."
+        "The root user has no password and can authenticate only with a certificate."
     };
 
-    question(
-        "Turn authentication on?".to_owned(),
+    action(
+        "Enable authentication?".to_owned(),
         format!(
-            "Clients must then sign in as a user, with a certificate or a password, and may only do what its roles \
-             permit. All others are refused at once, and their watches end. {affected}{root}"
+            "Clients must authenticate with a certificate or password and are limited by their roles. All other \
+             clients are rejected immediately, and their watches are canceled. {affected}{root}"
         ),
-        "Turn on",
+        "Enable",
         UserChange::SetAuthentication { enabled: true },
     )
 }
 
-fn turn_off() -> (&'static str, Confirmation) {
-    question(
-        "Turn authentication off?".to_owned(),
-        "Every client that can connect may then read and change all keys, and add and remove members. It may change users \
-         and roles, too, unless the cluster has a certificate authority of its own: that takes an administrator's \
-         certificate. All tokens become invalid. This console still asks for a user."
+fn disable_auth() -> (&'static str, Confirmation) {
+    action(
+        "Disable authentication?".to_owned(),
+        "Any client that can connect will be able to read and write all keys and to add and remove members. It can \
+         also modify users and roles, unless the cluster CA is enabled, in which case that requires an administrator \
+         certificate. All tokens are invalidated. The console still requires a login."
             .to_owned(),
-        "Turn off",
+        "Disable",
         UserChange::SetAuthentication { enabled: false },
     )
 }
 
 fn roles_of(store: &UsersResponse, name: &str) -> DataTable {
     let Some(user) = store.users.iter().find(|user| user.name == name) else {
-        return missing("user", name);
+        return not_found("user", name);
     };
 
     let row = |role: &str| {
         let is_granted = has_role(user, role);
+        let toggle = if is_granted {
+            revoke_role(store, name, role)
+        } else {
+            grant_role(store, name, role)
+        };
+
         TableRow {
             id: role.to_owned(),
             cells: vec![
@@ -356,16 +371,13 @@ fn roles_of(store: &UsersResponse, name: &str) -> DataTable {
                 Cell::text(if is_granted { "yes" } else { "no" }),
                 Cell::text(summarize_role(store, role)),
             ],
-            changes: vec![match is_granted {
-                true => revoke_role(store, name, role),
-                false => grant_role(store, name, role),
-            }],
+            actions: vec![toggle],
         }
     };
 
     DataTable {
         title: format!("User {name}"),
-        remarks: vec![format!("Signs in with: {}", sign_in(user))],
+        notes: vec![format!("Authentication: {}", auth_methods(user))],
         columns: &["Role", "Granted", "Permissions"],
         rows: role_names(store).into_iter().map(row).collect(),
         empty: String::new(),
@@ -373,23 +385,23 @@ fn roles_of(store: &UsersResponse, name: &str) -> DataTable {
 }
 
 fn grant_role(store: &UsersResponse, user: &str, role: &str) -> (&'static str, Confirmation) {
-    let (yes, grant) = question(
-        format!("Grant the role {role} to {user}?"),
-        format!("It permits: {}.", summarize_role(store, role)),
+    let (confirm_label, grant) = action(
+        format!("Grant role {role} to {user}?"),
+        format!("Permissions: {}.", summarize_role(store, role)),
         "Grant",
         UserChange::GrantRole {
             user: user.to_owned(),
             role: role.to_owned(),
         },
     );
-    (yes, grant.harmless())
+    (confirm_label, grant.non_destructive())
 }
 
 fn revoke_role(store: &UsersResponse, user: &str, role: &str) -> (&'static str, Confirmation) {
-    let revoke = question(
-        format!("Revoke the role {role} from {user}?"),
+    let revoke = action(
+        format!("Revoke role {role} from {user}?"),
         format!(
-            "The user loses what only this role permits: {}.",
+            "The user loses these permissions unless another role grants them: {}.",
             summarize_role(store, role)
         ),
         "Revoke",
@@ -404,16 +416,14 @@ fn revoke_role(store: &UsersResponse, user: &str, role: &str) -> (&'static str, 
 fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
     let role = store.roles.iter().find(|role| role.name == name);
     if role.is_none() && name != ROOT {
-        return missing("role", name);
+        return not_found("role", name);
     }
 
     let row = |permission: &KeyPermission| {
-        let keys = show_keys(&permission.keys);
-        let revoke = question(
-            format!("Revoke the permission for {keys}?"),
-            format!(
-                "All users with the role {name} lose it, unless another role permits the same."
-            ),
+        let keys = format_range(&permission.keys);
+        let revoke = action(
+            format!("Revoke permission for {keys}?"),
+            format!("Users with role {name} lose this permission unless another role grants it."),
             "Revoke",
             UserChange::RevokePermission {
                 role: name.to_owned(),
@@ -424,7 +434,7 @@ fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
         TableRow {
             id: keys.clone(),
             cells: vec![Cell::Code(keys), Cell::text(access(permission.access))],
-            changes: vec![revoke],
+            actions: vec![revoke],
         }
     };
 
@@ -434,18 +444,18 @@ fn permissions_of(store: &UsersResponse, name: &str) -> DataTable {
         columns: &["Keys", "Access"],
         rows: permissions.map(row).collect(),
         empty: match name {
-            ROOT => "This role permits everything.",
-            _ => "This role permits nothing yet.",
+            ROOT => "This role has full access.",
+            _ => "This role has no permissions.",
         }
         .to_owned(),
         ..DataTable::default()
     }
 }
 
-fn missing(kind: &str, name: &str) -> DataTable {
+fn not_found(kind: &str, name: &str) -> DataTable {
     DataTable {
-        title: format!("No such {kind}"),
-        empty: format!("There is no {kind} {name}. It may have been deleted."),
+        title: format!("Unknown {kind}"),
+        empty: format!("The {kind} {name} does not exist. It may have been deleted."),
         ..DataTable::default()
     }
 }
@@ -496,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn roles_are_shown_with_their_ranges_and_users() {
+    fn lists_roles_with_permissions_and_users() {
         let store = store();
         let roles: Vec<_> = list_roles(&store).rows.iter().map(cells).collect();
         let permissions = "read and write /app/…, read keys from a to c, write motd";
@@ -504,45 +514,49 @@ mod tests {
             roles,
             [
                 format!("app | {permissions} | ada"),
-                "root | everything | ada, root".to_owned()
+                "root | full access | ada, root".to_owned()
             ]
         );
 
         let granted = roles_of(&store, "root");
-        let granted: Vec<_> = granted.rows.iter().map(|row| row.changes[0].0).collect();
+        let granted: Vec<_> = granted.rows.iter().map(|row| row.actions[0].0).collect();
         assert_eq!(granted, ["Grant", "Revoke"]);
 
         let permissions = permissions_of(&store, "app");
-        let revoke = &permissions.rows[0].changes[0].1;
+        let revoke = &permissions.rows[0].actions[0].1;
         assert_eq!(
             revoke.command,
             "etcdctl role revoke-permission app /app/ --prefix"
         );
-        assert!(permissions_of(&store, "gone").title.starts_with("No such"));
+        assert!(
+            permissions_of(&store, "deleted")
+                .title
+                .starts_with("Unknown")
+        );
     }
 
     #[test]
-    fn the_last_root_with_a_password_is_guarded() {
+    fn guards_last_root_with_password() {
         let mut store = store();
         let guards = |store: &UsersResponse| {
-            let questions = [
+            let actions = [
                 delete_user(store, "ada"),
                 revoke_role(store, "ada", ROOT),
                 revoke_role(store, "ada", "app"),
                 delete_user(store, "root"),
                 delete_role(store, ROOT, &[]),
             ];
-            questions.map(|(_, question)| question.typed.is_some())
+            actions.map(|(_, confirmation)| confirmation.challenge.is_some())
         };
 
-        // The user root has no password, so it does not count.
+        // The root user has no password, so it does not count.
         assert_eq!(guards(&store), [true, true, false, false, true]);
         store.users[1].has_password = true;
         assert_eq!(guards(&store), [false, false, false, false, true]);
     }
 
     #[test]
-    fn authentication_is_turned_on_only_with_a_root_and_says_who_is_affected() {
+    fn enabling_auth_requires_root_and_lists_affected_clients() {
         let mut store = store();
         let client = |user: &str, watches| WatchClient {
             client: ClientOrigin {
@@ -567,26 +581,24 @@ mod tests {
             report("1", vec![client("", 1), client("ada", 2), client("web", 0)]),
             report("2", vec![client("", 1)]),
         ];
-        let clients = find_strangers(&store, &reports);
+        let clients = find_unknown_clients(&store, &reports);
         assert_eq!(clients, (2, vec!["127.0.0.1".to_owned()]));
 
-        let question = |store: &UsersResponse| {
+        let dialog_text = |store: &UsersResponse| {
             let table = authentication(store, Some(clients.clone()));
-            let change = table.rows[0].changes.first();
-            change.map(|(_, question)| question.text.clone())
+            let change = table.rows[0].actions.first();
+            change.map(|(_, confirmation)| confirmation.text.clone())
         };
-        let text = question(&store).expect("there is a root");
+        let text = dialog_text(&store).expect("root exists");
         assert!(
-            text.contains(
-                "now: 2. These are no users of this cluster, and lose access: 127.0.0.1."
-            ),
+            text.contains("watches: 2. These match no user and will lose access: 127.0.0.1."),
             "{text}"
         );
-        assert!(text.contains("root has no password"), "{text}");
+        assert!(text.contains("root user has no password"), "{text}");
 
-        let (_, unwatched) = turn_on(&store.users[1], Some((0, Vec::new())));
-        assert!(unwatched.text.contains("only read and write"));
+        let (_, unwatched) = enable_auth(&store.users[1], Some((0, Vec::new())));
+        assert!(unwatched.text.contains("without watches"));
         store.users.pop();
-        assert_eq!(question(&store), None);
+        assert_eq!(dialog_text(&store), None);
     }
 }

@@ -1,79 +1,87 @@
-//! Clients that watch, those that are behind first.
+//! Table of clients with watches, lagging clients first.
 
 use kvorum_console_api::format;
 use leptos::prelude::*;
 
-use super::address::{WatchesUrl, client_id};
 use super::cluster::{ClientWatches, ClusterWatches};
 use super::panel::ClientPanel;
+use super::url::{WatchesUrl, client_id};
 use crate::api;
-use crate::components::{Answered, ConfirmContext, ConfirmDialog, EmptyView, MissingMembers};
-use crate::last_answer::{self, use_repeated_value};
-use crate::polling::repeat_while_open;
+use crate::components::{ConfirmContext, ConfirmDialog, EmptyView, MissingMembers, PolledView};
+use crate::last_response::{self, use_polled_value};
+use crate::polling::poll_while_mounted;
 use crate::shortcuts::EscapeTarget;
 use crate::text::client_name::describe_client;
 
-/// Time between two requests, milliseconds.
-const EVERY_MS: u32 = 2000;
+const REFRESH_MS: u32 = 2000;
 
 #[component]
-pub(super) fn Clients(address: Memo<WatchesUrl>) -> impl IntoView {
-    let again = RwSignal::new(0);
-    let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::watches());
-    repeat_while_open(again, EVERY_MS);
-    let status = last_answer::status(state);
-    let answer = last_answer::answer(state);
-    let cluster = Memo::new(move |before: Option<&Option<ClusterWatches>>| {
-        let before = before.and_then(Option::as_ref);
-        let answer = answer.get();
-        answer.map(|reports| ClusterWatches::merge(&reports, before))
+pub(super) fn Clients(url: Memo<WatchesUrl>) -> impl IntoView {
+    let refresh = RwSignal::new(0);
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::watches());
+    poll_while_mounted(refresh, REFRESH_MS);
+    let status = last_response::status(state);
+    let response = last_response::response(state);
+    let cluster = Memo::new(move |previous: Option<&Option<ClusterWatches>>| {
+        let previous = previous.and_then(Option::as_ref);
+        let response = response.get();
+        response.map(|reports| ClusterWatches::merge(&reports, previous))
     });
 
-    let asking = ConfirmContext::provide();
-    close_on_esc(address);
+    let confirm = ConfirmContext::provide();
+    close_on_esc(url);
     view! {
-        <Answered status again lines=6><ClusterView cluster address/></Answered>
-        <ConfirmDialog asking again/>
+        <PolledView status refresh lines=6><ClusterView cluster url/></PolledView>
+        <ConfirmDialog confirm refresh/>
     }
     .into_any()
 }
 
-/// Closes the opened client on Esc.
-fn close_on_esc(address: Memo<WatchesUrl>) {
+/// Closes the client panel on Esc.
+fn close_on_esc(url: Memo<WatchesUrl>) {
     let dismiss: EscapeTarget = expect_context();
     Effect::new(move || {
-        let is_open = address.with(|address| address.client.is_some());
+        let is_open = url.with(|url| url.client.is_some());
         dismiss.0.set(is_open.then(|| WatchesUrl::default().href()));
     });
     on_cleanup(move || dismiss.0.set(None));
 }
 
 #[component]
-fn ClusterView(cluster: Memo<Option<ClusterWatches>>, address: Memo<WatchesUrl>) -> impl IntoView {
-    // The value is there as long as this component.
+fn ClusterView(cluster: Memo<Option<ClusterWatches>>, url: Memo<WatchesUrl>) -> impl IntoView {
+    // Always `Some` while this component is mounted.
     let read = move |summary: fn(&ClusterWatches) -> String| {
         cluster.with(|cluster| cluster.as_ref().map(summary))
     };
     let level = move || {
-        let late = cluster.with(|cluster| cluster.as_ref().map_or(0, |it| it.late));
+        let late = cluster.with(|cluster| cluster.as_ref().map_or(0, |cluster| cluster.late));
         if late > 0 { "warning" } else { "good" }
     };
     let missing = Memo::new(move |_| {
-        cluster.with(|it| it.as_ref().map_or_else(Vec::new, |it| it.missing.clone()))
+        cluster.with(|cluster| {
+            cluster
+                .as_ref()
+                .map_or_else(Vec::new, |cluster| cluster.missing.clone())
+        })
     });
-    let is_empty =
-        Memo::new(move |_| cluster.with(|it| it.as_ref().is_some_and(|it| it.clients.is_empty())));
+    let is_empty = Memo::new(move |_| {
+        cluster.with(|cluster| {
+            cluster
+                .as_ref()
+                .is_some_and(|cluster| cluster.clients.is_empty())
+        })
+    });
 
-    let opened = Memo::new(move |_| address.with(|address| address.client.clone()));
+    let opened = Memo::new(move |_| url.with(|url| url.client.clone()));
     let list = move || {
         if is_empty.get() {
             view! { <NoWatches/> }.into_any()
         } else {
             view! {
-            <p class="sum" data-level=level><i class="dot"></i>{move || read(ClusterWatches::summary)}</p>
-            <ClientTable cluster opened/>
-        }
-        .into_any()
+                <p class="status-line" data-level=level><i class="dot"></i>{move || read(ClusterWatches::summary)}</p>
+                <ClientTable cluster opened/>
+            }
+            .into_any()
         }
     };
 
@@ -98,8 +106,8 @@ fn ClusterView(cluster: Memo<Option<ClusterWatches>>, address: Memo<WatchesUrl>)
 fn NoWatches() -> impl IntoView {
     view! {
         <EmptyView
-            title="Nobody watches"
-            text="Clients that wait for changes of keys appear here."
+            title="No active watches"
+            text="Clients that watch keys appear here."
         />
     }
 }
@@ -125,8 +133,8 @@ fn ClientTable(
                     <tr>
                         <th scope="col">"Client"</th>
                         <th scope="col" class="number">"Watches"</th>
-                        <th scope="col" class="number">"Behind"</th>
-                        <th scope="col" class="number roomy">"Events/s"</th>
+                        <th scope="col" class="number">"Lag"</th>
+                        <th scope="col" class="number wide-only">"Events/s"</th>
                     </tr>
                 </thead>
                 <tbody>{rows}</tbody>
@@ -140,35 +148,36 @@ fn row(client: &ClientWatches, opened: Option<&str>) -> AnyView {
     let totals = &client.totals;
     let (name, rest) = describe_client(&totals.client);
     let is_open = opened == Some(&client_id(&totals.client));
-    let opens_many = client.opens_many().then(|| {
+    let has_high_churn = client.has_high_churn().then(|| {
         let opened = format::count(totals.opened_last_minute);
-        view! { <em class="badge" data-level="warning">{opened}" opened within a minute"</em> }
+        view! { <em class="badge" data-level="warning">{opened}" opened in the last minute"</em> }
     });
 
     view! {
         <tr aria-current=is_open.then_some("true")>
             <th scope="row">
                 <a href=WatchesUrl::open(&totals.client).href() data-noscroll="" class="row">
-                    <span class="client"><b>{name}</b><small>{rest}</small>{opens_many}</span>
+                    <span class="client"><b>{name}</b><small>{rest}</small>{has_high_churn}</span>
                 </a>
             </th>
             <td class="number">{format::count(totals.watches)}</td>
-            <td class="number" data-late=(totals.late > 0).to_string()>{behind(client)}</td>
-            <td class="number roomy">{client.events_per_s().map_or_else(|| "–".to_owned(), format::rate)}</td>
+            <td class="number" data-late=(totals.late > 0).to_string()>{lag(client)}</td>
+            <td class="number wide-only">{client.events_per_s().map_or_else(|| "–".to_owned(), format::rate)}</td>
         </tr>
     }
     .into_any()
 }
 
-/// Says how far behind a client is. A narrow list has only the number.
-fn behind(client: &ClientWatches) -> AnyView {
+/// Renders a client's lag in revisions. Narrow layouts omit the unit.
+fn lag(client: &ClientWatches) -> AnyView {
     let totals = &client.totals;
     if totals.late == 0 {
-        return "no".into_any();
+        return "none".into_any();
     }
     let unit = match totals.behind_revisions {
         1 => " revision",
         _ => " revisions",
     };
-    view! { {format::count(totals.behind_revisions)}<span class="roomy">{unit}</span> }.into_any()
+    view! { {format::count(totals.behind_revisions)}<span class="wide-only">{unit}</span> }
+        .into_any()
 }

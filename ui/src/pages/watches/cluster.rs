@@ -1,4 +1,4 @@
-//! Watches of the whole cluster, merged from the answers of its members and grouped by client.
+//! Cluster-wide watches, merged from the members' reports and grouped by client.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -9,47 +9,46 @@ use kvorum_console_api::{
 
 use crate::text::bytes;
 
-/// Number of watches opened within a minute from which a client stands out. Programs need so many at their start at
-/// most.
-const OPENS_MANY: u64 = 30;
-/// Minimum time between two answers for a rate, milliseconds.
+/// Number of watches opened per minute at which a client is flagged. Normal clients open this many only at startup.
+const HIGH_CHURN_PER_MINUTE: u64 = 30;
+/// Minimum interval between two samples for computing a rate.
 const RATE_MS_MIN: u64 = 500;
 
-/// Watches of the cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ClusterWatches {
     pub(super) total: u64,
     pub(super) late: u64,
-    /// Clients: first those that are behind, then those that open many watches.
+    /// Lagging clients first, then those with high watch churn.
     pub(super) clients: Vec<ClientWatches>,
-    /// Members that did not answer, with the reason.
+    /// Name of each member that did not respond, with the reason.
     pub(super) missing: Vec<(String, String)>,
 }
 
-/// Watches of one client on all members.
+/// One client's watches across all members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ClientWatches {
     pub(super) totals: WatchClient,
-    /// Its watches, those behind first. A member lists only those that are furthest behind.
+    /// Lagging watches first. Each member reports only its most lagging watches.
     pub(super) watches: Vec<WatchLine>,
 }
 
-/// Watch with its member.
+/// Watch and the member that serves it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct WatchLine {
     pub(super) member_id: String,
     pub(super) member_name: String,
     pub(super) watch: WatchSummary,
-    /// Rate since the answer before; `None` if the watch was not in it.
+    /// Rate since the previous poll, or `None` if the watch is new.
     pub(super) events_per_s: Option<f64>,
 }
 
 impl ClusterWatches {
-    /// Merges the answers of the members. `before` is the result for the answers before.
+    /// Merges the members' reports. `before` is the previous result, which is used to compute rates.
     pub(super) fn merge(reports: &[MemberReport<WatchReport>], before: Option<&Self>) -> Self {
         let clients = before.iter().flat_map(|before| &before.clients);
         let mut known: Vec<&WatchLine> = clients.flat_map(|client| &client.watches).collect();
         known.sort_by(|a, b| a.id().cmp(&b.id()));
+
         let mut all = Self::default();
         for member in reports {
             let report = match &member.answer {
@@ -81,8 +80,8 @@ impl ClusterWatches {
                     watch: watch.clone(),
                     events_per_s: None,
                 };
-                let found = known.binary_search_by(|it| it.id().cmp(&line.id()));
-                let before = found.ok().and_then(|place| known.get(place));
+                let found = known.binary_search_by(|known_line| known_line.id().cmp(&line.id()));
+                let before = found.ok().and_then(|index| known.get(index));
                 line.events_per_s = before.and_then(|before| line.rate(before));
                 if let Some(client) = all.clients.get_mut(first + watch.client) {
                     client.watches.push(line);
@@ -94,7 +93,7 @@ impl ClusterWatches {
         all
     }
 
-    /// Merges the entries of clients that watch at several members, and sorts everything.
+    /// Merges the entries of clients that have watches on several members, then sorts clients and watches.
     fn join_clients(&mut self) {
         self.clients
             .sort_by(|a, b| a.totals.client.cmp(&b.totals.client));
@@ -106,7 +105,7 @@ impl ClusterWatches {
             is_same
         });
 
-        // Equal ones stay in the order of their names, so that the list does not move by itself.
+        // The sort is stable, so ties stay in name order and rows do not move between polls.
         self.clients.sort_by_key(|client| Reverse(client.rank()));
         for client in &mut self.clients {
             client.watches.sort_by(|a, b| {
@@ -116,14 +115,17 @@ impl ClusterWatches {
         }
     }
 
-    /// Says how many watches there are, and how many are behind.
+    /// Summarizes the number of watches, clients and lagging watches.
     pub(super) fn summary(&self) -> String {
-        let watching = self.clients.iter().filter(|it| it.totals.watches > 0);
+        let watching = self
+            .clients
+            .iter()
+            .filter(|client| client.totals.watches > 0);
         let watches = format::plural(self.total, "watch", "watches");
         let clients = format::plural(watching.count() as u64, "client", "clients");
         match self.late {
-            0 => format!("{watches} of {clients}, all up to date"),
-            late => format!("{watches} of {clients}, {} behind", format::count(late)),
+            0 => format!("{watches} from {clients}, all up to date"),
+            late => format!("{watches} from {clients}, {} lagging", format::count(late)),
         }
     }
 }
@@ -141,27 +143,27 @@ impl ClientWatches {
         self.watches.append(&mut other.watches);
     }
 
-    /// Puts the watches in the order in which they are shown, and new ones at the end, so that none moves away under the
-    /// pointer.
+    /// Keeps the currently displayed order and appends new watches, so that rows do not move under the pointer.
     pub(super) fn keep_order(&mut self, shown: &Self) {
-        let places: BTreeMap<_, usize> = shown.watches.iter().map(WatchLine::id).zip(0..).collect();
-        let place = |line: &WatchLine| places.get(&line.id()).copied().unwrap_or(usize::MAX);
-        self.watches.sort_by_key(place);
+        let positions: BTreeMap<_, usize> =
+            shown.watches.iter().map(WatchLine::id).zip(0..).collect();
+        let position = |line: &WatchLine| positions.get(&line.id()).copied().unwrap_or(usize::MAX);
+        self.watches.sort_by_key(position);
     }
 
     fn rank(&self) -> (u64, bool, u64) {
         let totals = &self.totals;
         let behind = totals.behind_revisions.max(1);
         let behind = if totals.late > 0 { behind } else { 0 };
-        (behind, self.opens_many(), totals.watches)
+        (behind, self.has_high_churn(), totals.watches)
     }
 
-    /// Returns `true` if the client opens so many watches that it may do so in a loop.
-    pub(super) const fn opens_many(&self) -> bool {
-        self.totals.opened_last_minute >= OPENS_MANY
+    /// Returns `true` if the client opens watches so often that it may be stuck in a loop.
+    pub(super) const fn has_high_churn(&self) -> bool {
+        self.totals.opened_last_minute >= HIGH_CHURN_PER_MINUTE
     }
 
-    /// Returns the events per second of all listed watches; `None` before the second answer.
+    /// Returns the total event rate of the listed watches, or `None` before the second poll.
     pub(super) fn events_per_s(&self) -> Option<f64> {
         let rates = self.watches.iter().filter_map(|line| line.events_per_s);
         rates.reduce(|all, rate| all + rate)
@@ -169,24 +171,24 @@ impl ClientWatches {
 }
 
 impl WatchLine {
-    /// Returns the id of the watch in the cluster.
+    /// Returns the watch's cluster-wide ID.
     fn id(&self) -> (&str, &str) {
         (&self.member_id, &self.watch.id)
     }
 
     fn rate(&self, before: &Self) -> Option<f64> {
-        let now = &self.watch;
-        let then = &before.watch;
-        match now.age_ms.saturating_sub(then.age_ms) {
+        let current = &self.watch;
+        let previous = &before.watch;
+        match current.age_ms.saturating_sub(previous.age_ms) {
             0..RATE_MS_MIN => before.events_per_s,
-            passed_ms => {
-                let events = now.events.saturating_sub(then.events);
-                Some(events as f64 * 1000.0 / passed_ms as f64)
+            elapsed_ms => {
+                let events = current.events.saturating_sub(previous.events);
+                Some(events as f64 * 1000.0 / elapsed_ms as f64)
             }
         }
     }
 
-    /// Returns the number of revisions that the client has still to read; 0 if that is only what has just happened.
+    /// Returns the lag in revisions, or 0 if the watch is only missing very recent events.
     pub(super) fn behind(&self) -> u64 {
         if self.watch.is_late {
             self.watch.behind_revisions.max(1)
@@ -196,7 +198,7 @@ impl WatchLine {
     }
 }
 
-/// Describes the keys of a watch.
+/// Formats a watch's key range.
 pub(super) fn describe_range(watch: &WatchSummary) -> String {
     let text = |part: &ByteString| {
         let more = if watch.range_cut { "…" } else { "" };
@@ -206,7 +208,7 @@ pub(super) fn describe_range(watch: &WatchSummary) -> String {
     match watch.range_end.as_ref().map(|end| (end.bytes(), end)) {
         None => text(&watch.key),
         Some((end, _)) if end == [0] && key == [0] => "all keys".to_owned(),
-        Some((end, _)) if end == [0] => format!("keys from {} on", text(&watch.key)),
+        Some((end, _)) if end == [0] => format!("keys from {} onward", text(&watch.key)),
         Some((end, _)) if is_prefix_end(&key, &end) && !watch.range_cut => {
             format!("keys under {}", text(&watch.key))
         }
@@ -256,7 +258,7 @@ mod tests {
         }
     }
 
-    fn answer(
+    fn report(
         id: &str,
         clients: Vec<WatchClient>,
         watches: Vec<WatchSummary>,
@@ -266,8 +268,8 @@ mod tests {
             member_name: id.into(),
             is_self: false,
             answer: MemberAnswer::Report(WatchReport {
-                total: clients.iter().map(|it| it.watches).sum(),
-                late: clients.iter().map(|it| it.late).sum(),
+                total: clients.iter().map(|client| client.watches).sum(),
+                late: clients.iter().map(|client| client.late).sum(),
                 clients,
                 watches,
             }),
@@ -275,24 +277,24 @@ mod tests {
     }
 
     #[test]
-    fn a_client_is_one_line_whatever_members_it_watches_at() {
-        let silent = MemberReport {
-            answer: MemberAnswer::Missing("it does not answer".into()),
-            ..answer("c", Vec::new(), Vec::new())
+    fn merges_client_across_members() {
+        let unreachable = MemberReport {
+            answer: MemberAnswer::Missing("no response".into()),
+            ..report("c", Vec::new(), Vec::new())
         };
         let reports = |events, age_ms| {
             [
-                answer(
+                report(
                     "a",
                     vec![client("quiet", 9, 0, 1), client("slow", 1, 0, 0)],
                     vec![watch("1", 1, events, age_ms), watch("2", 0, 0, age_ms)],
                 ),
-                answer(
+                report(
                     "b",
                     vec![client("loops", 1, 0, 300), client("slow", 2, 1, 0)],
                     vec![watch("1", 1, 0, age_ms)],
                 ),
-                silent.clone(),
+                unreachable.clone(),
             ]
         };
 
@@ -302,7 +304,13 @@ mod tests {
         let names: Vec<_> = merged
             .clients
             .iter()
-            .map(|it| (&*it.totals.client.user, it.totals.watches, it.opens_many()))
+            .map(|client| {
+                (
+                    &*client.totals.client.user,
+                    client.totals.watches,
+                    client.has_high_churn(),
+                )
+            })
             .collect();
         assert_eq!(
             names,
@@ -310,12 +318,12 @@ mod tests {
         );
         assert_eq!(merged.clients[0].watches.len(), 2);
         assert_eq!(merged.clients[0].events_per_s(), Some(10.0));
-        assert_eq!(merged.missing, [("c".into(), "it does not answer".into())]);
-        assert_eq!(merged.summary(), "13 watches of 3 clients, 1 behind");
+        assert_eq!(merged.missing, [("c".into(), "no response".into())]);
+        assert_eq!(merged.summary(), "13 watches from 3 clients, 1 lagging");
 
-        // The same answers again, as when only the state of the request has changed.
-        let again = ClusterWatches::merge(&reports(30, 3000), Some(&merged));
-        assert_eq!(again, merged);
+        // Merging the same reports again, as happens when only the request state changes, has no effect.
+        let repeated = ClusterWatches::merge(&reports(30, 3000), Some(&merged));
+        assert_eq!(repeated, merged);
 
         let mut slow = merged.clients[0].clone();
         slow.watches.reverse();
@@ -326,11 +334,11 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_told_in_words() {
-        for (key, end, words) in [
+    fn describes_ranges() {
+        for (key, end, expected) in [
             (&b"a"[..], None, "a"),
             (b"\0", Some(&b"\0"[..]), "all keys"),
-            (b"a", Some(b"\0"), "keys from a on"),
+            (b"a", Some(b"\0"), "keys from a onward"),
             (b"app/", Some(b"app0"), "keys under app/"),
             (b"a\xff", Some(b"b"), "keys under a\\xff"),
             (b"a", Some(b"c"), "keys from a to c"),
@@ -341,7 +349,7 @@ mod tests {
                 range_end: end.map(ByteString::new),
                 ..WatchSummary::default()
             };
-            assert_eq!(describe_range(&watch), words);
+            assert_eq!(describe_range(&watch), expected);
         }
     }
 }

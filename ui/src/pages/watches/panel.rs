@@ -1,10 +1,10 @@
-//! Panel of an opened client: its watches, each with a button that ends it.
+//! Side panel for the selected client: its watches, each with a cancel button.
 
 use kvorum_console_api::{ClientOrigin, format};
 use leptos::prelude::*;
 
-use super::address::{WatchesUrl, client_id};
 use super::cluster::{ClientWatches, ClusterWatches, WatchLine, describe_range};
+use super::url::{WatchesUrl, client_id};
 use crate::api;
 use crate::auth::use_auth;
 use crate::components::{ConfirmContext, Confirmation, Icon, IconName};
@@ -12,12 +12,12 @@ use crate::text::client_name::describe_client;
 
 #[component]
 pub(super) fn ClientPanel(cluster: Memo<Option<ClusterWatches>>, id: String) -> impl IntoView {
-    let asking: ConfirmContext = expect_context();
+    let confirm: ConfirmContext = expect_context();
     let is_root = use_auth().is_root();
     let client = Memo::new(move |shown: Option<&Option<ClientWatches>>| {
         cluster.with(|cluster| {
             let mut clients = cluster.iter().flat_map(|cluster| &cluster.clients);
-            let found = clients.find(|it| client_id(&it.totals.client) == id);
+            let found = clients.find(|client| client_id(&client.totals.client) == id);
             let mut client = found?.clone();
             if let Some(shown) = shown.and_then(Option::as_ref) {
                 client.keep_order(shown);
@@ -32,49 +32,51 @@ pub(super) fn ClientPanel(cluster: Memo<Option<ClusterWatches>>, id: String) -> 
         })
     };
 
-    let title = move || name().map_or_else(|| "This client".to_owned(), |(name, _)| name);
+    let title = move || name().map_or_else(|| "Client".to_owned(), |(name, _)| name);
     let close = || WatchesUrl::default().href();
     let body = move || {
-        let may_end = is_root.get();
+        let can_cancel = is_root.get();
         client.with(|client| match client {
-            Some(client) if client.totals.watches > 0 => watches(client, may_end, asking),
-            _ => view! { <p class="absent">"It has no watch any more."</p> }.into_any(),
+            Some(client) if client.totals.watches > 0 => watches(client, can_cancel, confirm),
+            _ => {
+                view! { <p class="empty-text">"This client has no active watches."</p> }.into_any()
+            }
         })
     };
 
     view! {
         <article class="card panel" aria-labelledby="client-name">
             <header>
-                <a href=close() data-noscroll="" class="ghost square back" aria-label="Back to the list">
+                <a href=close() data-noscroll="" class="ghost square back" aria-label="Back to list">
                     <Icon shape=IconName::Back/>
                 </a>
                 <h2 id="client-name">{title}</h2>
-                <span class="spring"></span>
+                <span class="spacer"></span>
                 <a href=close() data-noscroll="" class="ghost square" aria-label="Close" title="Close (Esc)">
                     <Icon shape=IconName::Close/>
                 </a>
             </header>
-            <p class="quiet small origin">{move || name().map(|(_, rest)| rest)}</p>
+            <p class="muted small origin">{move || name().map(|(_, rest)| rest)}</p>
             {body}
         </article>
     }
     .into_any()
 }
 
-fn watches(client: &ClientWatches, may_end: bool, asking: ConfirmContext) -> AnyView {
+fn watches(client: &ClientWatches, can_cancel: bool, confirm: ConfirmContext) -> AnyView {
     let totals = &client.totals;
     let lines = client.watches.iter();
     let lines = lines
-        .map(|watch| line(&totals.client, watch, may_end, asking))
+        .map(|watch| line(&totals.client, watch, can_cancel, confirm))
         .collect_view();
     let others = totals.watches.saturating_sub(client.watches.len() as u64);
     let others = (others > 0).then(|| {
         let others = format::plural(others, "watch", "watches");
-        view! { <p class="quiet small">{others}" more; those furthest behind are listed."</p> }
+        view! { <p class="muted small">{others}" not shown. The most lagging watches are listed."</p> }
     });
 
     view! {
-        <section aria-label="Watches of this client">
+        <section aria-label="Client watches">
             <ul class="watch-list" role="list" tabindex="0">{lines}</ul>
             {others}
         </section>
@@ -85,28 +87,28 @@ fn watches(client: &ClientWatches, may_end: bool, asking: ConfirmContext) -> Any
 fn line(
     client: &ClientOrigin,
     watch: &WatchLine,
-    may_end: bool,
-    asking: ConfirmContext,
+    can_cancel: bool,
+    confirm: ConfirmContext,
 ) -> AnyView {
     let range = describe_range(&watch.watch);
-    let label = format!("End the watch on {range}");
-    let question = cancellation(client, watch);
-    let end = may_end.then(|| {
-        view! { <button aria-label=label on:click=move |_| asking.ask(question.clone())>"End"</button> }
+    let label = format!("Cancel watch on {range}");
+    let confirmation = confirm_cancel(client, watch);
+    let cancel = can_cancel.then(|| {
+        view! { <button aria-label=label on:click=move |_| confirm.open(confirmation.clone())>"Cancel"</button> }
     });
 
     view! {
         <li data-late=(watch.behind() > 0).to_string()>
             <p class="key">{range}</p>
-            {end}
+            {cancel}
             <p class="small">{position(watch)}</p>
-            <p class="quiet small">{origin(watch)}</p>
+            <p class="muted small">{origin(watch)}</p>
         </li>
     }
     .into_any()
 }
 
-/// Says how far behind a watch is, and how much it receives.
+/// Describes a watch's lag and event rate.
 fn position(line: &WatchLine) -> String {
     let position = match (line.behind(), line.watch.waiting_bytes) {
         (0, _) => "Up to date".to_owned(),
@@ -121,7 +123,7 @@ fn position(line: &WatchLine) -> String {
     }
 }
 
-/// Says since when and where a watch is open.
+/// Describes a watch's start revision, age, member and client port.
 fn origin(line: &WatchLine) -> String {
     let watch = &line.watch;
     let port = match watch.port {
@@ -129,19 +131,19 @@ fn origin(line: &WatchLine) -> String {
         port => format!(" · client port {port}"),
     };
     format!(
-        "From revision {} · open for {} · member {}{port}",
+        "Start revision {} · age {} · member {}{port}",
         format::signed(watch.start_revision),
         format::duration(watch.age_ms),
         line.member_name
     )
 }
 
-fn cancellation(client: &ClientOrigin, line: &WatchLine) -> Confirmation {
+fn confirm_cancel(client: &ClientOrigin, line: &WatchLine) -> Confirmation {
     let (name, _) = describe_client(client);
     let range = describe_range(&line.watch);
     let port = match line.watch.port {
         0 => String::new(),
-        port => format!(", port {port},"),
+        port => format!(" (port {port})"),
     };
     let member = &line.member_name;
     let age = format::duration(line.watch.age_ms);
@@ -149,12 +151,13 @@ fn cancellation(client: &ClientOrigin, line: &WatchLine) -> Confirmation {
     let id = line.watch.id.clone();
 
     Confirmation::new(
-        format!("End the watch on {range}?"),
+        format!("Cancel watch on {range}?"),
         format!(
-            "{name}{port} opened it at member {member} {age} ago, and no longer hears of changes there. It is told that \
-             an administrator ended the watch; many programs then start a new one."
+            "Opened by {name}{port} on member {member} {age} ago. The client stops receiving events and is notified \
+             that an administrator canceled the watch. Many clients then create a new one."
         ),
-        ("End the watch", String::new()),
+        "Cancel watch",
+        String::new(),
         move || {
             let canceled = api::cancel_watch(member_id.clone(), id.clone());
             async move { canceled.await.map(drop) }
@@ -169,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_late_watch_is_called_behind() {
+    fn describes_lag_and_origin() {
         let mut line = WatchLine {
             member_name: "a".into(),
             events_per_s: Some(12.0),
@@ -192,15 +195,15 @@ mod tests {
         );
         assert_eq!(
             origin(&line),
-            "From revision 7 · open for 1 min 1 s · member a · client port 4711"
+            "Start revision 7 · age 1 min 1 s · member a · client port 4711"
         );
 
         let eve = ClientOrigin {
             user: "eve".into(),
             ..ClientOrigin::default()
         };
-        let question = cancellation(&eve, &line).text;
-        let which = "eve, port 4711, opened it at member a 1 min 1 s ago";
-        assert!(question.starts_with(which), "{question}");
+        let text = confirm_cancel(&eve, &line).text;
+        let expected = "Opened by eve (port 4711) on member a 1 min 1 s ago";
+        assert!(text.starts_with(expected), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! Lines of the live tail: the newest events, with marks where some are missing.
+//! Live tail buffer: the latest events, with markers where events were missed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,22 +8,19 @@ use kvorum_console_api::{TailEvent, TailMessage, ValueStart, format};
 use crate::text::bytes;
 use crate::text::value_text::Notation;
 
-/// Number of lines that are kept.
+/// Maximum number of retained lines.
 const LINES_MAX: usize = 500;
-const INTERRUPTED: &str =
-    "Changes are missing here: the connection was lost, or this page was hidden.";
+const INTERRUPTED: &str = "Events may be missing: the connection was lost or the tab was hidden.";
 
-/// Line of the tail.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct TailLine {
-    /// Number of the line, from 1 on.
+    /// Sequence number, starting at 1.
     pub(super) id: u64,
-    /// Time of its arrival, milliseconds since 1970.
+    /// Unix time of arrival, in milliseconds.
     pub(super) unix_ms: u64,
     pub(super) content: TailContent,
 }
 
-/// Content of a line.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum TailContent {
     Event(Arc<TailEvent>),
@@ -35,10 +32,10 @@ pub(super) enum TailContent {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct TailLines {
     lines: VecDeque<TailLine>,
-    /// Number of the newest line.
+    /// Sequence number of the latest line.
     pub(super) last: u64,
-    /// The stream has been open.
-    has_begun: bool,
+    /// Whether the stream has connected before.
+    was_connected: bool,
 }
 
 impl TailLines {
@@ -46,7 +43,7 @@ impl TailLines {
     pub(super) fn apply(&mut self, message: TailMessage, now_ms: u64) {
         if message.skipped > 0 {
             let skipped = format::plural(message.skipped, "event", "events");
-            let note = format!("{skipped} skipped: too many to show");
+            let note = format!("{skipped} skipped: rate too high to display");
             self.push(TailContent::Gap(note), now_ms);
         }
         for event in message.events {
@@ -54,12 +51,12 @@ impl TailLines {
         }
     }
 
-    /// Called when the stream opens. If it has been open before, the events in between are missing, which a line says.
+    /// Handles a stream connection. After a reconnect, adds a marker for the events missed in between.
     pub(super) fn connect(&mut self, now_ms: u64) {
-        if std::mem::replace(&mut self.has_begun, true) {
+        if std::mem::replace(&mut self.was_connected, true) {
             let note = TailContent::Gap(INTERRUPTED.to_owned());
-            // Without an event since the last note, one is enough.
-            self.lines.pop_back_if(|newest| newest.content == note);
+            // Collapse consecutive markers.
+            self.lines.pop_back_if(|latest| latest.content == note);
             self.push(note, now_ms);
         }
     }
@@ -80,7 +77,7 @@ impl TailLines {
         self.lines.is_empty()
     }
 
-    /// Returns the lines whose key or value contains `filter`, newest first. Marks of missing events are always there.
+    /// Returns the lines whose key or value contains `filter`, newest first. Gap markers are always included.
     pub(super) fn matching(&self, filter: &str) -> Vec<TailLine> {
         let matches = |line: &&TailLine| match &line.content {
             TailContent::Event(event) => contains(event, filter),
@@ -96,17 +93,17 @@ fn contains(event: &TailEvent, filter: &str) -> bool {
     let mut texts = texts
         .into_iter()
         .flatten()
-        .filter_map(|it| it.text.as_ref());
+        .filter_map(|bytes| bytes.text.as_ref());
     filter.is_empty() || texts.any(|text| text.contains(filter))
 }
 
-/// Returns the word for a change and the start of the new value on one line.
+/// Returns the event type and a single-line preview of the new value.
 pub(super) fn summarize(event: &TailEvent) -> (&'static str, String) {
     let Some(value) = &event.value else {
         return ("deleted", String::new());
     };
 
-    let word = match event.previous {
+    let kind = match event.previous {
         Some(_) => "changed",
         None => "created",
     };
@@ -115,10 +112,10 @@ pub(super) fn summarize(event: &TailEvent) -> (&'static str, String) {
         Some(text) => bytes::one_line(text),
         None => bytes::escaped(&start),
     };
-    (word, text)
+    (kind, text)
 }
 
-/// Returns the values before and after an event, as text if both are.
+/// Returns the values before and after an event as text, or as hex if either is binary.
 pub(super) fn both_values(event: &TailEvent) -> (String, String) {
     let value = |value: &Option<ValueStart>| {
         let value = value.as_ref();
@@ -135,13 +132,13 @@ pub(super) fn both_values(event: &TailEvent) -> (String, String) {
     (notation.write(&before), notation.write(&after))
 }
 
-/// Says that only the start of large values is compared.
+/// Returns a note if either value is truncated.
 pub(super) fn cut_note(event: &TailEvent) -> Option<String> {
     let values = [&event.previous, &event.value].into_iter().flatten();
-    let cut = values.filter(|value| value.bytes > value.start.bytes().len() as u64);
-    let largest = cut.map(|value| value.bytes).max()?;
+    let truncated = values.filter(|value| value.bytes > value.start.bytes().len() as u64);
+    let largest = truncated.map(|value| value.bytes).max()?;
     let size = format::bytes(largest);
-    Some(format!("Only the start is compared: the value has {size}."))
+    Some(format!("Diff is truncated: the full value is {size}."))
 }
 
 #[cfg(test)]
@@ -165,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_lines_stay_and_a_filter_hides_no_gap() {
+    fn retains_latest_lines_and_gap_markers() {
         let mut lines = TailLines::default();
         lines.connect(0);
         assert!(
@@ -198,11 +195,11 @@ mod tests {
         assert_eq!(found("499"), [504, 501, 500]);
 
         lines.connect(10);
-        assert_eq!(lines.matching("499").len(), 3, "one note is enough");
+        assert_eq!(lines.matching("499").len(), 3, "markers are collapsed");
     }
 
     #[test]
-    fn an_event_says_what_became_of_the_key() {
+    fn summarizes_event_types() {
         let mut changed = event("a", "{\n  \"b\": 1 }");
         assert_eq!(summarize(&changed), ("created", "{ \"b\": 1 }".into()));
         assert_eq!(cut_note(&changed), None);

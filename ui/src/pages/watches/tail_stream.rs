@@ -1,20 +1,19 @@
-//! Event stream of a live tail.
+//! `EventSource` wrapper for the live tail.
 
 use kvorum_console_api::TailMessage;
 use wasm_bindgen::JsCast;
 use wasm_bindgen::closure::Closure;
 use web_sys::{EventSource, MessageEvent};
 
-/// News from the stream.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum StreamNews {
-    /// The stream is open, for the first time or again.
+pub(super) enum StreamEvent {
+    /// The stream connected or reconnected.
     Opened,
     Message(TailMessage),
-    /// The connection is lost, and the browser tries again.
-    Lost,
-    /// The server has refused the stream, and the browser does not try again.
-    Refused,
+    /// The connection was lost, and the browser is retrying.
+    Disconnected,
+    /// The server rejected the stream, and the browser will not retry.
+    Rejected,
 }
 
 /// Open event stream, closed when this value is dropped.
@@ -26,24 +25,24 @@ pub(super) struct TailStream {
 }
 
 impl TailStream {
-    /// Opens a stream. `hear` must not drop it.
-    pub(super) fn open(url: &str, hear: impl Fn(StreamNews) + Copy + 'static) -> Option<Self> {
+    /// Opens a stream. `on_event` must not drop the returned value.
+    pub(super) fn open(url: &str, on_event: impl Fn(StreamEvent) + Copy + 'static) -> Option<Self> {
         // Fails only for an invalid URL.
         let source = EventSource::new(url).ok()?;
-        let on_open = Closure::<dyn FnMut()>::new(move || hear(StreamNews::Opened));
+        let on_open = Closure::<dyn FnMut()>::new(move || on_event(StreamEvent::Opened));
         let on_message = Closure::<dyn FnMut(MessageEvent)>::new(move |message: MessageEvent| {
             let text = message.data().as_string().unwrap_or_default();
             match serde_json::from_str(&text) {
-                Ok(message) => hear(StreamNews::Message(message)),
+                Ok(message) => on_event(StreamEvent::Message(message)),
                 Err(error) => leptos::logging::error!("live tail: {error}"),
             }
         });
 
         let failed = source.clone();
         let on_error = Closure::<dyn FnMut()>::new(move || {
-            hear(match failed.ready_state() {
-                EventSource::CLOSED => StreamNews::Refused,
-                _ => StreamNews::Lost,
+            on_event(match failed.ready_state() {
+                EventSource::CLOSED => StreamEvent::Rejected,
+                _ => StreamEvent::Disconnected,
             });
         });
         source.set_onopen(Some(on_open.as_ref().unchecked_ref()));

@@ -1,10 +1,10 @@
-//! Texts about one member: its state in words, as the live data has it.
+//! Display status of a member, derived from the live state.
 
 use kvorum_console_api::{MemberRole, MemberStatus, Overview, format, health};
 
 use crate::live::LiveState;
 
-/// State of a member, as its symbol shows it.
+/// Member state, which determines the status icon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {
     Leader,
@@ -12,70 +12,69 @@ pub(crate) enum MemberState {
     Learner,
     /// Has never started.
     New,
-    Silent,
-    /// Not known, as the console has no current data.
+    Unreachable,
+    /// The console's data is stale.
     Unknown,
 }
 
 impl MemberState {
-    /// Returns its word for `data-state`.
-    pub(crate) const fn word(self) -> &'static str {
+    /// Returns the value of the `data-state` attribute.
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Leader => "leader",
             Self::Follower => "follower",
             Self::Learner => "learner",
             Self::New => "new",
-            Self::Silent => "silent",
+            Self::Unreachable => "unreachable",
             Self::Unknown => "unknown",
         }
     }
 }
 
-/// Texts about one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MemberLine {
+pub(crate) struct MemberSummary {
     pub(crate) name: String,
     pub(crate) is_self: bool,
     pub(crate) state: MemberState,
     pub(crate) status: String,
-    /// Start of the silence, milliseconds since 1970.
+    /// Unix time in milliseconds since which the member has been unreachable.
     pub(crate) since_unix_ms: Option<u64>,
     pub(crate) address: String,
 }
 
-/// Returns the texts about a member; `None` if it is no longer in the cluster.
-pub(crate) fn line(live: &LiveState, id: &str, now_ms: u64) -> Option<MemberLine> {
+/// Returns a member's summary, or `None` if it is no longer in the cluster.
+pub(crate) fn summarize(live: &LiveState, id: &str, now_ms: u64) -> Option<MemberSummary> {
     let overview = live.overview.as_ref()?;
     let member = overview.members.iter().find(|member| member.id == id)?;
-    let (state, status) = match live.is_outdated(now_ms) {
-        true if member.is_self => (
-            MemberState::Silent,
-            format!("No answer for {}", format::duration(live.age_ms(now_ms))),
-        ),
-        true => (MemberState::Unknown, "Unknown".to_owned()),
-        false => status(overview, member),
+    let (state, status) = if !live.is_outdated(now_ms) {
+        status(overview, member)
+    } else if member.is_self {
+        let age = format::duration(live.age_ms(now_ms));
+        (MemberState::Unreachable, format!("Unreachable for {age}"))
+    } else {
+        (MemberState::Unknown, "Unknown".to_owned())
     };
-    let is_silent = state == MemberState::Silent && !member.is_self;
+    let is_unreachable = state == MemberState::Unreachable && !member.is_self;
 
-    Some(MemberLine {
+    Some(MemberSummary {
         name: health::member_label(member),
         is_self: member.is_self,
         state,
         status,
-        since_unix_ms: member.silent_since_unix_ms.filter(|_| is_silent),
+        since_unix_ms: member.silent_since_unix_ms.filter(|_| is_unreachable),
         address: address(member),
     })
 }
 
 fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
     if member.name.is_empty() {
-        return (MemberState::New, "Not started yet".to_owned());
+        return (MemberState::New, "Not started".to_owned());
     }
     if let Some(since) = member.silent_since_unix_ms {
-        let silent_ms = overview.now.unix_ms.saturating_sub(since);
+        let downtime_ms = overview.now.unix_ms.saturating_sub(since);
         return (
-            MemberState::Silent,
-            format!("No answer for {}", format::duration(silent_ms)),
+            MemberState::Unreachable,
+            format!("Unreachable for {}", format::duration(downtime_ms)),
         );
     }
 
@@ -87,18 +86,15 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
 
     match member.role {
         MemberRole::Leader => (MemberState::Leader, "Leader".to_owned()),
-        MemberRole::Learner => (
-            MemberState::Learner,
-            format!("Learner, no vote yet{behind}"),
-        ),
+        MemberRole::Learner => (MemberState::Learner, format!("Learner{behind}")),
         MemberRole::Follower if overview.raft.leader_id.is_empty() => {
-            (MemberState::Follower, "Waiting for a leader".to_owned())
+            (MemberState::Follower, "Waiting for leader".to_owned())
         }
         MemberRole::Follower => (MemberState::Follower, format!("Follower{behind}")),
     }
 }
 
-/// Returns host and port for clients.
+/// Returns the host and port of the first client URL.
 fn address(member: &MemberStatus) -> String {
     let url = member
         .client_urls
@@ -126,7 +122,7 @@ mod tests {
         }
     }
 
-    /// State of a cluster at second 100, received at the same time of the browser's clock.
+    /// Returns a cluster state sampled and received at second 100.
     fn live(members: Vec<MemberStatus>) -> LiveState {
         let overview = Overview {
             raft: RaftStatus {
@@ -153,23 +149,23 @@ mod tests {
     }
 
     fn text(live: &LiveState, id: &str, now_ms: u64) -> (MemberState, String) {
-        let line = line(live, id, now_ms).expect("the member is in the cluster");
-        (line.state, line.status)
+        let summary = summarize(live, id, now_ms).expect("the member is in the cluster");
+        (summary.state, summary.status)
     }
 
     #[test]
-    fn every_state_has_its_words() {
+    fn describes_each_state() {
         let mut lagging = member("b", MemberRole::Follower);
         lagging.behind = Some(1203);
-        let mut gone = member("c", MemberRole::Follower);
-        gone.silent_since_unix_ms = Some(88_000);
+        let mut unreachable = member("c", MemberRole::Follower);
+        unreachable.silent_since_unix_ms = Some(88_000);
 
         let mut new = member("d", MemberRole::Learner);
         new.name.clear();
         let live = live(vec![
             member("a", MemberRole::Leader),
             lagging,
-            gone,
+            unreachable,
             new,
             member("e", MemberRole::Learner),
         ]);
@@ -177,28 +173,24 @@ mod tests {
         for (id, state, status) in [
             ("a", MemberState::Leader, "Leader"),
             ("b", MemberState::Follower, "Follower, 1,203 entries behind"),
-            ("c", MemberState::Silent, "No answer for 12 s"),
-            ("d", MemberState::New, "Not started yet"),
-            (
-                "e",
-                MemberState::Learner,
-                "Learner, no vote yet, up to date",
-            ),
+            ("c", MemberState::Unreachable, "Unreachable for 12 s"),
+            ("d", MemberState::New, "Not started"),
+            ("e", MemberState::Learner, "Learner, up to date"),
         ] {
             assert_eq!(text(&live, id, 100_000), (state, status.to_owned()));
         }
 
-        assert_eq!(line(&live, "f", 100_000), None);
+        assert_eq!(summarize(&live, "f", 100_000), None);
     }
 
     #[test]
-    fn without_current_data_only_the_own_member_is_judged() {
-        let mut own = member("a", MemberRole::Leader);
-        own.is_self = true;
-        let live = live(vec![own, member("b", MemberRole::Follower)]);
+    fn stale_data_marks_other_members_unknown() {
+        let mut local = member("a", MemberRole::Leader);
+        local.is_self = true;
+        let live = live(vec![local, member("b", MemberRole::Follower)]);
         assert_eq!(
             text(&live, "a", 120_000),
-            (MemberState::Silent, "No answer for 20 s".to_owned())
+            (MemberState::Unreachable, "Unreachable for 20 s".to_owned())
         );
 
         assert_eq!(

@@ -8,30 +8,30 @@ use crate::text::bytes;
 /// State of the page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct WatchesUrl {
-    /// Opened client, as `client_id` returns it.
+    /// Selected client, in the format of `client_id`.
     pub(super) client: Option<String>,
     /// Range of the live tail; `None` shows the clients.
     pub(super) tail: Option<TailRange>,
-    /// Text that the shown events contain.
+    /// Text filter for events.
     pub(super) filter: String,
 }
 
-/// Keys of a live tail.
+/// Key range of a live tail.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TailRange {
-    /// Prefix, or the only key.
+    /// Prefix, or the key if `is_key` is set.
     pub(super) name: Vec<u8>,
     pub(super) is_key: bool,
 }
 
 impl TailRange {
-    /// Returns the address of the event stream. A single key without a name does not exist, and counts as all keys.
+    /// Returns the event stream URL. Keys cannot be empty, so an empty name means all keys.
     pub(super) fn stream_url(&self) -> String {
-        let coded = base64::encode_url(&self.name);
+        let encoded = base64::encode_url(&self.name);
         if self.is_key && !self.name.is_empty() {
-            format!("/admin/v1/watches/tail?key64={coded}")
+            format!("/admin/v1/watches/tail?key64={encoded}")
         } else {
-            format!("/admin/v1/watches/tail?prefix64={coded}")
+            format!("/admin/v1/watches/tail?prefix64={encoded}")
         }
     }
 }
@@ -39,8 +39,8 @@ impl TailRange {
 impl WatchesUrl {
     /// Parses the query. Invalid parameters are ignored.
     pub(super) fn parse(get: impl Fn(&str) -> Option<String>) -> Self {
-        let coded = get("tail64").and_then(|coded| base64::decode(&coded));
-        let name = coded.or_else(|| get("tail").map(String::into_bytes));
+        let encoded = get("tail64").and_then(|encoded| base64::decode(&encoded));
+        let name = encoded.or_else(|| get("tail").map(String::into_bytes));
         Self {
             client: get("client").filter(|client| !client.is_empty()),
             tail: name.map(|name| TailRange {
@@ -51,7 +51,6 @@ impl WatchesUrl {
         }
     }
 
-    /// Returns the URL for a link.
     pub(super) fn href(&self) -> String {
         let mut query = Vec::new();
         query.extend(
@@ -80,7 +79,7 @@ impl WatchesUrl {
         }
     }
 
-    /// Returns the list of clients with one of them opened.
+    /// Returns the client list with `client` selected.
     pub(super) fn open(client: &ClientOrigin) -> Self {
         Self {
             client: Some(client_id(client)),
@@ -98,7 +97,7 @@ impl WatchesUrl {
     }
 }
 
-/// Returns the text that names a client in the URL.
+/// Returns a client's identifier in the URL.
 pub(super) fn client_id(client: &ClientOrigin) -> String {
     [&*client.address, &client.user, &client.user_agent].join("|")
 }
@@ -108,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_reads_back_as_written() {
+    fn url_round_trips() {
         let tail = |name: &[u8], is_key| {
             let name = name.to_vec();
             WatchesUrl::default().follow(TailRange { name, is_key })

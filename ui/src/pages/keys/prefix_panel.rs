@@ -1,4 +1,4 @@
-//! Panel for all keys under the prefix: their number, export, import and deletion.
+//! Bulk actions panel: counts, exports, imports and deletes all keys under the prefix.
 
 use kvorum_console_api::{KeyOutline, format};
 use leptos::prelude::*;
@@ -11,45 +11,49 @@ use crate::components::{ConfirmContext, Confirmation, ErrorView, Icon, IconName,
 use crate::keys_url::KeysUrl;
 use crate::text::bytes;
 
-/// Word that confirms the deletion of all keys, which have no prefix to type.
+/// Confirmation text for deleting all keys, where there is no prefix to type.
 const ALL: &str = "all keys";
 
 #[component]
-pub(super) fn WholePrefix() -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let address = shown.address;
-    let question = Memo::new(move |_| KeysUrl {
-        prefix: address.with(|address| address.prefix.clone()),
-        revision: address.with(|address| address.revision),
+pub(super) fn PrefixPanel() -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let url = context.url;
+    let params = Memo::new(move |_| KeysUrl {
+        prefix: url.with(|url| url.prefix.clone()),
+        revision: url.with(|url| url.revision),
         flat: true,
         ..KeysUrl::default()
     });
 
     let auth = use_auth();
-    let outline = use_async_value(question, shown.again, move |question| async move {
-        auth.check_read(&question.prefix)?;
-        let outline = requests::outline(&question).await?;
-        Ok((question.prefix, outline))
+    let outline = use_async_value(params, context.refresh, move |params| async move {
+        auth.check_read(&params.prefix)?;
+        let outline = requests::outline(&params).await?;
+        Ok((params.prefix, outline))
     });
 
-    // A request with the same result does not build the form again, which would forget the chosen file. What is known of
-    // another prefix is not shown.
+    // The memo prevents an identical response from rebuilding the form, which would drop the selected file. It also
+    // filters out the response for a previous prefix.
     let result = Memo::new(move |_| {
-        let prefix = question.with(|question| question.prefix.clone());
-        let (value, failure) = outline.with(|it| (it.value.clone(), it.failure.clone()));
-        (value.filter(|(of, _)| *of == prefix), failure)
+        let prefix = params.with(|params| params.prefix.clone());
+        let (value, failure) =
+            outline.with(|outline| (outline.value.clone(), outline.failure.clone()));
+        (
+            value.filter(|(fetched_prefix, _)| *fetched_prefix == prefix),
+            failure,
+        )
     });
 
-    let bulk = Bulk::new(shown.again);
-    let close = move || address.with(|address| address.closed().href());
-    let title = move || question.with(|question| title(&question.prefix));
+    let bulk = Bulk::new(context.refresh);
+    let close = move || url.with(|url| url.closed().href());
+    let title = move || params.with(|params| title(&params.prefix));
     let body = move || {
         result.with(|result| match result {
             (Some((prefix, outline)), _) => {
                 view! { <Actions outline=outline.clone() prefix=prefix.clone() bulk/> }.into_any()
             }
             (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() again=shown.again newest=String::new()/> }
+                view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=String::new()/> }
                     .into_any()
             }
             (None, None) => view! { <Skeleton lines=3/> }.into_any(),
@@ -57,13 +61,13 @@ pub(super) fn WholePrefix() -> impl IntoView {
     };
 
     view! {
-        <article class="card panel whole" aria-labelledby="key-name">
+        <article class="card panel prefix-panel" aria-labelledby="key-name">
             <header>
-                <a href=close class="ghost square back" aria-label="Back to the list">
+                <a href=close class="ghost square back" aria-label="Back to list">
                     <Icon shape=IconName::Back/>
                 </a>
                 <h2 id="key-name">{title}</h2>
-                <span class="spring"></span>
+                <span class="spacer"></span>
                 <a href=close class="ghost square" aria-label="Close" title="Close (Esc)">
                     <Icon shape=IconName::Close/>
                 </a>
@@ -85,13 +89,13 @@ fn title(prefix: &[u8]) -> String {
 
 #[component]
 fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
-    let asking: ConfirmContext = expect_context();
-    let who = use_auth().who();
+    let confirm: ConfirmContext = expect_context();
+    let current_user = use_auth().current_user();
     let href = requests::export_href(&prefix, outline.revision);
     let warning = outline.has_kubernetes.then(|| {
         view! {
-            <p class="gate-note">
-                "Kubernetes owns the keys under /registry/. It does not expect anybody else to change them: use kubectl."
+            <p class="callout">
+                "Keys under /registry/ are managed by Kubernetes. Use kubectl to modify them."
             </p>
         }
     });
@@ -100,18 +104,18 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
     let is_empty = outline.lines == 0;
     let revision = outline.revision;
     let outline = StoredValue::new((prefix, outline));
-    let shown: KeysContext = expect_context();
-    let is_old = Memo::new(move |_| shown.address.with(|address| address.revision.is_some()));
+    let context: KeysContext = expect_context();
+    let is_old = Memo::new(move |_| context.url.with(|url| url.revision.is_some()));
     let restore = move |_| {
         let prefix = outline.with_value(|(prefix, _)| prefix.clone());
-        asking.ask(bulk.restoration(prefix, revision, None));
+        confirm.open(bulk.confirm_restore(prefix, revision, None));
     };
     let compare = move |event| {
         bulk.compare(&event, outline.with_value(|(prefix, _)| prefix.clone()));
     };
 
-    let ask = move |_| {
-        asking.ask(outline.with_value(|(prefix, outline)| deletion(prefix, outline, bulk)));
+    let delete = move |_| {
+        confirm.open(outline.with_value(|(prefix, outline)| confirm_delete(prefix, outline, bulk)));
     };
     view! {
         <section aria-label="Actions">
@@ -121,13 +125,13 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
                 {(!is_empty).then(|| view! {
                     <a href=href class="button" download="" rel="external">"Export"</a>
                 })}
-                <Show when=move || who.with(Option::is_some)>
-                    {(!is_empty).then(|| view! { <button on:click=ask>"Delete all"</button> })}
+                <Show when=move || current_user.with(Option::is_some)>
+                    {(!is_empty).then(|| view! { <button on:click=delete>"Delete all"</button> })}
                     <Show when=move || is_old.get()>
                         <button on:click=restore>"Restore deleted keys"</button>
                     </Show>
                     <label class="file">
-                        <span>"Import a file of exported keys"</span>
+                        <span>"Import from file"</span>
                         <input type="file" on:change=compare/>
                     </label>
                 </Show>
@@ -137,10 +141,10 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
     .into_any()
 }
 
-/// Describes the keys by their number and their ends.
+/// Summarizes the key count and range.
 fn describe(outline: &KeyOutline) -> String {
     let (Some(first), Some(last)) = (&outline.first, &outline.last) else {
-        return "There are no keys now.".to_owned();
+        return "No keys.".to_owned();
     };
 
     let keys = format::plural(outline.lines, "key", "keys");
@@ -157,7 +161,7 @@ fn describe(outline: &KeyOutline) -> String {
     }
 }
 
-fn deletion(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmation {
+fn confirm_delete(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmation {
     let name = bytes::escaped(prefix);
     let revision = outline.revision;
     let (word, command) = match prefix {
@@ -169,9 +173,10 @@ fn deletion(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmation {
     };
 
     let mut text = describe(outline);
-    text += " Keys that somebody changes in the meantime are kept. Until the history is compacted, the deletion can be undone, except for keys with a lease.";
+    text += " Keys modified in the meantime are skipped. The deletion can be undone until compaction, except for \
+             keys with a lease.";
     if outline.has_kubernetes {
-        text += " Some of the keys belong to Kubernetes, and it will lose these objects.";
+        text += " Some of these keys are Kubernetes objects, which will be lost.";
     }
 
     let prefix = prefix.to_vec();
@@ -179,13 +184,14 @@ fn deletion(prefix: &[u8], outline: &KeyOutline, bulk: Bulk) -> Confirmation {
     let mut confirmation = Confirmation::new(
         format!("Delete {keys}?"),
         text,
-        ("Delete", command),
+        "Delete",
+        command,
         move || {
             let prefix = prefix.clone();
-            async move { bulk.begun(requests::delete(&prefix, revision).await) }
+            async move { bulk.handle_start(requests::delete(&prefix, revision).await) }
         },
     );
-    confirmation.typed = Some((word.clone(), format!("To be sure, type: {word}")));
+    confirmation.challenge = Some((word.clone(), format!("To confirm, type: {word}")));
     confirmation
 }
 
@@ -196,8 +202,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_keys_are_described_by_their_number_and_ends() {
-        assert_eq!(describe(&KeyOutline::default()), "There are no keys now.");
+    fn describes_key_count_and_range() {
+        assert_eq!(describe(&KeyOutline::default()), "No keys.");
         let key = |name: &[u8]| Some(ByteString::new(name));
         let outline = KeyOutline {
             revision: 1234,

@@ -1,4 +1,4 @@
-//! Requests for what the members have recorded: history, leader changes, slow requests and the use of their disks.
+//! Requests for recorded metrics: history, leader changes, slow requests and disk usage.
 
 use kvorum_console_api::{
     DiskReport, HistoryResponse, LeaderChange, MemberReport, PrefixUsage, SlowRequest, base64,
@@ -6,8 +6,8 @@ use kvorum_console_api::{
 
 use super::{ApiError, get};
 
-/// Returns the figures of all members over the last `span_s` seconds, without those before `since_unix_s`.
-pub(crate) async fn recorded_history(
+/// Returns all members' metrics for the last `span_s` seconds, omitting points before `since_unix_s`.
+pub(crate) async fn metrics_history(
     span_s: u32,
     since_unix_s: u64,
 ) -> Result<HistoryResponse, ApiError> {
@@ -17,22 +17,22 @@ pub(crate) async fn recorded_history(
     .await
 }
 
-/// Returns the leader changes that the members remember, newest first.
+/// Returns the recorded leader changes, newest first.
 pub(crate) async fn leader_changes() -> Result<Vec<LeaderChange>, ApiError> {
     get("/admin/v1/leaders").await
 }
 
-/// Returns the last slow requests of each member, newest first.
+/// Returns each member's recent slow requests, newest first.
 pub(crate) async fn slow_requests() -> Result<Vec<MemberReport<Vec<SlowRequest>>>, ApiError> {
     get("/admin/v1/slow").await
 }
 
-/// Returns the use of each member's disk.
+/// Returns each member's disk usage.
 pub(crate) async fn disk_reports() -> Result<Vec<MemberReport<DiskReport>>, ApiError> {
     get("/admin/v1/disk").await
 }
 
-/// Returns the estimated space of the keys and folders under a prefix, largest first.
+/// Returns the estimated storage usage of the keys and folders under a prefix, largest first.
 pub(crate) async fn prefix_usage(prefix: &[u8]) -> Result<Vec<PrefixUsage>, ApiError> {
     let prefix = base64::encode_url(prefix);
     get(&format!("/admin/v1/disk/prefixes?prefix64={prefix}")).await

@@ -1,4 +1,4 @@
-//! Settings in force at all members as one table, those that differ first.
+//! Table of all members' effective settings, with mismatches listed first.
 
 use kvorum_console_api::{MemberReport, SettingReport, format};
 
@@ -6,15 +6,15 @@ use crate::api;
 use crate::charts::history::{member_name, missing};
 use crate::components::{Cell, DataTable, TableRow, TablesFuture};
 
-/// Shows only settings that somebody has set.
+/// Filter for explicitly configured settings.
 pub(super) const SET: &str = "set";
-/// Shows only settings that differ between members.
+/// Filter for settings that differ between members.
 pub(super) const DIFFERENT: &str = "different";
 
-/// Requests the settings. `question` has the kind to show and, after a line break, a text that they contain.
-pub(super) fn ask(question: String) -> TablesFuture {
+/// Fetches the settings. `params` holds the filter and the search text, separated by a newline.
+pub(super) fn fetch(params: String) -> TablesFuture {
     Box::pin(async move {
-        let (only, text) = question.split_once('\n').unwrap_or_default();
+        let (only, text) = params.split_once('\n').unwrap_or_default();
         Ok(vec![table(&api::settings().await?, only, text)])
     })
 }
@@ -22,21 +22,21 @@ pub(super) fn ask(question: String) -> TablesFuture {
 fn table(reports: &[MemberReport<Vec<SettingReport>>], only: &str, text: &str) -> DataTable {
     let mut settings = merge(reports);
     settings.sort_by_key(|setting| !setting.differs());
-    let different = settings.iter().filter(|it| it.differs()).count();
+    let different = settings.iter().filter(|setting| setting.differs()).count();
     let text = text.to_lowercase();
     let is_shown = |setting: &&ClusterSetting<'_>| {
-        let is_wanted = match only {
-            SET => setting.0.iter().any(|(_, it)| it.is_set),
+        let matches_filter = match only {
+            SET => setting.0.iter().any(|(_, setting)| setting.is_set),
             DIFFERENT => setting.differs(),
             _ => true,
         };
-        is_wanted && setting.contains(&text)
+        matches_filter && setting.contains(&text)
     };
 
-    let mut remarks = Vec::new();
+    let mut notes = Vec::new();
     if reports.len() > 1 {
-        remarks.push(match different {
-            0 => "No setting differs between members".to_owned(),
+        notes.push(match different {
+            0 => "Settings are consistent across members".to_owned(),
             1 => "1 setting differs between members".to_owned(),
             more => format!(
                 "{} settings differ between members",
@@ -45,22 +45,22 @@ fn table(reports: &[MemberReport<Vec<SettingReport>>], only: &str, text: &str) -
         });
     }
 
-    let absent = missing(reports).into_iter();
-    remarks.extend(absent.map(|(name, reason)| format!("Without {name}: {reason}")));
+    let unreachable = missing(reports).into_iter();
+    notes.extend(unreachable.map(|(name, reason)| format!("No data from {name}: {reason}")));
     DataTable {
-        title: "Settings of all members".to_owned(),
-        remarks,
-        columns: &["Setting", "In force", "Source"],
+        title: "Effective settings".to_owned(),
+        notes,
+        columns: &["Setting", "Value", "Source"],
         rows: settings
             .iter()
             .filter(is_shown)
             .map(ClusterSetting::row)
             .collect(),
-        empty: "No setting matches.".to_owned(),
+        empty: "No matching settings.".to_owned(),
     }
 }
 
-/// Setting as each member has it, with the names of the members. Never empty.
+/// One setting as reported by each member, with the member's name. Never empty.
 struct ClusterSetting<'a>(Vec<(String, &'a SettingReport)>);
 
 /// Returns the settings in the order in which the members report them.
@@ -69,7 +69,7 @@ fn merge(reports: &[MemberReport<Vec<SettingReport>>]) -> Vec<ClusterSetting<'_>
     for report in reports {
         for setting in report.report().into_iter().flatten() {
             let entry = (member_name(report), setting);
-            let is_same = |it: &&mut ClusterSetting<'_>| it.0[0].1.name == setting.name;
+            let is_same = |known: &&mut ClusterSetting<'_>| known.0[0].1.name == setting.name;
             match settings.iter_mut().find(is_same) {
                 Some(known) => known.0.push(entry),
                 None => settings.push(ClusterSetting(vec![entry])),
@@ -83,19 +83,25 @@ fn merge(reports: &[MemberReport<Vec<SettingReport>>]) -> Vec<ClusterSetting<'_>
 impl ClusterSetting<'_> {
     fn differs(&self) -> bool {
         let first = self.0[0].1;
-        !first.is_own && self.0.iter().any(|(_, it)| it.value != first.value)
+        !first.is_own
+            && self
+                .0
+                .iter()
+                .any(|(_, setting)| setting.value != first.value)
     }
 
-    /// `text` is in lower case.
+    /// Returns `true` if the name, help or value contains `text`, which must be lowercase.
     fn contains(&self, text: &str) -> bool {
-        self.0.iter().any(|(_, it)| {
-            let value = it.value.as_deref().unwrap_or_default();
-            let texts = [&*it.name, &*it.help, value];
-            texts.iter().any(|it| it.to_lowercase().contains(text))
+        self.0.iter().any(|(_, setting)| {
+            let value = setting.value.as_deref().unwrap_or_default();
+            let texts = [&*setting.name, &*setting.help, value];
+            texts
+                .iter()
+                .any(|field| field.to_lowercase().contains(text))
         })
     }
 
-    /// Returns the text if all members have the same, and otherwise each one with its members.
+    /// Returns the common text if all members agree, or else each distinct text with its members.
     fn describe(&self, read: fn(&SettingReport) -> &str) -> String {
         let mut texts: Vec<(&str, String)> = Vec::new();
         for (member, setting) in &self.0 {
@@ -115,28 +121,32 @@ impl ClusterSetting<'_> {
         texts.collect::<Vec<_>>().join("; ")
     }
 
-    /// Returns the default, unless nothing else is in force.
+    /// Returns a note with the default value, unless all members use the default.
     fn default(&self) -> String {
-        let is_other = |it: &SettingReport| it.is_set || it.value != it.default;
+        let is_overridden =
+            |setting: &SettingReport| setting.is_set || setting.value != setting.default;
         let default = self.0[0].1.default.as_ref();
-        let default = default.filter(|_| self.0.iter().any(|(_, it)| is_other(it)));
+        let default = default.filter(|_| self.0.iter().any(|(_, setting)| is_overridden(setting)));
         default.map_or_else(String::new, |default| format!("default: {default}"))
     }
 
     fn row(&self) -> TableRow {
         let first = self.0[0].1;
-        let value = self.describe(|it| it.value.as_deref().unwrap_or("not set"));
+        let value = self.describe(|setting| setting.value.as_deref().unwrap_or("not set"));
+        let value = if self.differs() {
+            Cell::Warning("mismatch".to_owned(), value)
+        } else {
+            Cell::Code(value)
+        };
+
         TableRow {
             id: first.name.clone(),
             cells: vec![
                 Cell::Text(first.name.clone(), first.help.clone()),
-                match self.differs() {
-                    true => Cell::Warning("differs".to_owned(), value),
-                    false => Cell::Code(value),
-                },
-                Cell::Text(self.describe(|it| &it.source), self.default()),
+                value,
+                Cell::Text(self.describe(|setting| &setting.source), self.default()),
             ],
-            changes: Vec::new(),
+            actions: Vec::new(),
         }
     }
 }
@@ -173,23 +183,23 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_differ_come_first_and_names_are_not_compared() {
-        let silent = MemberReport {
-            answer: MemberAnswer::Missing("it does not answer".into()),
+    fn lists_mismatches_first_and_ignores_per_member_settings() {
+        let unreachable = MemberReport {
+            answer: MemberAnswer::Missing("no response".into()),
             ..member("d", "", "")
         };
         let reports = [
             member("a", "1", "default"),
             member("b", "7", "flag"),
             member("c", "1", "default"),
-            silent,
+            unreachable,
         ];
         let all = table(&reports, "", "");
         assert_eq!(
-            all.remarks,
+            all.notes,
             [
                 "1 setting differs between members",
-                "Without d: it does not answer"
+                "No data from d: no response"
             ]
         );
 
@@ -200,7 +210,7 @@ mod tests {
         assert_eq!(
             all.rows[0].cells[1..],
             [
-                Cell::Warning("differs".into(), "1 (a, c); 7 (b)".into()),
+                Cell::Warning("mismatch".into(), "1 (a, c); 7 (b)".into()),
                 Cell::Text("default (a, c); flag (b)".into(), "default: 1".into()),
             ]
         );
@@ -219,7 +229,7 @@ mod tests {
             assert_eq!(ids(&table(&reports, only, text)), expected, "{only} {text}");
         }
 
-        let alone = table(&reports[..1], "", "");
-        assert!(alone.remarks.is_empty(), "there is nothing to compare");
+        let single = table(&reports[..1], "", "");
+        assert!(single.notes.is_empty(), "there is nothing to compare");
     }
 }

@@ -1,48 +1,55 @@
-//! Heat map of the durations of writes, of one member or of all.
+//! Write latency heatmap for one member or for all members.
 
 use kvorum_console_api::MemberReport;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::charts::chart_span::replace_parameters;
-use crate::charts::heat::HeatMap;
+use crate::charts::heatmap::Heatmap;
 use crate::charts::history::{HistoryContext, member_name};
 use crate::components::chart::{ChartFrame, ChartGroup};
 use crate::components::{LinkTab, LinkTabs};
 use crate::query::use_query;
 
-/// Parameter of the address with the name of the member.
+/// Query parameter that holds the selected member's name.
 const MEMBER: &str = "member";
 
 #[component]
-pub(crate) fn HeatChart() -> impl IntoView {
-    let (history, group): (HistoryContext, ChartGroup) = (expect_context(), expect_context());
+pub(crate) fn HeatmapChart() -> impl IntoView {
+    let history: HistoryContext = expect_context();
+    let group: ChartGroup = expect_context();
     let query = use_query();
     let member = Memo::new(move |_| query.with(|query| query.get(MEMBER)));
     let map = Memo::new(move |_| {
         let member = member.get();
-        history.shown.with(|shown| {
-            let Some(shown) = shown else {
-                return HeatMap::default();
+        history.latest.with(|latest| {
+            let Some(latest) = latest else {
+                return Heatmap::default();
             };
-            let members = shown.response.members.iter();
-            let chosen = members
-                .filter(|report| member.as_ref().is_none_or(|it| *it == member_name(report)));
-            let points = chosen.filter_map(MemberReport::report).flatten();
-            HeatMap::new(points, shown.time(), shown.response.step_s)
+            let members = latest.response.members.iter();
+            let selected = members.filter(|report| {
+                member
+                    .as_ref()
+                    .is_none_or(|name| *name == member_name(report))
+            });
+            let points = selected.filter_map(MemberReport::report).flatten();
+            Heatmap::new(points, latest.time(), latest.response.step_s)
         })
     });
 
     let text = move || map.with(|map| map.describe(group.cursor.get()));
     let summary = Signal::derive(move || {
-        format!("Duration of writes. {}", map.with(|map| map.describe(None)))
+        format!(
+            "Write latency distribution. {}",
+            map.with(|map| map.describe(None))
+        )
     });
-    let scale = Signal::derive(move || map.with(HeatMap::scale));
+    let scale = Signal::derive(move || map.with(Heatmap::scale));
     let shades = move || {
         let shade = |(shade, path): (usize, String)| {
             view! { <path class="heat" data-shade=shade.to_string() d=path/> }
         };
-        let paths = map.with(HeatMap::paths).into_iter();
+        let paths = map.with(Heatmap::paths).into_iter();
         paths.enumerate().map(shade).collect_view()
     };
 
@@ -55,8 +62,8 @@ pub(crate) fn HeatChart() -> impl IntoView {
 
     view! {
         <ChartFrame
-            title="All writes by duration"
-            note="the darker, the more writes took this long"
+            title="Write latency distribution"
+            note="Color intensity shows the number of writes"
             summary
             scale
             legend=legend.into_any()
@@ -66,20 +73,20 @@ pub(crate) fn HeatChart() -> impl IntoView {
     }
 }
 
-/// Returns links to the heat maps of all members together and of each one.
-fn choices(history: HistoryContext, chosen: Memo<Option<String>>) -> Memo<Vec<LinkTab<String>>> {
+/// Returns one tab for all members and one per member.
+fn choices(history: HistoryContext, selected: Memo<Option<String>>) -> Memo<Vec<LinkTab<String>>> {
     let location = use_location();
     Memo::new(move |_| {
         let path = location.pathname.get();
         let search = location.search.get();
         let choice = |member: Option<String>| LinkTab {
             href: replace_parameters(&path, &search, &[(MEMBER, member.as_deref())]),
-            chosen: chosen.with(|chosen| *chosen == member),
+            selected: selected.with(|selected| *selected == member),
             label: member.unwrap_or_else(|| "All members".to_owned()),
         };
 
-        let members = history.shown.with(|shown| {
-            let members = shown.iter().flat_map(|shown| &shown.response.members);
+        let members = history.latest.with(|latest| {
+            let members = latest.iter().flat_map(|latest| &latest.response.members);
             members.map(member_name).collect::<Vec<_>>()
         });
         let choices = std::iter::once(None).chain(members.into_iter().map(Some));

@@ -4,7 +4,7 @@ use crate::keys_url::escape;
 
 const HREF: &str = "/users";
 
-/// What the page shows.
+/// View selected by the URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum UsersView {
     /// Lists of all users and roles.
@@ -16,9 +16,9 @@ pub(super) enum UsersView {
     Role(String),
 }
 
-/// Question whether a user may use a key or a prefix.
+/// Parameters of an access check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct AccessQuestion {
+pub(super) struct AccessCheck {
     pub(super) user: String,
     /// The key, or the prefix.
     pub(super) name: String,
@@ -29,20 +29,19 @@ pub(super) struct AccessQuestion {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct UsersUrl {
     pub(super) view: UsersView,
-    pub(super) question: Option<AccessQuestion>,
+    pub(super) check: Option<AccessCheck>,
 }
 
 impl UsersView {
-    /// Returns the URL for a link.
     pub(super) fn href(&self) -> String {
         let url = UsersUrl {
             view: self.clone(),
-            question: None,
+            check: None,
         };
         url.href()
     }
 
-    /// Returns the name of the opened user or role; empty for the lists.
+    /// Returns the name of the selected user or role. Empty for the list view.
     pub(super) fn name(&self) -> &str {
         match self {
             Self::All => "",
@@ -51,8 +50,8 @@ impl UsersView {
     }
 }
 
-impl AccessQuestion {
-    /// Returns the question as the server expects it.
+impl AccessCheck {
+    /// Returns the query string for the API request.
     pub(super) fn query(&self) -> String {
         let kind = if self.is_prefix { "prefix" } else { "key" };
         format!("user={}&{kind}={}", escape(&self.user), escape(&self.name))
@@ -67,8 +66,8 @@ impl UsersUrl {
         let get = |name: &str| get(name).filter(|value| !value.is_empty());
         let view = get("user").map(UsersView::User);
         let view = view.or_else(|| get("role").map(UsersView::Role));
-        let question = get("may").and_then(|user| {
-            Some(AccessQuestion {
+        let check = get("may").and_then(|user| {
+            Some(AccessCheck {
                 user,
                 is_prefix: prefix.is_some(),
                 name: prefix.or_else(|| get("key"))?,
@@ -77,11 +76,10 @@ impl UsersUrl {
 
         Self {
             view: view.unwrap_or_default(),
-            question,
+            check,
         }
     }
 
-    /// Returns the URL for a link.
     pub(super) fn href(&self) -> String {
         let mut query = match &self.view {
             UsersView::All => Vec::new(),
@@ -89,10 +87,10 @@ impl UsersUrl {
             UsersView::Role(name) => vec![format!("role={}", escape(name))],
         };
 
-        if let Some(question) = &self.question {
-            let kind = if question.is_prefix { "prefix" } else { "key" };
-            let user = escape(&question.user);
-            let name = escape(&question.name);
+        if let Some(check) = &self.check {
+            let kind = if check.is_prefix { "prefix" } else { "key" };
+            let user = escape(&check.user);
+            let name = escape(&check.name);
             query.push(format!("may={user}&{kind}={name}"));
         }
 
@@ -109,27 +107,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_reads_back_as_written() {
-        let question = |is_prefix| AccessQuestion {
+    fn url_round_trips() {
+        let check = |is_prefix| AccessCheck {
             user: "ada".into(),
             name: "app/x".into(),
             is_prefix,
         };
-        for (view, question, href) in [
+        for (view, check, href) in [
             (UsersView::All, None, "/users"),
             (UsersView::User("ada".into()), None, "/users?user=ada"),
             (
                 UsersView::Role("app".into()),
-                Some(question(true)),
+                Some(check(true)),
                 "/users?role=app&may=ada&prefix=app/x",
             ),
             (
                 UsersView::All,
-                Some(question(false)),
+                Some(check(false)),
                 "/users?may=ada&key=app/x",
             ),
         ] {
-            let url = UsersUrl { view, question };
+            let url = UsersUrl { view, check };
             assert_eq!(url.href(), href);
             let query = href.split_once('?').map_or("", |(_, query)| query);
             let read = UsersUrl::parse(|name| {
@@ -139,6 +137,6 @@ mod tests {
             assert_eq!(read, url, "{href}");
         }
 
-        assert_eq!(question(false).query(), "user=ada&key=app/x");
+        assert_eq!(check(false).query(), "user=ada&key=app/x");
     }
 }

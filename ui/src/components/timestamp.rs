@@ -1,11 +1,11 @@
-//! Moment in the browser's time zone, with UTC as its title.
+//! Timestamp in the browser's time zone, with UTC as a tooltip.
 
 use kvorum_console_api::format;
 use leptos::prelude::*;
 
-/// Time of the day, and the date unless it is today.
+/// Shows the time of day, preceded by the date unless it is today.
 #[component]
-pub(crate) fn Moment(unix_ms: u64) -> impl IntoView {
+pub(crate) fn Timestamp(unix_ms: u64) -> impl IntoView {
     let date = js_sys::Date::new(&(unix_ms as f64).into());
     let is_today = date.to_date_string() == js_sys::Date::new_0().to_date_string();
     let time = format!(

@@ -1,4 +1,4 @@
-//! Difference between the shown version of a key and another one.
+//! Diff between the displayed version of a key and another version.
 
 use kvorum_console_api::format;
 use kvorum_console_api::{ErrorCode, KeyDetail};
@@ -11,7 +11,7 @@ use crate::components::{Diff, ErrorView, Skeleton};
 use crate::keys_url::KeysUrl;
 use crate::text::value_text::Notation;
 
-/// Returns a version of a key, `None` if it did not exist.
+/// Fetches a version of a key. Returns `None` if the key did not exist at that revision.
 ///
 /// # Errors
 /// Returns an error if the revision is compacted, or the value is too large for the console.
@@ -20,28 +20,28 @@ pub(super) async fn version(
     revision: Option<i64>,
 ) -> Result<Option<KeyDetail>, ApiError> {
     match api::key(key, revision).await? {
-        Some(view) if view.value_cut => Err(ApiError {
+        Some(detail) if detail.value_cut => Err(ApiError {
             code: Some(ErrorCode::TooLarge),
             message: format!(
-                "values of {} are too large for this page; use etcdctl",
-                format::bytes(view.row.value_bytes)
+                "the value ({}) is too large for the console; use etcdctl",
+                format::bytes(detail.row.value_bytes)
             ),
             request_id: None,
         }),
-        view => Ok(view),
+        detail => Ok(detail),
     }
 }
 
-/// Difference that the address asks for.
+/// Shows the diff against the revision in the URL, if any.
 #[component]
-pub(super) fn Difference(question: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let compared = Memo::new(move |_| shown.address.with(|address| address.compared));
+pub(super) fn VersionDiff(params: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let compared = Memo::new(move |_| context.url.with(|url| url.compared));
     let close = move || {
-        shown.address.with(|it| {
+        context.url.with(|url| {
             KeysUrl {
                 compared: None,
-                ..it.clone()
+                ..url.clone()
             }
             .href()
         })
@@ -50,13 +50,13 @@ pub(super) fn Difference(question: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoVie
     move || {
         compared.get().map(|revision| {
             view! {
-                <section class="value" aria-label="Difference">
+                <section class="value" aria-label="Diff">
                     <header>
                         <h3>"Changes since revision "{format::signed(revision)}</h3>
-                        <span class="spring"></span>
+                        <span class="spacer"></span>
                         <a href=close prop:replace=true data-noscroll="" class="button">"Close"</a>
                     </header>
-                    <Compared question revision/>
+                    <DiffBody params revision/>
                 </section>
             }
         })
@@ -64,10 +64,10 @@ pub(super) fn Difference(question: Memo<(Vec<u8>, Option<i64>)>) -> impl IntoVie
 }
 
 #[component]
-fn Compared(question: Memo<(Vec<u8>, Option<i64>)>, revision: i64) -> impl IntoView {
-    let shown: KeysContext = expect_context();
-    let values = use_async_value(question, shown.again, move |(key, at)| async move {
-        let value = |view: Option<KeyDetail>| view.map(|view| view.value.bytes());
+fn DiffBody(params: Memo<(Vec<u8>, Option<i64>)>, revision: i64) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let values = use_async_value(params, context.refresh, move |(key, at)| async move {
+        let value = |detail: Option<KeyDetail>| detail.map(|detail| detail.value.bytes());
         let before = value(version(&key, Some(revision)).await?);
         let after = value(version(&key, at).await?);
         Ok((before.unwrap_or_default(), after.unwrap_or_default()))
@@ -75,11 +75,11 @@ fn Compared(question: Memo<(Vec<u8>, Option<i64>)>, revision: i64) -> impl IntoV
     move || {
         values.with(|values| match (&values.value, &values.failure) {
             (Some((before, after)), _) => {
-                view! { <ValueDiff before=before.clone() after=after.clone() label="Difference"/> }
+                view! { <ValueDiff before=before.clone() after=after.clone() label="Diff"/> }
                     .into_any()
             }
             (None, Some(failure)) => {
-                view! { <ErrorView failure=failure.clone() again=shown.again newest=String::new()/> }
+                view! { <ErrorView failure=failure.clone() refresh=context.refresh latest=String::new()/> }
                     .into_any()
             }
             (None, None) => view! { <Skeleton lines=3/> }.into_any(),
@@ -87,7 +87,7 @@ fn Compared(question: Memo<(Vec<u8>, Option<i64>)>, revision: i64) -> impl IntoV
     }
 }
 
-/// Difference of two values, as text if both are.
+/// Diffs two values as text, or as hex if either is binary.
 #[component]
 pub(super) fn ValueDiff(before: Vec<u8>, after: Vec<u8>, label: &'static str) -> impl IntoView {
     let notations = [Notation::of(&before), Notation::of(&after)];

@@ -1,4 +1,4 @@
-//! Slow requests of all members: when, what, by whom, and which part took the time.
+//! Table of slow requests from all members, with client and latency breakdown.
 
 use kvorum_console_api::{
     ByteString, ClientOrigin, CommitStages, MemberReport, SlowRequest, format,
@@ -7,36 +7,36 @@ use leptos::prelude::*;
 
 use crate::api;
 use crate::charts::history::{member_name, missing};
-use crate::components::{Answered, MissingMembers, Moment};
+use crate::components::{MissingMembers, PolledView, Timestamp};
 use crate::keys_url::KeysUrl;
-use crate::last_answer::{self, use_repeated_value};
-use crate::polling::repeat_while_open;
+use crate::last_response::{self, use_polled_value};
+use crate::polling::poll_while_mounted;
 use crate::text::bytes;
 
 const REFRESH_MS: u32 = 10_000;
-/// Number of requests in the table.
-const SHOWN: usize = 100;
-/// Parts of the time below this share are not listed.
-const PART_MIN: f64 = 0.05;
+/// Maximum number of table rows.
+const ROWS_MAX: usize = 100;
+/// Stages below this share of the total latency are omitted.
+const STAGE_SHARE_MIN: f64 = 0.05;
 
-/// Requests of all members with the names of these, newest first.
-type Slow = Vec<(String, SlowRequest)>;
+/// Slow requests with the name of the member that served them, newest first.
+type SlowRequestList = Vec<(String, SlowRequest)>;
 
 #[component]
 pub(super) fn SlowRequests() -> impl IntoView {
-    let again = RwSignal::new(0);
-    repeat_while_open(again, REFRESH_MS);
-    let state = use_repeated_value(Memo::new(|_| ()), again, |()| api::slow_requests());
-    let status = last_answer::status(state);
-    let answer = last_answer::answer(state);
-    let absent = Memo::new(move |_| {
-        let answer = answer.get();
-        answer.map_or_else(Vec::new, |members| missing(&members))
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, REFRESH_MS);
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| api::slow_requests());
+    let status = last_response::status(state);
+    let response = last_response::response(state);
+    let missing_members = Memo::new(move |_| {
+        let response = response.get();
+        response.map_or_else(Vec::new, |members| missing(&members))
     });
 
-    // The table is replaced only if it changes, as it may have the focus.
+    // The memo re-renders the table only when it changes, which preserves the focus.
     let slow = Memo::new(move |_| {
-        answer
+        response
             .get()
             .map_or_else(Vec::new, |members| merge(&members))
     });
@@ -44,33 +44,33 @@ pub(super) fn SlowRequests() -> impl IntoView {
     view! {
         <section class="card">
             <h2>"Slow requests"</h2>
-            <Answered status again lines=6>
-                <MissingMembers missing=absent/>
+            <PolledView status refresh lines=6>
+                <MissingMembers missing=missing_members/>
                 {move || slow.with(table)}
-            </Answered>
+            </PolledView>
         </section>
     }
     .into_any()
 }
 
-fn merge(members: &[MemberReport<Vec<SlowRequest>>]) -> Slow {
-    let of_member = |member: &MemberReport<Vec<SlowRequest>>| {
+fn merge(members: &[MemberReport<Vec<SlowRequest>>]) -> SlowRequestList {
+    let member_requests = |member: &MemberReport<Vec<SlowRequest>>| {
         let name = member_name(member);
         let requests = member.report().cloned().unwrap_or_default();
         requests
             .into_iter()
             .map(move |request| (name.clone(), request))
     };
-    let mut merged: Slow = members.iter().flat_map(of_member).collect();
+    let mut merged: SlowRequestList = members.iter().flat_map(member_requests).collect();
     merged.sort_by_key(|(_, request)| std::cmp::Reverse(request.unix_ms));
-    merged.truncate(SHOWN);
+    merged.truncate(ROWS_MAX);
     merged
 }
 
-fn table(slow: &Slow) -> AnyView {
+fn table(slow: &SlowRequestList) -> AnyView {
     if slow.is_empty() {
         return view! {
-            <p class="quiet">"None. Requests that take unusually long are listed here, with the part that took the time."</p>
+            <p class="muted">"No slow requests recorded."</p>
         }
         .into_any();
     }
@@ -78,12 +78,12 @@ fn table(slow: &Slow) -> AnyView {
         <table class="table stacked">
             <thead>
                 <tr>
-                    <th scope="col">"Answered"</th>
-                    <th scope="col">"By"</th>
+                    <th scope="col">"Time"</th>
+                    <th scope="col">"Member"</th>
                     <th scope="col">"Request"</th>
                     <th scope="col">"Client"</th>
-                    <th scope="col" class="number">"Took"</th>
-                    <th scope="col">"Most of it"</th>
+                    <th scope="col" class="number">"Duration"</th>
+                    <th scope="col">"Breakdown"</th>
                 </tr>
             </thead>
             <tbody>{slow.iter().map(row).collect_view()}</tbody>
@@ -95,20 +95,20 @@ fn table(slow: &Slow) -> AnyView {
 fn row((member, request): &(String, SlowRequest)) -> impl IntoView + use<> {
     let error = request.error.clone();
     let error = error.map(|error| view! { <span class="failed">"failed: "{error}</span> });
-    let (client, program) = describe_client(&request.client);
+    let (client, user_agent) = describe_client(&request.client);
     view! {
         <tr>
-            <td><Moment unix_ms=request.unix_ms/></td>
+            <td><Timestamp unix_ms=request.unix_ms/></td>
             <td><b>{member.clone()}</b></td>
-            <td class="words">{request.method.clone()}" "{range(request)}{error}</td>
-            <td class="words">{client}" "<span class="quiet small">{program}</span></td>
+            <td class="wrap">{request.method.clone()}" "{range(request)}{error}</td>
+            <td class="wrap">{client}" "<span class="muted small">{user_agent}</span></td>
             <td class="number">{format::millis(request.took_ms)}</td>
-            <td class="words">{describe_parts(request)}</td>
+            <td class="wrap">{describe_stages(request)}</td>
         </tr>
     }
 }
 
-/// Keys of the request, as a link if the Keys page can show them.
+/// Renders the request's key range, as a link if the Keys page can display it.
 fn range(request: &SlowRequest) -> Option<AnyView> {
     let key = request.key.bytes();
     let end = request.range_end.as_ref().map(ByteString::bytes);
@@ -128,21 +128,21 @@ fn range(request: &SlowRequest) -> Option<AnyView> {
     })
 }
 
-/// Returns who sent a request, and the program.
+/// Returns the client's user and address, and its user agent.
 fn describe_client(client: &ClientOrigin) -> (String, String) {
-    let who = match (client.user.as_str(), client.address.as_str()) {
-        ("", "") => "the member itself".to_owned(),
+    let origin = match (client.user.as_str(), client.address.as_str()) {
+        ("", "") => "internal".to_owned(),
         ("", address) => address.to_owned(),
         (user, "") => user.to_owned(),
         (user, address) => format!("{user}, {address}"),
     };
-    (who, client.user_agent.clone())
+    (origin, client.user_agent.clone())
 }
 
-/// Returns the parts that took most of the time, in the order in which a write passes them.
-fn describe_parts(request: &SlowRequest) -> String {
+/// Lists the significant stages of a write, in pipeline order.
+fn describe_stages(request: &SlowRequest) -> String {
     let Some(stages) = request.stages else {
-        return "no parts recorded".to_owned();
+        return "not recorded".to_owned();
     };
 
     let CommitStages {
@@ -151,16 +151,16 @@ fn describe_parts(request: &SlowRequest) -> String {
         replication,
         apply,
     } = stages;
-    let parts = [
-        ("waiting", waiting),
-        ("log sync", log_sync),
+    let stages = [
+        ("queue", waiting),
+        ("WAL fsync", log_sync),
         ("replication", replication),
         ("apply", apply),
     ];
-    let listed = parts
+    let listed = stages
         .into_iter()
-        .filter(|(_, ms)| *ms >= request.took_ms * PART_MIN)
-        .map(|(part, ms)| format!("{part} {}", format::millis(ms)));
+        .filter(|(_, ms)| *ms >= request.took_ms * STAGE_SHARE_MIN)
+        .map(|(stage, ms)| format!("{stage} {}", format::millis(ms)));
     listed.collect::<Vec<_>>().join(", ")
 }
 
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_of_all_members_are_sorted_by_time() {
+    fn merges_members_by_time() {
         let member = |name: &str, times: &[u64]| MemberReport {
             member_id: String::new(),
             member_name: name.into(),
@@ -199,16 +199,16 @@ mod tests {
         let merged = merge(&[member("a", &[9, 3]), member("b", &[5])]);
         let order: Vec<_> = merged
             .iter()
-            .map(|(name, it)| (&**name, it.unix_ms))
+            .map(|(name, request)| (&**name, request.unix_ms))
             .collect();
         assert_eq!(order, [("a", 9), ("b", 5), ("a", 3)]);
     }
 
     #[test]
-    fn parts_that_do_not_matter_are_left_out() {
+    fn omits_insignificant_stages() {
         assert_eq!(
-            describe_parts(&request(0)),
-            "log sync 90.0 ms, replication 9.50 ms"
+            describe_stages(&request(0)),
+            "WAL fsync 90.0 ms, replication 9.50 ms"
         );
     }
 }

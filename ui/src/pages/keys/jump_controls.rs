@@ -1,0 +1,214 @@
+//! Controls for jumping to a key or row in a paginated listing.
+
+use kvorum_console_api::{KeyListing, KeyOutline, base64, format};
+use leptos::ev::SubmitEvent;
+use leptos::prelude::*;
+use leptos_router::NavigateOptions;
+use leptos_router::hooks::use_navigate;
+
+use super::{KeysContext, requests};
+use crate::api::PAGE_SIZE;
+use crate::async_value::use_async_value;
+use crate::auth::use_auth;
+use crate::keys_url::KeysUrl;
+use crate::text::bytes;
+
+#[component]
+pub(super) fn JumpControls(listing: Memo<KeyListing>) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let has_pages = Memo::new(move |_| {
+        let is_later = context.url.with(|url| url.cursor.is_some());
+        is_later || listing.with(|listing| listing.next_cursor.is_some())
+    });
+    view! {
+        <Show when=move || has_pages.get()>
+            <div class="jumps">
+                <KeyField/>
+                <RowSlider listing/>
+            </div>
+        </Show>
+    }
+    .into_any()
+}
+
+/// Input that moves the listing to a given key.
+#[component]
+fn KeyField() -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let text = RwSignal::new(String::new());
+    let navigate = use_navigate();
+    let submit = move |event: SubmitEvent| {
+        event.prevent_default();
+        let key = text.get_untracked();
+        let to = context
+            .url
+            .with_untracked(|url| url.jump_to_key(key.as_bytes()));
+        navigate(&to.href(), NavigateOptions::default());
+    };
+    view! {
+        <form class="prefix" on:submit=submit>
+            <label for="jump-key">"Go to key"</label>
+            <input
+                id="jump-key"
+                type="text"
+                autocomplete="off"
+                autocapitalize="none"
+                spellcheck="false"
+                on:input=move |event| text.set(event_target_value(&event))
+            />
+        </form>
+    }
+}
+
+/// Slider that moves the listing to any row.
+#[component]
+fn RowSlider(listing: Memo<KeyListing>) -> impl IntoView {
+    let context: KeysContext = expect_context();
+    let params = Memo::new(move |_| KeysUrl {
+        prefix: context.url.with(|url| url.prefix.clone()),
+        flat: context.url.with(|url| url.flat),
+        revision: Some(listing.with(|listing| listing.revision)),
+        ..KeysUrl::default()
+    });
+
+    let auth = use_auth();
+    let outline = use_async_value(params, context.refresh, move |params| async move {
+        auth.check_read(&params.prefix)?;
+        requests::outline(&params).await
+    });
+
+    // If the outline fails to load, hide the slider. The listing already reports the error.
+    let lines = Memo::new(move |_| {
+        outline.with(|outline| outline.value.as_ref().map(|outline| outline.lines))
+    });
+
+    // Slider position, until the listing has navigated there.
+    let slider_row = RwSignal::new(None::<u64>);
+    Effect::new(move || {
+        context.url.track();
+        slider_row.set(None);
+    });
+
+    let position = move || {
+        let exact = slider_row.get().or(context.url.with(KeysUrl::position));
+        let cursor = context.url.with(|url| url.cursor.clone());
+        outline.with(|outline| Position::of(outline.value.as_ref()?, exact, cursor))
+    };
+    let navigate = StoredValue::new_local(use_navigate());
+    let on_change = move |event| {
+        let row = event_target_value(&event).parse().unwrap_or_default();
+        let to = outline.with_untracked(|outline| {
+            let outline = outline.value.as_ref()?;
+            Some(
+                context
+                    .url
+                    .with_untracked(|url| url.jump_to_row(row, outline)),
+            )
+        });
+
+        // Replace the history entry, because the slider is often moved several times in a row.
+        let options = NavigateOptions {
+            replace: true,
+            scroll: false,
+            ..NavigateOptions::default()
+        };
+        if let Some(to) = to {
+            navigate.with_value(|navigate| navigate(&to.href(), options));
+        }
+    };
+
+    move || {
+        let lines = lines.get()?;
+        let label = move || position().map(|position| position.describe());
+        let row = move || position().map_or(0, |position| position.row);
+        let slider = view! {
+            <div class="slider">
+                <input
+                    type="range"
+                    aria-label="Go to row"
+                    min="0"
+                    max=lines.saturating_sub(1)
+                    step=PAGE_SIZE
+                    prop:value=move || row().to_string()
+                    aria-valuetext=label
+                    on:input=move |event| slider_row.set(event_target_value(&event).parse().ok())
+                    on:change=on_change
+                />
+                <span class="muted">{label}</span>
+            </div>
+        };
+        Some(slider.into_any())
+    }
+}
+
+/// Position in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Position {
+    /// Number of preceding rows.
+    row: u64,
+    /// `false` after a jump to a key, in which case `row` refers to the preceding outline mark.
+    is_exact: bool,
+    lines: u64,
+    /// Key at the preceding outline mark.
+    near: Vec<u8>,
+}
+
+impl Position {
+    /// Returns the position of a known row, or else of the cursor's key.
+    fn of(outline: &KeyOutline, row: Option<u64>, cursor: Option<String>) -> Option<Self> {
+        let distance = outline.distance.max(1);
+        let key = cursor.and_then(|cursor| base64::decode(&cursor));
+        let before = |mark: &String| base64::decode(mark) <= key;
+        let mark = match row {
+            Some(row) => usize::try_from(row / distance).ok()?,
+            None => outline.marks.partition_point(before).saturating_sub(1),
+        };
+        Some(Self {
+            row: row.unwrap_or(mark as u64 * distance),
+            is_exact: row.is_some(),
+            lines: outline.lines,
+            near: base64::decode(outline.marks.get(mark)?)?,
+        })
+    }
+
+    fn describe(&self) -> String {
+        let row = format::count(self.row + 1);
+        let lines = format::count(self.lines);
+        let near = bytes::escaped(&self.near);
+        if self.is_exact {
+            format!("Row {row} of {lines}, near {near}")
+        } else {
+            format!("After row {row} of {lines}, near {near}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_position_uses_preceding_mark() {
+        let mark = |key: &str| base64::encode_url(key.as_bytes());
+        let outline = KeyOutline {
+            lines: 2500,
+            marks: ["b", "d", "f"].map(mark).to_vec(),
+            distance: 1000,
+            ..KeyOutline::default()
+        };
+        let position = |row, cursor: &str| Position::of(&outline, row, Some(mark(cursor)));
+        let label = |row, cursor| position(row, cursor).map(|position| position.describe());
+
+        for (row, cursor, expected) in [
+            (Some(1200), "x", "Row 1,201 of 2,500, near d"),
+            (None, "e", "After row 1,001 of 2,500, near d"),
+            (None, "d", "After row 1,001 of 2,500, near d"),
+            (None, "a", "After row 1 of 2,500, near b"),
+            (None, "z", "After row 2,001 of 2,500, near f"),
+        ] {
+            assert_eq!(label(row, cursor).as_deref(), Some(expected));
+        }
+
+        assert_eq!(position(Some(9000), "a"), None);
+    }
+}
