@@ -1,4 +1,4 @@
-//! Users, roles and tokens on a real process: access to each RPC, and the ways to authenticate.
+//! Authentication and authorization: users, roles, tokens and the access rule of each RPC. Start with `matrix`.
 
 mod advisories;
 mod certificates;
@@ -19,20 +19,20 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use crate::support::rpc::Rpc;
 use certificates::Authority;
 
-/// Passwords are their owners' names, to keep tests short.
+/// To keep tests short, each user's password is the user name.
 const ROOT: &str = "root";
 
-/// A member of which clients may have certificates.
+/// A member that accepts TLS client certificates.
 pub(crate) struct AuthTestServer {
     pub(crate) server: Server,
     pub(crate) address: SocketAddr,
     pub(crate) authority: Authority,
-    /// Removed last.
+    /// Declared last, so that it is dropped after the server.
     pub(crate) dir: TestDir,
 }
 
 impl AuthTestServer {
-    /// Starts it with these flags beside the usual ones. Clients speak TLS on one port, with or without certificates.
+    /// Starts a member with additional flags, serving clients over TLS.
     pub(crate) fn start(name: &str, flags: &[&str]) -> Self {
         let dir = TestDir::new(name);
         let authority = Authority::new(dir.path());
@@ -49,12 +49,12 @@ impl AuthTestServer {
         }
     }
 
-    /// A connection with a certificate that names this user.
+    /// Connects with a client certificate for this common name.
     pub(crate) async fn certified(&self, common_name: &str) -> Rpc {
         let config = self.authority.client(common_name);
         Rpc::connect_tls(self.address, config)
             .await
-            .expect("the certificate is good")
+            .expect("the certificate is valid")
     }
 }
 
@@ -83,19 +83,19 @@ pub(crate) fn with_token(token: &str) -> MetadataMap {
     metadata
 }
 
-/// A token for whoever has the own name for a password.
+/// Authenticates as `name` and returns the token.
 pub(crate) async fn log_in(rpc: &Rpc, name: &str) -> String {
     let request = pb::AuthenticateRequest {
         name: name.to_owned(),
         password: name.to_owned(),
     };
     let path = "/etcdserverpb.Auth/Authenticate";
-    let answer: Result<pb::AuthenticateResponse, _> =
+    let response: Result<pb::AuthenticateResponse, _> =
         rpc.call_with(path, request, MetadataMap::new()).await;
-    answer.expect("the password is right").token
+    response.expect("the password is correct").token
 }
 
-/// Makes a user with the own name for a password, and one role of the same name that may do this.
+/// Creates a user and a role of the same name with read-write access to the given ranges.
 pub(crate) async fn add_user(rpc: &Rpc, root: &MetadataMap, name: &str, grants: &[(&str, &str)]) {
     let name = name.to_owned();
     let user = name.clone();
@@ -128,12 +128,12 @@ pub(crate) async fn add_user(rpc: &Rpc, root: &MetadataMap, name: &str, grants: 
     rpc.with(root, grant).await.expect("both exist");
 }
 
-/// Switches authentication on, with root, `user` who has the keys from `k` to before `l`, and `stranger` who has none.
-pub(crate) async fn switch_on(rpc: &Rpc) {
-    let nobody = MetadataMap::new();
-    add_user(rpc, &nobody, ROOT, &[]).await;
-    add_user(rpc, &nobody, "user", &[("k", "l")]).await;
-    add_user(rpc, &nobody, "stranger", &[]).await;
+/// Enables authentication with three users: `root`, `user` (keys in `[k, l)`) and `stranger` (no permissions).
+pub(crate) async fn enable_auth(rpc: &Rpc) {
+    let anonymous = MetadataMap::new();
+    add_user(rpc, &anonymous, ROOT, &[]).await;
+    add_user(rpc, &anonymous, "user", &[("k", "l")]).await;
+    add_user(rpc, &anonymous, "stranger", &[]).await;
     let enable = pb::AuthEnableRequest {};
-    rpc.with(&nobody, enable).await.expect("root exists");
+    rpc.with(&anonymous, enable).await.expect("root exists");
 }

@@ -1,5 +1,5 @@
-//! Invalid requests that any gRPC client may send by mistake. They must be rejected with etcd's code and text, without
-//! side effects.
+//! Invalid gRPC requests, one module per service. They must be rejected with etcd's code and message, without side
+//! effects.
 //!
 //! Each check also runs against a real etcd, so the expectations are etcd's.
 

@@ -34,7 +34,7 @@ fn tour() {
 
 #[test]
 #[ignore = "slow tier"]
-fn every_page_is_accessible() {
+fn pages_are_accessible() {
     let Some(scripts) = Scripts::install() else {
         return;
     };
@@ -136,7 +136,7 @@ impl Scripts {
             }
         }
 
-        let lock_file = fs::read(dir.join("package-lock.json")).expect("it was copied");
+        let lock_file = fs::read(dir.join("package-lock.json")).expect("the lock file was copied");
         if fs::read(&installed).ok().as_ref() != Some(&lock_file) {
             run(Command::new(npm)
                 .current_dir(&dir)

@@ -1,4 +1,6 @@
-//! Cluster CA, from the first start to a cluster of three members, as an administrator uses it.
+//! The cluster CA, from the first start through joins, renewal, revocation and root rotation.
+//!
+//! This file has the helpers that run members and CLI commands. Start with `first_start`.
 
 mod clients;
 mod clock_skew;
@@ -34,23 +36,23 @@ use kvorum_tests::reference;
 use kvorum_tests::until::until;
 use serde_json::Value;
 
-use crate::etcdctl::PATIENT;
+use crate::etcdctl::TIMEOUT_FLAGS;
 
-/// A member with certificates of its own cluster, on loopback.
+/// A running member on loopback that uses the cluster CA.
 pub(crate) struct Member {
     pub(crate) server: Server,
     pub(crate) data_dir: PathBuf,
     pub(crate) client_url: String,
 }
 
-/// The flags of a member that is to be one.
+/// Configuration of a member to start.
 pub(crate) struct MemberFlags {
     pub(crate) data_dir: PathBuf,
     pub(crate) name: String,
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
-    /// Beyond the usual ones.
-    pub(crate) flags: Vec<String>,
+    /// Additional flags.
+    pub(crate) extra_flags: Vec<String>,
 }
 
 impl MemberFlags {
@@ -61,15 +63,15 @@ impl MemberFlags {
             name: name.to_owned(),
             client_port,
             peer_port,
-            flags: Vec::new(),
+            extra_flags: Vec::new(),
         }
     }
 
-    /// The settings that both `join` and the server get.
+    /// The flags shared by `kvorum join` and `kvorum serve`.
     pub(crate) fn settings(&self) -> Vec<String> {
         let client = format!("https://127.0.0.1:{}", self.client_port);
         let peer = format!("https://127.0.0.1:{}", self.peer_port);
-        let usual = [
+        let defaults = [
             "--data-dir",
             &self.data_dir.to_string_lossy(),
             "--name",
@@ -83,8 +85,8 @@ impl MemberFlags {
             "--listen-console-url",
             "none",
         ];
-        let usual = usual.into_iter().map(str::to_owned);
-        usual.chain(self.flags.iter().cloned()).collect()
+        let defaults = defaults.into_iter().map(str::to_owned);
+        defaults.chain(self.extra_flags.iter().cloned()).collect()
     }
 
     pub(crate) fn command(&self) -> Command {
@@ -95,7 +97,7 @@ impl MemberFlags {
         command
     }
 
-    /// Starts, and waits until it serves.
+    /// Starts the member and waits until it is ready.
     pub(crate) fn start(&self) -> Member {
         self.start_with(&[])
     }
@@ -113,12 +115,12 @@ impl MemberFlags {
         }
     }
 
-    /// Starts with listeners that the usual settings leave out, by TLS on these ports.
+    /// Starts the member with TLS listeners that are disabled by default in these tests.
     pub(crate) fn start_listening(&self, listeners: &[(&str, u16)]) -> Member {
         let mut settings = self.settings();
         for (flag, port) in listeners {
             let at = settings.iter().position(|known| known == flag);
-            settings[at.expect("is said") + 1] = format!("https://127.0.0.1:{port}");
+            settings[at.expect("a known flag") + 1] = format!("https://127.0.0.1:{port}");
         }
 
         let mut command = Command::new(kvorum_bin());
@@ -135,8 +137,8 @@ impl MemberFlags {
         }
     }
 
-    /// Starts where it is to refuse: how it ends, and what it says.
-    pub(crate) fn refused(&self) -> (Option<i32>, String) {
+    /// Starts a member that is expected to fail, and returns its exit code and log.
+    pub(crate) fn start_failing(&self) -> (Option<i32>, String) {
         let mut server = Server::spawn_on(self.command(), "kvorum", self.client_port);
         let status = server.wait_exit();
         (status.code(), server.log())
@@ -144,77 +146,77 @@ impl MemberFlags {
 }
 
 impl Member {
-    /// A file of its keys and certificates.
+    /// Path of a file in the member's `pki` directory.
     pub(crate) fn pki(&self, name: &str) -> PathBuf {
         self.data_dir.join("pki").join(name)
     }
 
-    /// Waits until the authority that this member has made is its cluster's. It serves clients a moment before that;
-    /// then it lets machines join, and its files stay as they are.
-    pub(crate) fn founded(&self) {
+    /// Waits until the cluster has adopted the CA that this member generated. The member serves clients slightly
+    /// earlier, but only then do joins work and its files stop changing.
+    pub(crate) fn wait_for_ca(&self) {
         until(|| {
             if self.pki("founding").exists() {
-                Err("no authority begins")
+                Err("the CA is not initialized yet")
             } else {
                 Ok(())
             }
         });
     }
 
-    /// A tool of the binary, with the certificate of the administrator on this machine.
-    pub(crate) fn tool(&self, words: &[&str]) -> Output {
-        tool(&self.data_dir, words)
+    /// Runs a `kvorum` command with this member's admin certificate.
+    pub(crate) fn run_cli(&self, args: &[&str]) -> Output {
+        run_cli(&self.data_dir, args)
     }
 
     /// Runs a `kvorum` command that must succeed and returns its output.
-    pub(crate) fn told(&self, words: &[&str]) -> String {
-        let output = self.tool(words);
-        let said = String::from_utf8_lossy(&output.stderr);
+    pub(crate) fn run_ok(&self, args: &[&str]) -> String {
+        let output = self.run_cli(args);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(
             output.status.success(),
-            "{words:?}: {said}\n{}",
+            "{args:?}: {stderr}\n{}",
             self.server.log()
         );
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// etcdctl with these files; `None`, after reporting a skip, if it is not built.
-    pub(crate) fn etcdctl(&self, cert: &Path, key: &Path, words: &[&str]) -> Option<Output> {
+    /// Runs etcdctl with a client certificate. Returns `None`, after reporting a skip, if etcdctl is not built.
+    pub(crate) fn etcdctl(&self, cert: &Path, key: &Path, args: &[&str]) -> Option<Output> {
         let mut command = Command::new(reference::etcdctl()?);
         command
             .arg(format!("--endpoints={}", self.client_url))
             .arg(format!("--cacert={}", self.pki("ca.pem").display()))
             .arg(format!("--cert={}", cert.display()))
             .arg(format!("--key={}", key.display()))
-            .args(PATIENT)
-            .args(words);
+            .args(TIMEOUT_FLAGS)
+            .args(args);
         Some(command.output().expect("etcdctl starts"))
     }
 }
 
-/// A tool of the binary that speaks to the member in a data directory.
-pub(crate) fn tool(data_dir: &Path, words: &[&str]) -> Output {
+/// Runs a `kvorum` command against the member in `data_dir`.
+pub(crate) fn run_cli(data_dir: &Path, args: &[&str]) -> Output {
     let mut command = Command::new(kvorum_bin());
-    command.args(words).arg("--data-dir").arg(data_dir);
+    command.args(args).arg("--data-dir").arg(data_dir);
     command.output().expect("the binary starts")
 }
 
-/// Joins with a token, and gives what was said.
-pub(crate) fn join(token: &str, place: &MemberFlags) -> Output {
-    let joined = join_command(token, place).output();
+/// Runs `kvorum join`.
+pub(crate) fn join(token: &str, options: &MemberFlags) -> Output {
+    let joined = join_command(token, options).output();
     joined.expect("the binary starts")
 }
 
-fn join_command(token: &str, place: &MemberFlags) -> Command {
+fn join_command(token: &str, options: &MemberFlags) -> Command {
     let mut command = Command::new(kvorum_bin());
-    command.arg("join").arg(token).args(place.settings());
+    command.arg("join").arg(token).args(options.settings());
     command
 }
 
-/// The token of the line that `token create` prints.
+/// Extracts the token from the command that `token create` prints.
 pub(crate) fn token_of(line: &str) -> &str {
     let token = line.trim().strip_prefix("kvorum join ");
-    token.unwrap_or_else(|| panic!("no line to paste: {line:?}"))
+    token.unwrap_or_else(|| panic!("not a join command: {line:?}"))
 }
 
 pub(crate) fn text(output: &Output) -> String {
@@ -224,12 +226,12 @@ pub(crate) fn text(output: &Output) -> String {
         .concat()
 }
 
-/// Members that vote and have started, of `etcdctl member list -w json`.
+/// Counts the started voters in the output of `etcdctl member list -w json`.
 pub(crate) fn voters(list: &Output) -> usize {
     let list: Value = serde_json::from_slice(&list.stdout).unwrap_or_default();
     let members = list["members"].as_array().cloned().unwrap_or_default();
-    let votes = |member: &&Value| {
+    let is_voter = |member: &&Value| {
         member["isLearner"] != Value::Bool(true) && member["clientURLs"].is_array()
     };
-    members.iter().filter(votes).count()
+    members.iter().filter(is_voter).count()
 }

@@ -22,7 +22,7 @@ fn go() {
     }
 }
 
-/// Users whose tokens nobody remembers: every change of users makes them old, and the client gets new ones.
+/// JWTs are stateless: every auth change makes them stale, and the client must fetch new ones.
 #[test]
 #[ignore = "slow tier"]
 fn go_with_jwts() {
@@ -32,8 +32,8 @@ fn go_with_jwts() {
     let public = key("rsa_test_public.pem");
     let private = dir.path().join("key.pem");
 
-    // A member takes no key that others can read, as this one in a clone is.
-    let secret = std::fs::read(key("rsa_test_key.pem")).expect("it is in the repository");
+    // A member rejects world-readable keys such as the one in the checkout.
+    let secret = std::fs::read(key("rsa_test_key.pem")).expect("the test key exists");
     kvorum_tests::process::write_private(&private, &secret);
     let private = private.display();
     let token = format!("jwt,pub-key={public},priv-key={private},sign-method=RS256");
@@ -68,10 +68,14 @@ pub(crate) fn go_client() -> Option<PathBuf> {
 
 /// The manual's fencing example is tested by being part of the Go client's script.
 #[test]
-fn the_manual_shows_the_fencing_that_is_tested() {
+fn manual_contains_tested_fencing_example() {
     let tested = include_str!("../clients/go/fencing.go");
-    let (_, example) = tested.split_once("func putAsOwner").expect("it is there");
-    let (example, _) = example.split_once("\n}\n").expect("a function ends");
+    let (_, example) = tested
+        .split_once("func putAsOwner")
+        .expect("the function exists");
+    let (example, _) = example
+        .split_once("\n}\n")
+        .expect("the function has a closing brace");
 
     let page = include_str!("../../assets/manual/clients.md");
     assert!(page.contains(example), "clients.md lacks:\n{example}");
@@ -96,12 +100,12 @@ pub(crate) fn python_client() -> Option<(PathBuf, PathBuf)> {
 }
 
 /// Returns a Python with the requirements of this folder below `clients`. Returns `None` after reporting a skip.
-pub(crate) fn python_with(folder: &str) -> Option<PathBuf> {
+pub(crate) fn python_with(dir: &str) -> Option<PathBuf> {
     let mut create = Command::new(program_or_skip("python3")?);
-    let (venv, _lock) = lock_tool_dir(folder);
+    let (venv, _lock) = lock_tool_dir(dir);
     let python = venv.join("bin/python");
 
-    let requirements = clients(folder).join("requirements.txt");
+    let requirements = clients(dir).join("requirements.txt");
     let installed = venv.join("requirements.txt");
     if std::fs::read(&installed).ok() == std::fs::read(&requirements).ok() {
         return Some(python);
@@ -149,11 +153,11 @@ pub(crate) fn rust_client() -> Option<PathBuf> {
     Some(dir.join("debug/rust-client"))
 }
 
-pub(crate) fn clients(folder: &str) -> PathBuf {
-    repo_path("tests/clients").join(folder)
+pub(crate) fn clients(dir: &str) -> PathBuf {
+    repo_path("tests/clients").join(dir)
 }
 
-/// Runs the client against a fresh kvorum and, where there is one, a fresh etcd.
+/// Runs the client against a fresh kvorum and, if available, a fresh etcd.
 fn on_both(name: &str, client: impl Fn() -> Command) {
     on_both_with(name, &[], client);
 }

@@ -1,26 +1,26 @@
-//! Clusters of real processes under load, while members die, links fail and disks break.
+//! Fault injection on clusters under load: members crash, links fail and disks stall.
 //!
-//! Every test runs a load whose calls are recorded with their times, does its damage, and lets the history be judged:
-//! [`history_check`] reads what every member has, and asks the shared checkers. One cluster runs at a time, since several
-//! would take each other's processor and elections with it.
+//! A typical test starts a cluster ([`members`]) and a load that records its calls ([`load`]), injects faults, and
+//! passes the history to the shared checkers ([`history_check`]). Start with `crashes`. Only one cluster runs at a
+//! time, because competing for the CPU would cause spurious elections.
 //!
-//! | variable | usual | what it chooses |
+//! | Variable | Default | Meaning |
 //! |---|---|---|
-//! | `KVORUM_TEST_CLUSTER_OF` | `kvorum` | `etcd` runs the same tests on clusters of the reference |
-//! | `KVORUM_TEST_CLUSTER_SEED` | 1 | who is hit, and when |
-//! | `KVORUM_TEST_CLUSTER_KILLS` | 12 | kills of random members |
-//! | `KVORUM_TEST_CLUSTER_CYCLES` | 1 | rounds of 3, 5, 3, 1, 3 members |
-//! | `KVORUM_TEST_CLUSTER_EIO` | 3 | syncs that fail; other numbers than 3 try each from the first on |
-//! | `KVORUM_TEST_CLUSTER_FREEZES` | 2 | disks that hang under a leader |
-//! | `KVORUM_TEST_CLUSTER_FLIPS` | 40 | bits flipped in one member's files |
-//! | `KVORUM_TEST_CLUSTER_PARTITIONS` | 8 | partitions, of eight kinds in turn |
-//! | `KVORUM_TEST_CLUSTER_ROLLS` | 1 | rolling restarts |
-//! | `KVORUM_TEST_CLUSTER_BEHIND_MIB` | 96 | what an absent member misses |
-//! | `KVORUM_TEST_CLUSTER_KEYS` | 20000 | keys for restart and catch-up |
-//! | `KVORUM_TEST_CLUSTER_FLOOD_CALLS` | 4000 | calls that a flooding client has open at once |
-//! | `KVORUM_TEST_CLUSTER_CHURN_SECONDS` | 30 | churn at quota |
-//! | `KVORUM_TEST_CLUSTER_NO_LEADER_SECONDS` | 8 | calls of clientv3 while one member has no leader |
-//! | `KVORUM_TEST_CLUSTER_BACKUP_SECONDS` | 20 | writes whose backups are restored |
+//! | `KVORUM_TEST_CLUSTER_OF` | `kvorum` | `etcd` runs the same tests against etcd |
+//! | `KVORUM_TEST_CLUSTER_SEED` | 1 | seed for the victims and timing of faults |
+//! | `KVORUM_TEST_CLUSTER_KILLS` | 12 | number of random members to kill |
+//! | `KVORUM_TEST_CLUSTER_CYCLES` | 1 | rounds of resizing to 3, 5, 3, 1 and 3 members |
+//! | `KVORUM_TEST_CLUSTER_EIO` | 3 | number of failed syncs; any value but 3 fails each sync from the first in turn |
+//! | `KVORUM_TEST_CLUSTER_FREEZES` | 2 | number of disk stalls on the leader |
+//! | `KVORUM_TEST_CLUSTER_FLIPS` | 40 | number of bits flipped in one member's files |
+//! | `KVORUM_TEST_CLUSTER_PARTITIONS` | 8 | number of partitions, cycling through eight kinds |
+//! | `KVORUM_TEST_CLUSTER_ROLLS` | 1 | number of rolling restarts |
+//! | `KVORUM_TEST_CLUSTER_BEHIND_MIB` | 96 | MiB written while a member is down |
+//! | `KVORUM_TEST_CLUSTER_KEYS` | 20000 | number of keys for restart and catch-up |
+//! | `KVORUM_TEST_CLUSTER_FLOOD_CALLS` | 4000 | concurrent calls of a flooding client |
+//! | `KVORUM_TEST_CLUSTER_CHURN_SECONDS` | 30 | duration of the churn test |
+//! | `KVORUM_TEST_CLUSTER_NO_LEADER_SECONDS` | 8 | duration of clientv3 calls while one member has no leader |
+//! | `KVORUM_TEST_CLUSTER_BACKUP_SECONDS` | 20 | duration of the writes in the backup test |
 
 mod backups;
 mod bit_flips;
@@ -50,15 +50,15 @@ mod workload;
 
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 
-/// Held by the test whose cluster runs.
-pub(crate) async fn one_at_a_time() -> MutexGuard<'static, ()> {
+/// Serializes the tests that run a cluster. Hold the guard for the whole test.
+pub(crate) async fn lock_cluster() -> MutexGuard<'static, ()> {
     static RUNNING: Mutex<()> = Mutex::const_new(());
     RUNNING.lock().await
 }
 
-/// The choices of a test.
-fn seed() -> Seed {
-    Seed::new(crate::number_from_env("KVORUM_TEST_CLUSTER_SEED", 1))
+/// Returns the random generator for a test.
+fn seed() -> Rng {
+    Rng::new(crate::number_from_env("KVORUM_TEST_CLUSTER_SEED", 1))
 }

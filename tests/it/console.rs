@@ -1,5 +1,6 @@
-//! Login to the console of a running member: the setup link from its log, a restart, and a password reset from the
-//! command line.
+//! The console's HTTP API on running members, with about one module per page.
+//!
+//! Start with this file: it has the HTTP client and the tests of login, the setup link and password reset.
 
 mod certificate;
 mod certificate_files;
@@ -29,25 +30,25 @@ use kvorum_tests::process::{Server, ServerOptions, TestDir, kvorum_bin};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "vier gelbe Kaehne";
-const INVITED: &str = "the console has no administrator yet";
+const SETUP_LINK_LOG: &str = "the console has no administrator yet";
 
-/// A browser as far as the wire goes.
+/// A minimal HTTP client with a session cookie.
 struct Browser {
     host: String,
     cookie: String,
 }
 
-/// An answer, as it came.
-struct Answer {
+/// An HTTP response.
+struct Response {
     status: u16,
     head: String,
-    /// Body as it came.
+    /// The raw body.
     text: String,
     /// The body as JSON, or null.
     body: Value,
 }
 
-impl Answer {
+impl Response {
     fn read(text: &str) -> Self {
         let (head, body) = text.split_once("\r\n\r\n").expect("a head and a body");
         let status = head.split(' ').nth(1).and_then(|word| word.parse().ok());
@@ -59,7 +60,7 @@ impl Answer {
         }
     }
 
-    /// The cookie that it sets, if it sets one.
+    /// The cookie set by the response, if any.
     fn cookie(&self) -> Option<&str> {
         let lines = self.head.lines();
         let set = lines.filter_map(|line| line.strip_prefix("Set-Cookie: "));
@@ -68,25 +69,27 @@ impl Answer {
 }
 
 impl Browser {
-    fn of(server: &Server) -> Self {
-        let url = server.ready["console_url"].as_str().expect("has a console");
-        let host = url.strip_prefix("http://").expect("is plain");
+    fn new(server: &Server) -> Self {
+        let url = server.ready["console_url"]
+            .as_str()
+            .expect("the console is enabled");
+        let host = url.strip_prefix("http://").expect("a plaintext URL");
         Self {
             host: host.to_owned(),
             cookie: String::new(),
         }
     }
 
-    fn send(&mut self, method: &str, path: &str, body: &str) -> Answer {
-        let answer = self.exchange(method, path, body.as_bytes());
-        let answer = Answer::read(&String::from_utf8(answer).expect("answers in text"));
-        if let Some(cookie) = answer.cookie() {
+    fn send(&mut self, method: &str, path: &str, body: &str) -> Response {
+        let response = self.exchange(method, path, body.as_bytes());
+        let response = Response::read(&String::from_utf8(response).expect("the response is UTF-8"));
+        if let Some(cookie) = response.cookie() {
             self.cookie = cookie.to_owned();
         }
-        answer
+        response
     }
 
-    /// Sends a request, and returns the answer with its head.
+    /// Sends a request and returns the raw response.
     fn exchange(&self, method: &str, path: &str, body: &[u8]) -> Vec<u8> {
         let mut socket = TcpStream::connect(&self.host).expect("the console listens");
         let host = &self.host;
@@ -97,19 +100,23 @@ impl Browser {
              content-type: application/json\r\ncookie: {cookie}\r\nconnection: close\r\n\
              content-length: {length}\r\n\r\n"
         );
-        socket.write_all(request.as_bytes()).expect("is open");
-        socket.write_all(body).expect("is open");
+        socket
+            .write_all(request.as_bytes())
+            .expect("the connection is open");
+        socket.write_all(body).expect("the connection is open");
 
-        let mut answer = Vec::new();
-        socket.read_to_end(&mut answer).expect("answers");
-        answer
+        let mut response = Vec::new();
+        socket
+            .read_to_end(&mut response)
+            .expect("the server responds");
+        response
     }
 
-    fn post(&mut self, path: &str, body: &Value) -> Answer {
+    fn post(&mut self, path: &str, body: &Value) -> Response {
         self.send("POST", path, &body.to_string())
     }
 
-    fn get(&mut self, path: &str) -> Answer {
+    fn get(&mut self, path: &str) -> Response {
         self.send("GET", path, "")
     }
 }
@@ -118,9 +125,9 @@ fn options(dir: &TestDir) -> ServerOptions {
     ServerOptions::new(dir).flag("--console-login=required")
 }
 
-/// The code in the link that the member has logged.
-fn invitation(server: &Server) -> String {
-    let line = server.wait_log(|line| line.contains(INVITED));
+/// Returns the code from the setup link in the member's log.
+fn setup_code(server: &Server) -> String {
+    let line = server.wait_log(|line| line.contains(SETUP_LINK_LOG));
     code_of(
         line.split('"')
             .find(|word| word.contains("/setup#"))
@@ -132,43 +139,43 @@ fn code_of(link: &str) -> String {
     link.split_once("/setup#").expect("a link").1.to_owned()
 }
 
-fn ask_at_the_machine(data_dir: &Path, request: &Value) -> Value {
-    // A socket's address holds 107 bytes, fewer than the path of a checkout may have.
-    let directory = File::open(data_dir).expect("is there");
+fn admin_socket_request(data_dir: &Path, request: &Value) -> Value {
+    // A Unix socket path is limited to 107 bytes, which the path of a checkout may exceed.
+    let directory = File::open(data_dir).expect("the path exists");
     let address = format!("/proc/self/fd/{}/admin.sock", directory.as_raw_fd());
     let mut socket = UnixStream::connect(address).expect("the member listens");
     socket
         .write_all(format!("{request}\n").as_bytes())
-        .expect("is open");
+        .expect("the connection is open");
 
     let mut line = String::new();
     BufReader::new(socket)
         .read_line(&mut line)
-        .expect("answers");
-    serde_json::from_str(&line).expect("an answer in JSON")
+        .expect("the server responds");
+    serde_json::from_str(&line).expect("a JSON response")
 }
 
-/// True if any file below `dir` holds these bytes.
-fn is_stored(dir: &Path, wanted: &str) -> bool {
+/// Returns `true` if any file below `dir` contains `needle`.
+fn is_stored(dir: &Path, needle: &str) -> bool {
     let entries = std::fs::read_dir(dir).expect("can be listed");
     entries
         .map(|entry| entry.expect("an entry").path())
         .any(|path| {
             if path.is_dir() {
-                return is_stored(&path, wanted);
+                return is_stored(&path, needle);
             }
             let bytes = std::fs::read(&path).unwrap_or_default();
-            memchr::memmem::find(&bytes, wanted.as_bytes()).is_some()
+            memchr::memmem::find(&bytes, needle.as_bytes()).is_some()
         })
 }
 
 #[test]
-fn an_administrator_signs_in_survives_a_crash_and_is_reset_at_the_machine() {
+fn setup_login_crash_and_reset() {
     let dir = TestDir::new("console-login");
     let options = options(&dir);
     let mut server = options.start();
-    let code = invitation(&server);
-    let mut browser = Browser::of(&server);
+    let code = setup_code(&server);
+    let mut browser = Browser::new(&server);
     assert_eq!(browser.get("/admin/v1/overview").status, 401);
 
     let setup = json!({"code": code, "password": PASSWORD});
@@ -181,31 +188,34 @@ fn an_administrator_signs_in_survives_a_crash_and_is_reset_at_the_machine() {
         (410, Some("link_unusable"))
     );
 
-    // The browser keeps the session and the members its key: a crash does not end it.
+    // The session is a cookie whose key the members store, so it survives a crash.
     server.kill();
     let server = options.start();
-    let mut after = Browser::of(&server);
+    let mut after = Browser::new(&server);
     after.cookie.clone_from(&browser.cookie);
     assert_eq!(after.get("/admin/v1/overview").status, 200);
-    assert!(!server.log().contains(INVITED), "there is an administrator");
+    assert!(
+        !server.log().contains(SETUP_LINK_LOG),
+        "there is an administrator"
+    );
 
-    let session = after.cookie.split_once('=').expect("a pair").1;
+    let session = after.cookie.split_once('=').expect("a valid pair").1;
     for secret in [PASSWORD, code.as_str(), session] {
         assert!(
             !is_stored(&options.data_dir, secret),
-            "a secret is on the disk"
+            "a secret is stored on disk"
         );
     }
 
-    // Whoever has the machine gets in again, and all sessions end.
+    // A reset through the local admin socket ends all sessions and creates a new setup link.
     let socket = options.data_dir.join("admin.sock");
     let mode = std::fs::metadata(socket)
-        .expect("is there")
+        .expect("the path exists")
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
 
-    let reset = ask_at_the_machine(&options.data_dir, &json!({"do": "reset"}));
+    let reset = admin_socket_request(&options.data_dir, &json!({"do": "reset"}));
     let link = reset["link"]["url"].as_str().expect("a link");
     assert_eq!(after.get("/admin/v1/overview").status, 401);
 
@@ -213,28 +223,29 @@ fn an_administrator_signs_in_survives_a_crash_and_is_reset_at_the_machine() {
     assert_eq!(after.post("/admin/v1/setup", &setup).status, 200);
     let login = json!({"user": "root", "password": PASSWORD});
     assert_eq!(
-        Browser::of(&server).post("/admin/v1/login", &login).status,
+        Browser::new(&server).post("/admin/v1/login", &login).status,
         401
     );
 
     let audit = after.get("/admin/v1/audit").body;
-    let told: Vec<_> = audit["events"].as_array().expect("events").iter().collect();
+    let events: Vec<_> = audit["events"].as_array().expect("events").iter().collect();
     assert!(
-        told.iter()
+        events
+            .iter()
             .any(|event| event["what"] == "all sessions ended"),
         "{audit}"
     );
 }
 
-/// Adds a user through the API of etcd, who may read and write the keys under `app/`.
+/// Uses etcd's API to add a user with read-write access to `app/`.
 fn add_bob(server: &Server) {
     let mut gateway = Browser {
         host: server.address(),
         cookie: String::new(),
     };
     let mut call = |path: &str, body: Value| {
-        let answer = gateway.post(path, &body);
-        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        let response = gateway.post(path, &body);
+        assert_eq!(response.status, 200, "{path}: {}", response.body);
     };
     call(
         "/v3/auth/user/add",
@@ -251,16 +262,16 @@ fn add_bob(server: &Server) {
 }
 
 #[test]
-fn users_of_the_store_sign_in_and_their_roles_hold_with_authentication_off() {
+fn enforces_roles_while_auth_is_disabled() {
     let dir = TestDir::new("console-users");
     let options = options(&dir);
     let server = options.start();
-    let mut root = Browser::of(&server);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let mut root = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
 
     add_bob(&server);
-    let mut bob = Browser::of(&server);
+    let mut bob = Browser::new(&server);
     let login = json!({"user": "bob", "password": PASSWORD});
     assert_eq!(bob.post("/admin/v1/login", &login).status, 200);
 
@@ -275,13 +286,13 @@ fn users_of_the_store_sign_in_and_their_roles_hold_with_authentication_off() {
     assert_eq!(bob.get("/admin/v1/audit").status, 403);
     assert_eq!(root.post("/admin/v1/key", &other).status, 200);
 
-    // A lost password is replaced by a link for this user, which ends the session.
+    // A login link resets the user's password and ends their sessions.
     let request = json!({"do": "login_link", "user": "bob"});
-    let answer = ask_at_the_machine(&options.data_dir, &request);
-    let code = code_of(answer["link"]["url"].as_str().expect("a link"));
-    let own = json!({"code": code, "password": "neun blaue Segel"});
-    let mut again = Browser::of(&server);
-    let session = again.post("/admin/v1/setup", &own);
+    let response = admin_socket_request(&options.data_dir, &request);
+    let code = code_of(response["link"]["url"].as_str().expect("a link"));
+    let setup = json!({"code": code, "password": "neun blaue Segel"});
+    let mut again = Browser::new(&server);
+    let session = again.post("/admin/v1/setup", &setup);
     assert_eq!(
         (session.status, &session.body["signed_in"]["user"]),
         (200, &json!("bob"))
@@ -289,44 +300,46 @@ fn users_of_the_store_sign_in_and_their_roles_hold_with_authentication_off() {
     assert_eq!(
         bob.get("/admin/v1/overview").status,
         401,
-        "the old session lives on"
+        "the old session is still valid"
     );
 
     for request in [
         json!({"do": "login_link", "user": "nobody"}),
         json!({"do": "more"}),
     ] {
-        let answer = ask_at_the_machine(&options.data_dir, &request);
-        assert!(answer["refused"].is_string(), "{answer}");
+        let response = admin_socket_request(&options.data_dir, &request);
+        assert!(response["refused"].is_string(), "{response}");
     }
 }
 
 /// The command must also work with a data directory whose path is longer than a Unix socket address may be.
 #[test]
-fn the_command_of_the_machine_prints_a_link_and_says_where_no_member_runs() {
+fn admin_commands_print_login_link() {
     let dir = TestDir::new("console-command");
     let mut options = options(&dir);
     options.data_dir = dir.path().join("long".repeat(30)).join("member");
-    std::fs::create_dir(dir.path().join("long".repeat(30))).expect("can be made");
+    std::fs::create_dir(dir.path().join("long".repeat(30))).expect("the directory is created");
 
     let server = options.start();
-    let ask = |words: &[&str], data_dir: &Path| {
+    let run = |args: &[&str], data_dir: &Path| {
         let mut command = Command::new(kvorum_bin());
-        command.args(words).arg("--data-dir").arg(data_dir);
+        command.args(args).arg("--data-dir").arg(data_dir);
         command.output().expect("the binary starts")
     };
 
-    let url = server.ready["console_url"].as_str().expect("has a console");
-    for words in [&["admin", "login-link"][..], &["admin", "reset"]] {
-        let output = ask(words, &options.data_dir);
-        let said = String::from_utf8_lossy(&output.stdout);
+    let url = server.ready["console_url"]
+        .as_str()
+        .expect("the console is enabled");
+    for args in [&["admin", "login-link"][..], &["admin", "reset"]] {
+        let output = run(args, &options.data_dir);
+        let message = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{output:?}");
-        assert!(said.starts_with(&format!("{url}/setup#")), "{said}");
-        assert!(said.contains("\nworks once, until "), "{said}");
+        assert!(message.starts_with(&format!("{url}/setup#")), "{message}");
+        assert!(message.contains("\nworks once, until "), "{message}");
     }
 
-    let nobody = ask(&["admin", "login-link"], &dir.path().join("empty"));
-    let said = String::from_utf8_lossy(&nobody.stderr);
-    assert_eq!(nobody.status.code(), Some(7), "{said}");
-    assert!(said.contains("no member runs on"), "{said}");
+    let no_member = run(&["admin", "login-link"], &dir.path().join("empty"));
+    let message = String::from_utf8_lossy(&no_member.stderr);
+    assert_eq!(no_member.status.code(), Some(7), "{message}");
+    assert!(message.contains("no member runs on"), "{message}");
 }

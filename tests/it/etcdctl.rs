@@ -21,23 +21,23 @@ use kvorum_tests::{
     reference,
     skip::{program_or_skip, skip},
 };
-use normalize::Normal;
+use normalize::Normalizer;
 use script::{SCRIPT, Step};
 use users::USERS;
 
 #[test]
-fn etcdctl_prints_the_same_for_kvorum_and_etcd() {
+fn etcdctl_output_matches_on_kvorum_and_etcd() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;
     };
-    prints_the_same("etcdctl", &etcdctl, &without_lease_comparisons(SCRIPT));
-    prints_the_same("etcdctl-users", &etcdctl, USERS);
+    assert_same_output("etcdctl", &etcdctl, &without_lease_comparisons(SCRIPT));
+    assert_same_output("etcdctl-users", &etcdctl, USERS);
 }
 
 /// The oldest client that is still common: Debian 12 and Ubuntu 24.04 ship it.
 #[test]
 #[ignore = "slow tier"]
-fn etcdctl_3_4_prints_the_same_for_kvorum_and_etcd() {
+fn etcdctl_3_4_output_matches_on_kvorum_and_etcd() {
     let Some(etcdctl) = program_or_skip("etcdctl") else {
         return;
     };
@@ -50,10 +50,10 @@ fn etcdctl_3_4_prints_the_same_for_kvorum_and_etcd() {
         return skip("etcdctl 3.4", "the installed etcdctl has another version");
     }
 
-    prints_the_same("etcdctl-3.4", &etcdctl, SCRIPT);
+    assert_same_output("etcdctl-3.4", &etcdctl, SCRIPT);
 }
 
-/// Since 3.6, etcdctl panics at a comparison of leases.
+/// Since 3.6, etcdctl panics on a lease comparison.
 fn without_lease_comparisons(script: &[Step]) -> Vec<Step> {
     let compares_leases =
         |step: &Step| matches!(step, Step::Input(_, input) if input.contains("lease("));
@@ -64,7 +64,7 @@ fn without_lease_comparisons(script: &[Step]) -> Vec<Step> {
         .collect()
 }
 
-fn prints_the_same(name: &str, etcdctl: &Path, script: &[Step]) {
+fn assert_same_output(name: &str, etcdctl: &Path, script: &[Step]) {
     let Some(etcd) = reference::etcd() else {
         return;
     };
@@ -80,7 +80,7 @@ fn prints_the_same(name: &str, etcdctl: &Path, script: &[Step]) {
 }
 
 #[test]
-fn kvorum_ctl_prints_the_same_as_etcdctl() {
+fn kvorum_ctl_output_matches_etcdctl() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;
     };
@@ -91,13 +91,13 @@ fn kvorum_ctl_prints_the_same_as_etcdctl() {
     let total: usize = scripts.iter().map(|script| script.len()).sum();
     for (number, script) in scripts.into_iter().enumerate() {
         let name = format!("kvorum-ctl-{number}");
-        let print = |program: &Path, first: &'static [&'static str]| {
-            let dir = TestDir::new(&format!("{name}-{}", first.len()));
+        let print = |program: &Path, prefix_args: &'static [&'static str]| {
+            let dir = TestDir::new(&format!("{name}-{}", prefix_args.len()));
             let member = ServerOptions::new(&dir).flag("--bcrypt-cost=4").start();
             let shell = Shell::new(program, &member);
             run(
                 Shell {
-                    first,
+                    prefix_args,
                     is_strict: true,
                     ..shell
                 },
@@ -111,7 +111,10 @@ fn kvorum_ctl_prints_the_same_as_etcdctl() {
                 .iter()
                 .map(|text| as_in_3_6(text))
                 .collect();
-            (ours.join().expect("the script of kvorum ctl ends"), theirs)
+            (
+                ours.join().expect("the kvorum ctl script completes"),
+                theirs,
+            )
         });
         if script.len() == DIFFERENT_TEXT.len() {
             for ((step, reason), (ours, theirs)) in
@@ -121,7 +124,7 @@ fn kvorum_ctl_prints_the_same_as_etcdctl() {
                 assert_eq!(code(ours), code(theirs), "{step:?}: {ours}\n{theirs}");
                 assert_ne!(
                     ours, theirs,
-                    "{step:?} is the same now; it was not, as etcdctl {reason}"
+                    "{step:?} no longer differs; the listed reason was: etcdctl {reason}"
                 );
             }
         } else {
@@ -158,23 +161,23 @@ fn assert_same(name: &str, script: &[Step], ours: &[String], theirs: &[String]) 
         script.len(),
         differences.join("\n\n")
     );
-    println!("{name}: {} steps print the same on both", script.len());
+    println!("{name}: {} steps have identical output", script.len());
 }
 
-/// Runs the whole script and returns what each step printed, with what must differ made the same.
+/// Runs the script and returns the normalized output of each step.
 fn run(mut shell: Shell, script: &[Step]) -> Vec<String> {
     script.iter().map(|step| shell.step(step)).collect()
 }
 
-/// Time limits of etcdctl for a busy machine.
-pub(crate) const PATIENT: [&str; 2] = ["--command-timeout=60s", "--dial-timeout=30s"];
+/// Generous etcdctl timeouts for a busy host.
+pub(crate) const TIMEOUT_FLAGS: [&str; 2] = ["--command-timeout=60s", "--dial-timeout=30s"];
 
 struct Shell {
     etcdctl: PathBuf,
-    /// Words before those of a step.
-    first: &'static [&'static str],
+    /// Arguments that precede those of each step.
+    prefix_args: &'static [&'static str],
     endpoint: String,
-    normal: Normal,
+    normalizer: Normalizer,
     /// Compare all errors and warnings, not only the last line.
     is_strict: bool,
 }
@@ -183,17 +186,17 @@ impl Shell {
     fn new(etcdctl: &Path, server: &Server) -> Self {
         Self {
             etcdctl: etcdctl.to_owned(),
-            first: &[],
+            prefix_args: &[],
             endpoint: server.address(),
-            normal: Normal::default(),
+            normalizer: Normalizer::default(),
             is_strict: false,
         }
     }
 
     fn step(&mut self, step: &Step) -> String {
         match *step {
-            Step::Run(words) => self.run(words, ""),
-            Step::Input(words, input) => self.run(words, input),
+            Step::Run(args) => self.run(args, ""),
+            Step::Input(args, input) => self.run(args, input),
             Step::EndpointStatus => {
                 // The positions of the columns depend on etcdctl's version.
                 let printed = self.run("endpoint status", "");
@@ -203,22 +206,22 @@ impl Shell {
                 assert_eq!(fields.len(), 3, "{printed}");
                 fields.join(", ")
             }
-            Step::Watch(words, changes, lines) => self.watch(words, changes, lines),
+            Step::Watch(args, changes, lines) => self.watch(args, changes, lines),
         }
     }
 
-    fn command(&self, words: &str) -> Command {
+    fn command(&self, args: &str) -> Command {
         let mut command = Command::new(&self.etcdctl);
         command
-            .args(self.first)
+            .args(self.prefix_args)
             .args(["--endpoints", &self.endpoint])
-            .args(PATIENT);
-        command.args(words.split(' ').map(|word| self.normal.fill_in(word)));
+            .args(TIMEOUT_FLAGS);
+        command.args(args.split(' ').map(|word| self.normalizer.fill_in(word)));
         command
     }
 
-    fn run(&mut self, words: &str, input: &str) -> String {
-        let mut command = self.command(words);
+    fn run(&mut self, args: &str, input: &str) -> String {
+        let mut command = self.command(args);
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -227,14 +230,15 @@ impl Shell {
         let mut child = command.spawn().expect("etcdctl starts");
         let mut stdin = child.stdin.take().expect("piped");
 
-        // A command that reads nothing may be gone already.
+        // A command that does not read stdin may have exited already.
         let _ = stdin.write_all(input.as_bytes());
         drop(stdin);
-        let output = child.wait_with_output().expect("etcdctl ends");
+        let output = child.wait_with_output().expect("etcdctl exits");
         let stdout = String::from_utf8_lossy(&output.stdout);
         let stderr = String::from_utf8_lossy(&output.stderr);
 
-        // After an error of the command line, etcdctl prints its options there, and kvorum behind an empty line.
+        // After a usage error, etcdctl prints its help to stdout, and kvorum to stderr after an empty line. Ignore
+        // both.
         let stdout = if stdout.starts_with("NAME:\n") {
             "".into()
         } else {
@@ -251,12 +255,12 @@ impl Shell {
 
         let code = output.status.code().unwrap_or(-1);
         let printed = format!("{code} {}{}", stdout, errors.join("\n"));
-        self.normal.normalise(&printed)
+        self.normalizer.normalize(&printed)
     }
 
-    /// Starts a watch, makes the changes, and reads so many lines from the watch.
-    fn watch(&mut self, words: &str, changes: &[&str], lines: usize) -> String {
-        let mut command = self.command(words);
+    /// Starts a watch, applies the changes, and reads `lines` lines of output.
+    fn watch(&mut self, args: &str, changes: &[&str], lines: usize) -> String {
+        let mut command = self.command(args);
         let mut child = command
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -280,15 +284,15 @@ impl Shell {
             match printed.recv_timeout(Duration::from_secs(30)) {
                 Ok(line) => text.push_str(&line),
                 Err(_) => {
-                    text.push_str("(nothing more came)");
+                    text.push_str("(timed out)");
                     break;
                 }
             }
             text.push('\n');
         }
 
-        child.kill().expect("an own child can be killed");
-        child.wait().expect("an own child can be waited for");
-        self.normal.normalise(&text)
+        child.kill().expect("the child can be killed");
+        child.wait().expect("the child can be reaped");
+        self.normalizer.normalize(&text)
     }
 }

@@ -1,4 +1,4 @@
-//! JSON gateway, tested with `curl`: every route, compared with a real etcd.
+//! The JSON gateway, tested with `curl` and mostly compared with etcd. Start with `script`, which covers every route.
 
 mod aborted_requests;
 mod access;
@@ -17,14 +17,14 @@ use kvorum_tests::{
 use crate::support::compare::ServerKind;
 use curl::Curl;
 
-/// A server of either kind, fresh.
-struct Asked {
-    side: ServerKind,
+/// A fresh kvorum or etcd.
+struct TestServer {
+    server_kind: ServerKind,
     server: Server,
     _dir: TestDir,
 }
 
-impl Asked {
+impl TestServer {
     fn kvorum(name: &str, flags: &[&str]) -> Self {
         let dir = TestDir::new(name);
         let options = flags
@@ -34,7 +34,7 @@ impl Asked {
             });
 
         Self {
-            side: ServerKind::Kvorum,
+            server_kind: ServerKind::Kvorum,
             server: options.start(),
             _dir: dir,
         }
@@ -46,7 +46,7 @@ impl Asked {
         let flags = [&["--unsafe-no-fsync"], flags].concat();
         let server = start_etcd(&reference::etcd()?, &dir, &flags);
         Some(Self {
-            side: ServerKind::Etcd,
+            server_kind: ServerKind::Etcd,
             server,
             _dir: dir,
         })
@@ -59,7 +59,7 @@ impl Asked {
         std::iter::once(ours).chain(etcd).collect()
     }
 
-    fn post(&self, path: &str, body: &str) -> curl::Answer {
+    fn post(&self, path: &str, body: &str) -> curl::Response {
         Curl::post(&self.server, path, body)
     }
 }

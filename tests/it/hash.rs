@@ -7,12 +7,12 @@ use kvorum_tests::reference;
 use tonic::Code;
 
 use crate::number_from_env;
-use crate::support::compare::{delete, on_both, op, put, refused, txn};
+use crate::support::compare::{assert_rejected, delete, on_both, op, put, txn};
 use crate::support::rpc::Rpc;
 
 #[tokio::test]
-async fn the_hash_of_a_history_is_the_number_etcd_gives() {
-    on_both("hash-kv", async |rpc, side| {
+async fn hash_matches_known_values() {
+    on_both("hash-kv", async |rpc, server_kind| {
         for (key, value) in [("a", "1"), ("a", "2"), ("b/1", "x")] {
             rpc.call(put(key, value)).await.expect("put");
         }
@@ -29,31 +29,35 @@ async fn the_hash_of_a_history_is_the_number_etcd_gives() {
         rpc.call(delete("a")).await.expect("delete");
 
         let hash = async |revision| {
-            let answer = rpc
+            let response = rpc
                 .call(pb::HashKvRequest { revision })
                 .await
                 .expect("hash");
-            (answer.hash, answer.compact_revision, answer.hash_revision)
+            (
+                response.hash,
+                response.compact_revision,
+                response.hash_revision,
+            )
         };
-        assert_eq!(hash(0).await, (3_294_298_418, 4, 9), "{side:?}");
-        assert_eq!(hash(6).await, (1_479_949_269, 4, 6), "{side:?}");
+        assert_eq!(hash(0).await, (3_294_298_418, 4, 9), "{server_kind:?}");
+        assert_eq!(hash(6).await, (1_479_949_269, 4, 6), "{server_kind:?}");
     })
     .await;
 }
 
 #[tokio::test]
-async fn revisions_out_of_bounds_are_answered_as_etcd_does() {
-    on_both("hash-bounds", async |rpc, side| {
+async fn out_of_range_revisions_match_etcd() {
+    on_both("hash-bounds", async |rpc, server_kind| {
         for value in ["1", "2", "3"] {
             rpc.call(put("a", value)).await.expect("put");
         }
 
         let hash = async |revision| rpc.call(pb::HashKvRequest { revision }).await;
-        let never = hash(0).await.expect("hash");
+        let uncompacted = hash(0).await.expect("hash");
         assert_eq!(
-            (never.compact_revision, never.hash_revision),
+            (uncompacted.compact_revision, uncompacted.hash_revision),
             (-1, 4),
-            "{side:?}"
+            "{server_kind:?}"
         );
 
         let compact = pb::CompactionRequest {
@@ -62,27 +66,31 @@ async fn revisions_out_of_bounds_are_answered_as_etcd_does() {
         };
         rpc.call(compact).await.expect("compaction");
 
-        // Below zero nothing is refused and nothing is hashed but the name of the bucket.
+        // A negative revision is accepted and hashes only the bucket name.
         for revision in [-1, -7, i64::MIN] {
-            let answer = hash(revision).await.expect("hash");
-            let told = (answer.hash, answer.compact_revision, answer.hash_revision);
-            assert_eq!(told, (1_084_519_789, 3, revision), "{side:?}");
-            assert_eq!(answer.header.expect("header").revision, 4);
+            let response = hash(revision).await.expect("hash");
+            let summary = (
+                response.hash,
+                response.compact_revision,
+                response.hash_revision,
+            );
+            assert_eq!(summary, (1_084_519_789, 3, revision), "{server_kind:?}");
+            assert_eq!(response.header.expect("header").revision, 4);
         }
 
         let text = "etcdserver: mvcc: required revision has been compacted";
-        refused(hash(2).await, Code::OutOfRange, text);
+        assert_rejected(hash(2).await, Code::OutOfRange, text);
         let text = "etcdserver: mvcc: required revision is a future revision";
-        refused(hash(5).await, Code::OutOfRange, text);
-        refused(hash(i64::MAX).await, Code::OutOfRange, text);
+        assert_rejected(hash(5).await, Code::OutOfRange, text);
+        assert_rejected(hash(i64::MAX).await, Code::OutOfRange, text);
     })
     .await;
 }
 
-/// Xorshift: what matters is that a failure can be repeated.
-struct Dice(u64);
+/// Xorshift generator, for reproducible histories.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -91,7 +99,7 @@ impl Dice {
     }
 
     fn key(&mut self) -> Bytes {
-        let number = u8::try_from(self.below(12)).expect("small");
+        let number = u8::try_from(self.below(12)).expect("the value fits");
         Bytes::from(vec![number, 0, 0xff - number])
     }
 }
@@ -108,7 +116,7 @@ enum Step {
 
 /// State of the generated history, the same on both servers.
 struct History {
-    dice: Dice,
+    rng: Rng,
     revision: i64,
     compacted: i64,
     leases: Vec<i64>,
@@ -116,18 +124,18 @@ struct History {
 
 impl History {
     fn put(&mut self, key: Bytes) -> pb::PutRequest {
-        let lease = self.dice.below(2 * self.leases.len() as u64 + 1) as usize;
+        let lease = self.rng.below(2 * self.leases.len() as u64 + 1) as usize;
         pb::PutRequest {
             key,
-            value: vec![b'v'; self.dice.below(40) as usize].into(),
+            value: vec![b'v'; self.rng.below(40) as usize].into(),
             lease: self.leases.get(lease).copied().unwrap_or(0),
             ..Default::default()
         }
     }
 
     fn delete(&mut self) -> pb::DeleteRangeRequest {
-        let key = self.dice.key();
-        let to_the_end = self.dice.below(12) == 0;
+        let key = self.rng.key();
+        let to_the_end = self.rng.below(12) == 0;
         pb::DeleteRangeRequest {
             key,
             range_end: if to_the_end {
@@ -140,17 +148,17 @@ impl History {
     }
 
     fn step(&mut self) -> Step {
-        match self.dice.below(20) {
+        match self.rng.below(20) {
             0..9 => {
-                let key = self.dice.key();
+                let key = self.rng.key();
                 Step::Put(self.put(key))
             }
             9..13 => Step::Delete(self.delete()),
             13..16 => {
-                let mut keys: Vec<Bytes> = (0..4).map(|_| self.dice.key()).collect();
+                let mut keys: Vec<Bytes> = (0..4).map(|_| self.rng.key()).collect();
                 keys.sort();
                 keys.dedup();
-                let deleted = keys.pop().expect("one at least");
+                let deleted = keys.pop().expect("at least one key");
                 let mut ops: Vec<_> = keys.into_iter().map(|key| op(self.put(key))).collect();
                 ops.push(op(pb::DeleteRangeRequest {
                     key: deleted,
@@ -158,14 +166,14 @@ impl History {
                 }));
                 Step::Txn(txn(ops))
             }
-            16 => Step::Grant(1 + self.dice.below(1 << 40) as i64),
+            16 => Step::Grant(1 + self.rng.below(1 << 40) as i64),
             17 if !self.leases.is_empty() => {
-                let which = self.dice.below(self.leases.len() as u64) as usize;
-                Step::Revoke(self.leases.remove(which))
+                let index = self.rng.below(self.leases.len() as u64) as usize;
+                Step::Revoke(self.leases.remove(index))
             }
             18 if self.revision > self.compacted + 1 => {
                 let span = (self.revision - self.compacted) as u64;
-                self.compacted += 1 + self.dice.below(span) as i64;
+                self.compacted += 1 + self.rng.below(span) as i64;
                 Step::Compact(self.compacted)
             }
             _ => Step::Delete(self.delete()),
@@ -173,8 +181,8 @@ impl History {
     }
 }
 
-/// Carries a step out and gives the revision after it.
-async fn carry_out(rpc: &Rpc, step: &Step) -> i64 {
+/// Applies a step and returns the resulting revision.
+async fn apply(rpc: &Rpc, step: &Step) -> i64 {
     let header = match step {
         Step::Put(r) => rpc.call(r.clone()).await.expect("put").header,
         Step::Delete(r) => rpc.call(r.clone()).await.expect("delete").header,
@@ -198,9 +206,10 @@ async fn carry_out(rpc: &Rpc, step: &Step) -> i64 {
     header.expect("header").revision
 }
 
-/// At the revision of one of its last compactions, etcd answers with the hash of that compaction. Above it, both agree.
+/// Compares only revisions after the last compaction: at a recent compaction's revision, etcd returns the cached hash
+/// of that compaction.
 #[tokio::test]
-async fn equal_histories_have_equal_hashes_at_every_revision() {
+async fn random_histories_hash_like_etcd() {
     let Some(binary) = reference::etcd() else {
         return;
     };
@@ -214,7 +223,7 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
     let etcd = Rpc::connect(&etcd.url()).await.expect("connects");
 
     let mut history = History {
-        dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1)),
+        rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1)),
         revision: 1,
         compacted: 1,
         leases: Vec::new(),
@@ -223,10 +232,10 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
     let mut compared = 0;
     for number in 0..steps {
         let step = history.step();
-        let revision = carry_out(&ours, &step).await;
+        let revision = apply(&ours, &step).await;
         assert_eq!(
             revision,
-            carry_out(&etcd, &step).await,
+            apply(&etcd, &step).await,
             "seed {seed}, step {number}"
         );
 
@@ -236,12 +245,12 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
         }
 
         let span = (revision - history.compacted).max(1) as u64;
-        let some = [
+        let revisions = [
             0,
             revision,
-            history.compacted + 1 + history.dice.below(span) as i64,
+            history.compacted + 1 + history.rng.below(span) as i64,
         ];
-        for revision in some
+        for revision in revisions
             .into_iter()
             .filter(|at| *at == 0 || (history.compacted < *at && *at <= revision))
         {
@@ -249,13 +258,14 @@ async fn equal_histories_have_equal_hashes_at_every_revision() {
                 continue;
             }
 
-            let ask = pb::HashKvRequest { revision };
-            let left = ours.call(ask).await.expect("hash");
-            let right = etcd.call(ask).await.expect("hash");
-            let told = |answer: &pb::HashKvResponse| (answer.hash, answer.compact_revision);
+            let request = pb::HashKvRequest { revision };
+            let left = ours.call(request).await.expect("hash");
+            let right = etcd.call(request).await.expect("hash");
+            let summary =
+                |response: &pb::HashKvResponse| (response.hash, response.compact_revision);
             assert_eq!(
-                told(&left),
-                told(&right),
+                summary(&left),
+                summary(&right),
                 "seed {seed}, step {number}, revision {revision}"
             );
             compared += 1;

@@ -1,4 +1,6 @@
-//! Large requests on a small machine: a member must keep to its memory limit, whatever clients request.
+//! Memory limits: whatever clients request, a member must stay within its budget and keep serving others.
+//!
+//! There is one module per kind of load. Start with `large_ranges`.
 
 mod large_ranges;
 pub(crate) mod memory_usage;

@@ -12,11 +12,11 @@ use crate::support::until::until_async;
 
 /// Creates a pipe that is filled to its capacity.
 fn full_pipe() -> (PipeReader, PipeWriter, usize) {
-    let (reader, mut writer) = io::pipe().expect("a pipe can be made");
+    let (reader, mut writer) = io::pipe().expect("a pipe");
     rustix::io::ioctl_fionbio(&writer, true).expect("a pipe");
     let mut filled = 0;
-    for piece in [4096, 1] {
-        while let Ok(count) = writer.write(&vec![b'.'; piece]) {
+    for chunk_size in [4096, 1] {
+        while let Ok(count) = writer.write(&vec![b'.'; chunk_size]) {
             filled += count;
         }
     }
@@ -25,22 +25,22 @@ fn full_pipe() -> (PipeReader, PipeWriter, usize) {
     (reader, writer, filled)
 }
 
-/// Killed when the test is over, however it ends.
+/// Kills the process on drop.
 struct Member(Child);
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // Already gone is as good.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Waits until it serves.
+/// Waits until the member serves writes.
 async fn connect(url: &str, member: &mut Member) -> Rpc {
     until_async(async || {
-        let ended = member.0.try_wait().expect("an own child");
-        assert!(ended.is_none(), "{ended:?}");
+        let exit = member.0.try_wait().expect("the child can be reaped");
+        assert!(exit.is_none(), "{exit:?}");
         let rpc = Rpc::connect(url).await.map_err(|error| error.to_string())?;
         let written = rpc.call(put()).await;
         written.map(|_| rpc).map_err(|status| status.to_string())
@@ -57,7 +57,7 @@ fn put() -> pb::PutRequest {
 }
 
 #[tokio::test]
-async fn issue_22214_a_member_serves_while_nobody_reads_its_log() {
+async fn issue_22214_serves_with_blocked_log_pipe() {
     let dir = TestDir::new("log");
     let url = format!("http://127.0.0.1:{}", free_port());
     let (mut reader, writer, filled) = full_pipe();
@@ -78,41 +78,42 @@ async fn issue_22214_a_member_serves_while_nobody_reads_its_log() {
         .stderr(writer);
 
     let mut member = Member(command.spawn().expect("the binary starts"));
-    drop(command); // Its end of the pipe must close, or the log never ends.
+    drop(command); // Close our copy of the write end, or the read below never sees EOF.
     let rpc = connect(&url, &mut member).await;
     for _ in 0..100 {
-        rpc.call(put()).await.expect("is served");
+        rpc.call(put()).await.expect("served");
         let range = pb::RangeRequest {
             key: "k".into(),
             ..Default::default()
         };
-        let found = rpc.call(range).await.expect("is served");
+        let found = rpc.call(range).await.expect("served");
         assert_eq!(found.count, 1);
     }
 
-    // Whoever reads again misses nothing, up to the last line before the end.
+    // Once the pipe is read, no line may be missing.
     let pid = member.0.id().to_string();
-    let told = Command::new("kill").args(["-s", "TERM", &pid]).status();
-    assert!(told.is_ok_and(|status| status.success()));
+    let killed = Command::new("kill").args(["-s", "TERM", &pid]).status();
+    assert!(killed.is_ok_and(|status| status.success()));
 
     let mut log = Vec::new();
     reader.read_to_end(&mut log).expect("readable");
-    let status = member.0.wait().expect("an own child");
+    let status = member.0.wait().expect("the child can be reaped");
     assert!(status.success(), "{status}");
 
-    let log = String::from_utf8(log.split_off(filled)).expect("is text");
+    let log = String::from_utf8(log.split_off(filled)).expect("valid UTF-8");
     let lines: Vec<Value> = log
         .lines()
-        .map(|line| serde_json::from_str(line).expect("is JSON"))
+        .map(|line| serde_json::from_str(line).expect("valid JSON"))
         .collect();
-    let place = |part: &str| {
-        let says = |line: &Value| line["msg"].as_str().is_some_and(|msg| msg.contains(part));
-        lines.iter().position(says)
+    let position = |part: &str| {
+        let contains_part =
+            |line: &Value| line["msg"].as_str().is_some_and(|msg| msg.contains(part));
+        lines.iter().position(contains_part)
     };
-    assert_eq!(place("starting"), Some(0), "{log}");
-    assert!(place(READY) > Some(0), "{log}");
-    assert_eq!(place("stopped"), Some(lines.len() - 1), "{log}");
-    assert_eq!(place("were dropped"), None, "{log}");
+    assert_eq!(position("starting"), Some(0), "{log}");
+    assert!(position(READY) > Some(0), "{log}");
+    assert_eq!(position("stopped"), Some(lines.len() - 1), "{log}");
+    assert_eq!(position("were dropped"), None, "{log}");
 
     let times: Vec<&str> = lines
         .iter()

@@ -1,4 +1,7 @@
-//! Real processes on loopback: the shipped server with real clients, beside a real etcd.
+//! Process tests: the kvorum binary on loopback with real clients, often compared with a real etcd.
+//!
+//! There is one module per feature. `support` has the shared gRPC client and helpers, and `kvorum_tests::process`
+//! starts the servers. For a small example, start with `bad_input`.
 #![allow(clippy::print_stdout, reason = "tests print what they have measured")]
 
 mod auth;
@@ -27,12 +30,12 @@ mod unattended;
 mod upgrade;
 mod watch_fanout;
 
-/// A number from the environment, for runs longer or shorter than usual.
-fn number_from_env(name: &str, usual: u64) -> u64 {
+/// Reads a number from an environment variable, to scale a test up or down.
+fn number_from_env(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
         Ok(text) => text
             .parse()
             .unwrap_or_else(|_| panic!("{name}={text} is not a number")),
-        Err(_) => usual,
+        Err(_) => default,
     }
 }

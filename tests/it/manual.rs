@@ -1,7 +1,7 @@
-//! User manual: its commands must work as printed, and its links must lead to existing pages.
+//! User manual: its commands must work as printed, and its links must point to existing pages.
 //!
-//! A fenced block marked `sh` is a command to run. All blocks of a page run as one script, in a network namespace of
-//! their own where all default ports are free. Blocks with other marks (`console`, `go`, `toml`) are not run.
+//! All fenced `sh` blocks of a page run as one script, in a separate network namespace where the default ports are
+//! free. Blocks in other languages (`console`, `go`, `toml`) are not run.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -14,7 +14,7 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
 /// Pages without a command to run.
-const PAGES_TO_READ: [&str; 6] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 6] = [
     "contributing.md",
     "differences-from-etcd.md",
     "guarantees.md",
@@ -26,7 +26,7 @@ const PAGES_TO_READ: [&str; 6] = [
 /// Programs that the pages or this test use.
 const PROGRAMS: [&str; 4] = ["curl", "ip", "timeout", "unshare"];
 
-/// Kills a page that hangs; the slowest one takes a tenth of it.
+/// Timeout per page, about ten times what the slowest one takes.
 const TIMEOUT_S: &str = "300";
 
 /// Runs a page. `$1` receives each command before it runs, `$2` is the script.
@@ -60,15 +60,15 @@ fn pages() -> Vec<(String, String)> {
     pages
 }
 
-/// Blocks marked `sh`, each at the line where the page has it, so that errors name lines of the page.
+/// Extracts the `sh` blocks and blanks all other lines, so that line numbers in errors match the page.
 fn script_of(page: &str) -> String {
     let mut fence = None;
     let lines = page.lines().map(|line| {
         // Blocks in lists are indented.
-        let mark = line.trim_start().strip_prefix("```");
-        match (fence, mark) {
+        let language = line.trim_start().strip_prefix("```");
+        match (fence, language) {
             (Some(_), Some(_)) => fence = None,
-            (None, Some(mark)) => fence = Some(mark),
+            (None, Some(language)) => fence = Some(language),
             (Some("sh"), None) => return line,
             _ => {}
         }
@@ -77,7 +77,7 @@ fn script_of(page: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Exit status of a page's script, run in `dir`; its output and its commands are in files there.
+/// Runs a page's script in `dir`, where it leaves its output and command trace.
 fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus {
     let [home, bin] = ["home", "bin"].map(|name| dir.join(name));
     fs::create_dir_all(&home).expect("the test directory is writable");
@@ -89,7 +89,7 @@ fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus 
     let output = File::create(dir.join("output")).expect("the test directory is writable");
     let stderr = output.try_clone().expect("a file can be duplicated");
 
-    // All processes end with the first one of their namespace.
+    // All processes in the PID namespace die with its first process.
     Command::new("timeout")
         .args(["--signal=KILL", TIMEOUT_S])
         .args(["unshare", "-rnpf", "--kill-child", "bash", "-c", RUNNER])
@@ -124,7 +124,7 @@ fn host_can_run_pages() -> bool {
 }
 
 #[test]
-fn the_commands_of_each_page_work() {
+fn page_commands_succeed() {
     let Some(path) = reference::search_path().filter(|_| host_can_run_pages()) else {
         return;
     };
@@ -142,7 +142,7 @@ fn the_commands_of_each_page_work() {
 
         assert!(
             status.success(),
-            "{page} ended with {status} after the command at {}\nIts output:\n{}",
+            "{page} exited with {status} after the command at {}\nIts output:\n{}",
             commands.lines().next_back().unwrap_or("line 0: none"),
             String::from_utf8_lossy(&read("output")),
         );
@@ -150,11 +150,11 @@ fn the_commands_of_each_page_work() {
 }
 
 #[test]
-fn each_page_has_commands_to_run_unless_it_is_listed() {
+fn pages_have_commands_unless_exempt() {
     for (page, text) in pages() {
-        let is_listed = PAGES_TO_READ.contains(&page.as_str());
+        let is_listed = PAGES_WITHOUT_COMMANDS.contains(&page.as_str());
         let has_none = script_of(&text).trim().is_empty();
-        assert_eq!(has_none, is_listed, "{page}: see PAGES_TO_READ");
+        assert_eq!(has_none, is_listed, "{page}: see PAGES_WITHOUT_COMMANDS");
     }
 }
 
@@ -164,13 +164,14 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
     parts.filter_map(|part| part.split_once(')').map(|(target, _)| target))
 }
 
-/// Anchors of a page, as GitHub makes them from its headings.
+/// Returns the anchors that GitHub generates from a page's headings.
 fn anchors(text: &str) -> Vec<String> {
     let headings = text.lines().filter_map(|line| line.strip_prefix('#'));
     let anchor = |heading: &str| {
         let heading = heading.trim_start_matches('#').trim().to_lowercase();
-        let kept = heading.replace(' ', "-");
-        kept.chars()
+        let dashed = heading.replace(' ', "-");
+        dashed
+            .chars()
             .filter(|c| c.is_alphanumeric() || *c == '-')
             .collect()
     };
@@ -178,7 +179,7 @@ fn anchors(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn each_page_is_in_the_index_and_each_link_leads_somewhere() {
+fn pages_are_indexed_and_links_resolve() {
     let pages = pages();
     let find = |name: &str| pages.iter().find(|(page, _)| page == name);
     let (_, index) = find("index.md").expect("the manual has an index");
@@ -191,11 +192,11 @@ fn each_page_is_in_the_index_and_each_link_leads_somewhere() {
             let (name, anchor) = link.split_once('#').unwrap_or((link, ""));
             let target = if name.is_empty() { page } else { name };
             let Some((_, target)) = find(target) else {
-                panic!("{page}: {link} leads to no page");
+                panic!("{page}: {link} points to a missing page");
             };
             assert!(
                 anchor.is_empty() || anchors(target).iter().any(|known| known == anchor),
-                "{page}: {link} leads to no heading"
+                "{page}: {link} points to a missing heading"
             );
         }
     }

@@ -1,4 +1,6 @@
-//! Metrics: names, types, labels and buckets as in etcd, and values that change as the server works.
+//! Prometheus metrics: names, types, labels and buckets must match etcd's, and values must track the server's work.
+//!
+//! `list` has the expected metrics, and `text` parses a scrape.
 
 mod list;
 pub(crate) mod text;
@@ -15,11 +17,11 @@ use crate::support::until::until_async;
 use list::listed;
 
 pub(crate) use text::fetch;
-use text::{Scrape, ask};
+use text::{Scrape, http_get};
 
-/// Metrics of the list that a member without peers does not have, with reasons. etcd does not have the first ones
-/// either: it creates these series with the first peer.
-const NOT_SHOWN: &[(&str, &str)] = &[
+/// Listed metrics that a member without peers does not export, with reasons. etcd also creates the peer series only
+/// once it has a peer.
+const NOT_EXPORTED: &[(&str, &str)] = &[
     ("etcd_network_active_peers", "no peers"),
     ("etcd_network_disconnected_peers_total", "no peers"),
     ("etcd_network_peer_received_bytes_total", "no peers"),
@@ -46,20 +48,20 @@ const NOT_SHOWN: &[(&str, &str)] = &[
         "no stream has failed",
     ),
     ("etcd_server_learner_promote_failures", "no learners"),
-    ("etcd_server_go_version", "it is not written in Go"),
+    ("etcd_server_go_version", "kvorum is not written in Go"),
 ];
 
 /// Metrics that only etcd has, with reasons.
 const ONLY_ETCD: &[(&str, &str)] = &[
-    ("go_", "it is not written in Go"),
-    ("etcd_server_go_version", "it is not written in Go"),
-    ("etcd_debugging_store_", "the store of etcd 2"),
-    ("etcd_grpc_proxy_", "the proxy, which shares etcd's program"),
+    ("go_", "kvorum is not written in Go"),
+    ("etcd_server_go_version", "kvorum is not written in Go"),
+    ("etcd_debugging_store_", "etcd's v2 store"),
+    ("etcd_grpc_proxy_", "etcd's gRPC proxy"),
     ("etcd_debugging_server_watch_send_loop_", "new in 3.7"),
 ];
 
 /// Makes requests that change every metric.
-async fn work(rpc: &Rpc) {
+async fn run_workload(rpc: &Rpc) {
     for key in ["a", "b"] {
         rpc.call(put(key, "1")).await.expect("put");
     }
@@ -79,11 +81,11 @@ async fn work(rpc: &Rpc) {
 
     let hash = pb::HashKvRequest { revision: 0 };
     rpc.call(hash).await.expect("hash");
-    watched(rpc).await;
+    open_and_close_watch(rpc).await;
 }
 
-/// One watch that its client ends.
-async fn watched(rpc: &Rpc) {
+/// Opens a watch and drops it.
+async fn open_and_close_watch(rpc: &Rpc) {
     let mut watch = rpc.open::<pb::WatchRequest>();
     let create = pb::WatchCreateRequest {
         key: "a".into(),
@@ -99,11 +101,11 @@ fn find<'a>(rows: &'a [(&str, &str)], name: &str) -> Option<&'a str> {
 }
 
 #[tokio::test]
-async fn every_metric_is_listed_and_every_listed_one_is_there() {
+async fn exported_metrics_match_list() {
     let dir = TestDir::new("metrics-list");
     let server = ServerOptions::new(&dir).flag("--metrics=extensive").start();
     let rpc = Rpc::connect(&server.url()).await.expect("connects");
-    work(&rpc).await;
+    run_workload(&rpc).await;
     fetch(&server.address(), "/readyz");
 
     let raise = pb::AlarmRequest {
@@ -113,15 +115,15 @@ async fn every_metric_is_listed_and_every_listed_one_is_there() {
     };
     rpc.call(raise).await.expect("raised");
 
-    let scrape = Scrape::of(&server.address());
+    let scrape = Scrape::fetch(&server.address());
     let listed = listed();
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for row in &listed {
-        match (scrape.families.get(row.name), find(NOT_SHOWN, row.name)) {
-            (Some(shown), None) if *shown == row.family => {}
+        match (scrape.families.get(row.name), find(NOT_EXPORTED, row.name)) {
+            (Some(exported), None) if *exported == row.family => {}
             (None, Some(_)) => {}
-            (shown, reason) => wrong.push(format!(
-                "{}: shown {shown:?}, listed {:?}, {reason:?}",
+            (exported, reason) => mismatches.push(format!(
+                "{}: exported {exported:?}, listed {:?}, {reason:?}",
                 row.name, row.family
             )),
         }
@@ -132,19 +134,19 @@ async fn every_metric_is_listed_and_every_listed_one_is_there() {
         .keys()
         .filter(|name| !name.starts_with("kvorum_"))
         .filter(|name| !listed.iter().any(|row| row.name == *name));
-    wrong.extend(unlisted.map(|name| format!("{name}: not in the list")));
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    mismatches.extend(unlisted.map(|name| format!("{name}: not in the list")));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 
     let read_by_mixin = listed.iter().filter(|row| row.marks.contains('M')).count();
     println!(
-        "{} metrics of etcd 3.6, {} of them without a series here; {read_by_mixin} are read by etcd-mixin",
+        "{} metrics of etcd 3.6, {} of them not exported; {read_by_mixin} are read by etcd-mixin",
         listed.len(),
-        NOT_SHOWN.len()
+        NOT_EXPORTED.len()
     );
 }
 
 #[tokio::test]
-async fn what_a_real_etcd_shows_has_the_same_shape_here() {
+async fn metric_families_match_etcd() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
@@ -156,27 +158,27 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
     let mut scrapes = Vec::new();
     for server in [&theirs, &ours] {
         let rpc = Rpc::connect(&server.url()).await.expect("connects");
-        work(&rpc).await;
-        scrapes.push(Scrape::of(&server.address()));
+        run_workload(&rpc).await;
+        scrapes.push(Scrape::fetch(&server.address()));
     }
 
     let [theirs, ours] = &scrapes[..] else {
         unreachable!("two servers")
     };
 
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     let mut compared = 0;
     for (name, family) in &theirs.families {
         match (ours.families.get(name), find(ONLY_ETCD, name)) {
-            (Some(shown), None) if shown == family => compared += 1,
+            (Some(exported), None) if exported == family => compared += 1,
             (None, Some(_)) => {}
-            (shown, reason) => {
-                wrong.push(format!("{name}: {shown:?}, etcd {family:?}, {reason:?}"));
+            (exported, reason) => {
+                mismatches.push(format!("{name}: {exported:?}, etcd {family:?}, {reason:?}"));
             }
         }
     }
 
-    // The same work must have been counted alike.
+    // The same workload must produce the same counts.
     for series in [
         "etcd_mvcc_put_total",
         "etcd_mvcc_delete_total",
@@ -192,15 +194,15 @@ async fn what_a_real_etcd_shows_has_the_same_shape_here() {
         let theirs = theirs.value(series);
         let ours = ours.value(series);
         if theirs.total_cmp(&ours).is_ne() {
-            wrong.push(format!("{series}: {ours}, etcd {theirs}"));
+            mismatches.push(format!("{series}: {ours}, etcd {theirs}"));
         }
     }
 
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    println!("{compared} metrics are shaped like etcd's");
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    println!("{compared} metric families match etcd's");
 }
 
-/// The series that alerts and dashboards of etcd-mixin compute with, those between peers apart.
+/// The series that etcd-mixin's alerts and dashboards use, except for peer metrics.
 const MIXIN: &[&str] = &[
     "etcd_server_has_leader",
     "etcd_server_leader_changes_seen_total",
@@ -237,27 +239,27 @@ const MIXIN: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn alerts_and_dashboards_find_their_series_before_anything_happened() {
+async fn mixin_series_exist_at_startup() {
     let dir = TestDir::new("metrics-mixin");
     let server = ServerOptions::new(&dir).flag("--metrics=extensive").start();
-    let scrape = Scrape::of(&server.address());
+    let scrape = Scrape::fetch(&server.address());
     let missing: Vec<_> = MIXIN
         .iter()
         .filter(|series| {
             !scrape
                 .samples
                 .keys()
-                .any(|shown| shown.starts_with(*series))
+                .any(|exported| exported.starts_with(*series))
         })
         .collect();
     assert!(missing.is_empty(), "{missing:#?}");
 }
 
 #[tokio::test]
-async fn our_alerts_and_dashboard_name_metrics_that_exist() {
+async fn packaged_alerts_and_dashboard_use_existing_metrics() {
     let dir = TestDir::new("metrics-monitoring");
     let options = ServerOptions {
-        // Certificates have expiry times to show.
+        // With TLS, the certificate expiry metrics are exported.
         console_url: "https://127.0.0.1:0".to_owned(),
         ..ServerOptions::new(&dir)
     };
@@ -267,11 +269,11 @@ async fn our_alerts_and_dashboard_name_metrics_that_exist() {
     let server = options
         .flag(format!("--backup-to={}", backups.display()))
         .start();
-    let shown = scrape_until(&server.address(), |text| text.contains("certificate=")).await;
+    let exported = scrape_until(&server.address(), |text| text.contains("certificate=")).await;
     let is_known = |name: &str| {
         let family = name.strip_suffix("_bucket").unwrap_or(name);
         listed().iter().any(|row| row.name == family)
-            || shown.contains(&format!("# TYPE {family} "))
+            || exported.contains(&format!("# TYPE {family} "))
             // Exported only once a client has presented a certificate; `unattended::alerts` covers it.
             || family == "kvorum_client_certificate_expiry_seconds"
     };
@@ -279,20 +281,21 @@ async fn our_alerts_and_dashboard_name_metrics_that_exist() {
     for file in ["alerts.yaml", "grafana.json"] {
         let path = kvorum_tests::process::repo_path("packaging").join(file);
         let text = std::fs::read_to_string(path).expect("a file of the package");
-        let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+        let args =
+            text.split(|character: char| !character.is_ascii_alphanumeric() && character != '_');
         let prefixes = ["etcd_", "grpc_server_", "kvorum_", "process_"];
-        let mut names = words.filter(|word| prefixes.iter().any(|it| word.starts_with(it)));
+        let mut names = args.filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix)));
         assert_eq!(names.find(|name| !is_known(name)), None, "{file}");
         assert!(text.contains("kvorum_disk_full"), "{file}");
     }
 }
 
 #[tokio::test]
-async fn values_move_by_what_was_done_and_are_written_as_etcds_suites_expect() {
+async fn values_track_workload_in_etcd_format() {
     let dir = TestDir::new("metrics-values");
     let server = ServerOptions::new(&dir).start();
     let rpc = Rpc::connect(&server.url()).await.expect("connects");
-    let before = Scrape::of(&server.address());
+    let before = Scrape::fetch(&server.address());
     for key in ["a", "b"] {
         rpc.call(put(key, "1")).await.expect("put");
     }
@@ -302,14 +305,14 @@ async fn values_move_by_what_was_done_and_are_written_as_etcds_suites_expect() {
     }
 
     for _ in 0..6 {
-        watched(&rpc).await;
+        open_and_close_watch(&rpc).await;
     }
 
     let id = before
         .samples
         .keys()
         .find_map(|series| series.strip_prefix("etcd_server_id"));
-    let id = id.expect("an id").to_owned();
+    let id = id.expect("a member ID").to_owned();
     let text = scrape_until(&server.address(), |text| text.contains(CANCELED)).await;
 
     for line in [
@@ -328,11 +331,14 @@ async fn values_move_by_what_was_done_and_are_written_as_etcds_suites_expect() {
         &format!("etcd_server_id{id} 1"),
         CANCELED,
     ] {
-        assert!(text.lines().any(|shown| shown == line), "{line}\n{text}");
+        assert!(
+            text.lines().any(|exported| exported == line),
+            "{line}\n{text}"
+        );
     }
 
     assert!(!text.contains("grpc_server_handling_seconds"));
-    let after = Scrape::of(&server.address());
+    let after = Scrape::fetch(&server.address());
     let syncs = "etcd_disk_wal_fsync_duration_seconds_count";
     assert!(after.value(syncs) >= before.value(syncs) + 4.0);
 
@@ -345,32 +351,34 @@ async fn values_move_by_what_was_done_and_are_written_as_etcds_suites_expect() {
 const CANCELED: &str = "grpc_server_handled_total{grpc_code=\"Canceled\",grpc_method=\"Watch\",\
                         grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"} 6";
 
-/// Scrapes until what was cancelled has arrived at the server.
-async fn scrape_until(address: &str, arrived: impl Fn(&str) -> bool) -> String {
+/// Scrapes until the output satisfies `is_ready`.
+async fn scrape_until(address: &str, is_ready: impl Fn(&str) -> bool) -> String {
     until_async(async || {
         let text = fetch(address, "/metrics");
-        if arrived(&text) { Ok(text) } else { Err(text) }
+        if is_ready(&text) { Ok(text) } else { Err(text) }
     })
     .await
 }
 
 #[tokio::test]
-async fn a_refused_write_and_an_alarm_are_seen() {
+async fn reports_rejected_write_and_alarm() {
     let dir = TestDir::new("metrics-refused");
     let server = ServerOptions::new(&dir)
         .flag("--quota-backend-bytes=53248")
         .start();
     let rpc = Rpc::connect(&server.url()).await.expect("connects");
     let value = "x".repeat(60_000);
-    rpc.call(put("k", &value)).await.expect_err("too much");
+    rpc.call(put("k", &value))
+        .await
+        .expect_err("the quota is exceeded");
 
     let keep = pb::PutRequest {
         ignore_value: true,
         ..put("no such key", "")
     };
-    rpc.call(keep).await.expect_err("nothing to keep");
+    rpc.call(keep).await.expect_err("the key does not exist");
 
-    let scrape = Scrape::of(&server.address());
+    let scrape = Scrape::fetch(&server.address());
     let alarm = scrape
         .samples
         .keys()
@@ -383,7 +391,7 @@ async fn a_refused_write_and_an_alarm_are_seen() {
 
     let health = "etcd_server_health_failures";
     assert_eq!(
-        ask(&server.address(), "/health"),
+        http_get(&server.address(), "/health"),
         (
             "503".to_owned(),
             "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n".to_owned()
@@ -391,7 +399,7 @@ async fn a_refused_write_and_an_alarm_are_seen() {
     );
 
     fetch(&server.address(), "/health?exclude=NOSPACE");
-    let scrape = Scrape::of(&server.address());
+    let scrape = Scrape::fetch(&server.address());
     assert_eq!(
         [
             scrape.value(health),

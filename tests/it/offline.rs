@@ -1,4 +1,6 @@
-//! Offline commands: saving, inspecting and restoring snapshots, and clusters that have lost their majority.
+//! Offline commands: snapshot save, status and restore, `verify`, and recovery from the loss of a quorum.
+//!
+//! This file has the helpers that run them. Start with `restore`.
 
 mod recover;
 mod restore;
@@ -13,29 +15,29 @@ use kvorum_tests::process::{Server, kvorum_bin};
 
 use crate::support::rpc::Rpc;
 
-/// The exit code of a tool that did not do its work.
+/// Exit code of a failed command.
 const FAILED: i32 = 7;
 
-/// Runs the binary as a tool and gives its exit code and what it printed, errors behind.
-fn tool(words: &[&str]) -> (i32, String) {
-    let output = Command::new(kvorum_bin()).args(words).output();
+/// Runs a `kvorum` command and returns its exit code and its stdout followed by stderr.
+fn run_cli(args: &[&str]) -> (i32, String) {
+    let output = Command::new(kvorum_bin()).args(args).output();
     let output = output.expect("the binary starts");
     let printed = [output.stdout, output.stderr].concat();
-    let code = output.status.code().expect("it ends by itself");
+    let code = output.status.code().expect("the process exits normally");
     (code, String::from_utf8_lossy(&printed).into_owned())
 }
 
 /// Runs a command that must succeed.
-fn done(words: &[&str]) -> String {
-    let (code, printed) = tool(words);
-    assert_eq!(code, 0, "kvorum {words:?}: {printed}");
+fn run_ok(args: &[&str]) -> String {
+    let (code, printed) = run_cli(args);
+    assert_eq!(code, 0, "kvorum {args:?}: {printed}");
     printed
 }
 
 /// Runs a command that must fail.
-fn not_done(words: &[&str]) -> String {
-    let (code, printed) = tool(words);
-    assert_eq!(code, FAILED, "kvorum {words:?}: {printed}");
+fn run_failing(args: &[&str]) -> String {
+    let (code, printed) = run_cli(args);
+    assert_eq!(code, FAILED, "kvorum {args:?}: {printed}");
     printed
 }
 

@@ -33,22 +33,22 @@ const SEARCH_DOMAIN: &str = "site.test";
 
 #[tokio::test]
 #[ignore = "slow tier"]
-async fn forms_a_cluster_by_host_names_on_debian_11() {
+async fn forms_cluster_by_hostname_on_debian_11() {
     on_debian("bullseye").await;
 }
 
 #[tokio::test]
 #[ignore = "slow tier"]
-async fn forms_a_cluster_by_host_names_on_debian_13() {
+async fn forms_cluster_by_hostname_on_debian_13() {
     on_debian("trixie").await;
 }
 
 #[tokio::test]
 #[ignore = "slow tier"]
-async fn forms_a_cluster_by_host_names_without_any_libc() {
+async fn forms_cluster_by_hostname_without_libc() {
     if can_run() {
         let root = TestDir::new("packaged-empty");
-        forms_a_cluster(root.path()).await;
+        assert_forms_cluster(root.path()).await;
     }
 }
 
@@ -85,7 +85,7 @@ async fn on_debian(release: &str) {
         )
         .expect("writable");
 
-        forms_a_cluster(root.path()).await;
+        assert_forms_cluster(root.path()).await;
     }
 }
 
@@ -143,7 +143,7 @@ fn debian_root(release: &str) -> Option<PathBuf> {
 }
 
 /// Runs three members in `root`, whose peer URLs resolve in three ways, and moves one to another address.
-async fn forms_a_cluster(root: &Path) {
+async fn assert_forms_cluster(root: &Path) {
     let dns = NameServer::start();
     dns.set("b", Ipv4Addr::new(127, 0, 0, 3).into());
     dns.set("c", Ipv6Addr::LOCALHOST.into());
@@ -261,7 +261,7 @@ impl NameServer {
         let socket = socket.expect("port 53 is free on a loopback address");
 
         let server = Self {
-            address: socket.local_addr().expect("it is bound").ip(),
+            address: socket.local_addr().expect("bound").ip(),
             records: Arc::default(),
         };
         let records = Arc::clone(&server.records);

@@ -1,4 +1,6 @@
-//! The program under the name `etcd`, in the place of a real one.
+//! kvorum as a drop-in replacement for etcd: its flags, configuration files, data directory and runbooks.
+//!
+//! This file has the helpers and the tests of `kvorum import` and `kvorum shadow`. Start with `takeover`.
 
 mod config_files;
 mod data_dir;
@@ -23,14 +25,15 @@ use kvorum_tests::reference;
 use kvorum_tests::until::until;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::snapshot::content::{everything, hash_kv, leases, mixed};
+use crate::snapshot::content::{hash_kv, leases, range_all, write_mixed};
 use crate::support::compare::{op, put, txn};
 use crate::support::rpc::Rpc;
 
-/// Links the program under the name `etcd`.
-fn under_the_name_etcd(dir: &TestDir) -> PathBuf {
+/// Creates a symlink named `etcd` to the kvorum binary.
+fn link_as_etcd(dir: &TestDir) -> PathBuf {
     let link = dir.path().join("bin-etcd").join("etcd");
-    std::fs::create_dir_all(link.parent().expect("it has one")).expect("created");
+    std::fs::create_dir_all(link.parent().expect("a parent directory"))
+        .expect("the link has a parent");
     symlink(kvorum_bin(), &link).expect("linked");
     link
 }
@@ -38,7 +41,7 @@ fn under_the_name_etcd(dir: &TestDir) -> PathBuf {
 /// Returns the flags in the help text with their default values.
 fn flags(program: &Path) -> BTreeMap<String, String> {
     let output = Command::new(program).arg("--help").output();
-    let output = output.expect("it starts").stdout;
+    let output = output.expect("the binary starts").stdout;
     let text = String::from_utf8(output).expect("UTF-8");
     let lines = text.lines().filter_map(|line| line.strip_prefix("  --"));
     let lines =
@@ -52,59 +55,64 @@ fn flags(program: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn every_flag_of_etcd_is_known() {
+fn accepts_all_etcd_flags() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
 
     let dir = TestDir::new("etcd-flags");
-    let program = under_the_name_etcd(&dir);
+    let program = link_as_etcd(&dir);
     let theirs = flags(&etcd);
     let ours = flags(&program);
     assert!(theirs.len() > 60, "{theirs:?}");
 
     for (name, default) in theirs {
-        // The version is printed once all words before it have been understood.
+        // The version is printed only if all preceding flags were accepted.
         let known = Command::new(&program)
             .arg(format!("--{name}="))
             .arg("--version")
             .output();
-        assert!(known.expect("it starts").status.success(), "{name}");
+        assert!(known.expect("the binary starts").status.success(), "{name}");
 
         let same = ours.get(&name);
-        // A switch is off if the text says nothing.
+        // Boolean flags have no default in the help text.
         let is_same = same.is_none_or(|ours| *ours == default || default.is_empty());
-        assert!(is_same, "{name}: {default:?} is {same:?} here");
+        assert!(
+            is_same,
+            "{name}: etcd's default is {default:?}, ours is {same:?}"
+        );
     }
 }
 
 async fn content(server: &Server) -> impl PartialEq + std::fmt::Debug + use<> {
-    let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
-    let (revision, pairs) = everything(&rpc, 0).await;
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is ready");
+    let (revision, pairs) = range_all(&rpc, 0).await;
     (hash_kv(&rpc, revision).await, leases(&rpc).await, pairs)
 }
 
-/// Runs a command of the program, and returns what it printed.
-fn run(words: &[&str]) -> String {
+/// Runs a `kvorum` command that must succeed and returns its output.
+fn run(args: &[&str]) -> String {
     let output = Command::new(kvorum_bin())
-        .args(words)
+        .args(args)
         .output()
-        .expect("it starts");
+        .expect("the binary starts");
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{words:?}: {printed}{errors}");
+    assert!(output.status.success(), "{args:?}: {printed}{errors}");
     printed
 }
 
-/// Writes until the server refuses. Returns the last acknowledged value of each key.
-async fn write_until_refused(url: String, writer: usize) -> BTreeMap<String, String> {
-    let rpc = Rpc::connect(&url).await.expect("it is ready");
+/// Writes until the server rejects a request. Returns the last acknowledged value of each key.
+async fn write_until_rejected(url: String, writer: usize) -> BTreeMap<String, String> {
+    let rpc = Rpc::connect(&url).await.expect("the server is ready");
     let mut acknowledged = BTreeMap::new();
     for number in 0.. {
         let key = format!("w{writer}/{}", number % 40);
         let value = number.to_string();
         let written = match number % 10 {
-            // Together more keys than a transaction may have operations, which one range then deletes.
+            // Together these exceed the transaction limit, and a single range request deletes them.
             3 | 6 => {
                 let keys = (0..100).map(|n| format!("many/{writer}/{}{n:02}", number % 10));
                 let puts = keys.map(|key| op(put(&key, "1"))).collect();
@@ -126,19 +134,22 @@ async fn write_until_refused(url: String, writer: usize) -> BTreeMap<String, Str
             Err(_) => break,
         }
 
-        // An etcd must be able to copy it as fast.
+        // Throttle, so that an etcd target can keep up.
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 
     acknowledged
 }
 
-/// Ends a lease with more keys than a transaction may have operations, between keys that stay. Another one has no keys.
-async fn end_large_lease(server: &Server) {
-    let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
+/// Revokes a lease with more keys than the transaction limit, interleaved with unleased keys. Also leaves a lease
+/// without keys.
+async fn revoke_large_lease(server: &Server) {
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is ready");
     let id = 4711;
 
-    // The server chooses an id instead of 0.
+    // With ID 0, the server chooses the ID.
     for id in [id, 0] {
         let grant = pb::LeaseGrantRequest { id, ttl: 5000 };
         rpc.call(grant).await.expect("grant");
@@ -156,56 +167,61 @@ async fn end_large_lease(server: &Server) {
     rpc.call(revoke).await.expect("revoked");
 }
 
-/// Moves the clients while another program copies, which must end first. Returns what was printed.
-fn move_after_another(words: &[String]) -> String {
-    let start = |more: &[&str]| {
+/// Starts a cut-over while another `shadow` process is running, which it must wait for. Returns its output.
+fn cut_over_after_other_shadow(args: &[String]) -> String {
+    let start = |extra_args: &[&str]| {
         let mut command = Command::new(kvorum_bin());
-        command.args(words).args(more).stdout(Stdio::piped());
-        command.stderr(Stdio::piped()).spawn().expect("it starts")
+        command.args(args).args(extra_args).stdout(Stdio::piped());
+        command
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the binary starts")
     };
     let line = |from: &mut dyn BufRead| {
         let mut line = String::new();
-        from.read_line(&mut line).expect("a text");
+        from.read_line(&mut line).expect("valid UTF-8");
         line
     };
 
     let mut first = start(&[]);
-    let mut printed = BufReader::new(first.stdout.take().expect("is piped"));
+    let mut printed = BufReader::new(first.stdout.take().expect("piped"));
     assert!(line(&mut printed).contains("identical"));
 
     let mut second = start(&["--cut-over", "--", "true"]);
-    let mut errors = BufReader::new(second.stderr.take().expect("is piped"));
+    let mut errors = BufReader::new(second.stderr.take().expect("piped"));
     assert!(line(&mut errors).contains("waiting for its end"));
 
-    kill_process(Pid::from_child(&first), Signal::INT).expect("it runs");
-    first.wait().expect("it ends");
-    let moved = second.wait_with_output().expect("it ends");
-    let mut told = String::new();
-    errors.read_to_string(&mut told).expect("a text");
-    assert!(moved.status.success(), "{told}");
+    kill_process(Pid::from_child(&first), Signal::INT).expect("the process is running");
+    first.wait().expect("the process exits");
+    let moved = second.wait_with_output().expect("the process exits");
+    let mut stderr = String::new();
+    errors.read_to_string(&mut stderr).expect("valid UTF-8");
+    assert!(moved.status.success(), "{stderr}");
     String::from_utf8_lossy(&moved.stdout).into_owned()
 }
 
-/// Moves the clients of one server to another under load. `way` is the flag that names the source or the target.
-async fn moves(source: &Server, target: &Server, way: &str) {
-    let (other, own) = match way {
+/// Cuts over from `source` to `target` under load. `direction` is `--from` or `--to`.
+async fn cut_over_under_load(source: &Server, target: &Server, direction: &str) {
+    let (other, own) = match direction {
         "--from" => (source.url(), target.url()),
         _ => (target.url(), source.url()),
     };
-    end_large_lease(source).await;
+    revoke_large_lease(source).await;
 
     let writers: Vec<_> = (0..3)
-        .map(|writer| tokio::spawn(write_until_refused(source.url(), writer)))
+        .map(|writer| tokio::spawn(write_until_rejected(source.url(), writer)))
         .collect();
-    let words = ["shadow", way, &other, "--endpoints", &own].map(str::to_owned);
-    let moving = tokio::task::spawn_blocking(move || move_after_another(&words));
-    let printed = moving.await.expect("it ends well");
+    let args = ["shadow", direction, &other, "--endpoints", &own].map(str::to_owned);
+    let cut_over = tokio::task::spawn_blocking(move || cut_over_after_other_shadow(&args));
+    let printed = cut_over.await.expect("the cut-over succeeds");
     assert!(printed.contains("moved at revision"), "{printed}");
 
-    let rpc = Rpc::connect(&target.url()).await.expect("it is ready");
-    let (_, pairs) = everything(&rpc, 0).await;
+    let rpc = Rpc::connect(&target.url())
+        .await
+        .expect("the server is ready");
+    let (_, pairs) = range_all(&rpc, 0).await;
     for writer in writers {
-        for (key, value) in writer.await.expect("it ends") {
+        for (key, value) in writer.await.expect("the writer finishes") {
             let found = pairs.iter().find(|kv| kv.key == key.as_bytes());
             assert_eq!(
                 found.map(|kv| &kv.value[..]),
@@ -218,25 +234,25 @@ async fn moves(source: &Server, target: &Server, way: &str) {
     assert_eq!(content(target).await, content(source).await);
     rpc.call(put("after", "1"))
         .await
-        .expect("the new one takes writes");
+        .expect("the target accepts writes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_move_to_a_copy_under_load_and_back_and_lose_nothing() {
+async fn cut_over_and_rollback_lose_no_writes() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
 
     let [first, second, third] =
         ["one", "two", "three"].map(|name| TestDir::new(&format!("move-{name}")));
-    let program = under_the_name_etcd(&first);
+    let program = link_as_etcd(&first);
     let old = start_etcd(&etcd, &first, &["--unsafe-no-fsync"]);
-    mixed(&Rpc::connect(&old.url()).await.expect("it is ready")).await;
+    write_mixed(&Rpc::connect(&old.url()).await.expect("the server is ready")).await;
 
     let path = |dir: &TestDir, name: &str| dir.path().join(name).display().to_string();
     run(&["import", &old.url(), "--data-dir", &path(&second, "etcd")]);
     let new = start_etcd(&program, &second, &[]);
-    moves(&old, &new, "--from").await;
+    cut_over_under_load(&old, &new, "--from").await;
 
     let snapshot = path(&third, "snapshot");
     let data = path(&third, "etcd");
@@ -252,12 +268,12 @@ async fn clients_move_to_a_copy_under_load_and_back_and_lose_nothing() {
         &etcdutl,
         &["snapshot", "restore", &snapshot, "--data-dir", &data],
     );
-    let back = start_etcd(&etcd, &third, &["--unsafe-no-fsync"]);
-    moves(&new, &back, "--to").await;
+    let rolled_back = start_etcd(&etcd, &third, &["--unsafe-no-fsync"]);
+    cut_over_under_load(&new, &rolled_back, "--to").await;
 }
 
 #[tokio::test]
-async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
+async fn shadow_reports_differing_key() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
@@ -265,9 +281,11 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
     let first = TestDir::new("differ-1");
     let second = TestDir::new("differ-2");
     let source = start_etcd(&etcd, &first, &["--unsafe-no-fsync"]);
-    let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
+    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
     for (server, value) in [(&source, "right"), (&target, "wrong")] {
-        let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
+        let rpc = Rpc::connect(&server.url())
+            .await
+            .expect("the server is ready");
         for number in 0..2000 {
             let value = if number == 1500 { value } else { "same" };
             rpc.call(put(&format!("key{number:04}"), value))
@@ -276,7 +294,7 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
         }
     }
 
-    let words = [
+    let args = [
         "shadow",
         "--from",
         &source.url(),
@@ -284,9 +302,9 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
         &target.url(),
     ];
     let output = Command::new(kvorum_bin())
-        .args(words)
+        .args(args)
         .output()
-        .expect("it starts");
+        .expect("the binary starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         errors.contains("differ at revision 2001: key \"key1500\""),
@@ -295,12 +313,14 @@ async fn a_copy_with_one_other_value_is_refused_by_the_name_of_the_key() {
 }
 
 #[tokio::test]
-async fn a_failed_move_leaves_the_alarms_of_the_source_as_they_were() {
+async fn failed_cut_over_preserves_alarms() {
     let first = TestDir::new("alarm-1");
     let second = TestDir::new("alarm-2");
-    let source = start_etcd(&under_the_name_etcd(&first), &first, &[]);
-    let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
-    let rpc = Rpc::connect(&source.url()).await.expect("it is ready");
+    let source = start_etcd(&link_as_etcd(&first), &first, &[]);
+    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
+    let rpc = Rpc::connect(&source.url())
+        .await
+        .expect("the server is ready");
     let alarm = async |action: AlarmAction| {
         let request = pb::AlarmRequest {
             action: action.into(),
@@ -321,7 +341,7 @@ async fn a_failed_move_leaves_the_alarms_of_the_source_as_they_were() {
             .args(["shadow", "--from", &from, "--endpoints", &to, "--cut-over"])
             .args(["--", "false"])
             .output()
-            .expect("it starts");
+            .expect("the binary starts");
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(errors.contains("The clients have not moved"), "{errors}");
         assert_eq!(alarm(AlarmAction::Get).await.len(), usize::from(is_raised));
@@ -329,13 +349,15 @@ async fn a_failed_move_leaves_the_alarms_of_the_source_as_they_were() {
 }
 
 #[tokio::test]
-async fn clients_do_not_move_if_a_lease_would_end_earlier_in_the_copy() {
+async fn rejects_cut_over_with_shorter_lease() {
     let first = TestDir::new("lease-1");
     let second = TestDir::new("lease-2");
-    let source = start_etcd(&under_the_name_etcd(&first), &first, &[]);
-    let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
+    let source = start_etcd(&link_as_etcd(&first), &first, &[]);
+    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
     for (server, ttl) in [(&source, 3600), (&target, 100)] {
-        let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
+        let rpc = Rpc::connect(&server.url())
+            .await
+            .expect("the server is ready");
         let grant = pb::LeaseGrantRequest { id: 4711, ttl };
         rpc.call(grant).await.expect("grant");
         let leased = pb::PutRequest {
@@ -351,29 +373,29 @@ async fn clients_do_not_move_if_a_lease_would_end_earlier_in_the_copy() {
         .args(["shadow", "--from", &from, "--endpoints", &to, "--cut-over"])
         .args(["--", "true"])
         .output()
-        .expect("it starts");
+        .expect("the binary starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success(), "{errors}");
     assert!(errors.contains("lease 1267 lasts 3600 s"), "{errors}");
 }
 
 #[test]
-fn an_import_that_was_killed_does_not_become_an_empty_cluster() {
+fn rejects_data_dir_of_killed_import() {
     let dir = TestDir::new("killed-import");
     let data = dir.path().join("data");
 
     // Accepts the connection, and sends nothing.
-    let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let url = format!("http://{}", silent.local_addr().expect("an address"));
+    let unresponsive = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let url = format!("http://{}", unresponsive.local_addr().expect("an address"));
     let mut import = Command::new(kvorum_bin())
         .args(["import", &url, "--data-dir"])
         .arg(&data)
         .stderr(Stdio::null())
         .spawn()
-        .expect("it starts");
+        .expect("the binary starts");
     until(|| data.join("restoring").metadata());
-    import.kill().expect("it runs");
-    import.wait().expect("it ends");
+    import.kill().expect("the process is running");
+    import.wait().expect("the process exits");
 
     let mut options = ServerOptions::new(&dir);
     options.data_dir = data;

@@ -1,4 +1,6 @@
 //! `Maintenance.Snapshot`: the file must have etcd's format, which etcd's own tools can check, restore and serve.
+//!
+//! Start with `restore`. `content` has test data that other modules use as well.
 
 pub(crate) mod content;
 mod restore;
@@ -12,10 +14,10 @@ use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, SnapshotSummary, re
 use kvorum_proto::etcdserverpb as pb;
 use tonic::Status;
 
-use crate::etcdctl::PATIENT;
+use crate::etcdctl::TIMEOUT_FLAGS;
 use crate::support::rpc::Rpc;
 
-/// Takes a snapshot and checks how it arrives: etcd's clients rely on every one of these.
+/// Takes a snapshot and checks the framing that etcd's clients rely on.
 async fn save(rpc: &Rpc) -> Result<Bytes, Status> {
     let mut stream = rpc.open::<pb::SnapshotRequest>();
     stream.send(pb::SnapshotRequest {}).await;
@@ -50,23 +52,23 @@ fn read(file: &[u8]) -> (SnapshotSummary, Vec<SnapshotItem>) {
         items.push(item);
         Ok(())
     });
-    (summary.expect("a sound snapshot"), items)
+    (summary.expect("a valid snapshot"), items)
 }
 
 /// Runs etcdctl with generous timeouts, and returns its standard output.
-pub(crate) fn etcdctl(program: &Path, words: &[&str]) -> String {
-    run_tool(program, &[&PATIENT, words].concat())
+pub(crate) fn etcdctl(program: &Path, args: &[&str]) -> String {
+    run_tool(program, &[&TIMEOUT_FLAGS, args].concat())
 }
 
 /// Runs one of etcd's tools, which must succeed, and returns its standard output.
-pub(crate) fn run_tool(program: &Path, words: &[&str]) -> String {
-    let output = Command::new(program).args(words).output();
+pub(crate) fn run_tool(program: &Path, args: &[&str]) -> String {
+    let output = Command::new(program).args(args).output();
     let output = output.expect("the tool starts");
     let printed = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success(),
-        "{program:?} {words:?}: {printed}{errors}"
+        "{program:?} {args:?}: {printed}{errors}"
     );
     printed.into_owned()
 }

@@ -1,4 +1,4 @@
-//! Starts that must fail, and restarts that must find all data.
+//! Startup: starts that must fail, restarts that must recover all data, and systemd notifications.
 
 use std::{
     fs,
@@ -21,7 +21,7 @@ async fn connect(url: &str) -> Rpc {
 }
 
 #[test]
-fn a_second_process_on_one_directory_is_refused_with_the_pid_of_the_first() {
+fn rejects_locked_data_dir_with_owner_pid() {
     let dir = TestDir::new("two-processes");
     let options = ServerOptions::new(&dir);
     let first = options.start();
@@ -31,7 +31,7 @@ fn a_second_process_on_one_directory_is_refused_with_the_pid_of_the_first() {
 }
 
 #[tokio::test]
-async fn a_restart_finds_keys_history_leases_and_identity() {
+async fn restart_preserves_state() {
     let dir = TestDir::new("restart");
     let options = ServerOptions::new(&dir);
     let mut server = options.start();
@@ -82,16 +82,16 @@ async fn a_restart_finds_keys_history_leases_and_identity() {
     assert!((900..=1001).contains(&left.ttl), "{}", left.ttl);
 }
 
-/// Files below `dir` that hold these bytes.
-fn files_with(dir: &Path, wanted: &[u8]) -> Vec<(PathBuf, usize)> {
+/// Returns the files below `dir` that contain `needle`, with the offsets.
+fn files_with(dir: &Path, needle: &[u8]) -> Vec<(PathBuf, usize)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).expect("the data directory can be listed") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
-            found.extend(files_with(&path, wanted));
+            found.extend(files_with(&path, needle));
         } else if let Ok(bytes) = fs::read(&path) {
-            let place = memchr::memmem::find(&bytes, wanted);
-            found.extend(place.map(|place| (path, place)));
+            let offset = memchr::memmem::find(&bytes, needle);
+            found.extend(offset.map(|offset| (path, offset)));
         }
     }
 
@@ -99,7 +99,7 @@ fn files_with(dir: &Path, wanted: &[u8]) -> Vec<(PathBuf, usize)> {
 }
 
 #[tokio::test]
-async fn a_damaged_byte_in_the_middle_of_the_log_is_refused_with_file_and_offset() {
+async fn reports_log_corruption_with_file_and_offset() {
     let dir = TestDir::new("damaged-log");
     let options = ServerOptions::new(&dir);
     let mut server = options.start();
@@ -111,13 +111,13 @@ async fn a_damaged_byte_in_the_middle_of_the_log_is_refused_with_file_and_offset
     }
 
     server.kill();
-    let holders = files_with(&options.data_dir, b"damaged/190");
-    let log = holders
+    let matches = files_with(&options.data_dir, b"damaged/190");
+    let log = matches
         .iter()
-        .find(|(path, _)| path.extension().is_none_or(|end| end != "redb"));
-    let (path, place) = log.expect("the log holds the last writes");
+        .find(|(path, _)| path.extension().is_none_or(|extension| extension != "redb"));
+    let (path, offset) = log.expect("the log holds the last writes");
     let mut bytes = fs::read(path).expect("the log can be read");
-    bytes[*place] ^= 1;
+    bytes[*offset] ^= 1;
     fs::write(path, &bytes).expect("the log can be written");
 
     let (status, log) = options.start_refused();
@@ -127,11 +127,11 @@ async fn a_damaged_byte_in_the_middle_of_the_log_is_refused_with_file_and_offset
         .expect("a file")
         .to_string_lossy()
         .into_owned();
-    assert!(log.contains(&name), "names {name}: {log}");
-    assert!(log.contains("at byte "), "names the offset: {log}");
+    assert!(log.contains(&name), "file name {name} is missing: {log}");
+    assert!(log.contains("at byte "), "the offset is missing: {log}");
 
-    // With the byte mended everything is there: the refusal changed nothing.
-    bytes[*place] ^= 1;
+    // After the byte is repaired, all data is there: the failed start changed nothing.
+    bytes[*offset] ^= 1;
     fs::write(path, &bytes).expect("the log can be written");
     let server = options.start();
     let rpc = connect(&server.url()).await;
@@ -145,7 +145,7 @@ async fn a_damaged_byte_in_the_middle_of_the_log_is_refused_with_file_and_offset
 }
 
 #[test]
-fn a_service_without_a_member_says_what_to_type_and_makes_nothing() {
+fn existing_flag_requires_initialized_data_dir() {
     let dir = TestDir::new("no-member");
     let options = ServerOptions::new(&dir).flag("--existing");
     let (status, log) = options.start_refused();
@@ -153,36 +153,36 @@ fn a_service_without_a_member_says_what_to_type_and_makes_nothing() {
     assert!(log.contains("run `kvorum init`"), "{log}");
     assert!(!options.data_dir.exists());
 
-    // As `kvorum init` leaves it.
-    fs::create_dir_all(&options.data_dir).expect("is writable");
+    // Create the directories as `kvorum init` does.
+    fs::create_dir_all(&options.data_dir).expect("writable");
     let pki = fs::DirBuilder::new()
         .mode(0o700)
         .create(options.data_dir.join("pki"));
-    pki.expect("is writable");
+    pki.expect("writable");
     let mut server = options.start();
     assert!(server.terminate().success(), "{}", server.log());
 }
 
 #[test]
-fn systemd_hears_that_the_member_serves_and_lives_and_reloads() {
+fn notifies_systemd() {
     let dir = TestDir::new("systemd");
     let [path, config] = ["notify", "kvorum.toml"].map(|name| dir.path().join(name));
     let socket = UnixDatagram::bind(&path).expect("a short path");
     let timeout = socket.set_read_timeout(Some(PATIENCE));
-    timeout.expect("is no zero");
+    timeout.expect("the timeout is nonzero");
 
-    // In any order.
-    let wait_for = |wanted: &[&str]| {
-        let begin = Instant::now();
+    // Waits for all of these notifications, in any order.
+    let wait_for = |expected: &[&str]| {
+        let started = Instant::now();
         let mut seen = String::new();
-        while !wanted.iter().all(|wanted| seen.contains(wanted)) {
-            assert!(begin.elapsed() < PATIENCE, "{wanted:?} after {seen}");
+        while !expected.iter().all(|expected| seen.contains(expected)) {
+            assert!(started.elapsed() < PATIENCE, "{expected:?} after {seen}");
             let mut text = [0; 1024];
             let length = socket.recv(&mut text).expect("a message");
             seen.push_str(&String::from_utf8_lossy(&text[..length]));
         }
     };
-    fs::write(&config, "log-level = \"info\"").expect("is writable");
+    fs::write(&config, "log-level = \"info\"").expect("writable");
 
     let mut options = ServerOptions::new(&dir).flag(format!("--config={}", config.display()));
     let variables = [
@@ -197,7 +197,7 @@ fn systemd_hears_that_the_member_serves_and_lives_and_reloads() {
         "STATUS=leader, 1 of 1 voters connected",
         "WATCHDOG=1",
     ]);
-    fs::write(&config, "log-level = \"warn\"").expect("is writable");
+    fs::write(&config, "log-level = \"warn\"").expect("writable");
     server.signal("HUP");
     wait_for(&["RELOADING=1", "READY=1"]);
     assert!(server.terminate().success(), "{}", server.log());

@@ -1,4 +1,4 @@
-//! Traces of requests, as an OpenTelemetry collector gets them.
+//! Request traces, as received by an OpenTelemetry collector.
 
 use kvorum_tests::process::{ServerOptions, TestDir};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
@@ -35,7 +35,7 @@ impl TraceService for Collector {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_are_part_of_the_traces_of_their_clients() {
+async fn spans_join_client_trace() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let port = listener.local_addr().expect("bound").port();
     let (sender, mut spans) = mpsc::unbounded_channel();
@@ -46,7 +46,9 @@ async fn requests_are_part_of_the_traces_of_their_clients() {
     let dir = TestDir::new("traces");
     let member = ServerOptions::new(&dir).flag(format!("--traces-to=http://127.0.0.1:{port}"));
     let mut member = member.start();
-    let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
+    let rpc = Rpc::connect(&member.url())
+        .await
+        .expect("the server is ready");
     rpc.call(put("untraced", "1")).await.expect("put");
 
     let mut metadata = MetadataMap::new();
@@ -54,12 +56,12 @@ async fn requests_are_part_of_the_traces_of_their_clients() {
     metadata.insert("traceparent", parent.parse().expect("ASCII"));
     rpc.with(&metadata, put("traced", "1")).await.expect("put");
 
-    // What has not been sent is sent at the end.
+    // Pending spans are flushed at shutdown.
     member.terminate();
     let span = spans.recv().await.expect("a span");
     assert_eq!(span.name, "etcdserverpb.KV/Put");
     assert_eq!(span.trace_id[..2], [0x0a, 0xf7]);
     assert_eq!(span.parent_span_id[..2], [0xb7, 0xad]);
     assert!(span.end_time_unix_nano > span.start_time_unix_nano);
-    assert!(spans.try_recv().is_err(), "the other one has no trace");
+    assert!(spans.try_recv().is_err(), "the untraced request has a span");
 }

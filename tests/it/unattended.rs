@@ -1,4 +1,6 @@
-//! Clusters that no one visits: wrong clocks, long downtimes, new addresses, a full store and a corrupt disk.
+//! Unattended operation: wrong clocks, long downtimes, new addresses, a full store and a corrupt disk.
+//!
+//! Start with `site`, which gives each member its own network namespace and clock.
 
 mod addresses;
 mod alerts;

@@ -15,7 +15,7 @@ use kvorum_tests::until::until;
 use prost::Message as _;
 use prost::encoding::bytes::encode as add_field;
 
-use crate::ca::{text, tool};
+use crate::ca::{run_cli, text};
 use crate::support::compare::{get, put, range};
 use crate::support::rpc::Rpc;
 
@@ -39,9 +39,9 @@ fn unpack(dir: &TestDir) -> ServerOptions {
     }
 }
 
-fn run(data_dir: &Path, words: &[&str]) -> String {
-    let output = tool(data_dir, words);
-    assert!(output.status.success(), "{words:?}: {}", text(&output));
+fn run(data_dir: &Path, args: &[&str]) -> String {
+    let output = run_cli(data_dir, args);
+    assert!(output.status.success(), "{args:?}: {}", text(&output));
     text(&output)
 }
 
@@ -69,7 +69,7 @@ async fn check_content(server: &Server, keys: &[&str], has_user: bool) {
 }
 
 #[tokio::test]
-async fn a_data_directory_of_level_1_opens_and_keeps_its_level_until_finalized() {
+async fn level_1_data_dir_keeps_level_until_finalized() {
     let dir = TestDir::new("level-1-data");
     let options = unpack(&dir);
     let mut server = options.start();
@@ -77,7 +77,7 @@ async fn a_data_directory_of_level_1_opens_and_keeps_its_level_until_finalized()
 
     let level = SupportedLevels::THIS_BUILD.max;
     let status = until(|| {
-        let status = text(&tool(&options.data_dir, &["status"]));
+        let status = text(&run_cli(&options.data_dir, &["status"]));
         if status.contains(&format!("Feature level 1; rises to {level} in")) {
             Ok(status)
         } else {
@@ -97,7 +97,7 @@ async fn a_data_directory_of_level_1_opens_and_keeps_its_level_until_finalized()
 
     server.kill();
     let _server = options.start();
-    let status = text(&tool(&options.data_dir, &["status"]));
+    let status = text(&run_cli(&options.data_dir, &["status"]));
     assert!(
         status.contains(&format!("Feature level {level}\n")),
         "{status}"
@@ -105,7 +105,7 @@ async fn a_data_directory_of_level_1_opens_and_keeps_its_level_until_finalized()
 }
 
 #[tokio::test]
-async fn a_snapshot_and_a_backup_of_level_1_are_restored() {
+async fn restores_level_1_snapshot_and_backup() {
     let dir = TestDir::new("level-1-restore");
     let mut options = unpack(&dir);
     let path = |name| dir.path().join(name).display().to_string();
@@ -136,7 +136,7 @@ fn open_state(data_dir: &Path) -> (StateStore, kvorum_core::backend::RecoveredSt
 }
 
 #[tokio::test]
-async fn an_unknown_command_in_the_log_stops_the_member_and_is_not_skipped() {
+async fn unknown_log_command_stops_member() {
     let dir = TestDir::new("unknown-command");
     let options = ServerOptions::new(&dir);
     let mut server = options.start();
@@ -182,7 +182,7 @@ async fn an_unknown_command_in_the_log_stops_the_member_and_is_not_skipped() {
 }
 
 #[test]
-fn a_data_directory_of_a_later_level_is_rejected_unchanged() {
+fn rejects_newer_data_dir_without_changes() {
     let dir = TestDir::new("later-level");
     let options = unpack(&dir);
     let (state, recovered) = open_state(&options.data_dir);

@@ -1,9 +1,9 @@
-//! A thousand watchers with five thousand puts per second: each must receive every event once and in order, with whole
-//! revisions and correct previous values.
+//! Watch fan-out: with 1,000 watchers and 5,000 puts per second, each watcher must receive every event once and in
+//! order, with complete revisions and correct previous values.
 //!
-//! Watchers of single keys, of prefixes and of the whole store share several streams on several connections; some
-//! start late and read the history first. The expected events follow from the acknowledged writes, ordered by
-//! revision. The rate is the target of the writers; on a slow machine the test takes longer but does not fail.
+//! Watchers of single keys, prefixes and the entire store share several streams on several connections. Some start late
+//! and read the history first. `write` generates the load, `collect` reads the streams, and `expect` derives the
+//! expected events from the acknowledged writes. The rate is only a target: on a slow host the test does not fail.
 //!
 //! `KVORUM_TEST_FANOUT_SECONDS` (10) sets the duration.
 
@@ -31,7 +31,7 @@ const GROUPS: usize = 24;
 const KEYS_PER_GROUP: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_watchers_see_every_event_once_in_order() {
+async fn delivers_every_event_once_in_order() {
     let seconds = crate::number_from_env("KVORUM_TEST_FANOUT_SECONDS", 10);
     let dir = TestDir::new("watch-fanout");
     let server = ServerOptions::new(&dir).start();
@@ -44,7 +44,7 @@ async fn a_thousand_watchers_see_every_event_once_in_order() {
         );
     }
 
-    let watchers: Vec<Watcher> = (0..WATCHERS).map(Watcher::draw).collect();
+    let watchers: Vec<Watcher> = (0..WATCHERS).map(Watcher::from_index).collect();
     let (early, late): (Vec<usize>, Vec<usize>) = (0..STREAMS).partition(|stream| stream % 8 != 7);
     let mut collectors = Vec::new();
     for stream in early {
@@ -57,7 +57,7 @@ async fn a_thousand_watchers_see_every_event_once_in_order() {
         Duration::from_secs(seconds),
     ));
 
-    // The last streams begin after half of the load, and want all of the history.
+    // The remaining streams start halfway through the load and request the entire history.
     tokio::time::sleep(Duration::from_secs(seconds) / 2).await;
     for stream in late {
         collectors.push(start(&connections, &watchers, stream).await);
@@ -69,7 +69,7 @@ async fn a_thousand_watchers_see_every_event_once_in_order() {
         .expect("every write succeeds");
     let written = started.elapsed();
     let history = History::new(history).expect("revisions are issued once and without gaps");
-    let delivered = judge(collectors, &watchers, &history).await;
+    let delivered = check_events(collectors, &watchers, &history).await;
     println!(
         "watch fan-out: {WATCHERS} watchers, {} changes at {:.0} per second, {delivered} events, the last {} ms \
          after the last write",
@@ -79,65 +79,69 @@ async fn a_thousand_watchers_see_every_event_once_in_order() {
     );
 }
 
-/// A stream under way: how to tell it the end, and what it collects.
-struct Running {
+/// A stream's collector task, and the channel that tells it the expected event count and last revision.
+struct RunningStream {
     finish: oneshot::Sender<(usize, i64)>,
     collected: tokio::task::JoinHandle<Result<Collected, String>>,
-    members: Vec<usize>,
+    watcher_indexes: Vec<usize>,
 }
 
 /// Opens one stream with its share of the watchers, and returns when they are all created.
-async fn start(connections: &[Rpc], watchers: &[Watcher], stream: usize) -> Running {
+async fn start(connections: &[Rpc], watchers: &[Watcher], stream: usize) -> RunningStream {
     let mut duplex = connections[stream % CONNECTIONS].open::<pb::WatchRequest>();
-    let members: Vec<usize> = (0..watchers.len())
+    let watcher_indexes: Vec<usize> = (0..watchers.len())
         .filter(|index| index % STREAMS == stream)
         .collect();
     let late = stream % 8 == 7;
 
-    for index in &members {
+    for index in &watcher_indexes {
         let mut create = watchers[*index].request();
         create.start_revision = if late { 2 } else { 0 };
         create.watch_id = *index as i64 + 1;
         duplex.create(create).await;
-        // Late watchers may get events between two answers to creates, so these are awaited by the collector.
+        // Late watchers may receive events between two create responses, so the collector reads those.
         if !late {
-            let answer = duplex.next().await.expect("the stream is open");
-            assert!(answer.created && !answer.canceled, "{answer:?}");
+            let response = duplex.next().await.expect("the stream is open");
+            assert!(response.created && !response.canceled, "{response:?}");
         }
     }
 
     let (finish, finished) = oneshot::channel();
-    let collected = tokio::spawn(collect::run(duplex, members.clone(), finished));
-    Running {
+    let collected = tokio::spawn(collect::run(duplex, watcher_indexes.clone(), finished));
+    RunningStream {
         finish,
         collected,
-        members,
+        watcher_indexes,
     }
 }
 
-/// Tells every stream how much it should have seen, and compares what it has.
-async fn judge(collectors: Vec<Running>, watchers: &[Watcher], history: &History) -> usize {
+/// Sends each collector its expected event count, then compares the collected events.
+async fn check_events(
+    collectors: Vec<RunningStream>,
+    watchers: &[Watcher],
+    history: &History,
+) -> usize {
     let mut waiting = Vec::new();
     for running in collectors {
         let expected: Vec<_> = running
-            .members
+            .watcher_indexes
             .iter()
             .map(|index| history.seen_by(&watchers[*index]))
             .collect();
         let count = expected.iter().map(Vec::len).sum();
         running.finish.send((count, history.last_revision())).ok();
-        waiting.push((running.members, expected, running.collected));
+        waiting.push((running.watcher_indexes, expected, running.collected));
     }
 
     let mut delivered = 0;
-    for (members, expected, collected) in waiting {
+    for (watcher_indexes, expected, collected) in waiting {
         let collected = collected.await.expect("a collector does not panic");
-        let collected = collected.unwrap_or_else(|wrong| panic!("{wrong}"));
-        for (index, expected) in members.into_iter().zip(expected) {
+        let collected = collected.unwrap_or_else(|error| panic!("{error}"));
+        for (index, expected) in watcher_indexes.into_iter().zip(expected) {
             let seen = &collected[&(index as i64 + 1)];
             delivered += seen.len();
-            if let Some(wrong) = expect::difference(seen, &expected) {
-                panic!("watcher {index} {:?}: {wrong}", watchers[index]);
+            if let Some(error) = expect::difference(seen, &expected) {
+                panic!("watcher {index} {:?}: {error}", watchers[index]);
             }
         }
     }

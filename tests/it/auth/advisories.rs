@@ -1,4 +1,4 @@
-//! Classes of bugs from etcd's security advisories that concern the API layer, each test with its CVE number.
+//! Regression tests for the API-level bug classes in etcd's security advisories, named by CVE or issue number.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -16,10 +16,10 @@ use tokio_rustls::TlsConnector;
 use tonic::{Code, metadata::MetadataMap};
 
 use super::certificates::Authority;
-use super::{AuthTestServer, ROOT, log_in, switch_on, with_token};
+use super::{AuthTestServer, ROOT, enable_auth, log_in, with_token};
 use crate::support::rpc::{Raw, Rpc};
 
-/// Sends a request of HTTP/1.1 and gives the whole answer.
+/// Sends an HTTP/1.1 request and returns the raw response.
 async fn http(
     member: &AuthTestServer,
     config: Arc<ClientConfig>,
@@ -31,7 +31,10 @@ async fn http(
     let socket = TcpStream::connect(member.address).await.expect("listening");
     let tls = TlsConnector::from(Arc::new(config));
     let name = ServerName::from(member.address.ip());
-    let mut socket = tls.connect(name, socket).await.expect("a good certificate");
+    let mut socket = tls
+        .connect(name, socket)
+        .await
+        .expect("the TLS handshake succeeds");
     let length = body.len();
     let request = format!(
         "{head}\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
@@ -39,104 +42,109 @@ async fn http(
     let sent = socket.write_all(request.as_bytes()).await;
     sent.expect("the member reads");
 
-    let mut answer = Vec::new();
-    // A server may close without TLS's farewell.
-    let _ = socket.read_to_end(&mut answer).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    // The server may close the connection without a TLS close_notify.
+    let _ = socket.read_to_end(&mut response).await;
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 const USER_LIST: &str = "POST /v3/auth/user/list HTTP/1.1";
 
 /// CVE-2018-16886: through the gateway, a certificate's common name became the caller.
 #[tokio::test]
-async fn cve_2018_16886_a_common_name_is_nobody_through_a_gateway() {
+async fn cve_2018_16886_gateway_ignores_common_name() {
     let member = AuthTestServer::start("cve-2018-16886", &[]);
     let root = member.certified(ROOT).await;
-    switch_on(&root).await;
-    let nobody = MetadataMap::new();
-    let users = root.with(&nobody, pb::AuthUserListRequest {}).await;
+    enable_auth(&root).await;
+    let anonymous = MetadataMap::new();
+    let users = root.with(&anonymous, pb::AuthUserListRequest {}).await;
     users.expect("the certificate names root");
 
-    // A gateway elsewhere, which has a certificate of its own, says that it is one.
+    // An external gateway has its own certificate and identifies itself with this header.
     let mut marked = MetadataMap::new();
     marked.insert("grpcgateway-accept", "*/*".parse().expect("a value"));
-    let refused = root.with(&marked, pb::AuthUserListRequest {}).await;
-    let refused = refused.expect_err("nobody has said who it is");
-    assert_eq!(refused.message(), "etcdserver: user name is empty");
+    let rejected = root.with(&marked, pb::AuthUserListRequest {}).await;
+    let rejected = rejected.expect_err("the caller is anonymous");
+    assert_eq!(rejected.message(), "etcdserver: user name is empty");
 
-    // Our own: a name that would be ignored is told so, as in etcd.
+    // Like etcd, the built-in gateway reports that it would ignore the common name.
     let config = member.authority.client(ROOT);
-    let answer = http(&member, Arc::clone(&config), USER_LIST, "{}").await;
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    let response = http(&member, Arc::clone(&config), USER_LIST, "{}").await;
+    assert!(response.starts_with("HTTP/1.1 400"), "{response}");
 
     let text = "CommonName of client sending a request against gateway will be ignored and not \
                 used as expected";
-    assert!(answer.contains(text), "{answer}");
+    assert!(response.contains(text), "{response}");
 
     let old_name = "POST /v3beta/auth/user/list HTTP/1.1";
-    let answer = http(&member, config, old_name, "{}").await;
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    let response = http(&member, config, old_name, "{}").await;
+    assert!(response.starts_with("HTTP/1.1 400"), "{response}");
 
-    // Without a name nobody is known, and by a token root is.
+    // Without a common name the caller is anonymous unless it sends a token.
     let nameless = member.authority.client("");
-    let answer = http(&member, Arc::clone(&nameless), USER_LIST, "{}").await;
+    let response = http(&member, Arc::clone(&nameless), USER_LIST, "{}").await;
     assert!(
-        answer.contains("etcdserver: user name is empty"),
-        "{answer}"
+        response.contains("etcdserver: user name is empty"),
+        "{response}"
     );
 
     let token = log_in(&root, ROOT).await;
     for value in [token.clone(), format!("Bearer {token}")] {
         let head = format!("{USER_LIST}\r\nAuthorization: {value}");
-        let answer = http(&member, Arc::clone(&nameless), &head, "{}").await;
-        assert!(answer.contains("\"users\":["), "{answer}");
+        let response = http(&member, Arc::clone(&nameless), &head, "{}").await;
+        assert!(response.contains("\"users\":["), "{response}");
     }
 }
 
-/// The class of CVE-2018-16886 once more: a certificate that names root opens the connection for whoever logs in through
-/// the gateway, and adds nothing to what the token may.
+/// Variant of CVE-2018-16886: root's certificate must not extend the permissions of a token sent through the gateway.
 #[tokio::test]
-async fn cve_2018_16886_beside_a_token_a_common_name_adds_nothing() {
+async fn cve_2018_16886_common_name_does_not_extend_token() {
     let member = AuthTestServer::start("gateway-token", &[]);
     let root = member.certified(ROOT).await;
-    switch_on(&root).await;
+    enable_auth(&root).await;
     let config = member.authority.client(ROOT);
     let post = async |head: &str, body: &str| http(&member, Arc::clone(&config), head, body).await;
     let log_in = "POST /v3/auth/authenticate HTTP/1.1";
-    let answer = post(log_in, r#"{"name":"user","password":"guess"}"#).await;
-    assert!(answer.contains("authentication failed"), "{answer}");
+    let response = post(log_in, r#"{"name":"user","password":"guess"}"#).await;
+    assert!(response.contains("authentication failed"), "{response}");
 
-    let answer = post(log_in, r#"{"name":"user","password":"user"}"#).await;
-    let token = answer
+    let response = post(log_in, r#"{"name":"user","password":"user"}"#).await;
+    let token = response
         .split("\"token\":\"")
         .nth(1)
         .and_then(|rest| rest.split('"').next());
-    let token = token.unwrap_or_else(|| panic!("no token: {answer}"));
+    let token = token.unwrap_or_else(|| panic!("no token: {response}"));
     let range = |token: &str| format!("POST /v3/kv/range HTTP/1.1\r\nAuthorization: {token}");
 
-    // `k`, which the user may read, and `z`, which only root may.
-    let answer = post(&range(token), r#"{"key":"aw=="}"#).await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    // The user can read `k`; only root can read `z`.
+    let response = post(&range(token), r#"{"key":"aw=="}"#).await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 
-    let answer = post(&range(token), r#"{"key":"eg=="}"#).await;
-    assert!(answer.contains("etcdserver: permission denied"), "{answer}");
+    let response = post(&range(token), r#"{"key":"eg=="}"#).await;
+    assert!(
+        response.contains("etcdserver: permission denied"),
+        "{response}"
+    );
     for bad in ["aaaaaaaaaaaaaaaa.1", ""] {
-        let answer = post(&range(bad), r#"{"key":"aw=="}"#).await;
-        assert!(!answer.starts_with("HTTP/1.1 200"), "{bad:?}: {answer}");
-        assert!(answer.contains("etcdserver: "), "{bad:?}: {answer}");
+        let response = post(&range(bad), r#"{"key":"aw=="}"#).await;
+        assert!(!response.starts_with("HTTP/1.1 200"), "{bad:?}: {response}");
+        assert!(response.contains("etcdserver: "), "{bad:?}: {response}");
     }
 }
 
-/// A body that is still on its way when its request is refused must not cost the caller the answer.
+/// The client must receive the error response even if it is still sending the request body.
 #[tokio::test]
-async fn a_refusal_by_http_2_arrives_also_while_the_body_is_on_its_way() {
+async fn http2_rejection_arrives_during_upload() {
     let member = AuthTestServer::start("gateway-refusal", &[]);
     let root = member.certified(ROOT).await;
-    switch_on(&root).await;
+    enable_auth(&root).await;
     let socket = TcpStream::connect(member.address).await.expect("listening");
     let tls = TlsConnector::from(member.authority.client(ROOT));
     let name = ServerName::from(member.address.ip());
-    let socket = tls.connect(name, socket).await.expect("a good certificate");
+    let socket = tls
+        .connect(name, socket)
+        .await
+        .expect("the TLS handshake succeeds");
     let (mut sender, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
     let connection = tokio::spawn(connection);
 
@@ -144,19 +152,19 @@ async fn a_refusal_by_http_2_arrives_also_while_the_body_is_on_its_way() {
         sender = sender.ready().await.expect("open");
         let uri = format!("https://{}/v3/kv/range", member.address);
         let request = http::Request::post(uri).body(()).expect("a request");
-        let (answer, mut body) = sender.send_request(request, false).expect("sent");
+        let (response, mut body) = sender.send_request(request, false).expect("sent");
         for part in [&b"{\"key\":"[..], b"\"aw==\"}"] {
             tokio::task::yield_now().await;
             let last = part.ends_with(b"}");
             body.send_data(part.into(), last).expect("not reset");
         }
 
-        let answer = answer.await.expect("an answer");
-        assert_eq!(answer.status(), 400, "{round}");
-        let mut answer = answer.into_body();
+        let response = response.await.expect("a response");
+        assert_eq!(response.status(), 400, "{round}");
+        let mut response = response.into_body();
         let mut text = Vec::new();
-        while let Some(piece) = answer.data().await {
-            text.extend_from_slice(&piece.expect("not reset"));
+        while let Some(chunk) = response.data().await {
+            text.extend_from_slice(&chunk.expect("not reset"));
         }
 
         assert!(text.starts_with(b"CommonName of client"), "{round}");
@@ -167,22 +175,22 @@ async fn a_refusal_by_http_2_arrives_also_while_the_body_is_on_its_way() {
 
 /// A certificate that the server cannot verify must not authenticate a user.
 #[tokio::test]
-async fn a_certificate_of_another_authority_does_not_come_in() {
+async fn rejects_certificate_from_foreign_ca() {
     let member = AuthTestServer::start("auth-foreign", &[]);
     let dir = TestDir::new("auth-foreign-authority");
     let foreign = Authority::new(dir.path()).client_of(ROOT, &member.authority);
     let rpc = Rpc::connect_tls(member.address, foreign).await;
 
-    // In TLS 1.3 the client hears of it with its first call only.
+    // In TLS 1.3 the client only sees the failure on its first call.
     if let Ok(rpc) = rpc {
-        let answer = rpc.with(&MetadataMap::new(), pb::StatusRequest {}).await;
-        let refused = answer.expect_err("not let in");
-        // The connection ended; nothing of the server was heard.
-        assert!(!refused.message().contains("etcdserver"), "{refused}");
+        let response = rpc.with(&MetadataMap::new(), pb::StatusRequest {}).await;
+        let rejected = response.expect_err("the certificate is rejected");
+        // The connection closed before the server handled the request.
+        assert!(!rejected.message().contains("etcdserver"), "{rejected}");
     }
 }
 
-/// A token of arbitrary claims, signed with the secret that the member has.
+/// Signs a JWT with arbitrary claims.
 fn jwt(secret: &[u8], claims: &Value) -> String {
     let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let signed = format!(
@@ -204,18 +212,22 @@ fn with_secret(name: &str, secret: &[u8]) -> (AuthTestServer, TestDir) {
     (member, dir)
 }
 
-/// etcd issue 15676: a JWT without user or revision was a panic.
+/// etcd issue 15676: a JWT without a user or revision caused a panic.
 #[tokio::test]
-async fn issue_15676_a_jwt_without_user_or_revision_is_only_refused() {
+async fn issue_15676_rejects_incomplete_jwt() {
     let secret = b"a secret of this test";
     let (member, _secret) = with_secret("issue-15676", secret);
     let rpc = member.certified("").await;
-    switch_on(&rpc).await;
+    enable_auth(&rpc).await;
 
     let own = log_in(&rpc, ROOT).await;
     assert_eq!(own.split('.').count(), 3, "a JWT");
-    let ask = async |token: &str| rpc.with(&with_token(token), pb::AuthStatusRequest {}).await;
-    let revision = ask(&own).await.expect("its own token").auth_revision;
+    let auth_status =
+        async |token: &str| rpc.with(&with_token(token), pb::AuthStatusRequest {}).await;
+    let revision = auth_status(&own)
+        .await
+        .expect("the token is valid")
+        .auth_revision;
     for claims in [
         json!({}),
         json!({"username": "root"}),
@@ -226,20 +238,29 @@ async fn issue_15676_a_jwt_without_user_or_revision_is_only_refused() {
         json!({"username": "root", "revision": revision, "exp": "never"}),
         json!([]),
     ] {
-        let refused = ask(&jwt(secret, &claims)).await.expect_err("no token");
-        assert_eq!(refused.code(), Code::Unauthenticated, "{claims}");
-        assert_eq!(refused.message(), "etcdserver: invalid auth token");
+        let rejected = auth_status(&jwt(secret, &claims))
+            .await
+            .expect_err("the token is invalid");
+        assert_eq!(rejected.code(), Code::Unauthenticated, "{claims}");
+        assert_eq!(rejected.message(), "etcdserver: invalid auth token");
     }
 
-    let good = jwt(secret, &json!({"username": "root", "revision": revision}));
-    assert!(ask(&good).await.expect("well made").enabled);
+    let valid = jwt(secret, &json!({"username": "root", "revision": revision}));
+    assert!(
+        auth_status(&valid)
+            .await
+            .expect("the token is valid")
+            .enabled
+    );
     let forged = jwt(
         b"another",
         &json!({"username": "root", "revision": revision}),
     );
-    ask(&forged).await.expect_err("signed by somebody else");
+    auth_status(&forged)
+        .await
+        .expect_err("the signature is invalid");
 
-    // Made before users changed: clients get another one when they hear this.
+    // A token issued before an auth change is stale. Clients reauthenticate on this error.
     let range = pb::RangeRequest {
         key: b"k".as_slice().into(),
         ..Default::default()
@@ -247,14 +268,19 @@ async fn issue_15676_a_jwt_without_user_or_revision_is_only_refused() {
     let user = log_in(&rpc, "user").await;
     rpc.with(&with_token(&user), range.clone())
         .await
-        .expect("user may");
+        .expect("the user has permission");
 
     let add = pb::AuthRoleAddRequest {
         name: "another".to_owned(),
     };
-    rpc.with(&with_token(&own), add).await.expect("root may");
+    rpc.with(&with_token(&own), add)
+        .await
+        .expect("root has permission");
 
-    let old = rpc.with(&with_token(&user), range).await.expect_err("old");
+    let old = rpc
+        .with(&with_token(&user), range)
+        .await
+        .expect_err("the token is stale");
     assert_eq!(old.code(), Code::InvalidArgument);
     assert_eq!(old.message(), "etcdserver: revision of auth store is old");
 }
@@ -263,22 +289,22 @@ async fn issue_15676_a_jwt_without_user_or_revision_is_only_refused() {
 struct LeakCheck(Vec<String>);
 
 impl LeakCheck {
-    fn are_not_in(&self, place: &str, text: &[u8]) {
+    fn assert_absent_from(&self, source: &str, text: &[u8]) {
         for canary in &self.0 {
             let found = memchr::memmem::find(text, canary.as_bytes()).is_some();
-            assert!(!found, "{canary} is in {place}");
+            assert!(!found, "{canary} is in {source}");
         }
     }
 
-    fn are_not_under(&self, dir: &Path) {
+    fn assert_absent_from_dir(&self, dir: &Path) {
         let mut files = 0;
         for entry in fs::read_dir(dir).expect("readable").flatten() {
             let path = entry.path();
             if path.is_dir() {
-                self.are_not_under(&path);
+                self.assert_absent_from_dir(&path);
             } else if path.is_file() {
                 let bytes = fs::read(&path).expect("readable");
-                self.are_not_in(&path.display().to_string(), &bytes);
+                self.assert_absent_from(&path.display().to_string(), &bytes);
                 files += 1;
             }
         }
@@ -289,10 +315,10 @@ impl LeakCheck {
 
 const PASSWORD: &str = "canary-password-of-mallory";
 
-/// CVE-2021-28235 (passwords to be read back), issues 20942 (tokens in the log) and 21993 (a token in the error about
-/// it): secrets go through all flows, and are looked for in all that can be read.
+/// CVE-2021-28235 (readable passwords), issues 20942 (tokens in the log) and 21993 (a token in an error): exercises
+/// every flow with canary secrets, then searches all output for them.
 #[tokio::test]
-async fn cve_2021_28235_and_issues_20942_and_21993_no_secret_is_ever_shown() {
+async fn cve_2021_28235_secrets_do_not_leak() {
     for jwt in [false, true] {
         let name = format!("secrets-{jwt}");
         let (mut member, _secret) = if jwt {
@@ -301,38 +327,38 @@ async fn cve_2021_28235_and_issues_20942_and_21993_no_secret_is_ever_shown() {
             (AuthTestServer::start(&name, &[]), TestDir::new(&name))
         };
         let rpc = member.certified("").await;
-        switch_on(&rpc).await;
+        enable_auth(&rpc).await;
 
         let canaries = use_secrets(&rpc).await;
         let nameless = member.authority.client("");
         for path in ["/metrics", "/health", "/readyz?verbose", "/version"] {
             let head = format!("GET {path} HTTP/1.1");
-            let answer = http(&member, Arc::clone(&nameless), &head, "").await;
-            assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
-            canaries.are_not_in(path, answer.as_bytes());
+            let response = http(&member, Arc::clone(&nameless), &head, "").await;
+            assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
+            canaries.assert_absent_from(path, response.as_bytes());
         }
 
         let head = "GET /debug/vars HTTP/1.1";
-        let answer = http(&member, Arc::clone(&nameless), head, "").await;
-        assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
+        let response = http(&member, Arc::clone(&nameless), head, "").await;
+        assert!(response.starts_with("HTTP/1.1 403"), "{response}");
 
-        canaries.are_not_in("/debug/vars", answer.as_bytes());
+        canaries.assert_absent_from("/debug/vars", response.as_bytes());
         for path in ["/debug/pprof/heap", "/debug/pprof/", "/debug/requests"] {
             let head = format!("GET {path} HTTP/1.1");
-            let answer = http(&member, Arc::clone(&nameless), &head, "").await;
-            assert!(answer.starts_with("HTTP/1.1 404"), "{path}: {answer}");
+            let response = http(&member, Arc::clone(&nameless), &head, "").await;
+            assert!(response.starts_with("HTTP/1.1 404"), "{path}: {response}");
         }
 
         member.server.terminate();
         let log = member.server.log();
         assert!(log.contains("token_fingerprint"), "{log}");
 
-        canaries.are_not_in("the log", log.as_bytes());
-        canaries.are_not_under(member.dir.path());
+        canaries.assert_absent_from("the log", log.as_bytes());
+        canaries.assert_absent_from_dir(member.dir.path());
     }
 }
 
-/// Passwords right and wrong, tokens good and bad; what must not be seen of them.
+/// Uses valid and invalid passwords and tokens, and returns the secrets that must not leak.
 async fn use_secrets(rpc: &Rpc) -> LeakCheck {
     let root = log_in(rpc, ROOT).await;
     let metadata = with_token(&root);
@@ -341,17 +367,17 @@ async fn use_secrets(rpc: &Rpc) -> LeakCheck {
         password: PASSWORD.to_owned(),
         ..Default::default()
     };
-    rpc.with(&metadata, add).await.expect("root may");
+    rpc.with(&metadata, add).await.expect("root has permission");
 
-    let mut canaries = vec![PASSWORD.to_owned(), letters(&root)];
-    let nobody = MetadataMap::new();
+    let mut canaries = vec![PASSWORD.to_owned(), secret_part(&root)];
+    let anonymous = MetadataMap::new();
     for password in [PASSWORD, "canary-wrong-password"] {
         let request = pb::AuthenticateRequest {
             name: "mallory".to_owned(),
             password: password.to_owned(),
         };
-        match rpc.with(&nobody, request).await {
-            Ok(answer) => canaries.push(letters(&answer.token)),
+        match rpc.with(&anonymous, request).await {
+            Ok(response) => canaries.push(secret_part(&response.token)),
             Err(status) => assert!(!status.message().contains("canary"), "{status}"),
         }
     }
@@ -363,9 +389,9 @@ async fn use_secrets(rpc: &Rpc) -> LeakCheck {
         "canary.to.ken",
         "e30.canary-body.e30",
     ] {
-        let refused = rpc.with(&with_token(token), pb::AuthStatusRequest {}).await;
-        let refused = refused.expect_err("no token");
-        assert_eq!(refused.message(), "etcdserver: invalid auth token");
+        let rejected = rpc.with(&with_token(token), pb::AuthStatusRequest {}).await;
+        let rejected = rejected.expect_err("the token is invalid");
+        assert_eq!(rejected.message(), "etcdserver: invalid auth token");
         canaries.push(token.to_owned());
     }
 
@@ -373,7 +399,7 @@ async fn use_secrets(rpc: &Rpc) -> LeakCheck {
 }
 
 /// Returns the secret part of a token: without the index of a simple token, and without header and payload of a JWT.
-fn letters(token: &str) -> String {
+fn secret_part(token: &str) -> String {
     let mut parts: Vec<_> = token.split('.').collect();
     let secret = if parts.len() == 3 {
         parts.pop()
@@ -383,12 +409,12 @@ fn letters(token: &str) -> String {
     secret.unwrap_or_default().to_owned()
 }
 
-/// CVE-2026-33413: these calls looked at nobody. The whole table is in `matrix`.
+/// CVE-2026-33413: these RPCs did not check the caller. `matrix` covers all RPCs.
 #[tokio::test]
-async fn cve_2026_33413_alarms_members_leases_and_compaction_ask_who_calls() {
+async fn cve_2026_33413_maintenance_rpcs_require_auth() {
     let member = AuthTestServer::start("cve-2026-33413", &[]);
     let rpc = member.certified("").await;
-    switch_on(&rpc).await;
+    enable_auth(&rpc).await;
     for (service, name) in [
         ("Maintenance", "Alarm"),
         ("Maintenance", "Status"),
@@ -404,14 +430,14 @@ async fn cve_2026_33413_alarms_members_leases_and_compaction_ask_who_calls() {
         let method = kvorum_proto::METHODS
             .iter()
             .find(|method: &&Method| method.service == service && method.name == name)
-            .expect("one of etcd's");
-        let answer: Result<Raw, _> = rpc.first(method, Raw::default(), MetadataMap::new()).await;
-        let refused = answer.expect_err(name);
+            .expect("an etcd method");
+        let response: Result<Raw, _> = rpc.first(method, Raw::default(), MetadataMap::new()).await;
+        let rejected = response.expect_err(name);
         assert_eq!(
-            refused.message(),
+            rejected.message(),
             "etcdserver: user name is empty",
             "{name}"
         );
-        assert_eq!(refused.code(), Code::InvalidArgument, "{name}");
+        assert_eq!(rejected.code(), Code::InvalidArgument, "{name}");
     }
 }

@@ -1,4 +1,4 @@
-//! CA of one test, with certificates for its server and clients.
+//! Per-test CA that issues server and client certificates.
 
 use std::{path::Path, sync::Arc};
 
@@ -9,7 +9,7 @@ use rcgen::{
 };
 use rustls::{ClientConfig, RootCertStore, pki_types::PrivateKeyDer};
 
-/// The flags of the member and the files that they name.
+/// The member's TLS flags and their file names.
 pub(crate) const FILES: [(&str, &str); 3] = [
     ("--cert-file", "server.pem"),
     ("--key-file", "server.key"),
@@ -19,7 +19,7 @@ pub(crate) const FILES: [(&str, &str); 3] = [
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    /// Writes the files of a server at 127.0.0.1.
+    /// Creates a CA and writes the certificate files for a server at 127.0.0.1.
     pub(crate) fn new(dir: &Path) -> Self {
         let mut params = named("the authority of a test");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -66,10 +66,10 @@ impl Authority {
         let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("the usual versions")
+            .expect("the default TLS versions")
             .with_root_certificates(roots)
             .with_client_auth_cert(vec![certificate.der().clone()], key)
-            .expect("a pair");
+            .expect("a valid pair");
         config.alpn_protocols = vec![b"h2".to_vec()];
         Arc::new(config)
     }

@@ -7,41 +7,43 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use super::{ROOT, log_in, switch_on, with_token};
+use super::{ROOT, enable_auth, log_in, with_token};
+use crate::cluster::lock_cluster;
 use crate::cluster::members::Cluster;
-use crate::cluster::one_at_a_time;
-use crate::support::compare::{get, put, refused};
+use crate::support::compare::{assert_rejected, get, put};
 use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
 
-fn is_invalid<T: std::fmt::Debug>(answer: Result<T, Status>) {
+fn assert_invalid_token<T: std::fmt::Debug>(response: Result<T, Status>) {
     let text = "etcdserver: invalid auth token";
-    refused(answer, Code::Unauthenticated, text);
+    assert_rejected(response, Code::Unauthenticated, text);
 }
 
-async fn each(cluster: &Cluster) -> Vec<Rpc> {
+async fn connect_all(cluster: &Cluster) -> Vec<Rpc> {
     let mut all = Vec::new();
-    for place in cluster.running() {
-        all.push(cluster.rpc(place).await);
+    for index in cluster.running() {
+        all.push(cluster.rpc(index).await);
     }
     all
 }
 
 #[tokio::test]
-async fn a_simple_token_of_one_member_is_good_at_all() {
-    let _alone = one_at_a_time().await;
+async fn simple_token_is_valid_on_all_members() {
+    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start_with("auth-several", 3, &["--bcrypt-cost", "4"]);
-    cluster.settled().await;
-    let all = each(&cluster).await;
-    switch_on(&all[0]).await;
+    cluster.wait_converged().await;
+    let all = connect_all(&cluster).await;
+    enable_auth(&all[0]).await;
 
     for from in 0..3 {
-        // At once: a member that is behind waits until it has heard of the token.
+        // Use the token immediately: a lagging member waits until it has applied the login.
         for (to, rpc) in all.iter().enumerate() {
             let token = with_token(&log_in(&all[from], "user").await);
             let key = format!("k-{from}-{to}");
-            rpc.with(&token, put(&key, "")).await.expect("it is good");
-            refused(
+            rpc.with(&token, put(&key, ""))
+                .await
+                .expect("the token is valid");
+            assert_rejected(
                 rpc.with(&token, get("z")).await,
                 Code::PermissionDenied,
                 "etcdserver: permission denied",
@@ -56,21 +58,24 @@ async fn a_simple_token_of_one_member_is_good_at_all() {
         password: "user".to_owned(),
         ..Default::default()
     };
-    all[2].with(&root, change).await.expect("root may");
+    all[2]
+        .with(&root, change)
+        .await
+        .expect("root has permission");
 
     for rpc in &all {
-        // Behind a write that this member has applied. One that has not heard of the change yet is told that its view is
-        // old, and so is its client, which asks again.
+        // Wait for a write through this member, so that it has applied the password change. Until then it may report a
+        // stale auth revision, on which clients retry.
         until_async(async || rpc.with(&root, put("z", "")).await).await;
-        is_invalid(rpc.with(&token, get("k")).await);
+        assert_invalid_token(rpc.with(&token, get("k")).await);
     }
 
-    restarts(&mut cluster).await;
+    check_restarts(&mut cluster).await;
 }
 
-/// A member that comes back may have forgotten tokens, as an etcd may; it never takes one for another's, and who logs in
-/// again, wherever, is known to it.
-async fn restarts(cluster: &mut Cluster) {
+/// As in etcd, a restarted member may have lost tokens. It must never attribute a token to another user, and must
+/// accept new logins from any member.
+async fn check_restarts(cluster: &mut Cluster) {
     let rpc = cluster.rpc(0).await;
     let token = log_in(&rpc, "user").await;
     for kill in [false, true] {
@@ -80,30 +85,32 @@ async fn restarts(cluster: &mut Cluster) {
             cluster.stop(2)
         }
 
-        let meanwhile = with_token(&log_in(&rpc, "user").await);
-        rpc.with(&meanwhile, put("k", "meanwhile"))
+        let interim_token = with_token(&log_in(&rpc, "user").await);
+        rpc.with(&interim_token, put("k", "meanwhile"))
             .await
-            .expect("two of three");
+            .expect("two of three are a quorum");
         cluster.restart(2);
 
-        let back = cluster.rpc(2).await;
-        match back.with(&with_token(&token), get("z")).await {
+        let restarted = cluster.rpc(2).await;
+        match restarted.with(&with_token(&token), get("z")).await {
             Err(status) if status.code() == Code::PermissionDenied => {}
-            answer => is_invalid(answer),
+            response => assert_invalid_token(response),
         }
 
-        // What was said while it was away it hears from the others.
-        let found = until_async(async || back.with(&meanwhile, get("k")).await);
+        // The member learns the tokens issued during its downtime from its peers.
+        let found = until_async(async || restarted.with(&interim_token, get("k")).await);
         assert_eq!(found.await.kvs[0].value, "meanwhile");
 
-        let again = with_token(&log_in(&back, "user").await);
-        for rpc in each(cluster).await {
-            rpc.with(&again, get("k")).await.expect("it is good");
+        let new_token = with_token(&log_in(&restarted, "user").await);
+        for rpc in connect_all(cluster).await {
+            rpc.with(&new_token, get("k"))
+                .await
+                .expect("the token is valid");
         }
     }
 }
 
-/// A pair of keys; nothing where there is no openssl.
+/// Generates an RSA key pair. Returns `None` if openssl is not installed.
 fn key_pair(dir: &Path) -> Option<[String; 2]> {
     let openssl = program_or_skip("openssl")?;
     let file = |name: &str| dir.join(name).to_string_lossy().into_owned();
@@ -121,30 +128,32 @@ fn key_pair(dir: &Path) -> Option<[String; 2]> {
 }
 
 #[tokio::test]
-async fn a_jwt_of_one_member_is_good_at_all_until_rights_change() {
-    let _alone = one_at_a_time().await;
+async fn jwt_is_valid_on_all_members_until_auth_change() {
+    let _guard = lock_cluster().await;
     let dir = TestDir::new("auth-jwt-keys");
     let Some([private, public]) = key_pair(dir.path()) else {
         return;
     };
 
-    let signs = format!("jwt,pub-key={public},priv-key={private},sign-method=RS256");
-    let flags = ["--bcrypt-cost", "4", "--auth-token", &signs];
+    let token_setting = format!("jwt,pub-key={public},priv-key={private},sign-method=RS256");
+    let flags = ["--bcrypt-cost", "4", "--auth-token", &token_setting];
     let mut cluster = Cluster::start_with("auth-several-jwt", 3, &flags);
-    cluster.settled().await;
-    switch_on(&cluster.rpc(0).await).await;
+    cluster.wait_converged().await;
+    enable_auth(&cluster.rpc(0).await).await;
 
-    // One that only verifies.
+    // This member has only the public key, so it can verify tokens but not sign them.
     cluster.stop(2);
     cluster.flags[3] = format!("jwt,pub-key={public},sign-method=RS256");
     cluster.restart(2);
 
-    let all = each(&cluster).await;
+    let all = connect_all(&cluster).await;
     let mut last = MetadataMap::new();
     for from in &all[..2] {
         last = with_token(&log_in(from, "user").await);
         for rpc in &all {
-            rpc.with(&last, put("k", "")).await.expect("it is good");
+            rpc.with(&last, put("k", ""))
+                .await
+                .expect("the token is valid");
         }
     }
 
@@ -152,27 +161,32 @@ async fn a_jwt_of_one_member_is_good_at_all_until_rights_change() {
         name: "user".to_owned(),
         password: "user".to_owned(),
     };
-    let refusal = all[2].call(login).await.expect_err("it has no key");
-    assert!(refusal.message().contains("verify-only"), "{refusal:?}");
+    let rejection = all[2]
+        .call(login)
+        .await
+        .expect_err("the member has no private key");
+    assert!(rejection.message().contains("verify-only"), "{rejection:?}");
 
-    // Any change of rights makes all tokens old, and a restart changes nothing.
+    // Any permission change makes all tokens stale, including across a restart.
     let root = with_token(&log_in(&all[0], ROOT).await);
     let add = pb::AuthRoleAddRequest {
         name: "another".to_owned(),
     };
-    all[1].with(&root, add).await.expect("root may");
+    all[1].with(&root, add).await.expect("root has permission");
     cluster.kill(1);
     cluster.restart(1);
 
     let fresh = with_token(&log_in(&all[0], "user").await);
     let root = with_token(&log_in(&all[0], ROOT).await);
-    for rpc in each(&cluster).await {
+    for rpc in connect_all(&cluster).await {
         until_async(async || rpc.with(&root, put("z", "")).await).await;
-        refused(
+        assert_rejected(
             rpc.with(&last, get("k")).await,
             Code::InvalidArgument,
             "etcdserver: revision of auth store is old",
         );
-        rpc.with(&fresh, get("k")).await.expect("it is good");
+        rpc.with(&fresh, get("k"))
+            .await
+            .expect("the token is valid");
     }
 }

@@ -1,6 +1,5 @@
-//! Each route of the JSON gateway with each kind of client: access must be the same as by gRPC. As in etcd, a client
-//! whose certificate names a user, but without a token, is rejected with an explanation; only `Authenticate` is open
-//! to it.
+//! Access matrix of the JSON gateway: every route must enforce the same rule as its RPC. As in etcd, a client with a
+//! common name in its certificate but no token can only call `Authenticate`.
 
 use std::sync::Arc;
 
@@ -13,34 +12,34 @@ use tokio::net::TcpStream;
 use tonic::Code;
 
 use super::{
-    AuthTestServer, ROOT, log_in,
+    AuthTestServer, ROOT, enable_auth, log_in,
     matrix::{ALL, AccessOutcome, CallerKind, Matrix, expected, verdict, watch_verdict},
     requests::{ExpectedAccess, LEASE},
-    switch_on,
 };
 
-/// etcd's text for that.
-const NO_NAMES: &str = "CommonName of client sending a request against gateway will be ignored";
+/// etcd's error for a common name without a token.
+const COMMON_NAME_IGNORED: &str =
+    "CommonName of client sending a request against gateway will be ignored";
 
-/// A route and what shows its rule: the same requests as by gRPC.
+/// A route with a request that exercises its access rule, as in `requests`.
 struct Route {
     path: &'static str,
     rpc: &'static str,
-    may: ExpectedAccess,
+    access: ExpectedAccess,
     body: Value,
 }
 
-fn route(path: &'static str, rpc: &'static str, may: ExpectedAccess, body: Value) -> Route {
+fn route(path: &'static str, rpc: &'static str, access: ExpectedAccess, body: Value) -> Route {
     Route {
         path,
         rpc,
-        may,
+        access,
         body,
     }
 }
 
-fn empty(path: &'static str, rpc: &'static str, may: ExpectedAccess) -> Route {
-    route(path, rpc, may, json!({}))
+fn empty(path: &'static str, rpc: &'static str, access: ExpectedAccess) -> Route {
+    route(path, rpc, access, json!({}))
 }
 
 fn base64(text: &str) -> String {
@@ -79,7 +78,7 @@ fn members() -> Vec<Route> {
     let one = json!({ "ID": "1" });
     let add = json!({ "peerURLs": ["none"], "isLearner": true });
     let update = json!({ "ID": "1", "peerURLs": ["http://127.0.0.1:1"] });
-    let lower = json!({ "action": "DEACTIVATE", "alarm": "NOSPACE" });
+    let disarm = json!({ "action": "DEACTIVATE", "alarm": "NOSPACE" });
 
     vec![
         route("/v3/cluster/member/add", "Cluster/MemberAdd", ExpectedAccess::Root, add),
@@ -88,7 +87,7 @@ fn members() -> Vec<Route> {
         empty("/v3/cluster/member/list", "Cluster/MemberList", ExpectedAccess::Known),
         route("/v3/cluster/member/promote", "Cluster/MemberPromote", ExpectedAccess::Root, one),
         empty("/v3/maintenance/alarm", "Maintenance/Alarm", ExpectedAccess::Known),
-        route("/v3/maintenance/alarm", "Maintenance/Alarm", ExpectedAccess::Root, lower),
+        route("/v3/maintenance/alarm", "Maintenance/Alarm", ExpectedAccess::Root, disarm),
         empty("/v3/maintenance/status", "Maintenance/Status", ExpectedAccess::Known),
         empty("/v3/maintenance/defragment", "Maintenance/Defragment", ExpectedAccess::Root),
         empty("/v3/maintenance/hash", "Maintenance/Hash", ExpectedAccess::Root),
@@ -101,7 +100,7 @@ fn members() -> Vec<Route> {
 
 #[rustfmt::skip]
 fn users() -> Vec<Route> {
-    let of = |key: &str, name: &str| json!({ key: name });
+    let field = |key: &str, name: &str| json!({ key: name });
     let log_in = json!({ "name": "user", "password": "user" });
     let grant = json!({ "name": "ghost", "perm": {} });
     vec![
@@ -109,17 +108,17 @@ fn users() -> Vec<Route> {
         empty("/v3/auth/disable", "Auth/AuthDisable", ExpectedAccess::Root),
         empty("/v3/auth/status", "Auth/AuthStatus", ExpectedAccess::AnonymousOrKnown),
         route("/v3/auth/authenticate", "Auth/Authenticate", ExpectedAccess::All, log_in),
-        route("/v3/auth/user/add", "Auth/UserAdd", ExpectedAccess::Root, of("name", "newcomer")),
-        route("/v3/auth/user/get", "Auth/UserGet", ExpectedAccess::User, of("name", "user")),
-        route("/v3/auth/user/get", "Auth/UserGet", ExpectedAccess::Root, of("name", "ghost")),
+        route("/v3/auth/user/add", "Auth/UserAdd", ExpectedAccess::Root, field("name", "newcomer")),
+        route("/v3/auth/user/get", "Auth/UserGet", ExpectedAccess::User, field("name", "user")),
+        route("/v3/auth/user/get", "Auth/UserGet", ExpectedAccess::Root, field("name", "ghost")),
         empty("/v3/auth/user/list", "Auth/UserList", ExpectedAccess::Root),
         empty("/v3/auth/user/delete", "Auth/UserDelete", ExpectedAccess::Root),
         empty("/v3/auth/user/changepw", "Auth/UserChangePassword", ExpectedAccess::Root),
         empty("/v3/auth/user/grant", "Auth/UserGrantRole", ExpectedAccess::Root),
         empty("/v3/auth/user/revoke", "Auth/UserRevokeRole", ExpectedAccess::Root),
         empty("/v3/auth/role/add", "Auth/RoleAdd", ExpectedAccess::Root),
-        route("/v3/auth/role/get", "Auth/RoleGet", ExpectedAccess::User, of("role", "user")),
-        route("/v3/auth/role/get", "Auth/RoleGet", ExpectedAccess::Root, of("role", "ghost")),
+        route("/v3/auth/role/get", "Auth/RoleGet", ExpectedAccess::User, field("role", "user")),
+        route("/v3/auth/role/get", "Auth/RoleGet", ExpectedAccess::Root, field("role", "ghost")),
         empty("/v3/auth/role/list", "Auth/RoleList", ExpectedAccess::Root),
         empty("/v3/auth/role/delete", "Auth/RoleDelete", ExpectedAccess::Root),
         route("/v3/auth/role/grant", "Auth/RoleGrantPermission", ExpectedAccess::Root, grant),
@@ -128,11 +127,11 @@ fn users() -> Vec<Route> {
 }
 
 #[rustfmt::skip]
-fn queues(who: CallerKind) -> Vec<Route> {
-    let lock = base64(&format!("k-lock-{who:?}"));
-    let vote = base64(&format!("k-vote-{who:?}"));
-    let leader = json!({ "leader": { "name": vote, "key": base64("k"), "rev": "1" } });
-    let name = json!({ "name": vote });
+fn locks_and_elections(caller: CallerKind) -> Vec<Route> {
+    let lock = base64(&format!("k-lock-{caller:?}"));
+    let election = base64(&format!("k-vote-{caller:?}"));
+    let leader = json!({ "leader": { "name": election, "key": base64("k"), "rev": "1" } });
+    let name = json!({ "name": election });
     vec![
         route("/v3/lock/lock", "Lock/Lock", ExpectedAccess::User, json!({ "name": lock })),
         route("/v3/lock/unlock", "Lock/Unlock", ExpectedAccess::User, json!({ "key": lock })),
@@ -144,8 +143,8 @@ fn queues(who: CallerKind) -> Vec<Route> {
     ]
 }
 
-fn routes(who: CallerKind) -> Vec<Route> {
-    [keys(), members(), users(), queues(who)]
+fn routes(caller: CallerKind) -> Vec<Route> {
+    [keys(), members(), users(), locks_and_elections(caller)]
         .into_iter()
         .flatten()
         .collect()
@@ -156,10 +155,10 @@ fn method(rpc: &str) -> &'static Method {
         let path = method.path();
         path.ends_with(&format!(".{rpc}"))
     });
-    found.unwrap_or_else(|| panic!("{rpc}: there is no such call"))
+    found.unwrap_or_else(|| panic!("unknown RPC {rpc}"))
 }
 
-/// The first message of the answer, streamed or not.
+/// Returns the first message of the response, which may be a stream.
 async fn post(
     member: &AuthTestServer,
     tls: &Arc<ClientConfig>,
@@ -171,7 +170,7 @@ async fn post(
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
     let socket = TcpStream::connect(member.address)
         .await
-        .expect("it listens");
+        .expect("the server is listening");
     let name = ServerName::from(member.address.ip());
     let mut stream = connector.connect(name, socket).await.expect("accepted");
     let path = route.path;
@@ -183,49 +182,49 @@ async fn post(
     );
     stream.write_all(request.as_bytes()).await.expect("sent");
 
-    let mut answer = Vec::new();
-    let mut piece = [0; 1 << 14];
+    let mut response = Vec::new();
+    let mut chunk = [0; 1 << 14];
     loop {
-        let text = String::from_utf8_lossy(&answer).into_owned();
+        let text = String::from_utf8_lossy(&response).into_owned();
         if let Some((_, body)) = text.split_once("\r\n\r\n")
-            && let Some(begin) = body.find('{')
-            && body[begin..].contains('\n')
+            && let Some(started) = body.find('{')
+            && body[started..].contains('\n')
         {
-            let line = body[begin..].lines().next().unwrap_or_default();
+            let line = body[started..].lines().next().unwrap_or_default();
             return line.to_owned();
         }
 
-        match stream.read(&mut piece).await {
-            // An end without TLS's goodbye is an end as well.
+        match stream.read(&mut chunk).await {
+            // Treat a close without a TLS close_notify as end of stream.
             Ok(0) | Err(_) => {
                 let (head, body) = text.split_once("\r\n\r\n").unwrap_or_default();
                 assert!(head.starts_with("HTTP/1.1 "), "{path}: {text:?}");
                 return body.to_owned();
             }
-            Ok(count) => answer.extend_from_slice(&piece[..count]),
+            Ok(count) => response.extend_from_slice(&chunk[..count]),
         }
     }
 }
 
-fn seen(answer: &str, method: &Method) -> AccessOutcome {
-    let Ok(answer) = serde_json::from_str::<Value>(answer) else {
-        // A piece of a snapshot.
-        assert!(answer.contains("result"), "{answer}");
+fn outcome(response: &str, method: &Method) -> AccessOutcome {
+    let Ok(response) = serde_json::from_str::<Value>(response) else {
+        // A partial snapshot chunk.
+        assert!(response.contains("result"), "{response}");
         return AccessOutcome::Passes;
     };
-    if let Some(reason) = answer["result"]["cancel_reason"].as_str() {
+    if let Some(reason) = response["result"]["cancel_reason"].as_str() {
         return watch_verdict(reason, method);
     }
 
-    let error = if answer["error"].is_object() {
-        &answer["error"]
+    let error = if response["error"].is_object() {
+        &response["error"]
     } else {
-        &answer
+        &response
     };
     let code = error["grpc_code"].as_i64().or(error["code"].as_i64());
     match (code, error["message"].as_str()) {
         (Some(code), Some(text)) => {
-            let code = i32::try_from(code).expect("a code of gRPC");
+            let code = i32::try_from(code).expect("a gRPC code");
             verdict(Code::from_i32(code), text, method)
         }
         _ => AccessOutcome::Passes,
@@ -233,13 +232,13 @@ fn seen(answer: &str, method: &Method) -> AccessOutcome {
 }
 
 #[tokio::test]
-async fn each_route_of_the_gateway_is_as_open_as_its_call() {
+async fn routes_enforce_rpc_access_rules() {
     let member = AuthTestServer::start("auth-gateway-matrix", &[]);
-    let nobody = member.authority.client("");
+    let nameless = member.authority.client("");
     let user = member.authority.client("user");
     let plain = member.certified("").await;
     let certified = member.certified("user").await;
-    switch_on(&plain).await;
+    enable_auth(&plain).await;
 
     let matrix = Matrix {
         plain: &plain,
@@ -247,72 +246,76 @@ async fn each_route_of_the_gateway_is_as_open_as_its_call() {
     };
     matrix.prepare().await;
 
-    let mut wrong = Vec::new();
-    let mut asked = 0;
-    for who in ALL {
-        for route in routes(who) {
+    let mut mismatches = Vec::new();
+    let mut calls = 0;
+    for caller in ALL {
+        for route in routes(caller) {
             let method = method(route.rpc);
-            // What other calls of these two services may have used up or switched off.
+            // Calls to these two services may have revoked the lease or disabled auth.
             if matches!(method.service, "etcdserverpb.Auth" | "etcdserverpb.Lease") {
                 matrix.prepare().await;
             }
 
-            let token = match who {
-                CallerKind::Nobody | CallerKind::Certified => None,
+            let token = match caller {
+                CallerKind::Anonymous | CallerKind::Certified => None,
                 CallerKind::BadToken => Some("aaaaaaaaaaaaaaaa.1".to_owned()),
-                CallerKind::Stranger => Some(log_in(&plain, "stranger").await),
+                CallerKind::Unprivileged => Some(log_in(&plain, "stranger").await),
                 CallerKind::User => Some(log_in(&plain, "user").await),
                 CallerKind::Root => Some(log_in(&plain, ROOT).await),
             };
-            asked += 1;
+            calls += 1;
 
-            if who == CallerKind::Certified {
-                let answer = post(&member, &user, &route, None).await;
+            if caller == CallerKind::Certified {
+                let response = post(&member, &user, &route, None).await;
                 if method.name == "Authenticate" {
-                    assert!(answer.contains("\"token\":"), "{answer}");
+                    assert!(response.contains("\"token\":"), "{response}");
                     continue;
                 }
-                assert!(answer.starts_with(NO_NAMES), "{}: {answer}", route.path);
+                assert!(
+                    response.starts_with(COMMON_NAME_IGNORED),
+                    "{}: {response}",
+                    route.path
+                );
                 continue;
             }
 
-            let answer = post(&member, &nobody, &route, token.as_deref()).await;
-            let seen = seen(&answer, method);
-            let expected = expected(who, route.may);
-            if seen != expected {
+            let response = post(&member, &nameless, &route, token.as_deref()).await;
+            let outcome = outcome(&response, method);
+            let expected = expected(caller, route.access);
+            if outcome != expected {
                 let path = route.path;
-                wrong.push(format!(
-                    "{path} as {who:?}: {seen:?}, not {expected:?}: {answer}"
+                mismatches.push(format!(
+                    "{path} as {caller:?}: {outcome:?}, not {expected:?}: {response}"
                 ));
             }
         }
     }
 
     assert!(
-        wrong.is_empty(),
-        "{} of {asked}:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        mismatches.is_empty(),
+        "{} of {calls}:\n{}",
+        mismatches.len(),
+        mismatches.join("\n")
     );
-    println!("auth matrix by the gateway: {asked} calls");
+    println!("gateway auth matrix: {calls} calls");
 }
 
 /// Every RPC that the gateway serves must be in the list of this test.
 #[test]
-fn each_call_of_etcd_has_its_route_here() {
-    let routes = routes(CallerKind::Nobody);
+fn route_list_covers_all_rpcs() {
+    let routes = routes(CallerKind::Anonymous);
     for method in METHODS {
         let path = method.path();
-        let ours = ["grpc.health.v1.", "kvorumpb."]
+        let is_extension = ["grpc.health.v1.", "kvorumpb."]
             .iter()
-            .any(|begin| path[1..].starts_with(begin));
-        if ours || method.name == "RangeStream" {
+            .any(|prefix| path[1..].starts_with(prefix));
+        if is_extension || method.name == "RangeStream" {
             continue;
         }
 
-        let has = routes
+        let has_route = routes
             .iter()
             .any(|route| path.ends_with(&format!(".{}", route.rpc)));
-        assert!(has, "{path}");
+        assert!(has_route, "{path}");
     }
 }

@@ -1,4 +1,4 @@
-//! Expiry of tokens, and the end of watches whose user has lost the permission.
+//! Token expiry, and cancellation of watches whose user has lost permission.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::until::PATIENCE;
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use super::{AuthTestServer, ROOT, add_user, log_in, switch_on, with_token};
+use super::{AuthTestServer, ROOT, add_user, enable_auth, log_in, with_token};
 use crate::support::rpc::{Duplex, Rpc};
 
 async fn get(rpc: &Rpc, token: &str) -> Result<pb::RangeResponse, Status> {
@@ -17,71 +17,71 @@ async fn get(rpc: &Rpc, token: &str) -> Result<pb::RangeResponse, Status> {
     rpc.with(&with_token(token), range).await
 }
 
-fn is_invalid<T: std::fmt::Debug>(answer: Result<T, Status>) {
-    let status = answer.expect_err("the token is worth nothing");
+fn assert_invalid_token<T: std::fmt::Debug>(response: Result<T, Status>) {
+    let status = response.expect_err("the token is invalid");
     assert_eq!(status.code(), Code::Unauthenticated);
     assert_eq!(status.message(), "etcdserver: invalid auth token");
 }
 
 #[tokio::test]
-async fn a_token_ends_with_its_user_its_password_and_with_authentication() {
+async fn auth_changes_invalidate_tokens() {
     let member = AuthTestServer::start("auth-tokens", &[]);
     let rpc = member.certified("").await;
-    switch_on(&rpc).await;
+    enable_auth(&rpc).await;
     let root = with_token(&log_in(&rpc, ROOT).await);
     let first = log_in(&rpc, "user").await;
     let second = log_in(&rpc, "user").await;
     assert_ne!(first, second);
 
-    get(&rpc, &first).await.expect("both are good");
-    get(&rpc, &second).await.expect("both are good");
+    get(&rpc, &first).await.expect("both tokens are valid");
+    get(&rpc, &second).await.expect("both tokens are valid");
     let change = pb::AuthUserChangePasswordRequest {
         name: "user".to_owned(),
         password: "user".to_owned(),
         ..Default::default()
     };
-    rpc.with(&root, change).await.expect("root may");
-    is_invalid(get(&rpc, &first).await);
-    is_invalid(get(&rpc, &second).await);
+    rpc.with(&root, change).await.expect("root has permission");
+    assert_invalid_token(get(&rpc, &first).await);
+    assert_invalid_token(get(&rpc, &second).await);
 
     let third = log_in(&rpc, "user").await;
-    get(&rpc, &third).await.expect("the new one is good");
+    get(&rpc, &third).await.expect("the new token is valid");
     let delete = pb::AuthUserDeleteRequest {
         name: "user".to_owned(),
     };
-    rpc.with(&root, delete).await.expect("root may");
-    is_invalid(get(&rpc, &third).await);
+    rpc.with(&root, delete).await.expect("root has permission");
+    assert_invalid_token(get(&rpc, &third).await);
 
     rpc.with(&root, pb::AuthDisableRequest {})
         .await
-        .expect("root may");
+        .expect("root has permission");
 
-    // While authentication is off nobody looks at tokens.
-    get(&rpc, "whatever").await.expect("nobody looks");
+    // Tokens are ignored while auth is disabled.
+    get(&rpc, "whatever").await.expect("the token is ignored");
     rpc.with(&MetadataMap::new(), pb::AuthEnableRequest {})
         .await
         .expect("root exists");
-    is_invalid(rpc.with(&root, pb::AuthStatusRequest {}).await);
+    assert_invalid_token(rpc.with(&root, pb::AuthStatusRequest {}).await);
 }
 
 #[tokio::test]
-async fn a_token_ends_when_nobody_uses_it() {
-    // Far more than a thread may stand still between two uses.
+async fn unused_token_expires() {
+    // Much longer than a thread may be descheduled between two uses.
     const TTL: Duration = Duration::from_secs(15);
 
     let member = AuthTestServer::start("auth-ttl", &["--auth-token-ttl", "15"]);
     let rpc = member.certified("").await;
-    switch_on(&rpc).await;
+    enable_auth(&rpc).await;
     let used = log_in(&rpc, "user").await;
     let unused = log_in(&rpc, "user").await;
 
-    // Used again after a part of the time, until twice the time is over.
+    // Keep using one token for twice the TTL.
     for _ in 0..30 {
         tokio::time::sleep(TTL / 15).await;
-        get(&rpc, &used).await.expect("it is used");
+        get(&rpc, &used).await.expect("use renews the token");
     }
 
-    is_invalid(get(&rpc, &unused).await);
+    assert_invalid_token(get(&rpc, &unused).await);
 }
 
 async fn watch(rpc: &Rpc, metadata: MetadataMap) -> Duplex<pb::WatchRequest> {
@@ -96,61 +96,67 @@ async fn watch(rpc: &Rpc, metadata: MetadataMap) -> Duplex<pb::WatchRequest> {
     watch
 }
 
-/// The server ends a watch by itself, without anything that happened to its keys.
-async fn is_ended(mut watch: Duplex<pb::WatchRequest>, reason: &str) {
-    let ended = tokio::time::timeout(PATIENCE, watch.next());
-    let ended = ended.await.expect("it ends").expect("a response");
-    assert!(ended.canceled && ended.events.is_empty(), "{ended:?}");
-    assert_eq!(ended.cancel_reason, reason);
+/// Asserts that the server cancels the watch, without any event on its keys.
+async fn assert_canceled(mut watch: Duplex<pb::WatchRequest>, reason: &str) {
+    let response = tokio::time::timeout(PATIENCE, watch.next());
+    let response = response
+        .await
+        .expect("the watch is canceled")
+        .expect("a response");
+    assert!(
+        response.canceled && response.events.is_empty(),
+        "{response:?}"
+    );
+    assert_eq!(response.cancel_reason, reason);
 }
 
 const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 
 #[tokio::test]
-async fn an_open_watch_ends_with_the_right_to_it() {
+async fn watch_is_canceled_on_permission_loss() {
     let member = AuthTestServer::start("auth-watches", &[]);
     let rpc = member.certified("").await;
     let early = watch(&rpc, MetadataMap::new()).await;
-    switch_on(&rpc).await;
+    enable_auth(&rpc).await;
 
     let empty = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
-    is_ended(early, empty).await;
+    assert_canceled(early, empty).await;
 
     let root = with_token(&log_in(&rpc, ROOT).await);
     add_user(&rpc, &root, "other", &[("k", "")]).await;
-    let of_root = watch(&rpc, root.clone()).await;
-    let of_user = watch(&rpc, with_token(&log_in(&rpc, "user").await)).await;
-    let of_other = watch(&rpc, with_token(&log_in(&rpc, "other").await)).await;
+    let root_watch = watch(&rpc, root.clone()).await;
+    let user_watch = watch(&rpc, with_token(&log_in(&rpc, "user").await)).await;
+    let other_watch = watch(&rpc, with_token(&log_in(&rpc, "other").await)).await;
     let revoke = pb::AuthRoleRevokePermissionRequest {
         role: "user".to_owned(),
         key: b"k".as_slice().into(),
         range_end: b"l".as_slice().into(),
     };
-    rpc.with(&root, revoke).await.expect("root may");
-    is_ended(of_user, DENIED).await;
+    rpc.with(&root, revoke).await.expect("root has permission");
+    assert_canceled(user_watch, DENIED).await;
 
     let delete = pb::AuthUserDeleteRequest {
         name: "other".to_owned(),
     };
-    rpc.with(&root, delete).await.expect("root may");
-    is_ended(of_other, DENIED).await;
+    rpc.with(&root, delete).await.expect("root has permission");
+    assert_canceled(other_watch, DENIED).await;
 
-    // Who kept the right sees what comes.
-    let mut of_root = of_root;
+    // A user who still has permission keeps receiving events.
+    let mut root_watch = root_watch;
     let put = pb::PutRequest {
         key: b"k".as_slice().into(),
         ..Default::default()
     };
-    rpc.with(&root, put).await.expect("root may");
-    assert_eq!(of_root.next().await.expect("an event").events.len(), 1);
+    rpc.with(&root, put).await.expect("root has permission");
+    assert_eq!(root_watch.next().await.expect("an event").events.len(), 1);
 }
 
-/// A stream may live long: each watch on it is looked at when it is made, with what its token is worth then.
+/// Streams are long-lived, so the token is checked each time a watch is created.
 #[tokio::test]
-async fn a_stream_outlives_a_token_that_is_worth_nothing_any_more() {
+async fn stream_rechecks_token_for_each_watch() {
     let member = AuthTestServer::start("auth-streams", &[]);
     let rpc = member.certified("").await;
-    switch_on(&rpc).await;
+    enable_auth(&rpc).await;
     let token = with_token(&log_in(&rpc, "user").await);
     let mut stream = watch(&rpc, token).await;
     let root = with_token(&log_in(&rpc, ROOT).await);
@@ -169,13 +175,13 @@ async fn a_stream_outlives_a_token_that_is_worth_nothing_any_more() {
         password: "user".to_owned(),
         ..Default::default()
     };
-    rpc.with(&root, change).await.expect("root may");
+    rpc.with(&root, change).await.expect("root has permission");
     stream.create(create).await;
 
-    let refused = stream.next().await.expect("a response");
-    assert!(refused.created && refused.canceled, "{refused:?}");
-    assert_eq!(refused.watch_id, -1);
+    let rejected = stream.next().await.expect("a response");
+    assert!(rejected.created && rejected.canceled, "{rejected:?}");
+    assert_eq!(rejected.watch_id, -1);
 
     let invalid = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
-    assert_eq!(refused.cancel_reason, invalid);
+    assert_eq!(rejected.cancel_reason, invalid);
 }

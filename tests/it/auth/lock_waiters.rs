@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use kvorum_proto::{METHODS, etcdserverpb as pb, v3electionpb as vote, v3lockpb as lock};
+use kvorum_proto::{METHODS, etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
 use tonic::{Code, Status, metadata::MetadataMap};
 
-use super::{AuthTestServer, ROOT, log_in, switch_on, with_token};
+use super::{AuthTestServer, ROOT, enable_auth, log_in, with_token};
 use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// etcd's queues hide every code behind Unknown.
-fn is_denied(status: &Status) {
+/// etcd's lock and election services report every error with the code Unknown.
+fn assert_denied(status: &Status) {
     assert_eq!(status.code(), Code::Unknown, "{status:?}");
     assert_eq!(status.message(), "etcdserver: permission denied");
 }
@@ -23,74 +23,78 @@ where
     A: prost::Message + Default + 'static,
 {
     let method = METHODS.iter().find(|method| method.path() == path);
-    rpc.first(method.expect("is served"), request, as_user)
+    rpc.first(method.expect("a known method"), request, as_user)
         .await
 }
 
 #[tokio::test]
-async fn who_waits_hears_that_the_right_is_gone() {
+async fn waiters_fail_on_permission_loss() {
     let member = AuthTestServer::start("auth-queues", &[]);
     let rpc = member.certified("").await;
-    switch_on(&rpc).await;
+    enable_auth(&rpc).await;
     let root = with_token(&log_in(&rpc, ROOT).await);
-    let wanted = lock::LockRequest {
+    let request = lock::LockRequest {
         name: "k-lock".into(),
         lease: 0,
     };
     let held: lock::LockResponse = rpc
-        .call_with("/v3lockpb.Lock/Lock", wanted.clone(), root.clone())
+        .call_with("/v3lockpb.Lock/Lock", request.clone(), root.clone())
         .await
-        .expect("root holds it");
+        .expect("root acquires the lock");
     assert!(!held.key.is_empty());
 
     let user = with_token(&log_in(&rpc, "user").await);
-    let waits = tokio::spawn({
+    let waiter = tokio::spawn({
         let rpc = rpc.clone();
         let user = user.clone();
         async move {
             let path = "/v3lockpb.Lock/Lock";
-            let got: Result<lock::LockResponse, _> = rpc.call_with(path, wanted, user).await;
-            got
+            let result: Result<lock::LockResponse, _> = rpc.call_with(path, request, user).await;
+            result
         }
     });
 
-    let observes = tokio::spawn({
+    let observer = tokio::spawn({
         let rpc = rpc.clone();
         let user = user.clone();
         async move {
             let path = "/v3electionpb.Election/Observe";
             let name = "k-vote".into();
-            let request = vote::LeaderRequest { name };
-            let got: Result<vote::LeaderResponse, _> = first(&rpc, path, request, user).await;
-            got
+            let request = election::LeaderRequest { name };
+            let result: Result<election::LeaderResponse, _> =
+                first(&rpc, path, request, user).await;
+            result
         }
     });
 
-    // Both wait: the second place in the queue is taken, and watches are open.
-    let place = pb::RangeRequest {
+    // Wait until the second locker is queued.
+    let queue = pb::RangeRequest {
         key: "k-lock/".into(),
         range_end: "k-lock0".into(),
         count_only: true,
         ..Default::default()
     };
     until_async(async || {
-        let found = rpc.with(&root, place.clone()).await.expect("root may");
+        let found = rpc
+            .with(&root, queue.clone())
+            .await
+            .expect("root has permission");
         (found.count == 2).then_some(()).ok_or(found.count)
     })
     .await;
-    assert!(!waits.is_finished() && !observes.is_finished());
+    assert!(!waiter.is_finished() && !observer.is_finished());
 
     let revoke = pb::AuthRoleRevokePermissionRequest {
         role: "user".to_owned(),
         key: "k".into(),
         range_end: "l".into(),
     };
-    rpc.with(&root, revoke).await.expect("root may");
+    rpc.with(&root, revoke).await.expect("root has permission");
 
-    let locked = tokio::time::timeout(PATIENCE, waits).await;
-    let locked = locked.expect("it is told").expect("no panic");
-    is_denied(&locked.expect_err("it may not"));
-    let observed = tokio::time::timeout(PATIENCE, observes).await;
-    let observed = observed.expect("it is told").expect("no panic");
-    is_denied(&observed.expect_err("it may not"));
+    let locked = tokio::time::timeout(WAIT_TIMEOUT, waiter).await;
+    let locked = locked.expect("the call returns").expect("no panic");
+    assert_denied(&locked.expect_err("permission is denied"));
+    let observed = tokio::time::timeout(WAIT_TIMEOUT, observer).await;
+    let observed = observed.expect("the call returns").expect("no panic");
+    assert_denied(&observed.expect_err("permission is denied"));
 }

@@ -1,18 +1,17 @@
-//! Each RPC with each kind of client, on a real process.
+//! Access matrix: every RPC with every kind of caller.
 
 use kvorum_proto::{METHODS, Method, etcdserverpb as pb};
 use tonic::{Code, metadata::MetadataMap};
 
 use super::requests::{ExpectedAccess, LEASE, RequestCase, requests};
-use super::{AuthTestServer, ROOT, log_in, switch_on, with_token};
+use super::{AuthTestServer, ROOT, enable_auth, log_in, with_token};
 use crate::support::rpc::{Raw, Rpc};
 
-/// Kind of client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallerKind {
-    Nobody,
+    Anonymous,
     BadToken,
-    Stranger,
+    Unprivileged,
     User,
     /// The same user, authenticated by certificate.
     Certified,
@@ -20,33 +19,33 @@ pub(super) enum CallerKind {
 }
 
 pub(super) const ALL: [CallerKind; 6] = [
-    CallerKind::Nobody,
+    CallerKind::Anonymous,
     CallerKind::BadToken,
-    CallerKind::Stranger,
+    CallerKind::Unprivileged,
     CallerKind::User,
     CallerKind::Certified,
     CallerKind::Root,
 ];
 
-/// Reaction of the server to the client.
+/// Result of the server's access check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AccessOutcome {
     Passes,
-    SayWhoYouAre,
+    UserRequired,
     BadToken,
     Denied,
     NotAdministrator,
 }
 
-pub(super) fn expected(who: CallerKind, may: ExpectedAccess) -> AccessOutcome {
-    match (may, who) {
+pub(super) fn expected(caller: CallerKind, access: ExpectedAccess) -> AccessOutcome {
+    match (access, caller) {
         (ExpectedAccess::All, _) => AccessOutcome::Passes,
         (_, CallerKind::BadToken) => AccessOutcome::BadToken,
         (ExpectedAccess::AnonymousOrKnown, _) => AccessOutcome::Passes,
-        // Who comes without a certificate of the cluster's own, of which this one has none, must have the role root.
+        // This member has no cluster CA and thus no admin certificate, so the root role is required.
         (ExpectedAccess::Administrator, CallerKind::Root) => AccessOutcome::Passes,
         (ExpectedAccess::Administrator, _) => AccessOutcome::NotAdministrator,
-        (_, CallerKind::Nobody) => AccessOutcome::SayWhoYouAre,
+        (_, CallerKind::Anonymous) => AccessOutcome::UserRequired,
         (_, CallerKind::Root)
         | (ExpectedAccess::Known, _)
         | (ExpectedAccess::User, CallerKind::User | CallerKind::Certified) => AccessOutcome::Passes,
@@ -54,12 +53,12 @@ pub(super) fn expected(who: CallerKind, may: ExpectedAccess) -> AccessOutcome {
     }
 }
 
-/// etcd's texts, which its clients look for. What passes may fail for any other reason.
+/// Classifies an error by etcd's messages, which clients match. Any other error means that the access check passed.
 pub(super) fn verdict(code: Code, text: &str, method: &Method) -> AccessOutcome {
-    // What lies behind locks and elections arrives without its code, in etcd as well.
+    // As in etcd, the lock and election services do not preserve the error code.
     let relayed = ["v3lockpb.Lock", "v3electionpb.Election"].contains(&method.service);
-    let (wanted, verdict) = match text {
-        "etcdserver: user name is empty" => (Code::InvalidArgument, AccessOutcome::SayWhoYouAre),
+    let (expected_code, verdict) = match text {
+        "etcdserver: user name is empty" => (Code::InvalidArgument, AccessOutcome::UserRequired),
         "etcdserver: invalid auth token" => (Code::Unauthenticated, AccessOutcome::BadToken),
         "etcdserver: permission denied" => (Code::PermissionDenied, AccessOutcome::Denied),
         _ if text.starts_with("kvorum: only administrators may do this") => {
@@ -67,25 +66,29 @@ pub(super) fn verdict(code: Code, text: &str, method: &Method) -> AccessOutcome 
         }
         _ => return AccessOutcome::Passes,
     };
-    let wanted = if relayed { Code::Unknown } else { wanted };
-    assert_eq!(code, wanted, "{}: {text}", method.path());
+    let expected_code = if relayed {
+        Code::Unknown
+    } else {
+        expected_code
+    };
+    assert_eq!(code, expected_code, "{}: {text}", method.path());
     verdict
 }
 
 pub(super) struct Matrix<'a> {
-    /// With a certificate that names nobody.
+    /// Uses a certificate without a common name.
     pub(super) plain: &'a Rpc,
     pub(super) certified: &'a Rpc,
 }
 
 impl Matrix<'_> {
-    /// Each call with a token of its own: calls of the matrix itself make others worthless.
-    async fn caller(&self, who: CallerKind) -> (&Rpc, MetadataMap) {
-        let name = match who {
-            CallerKind::Nobody => return (self.plain, MetadataMap::new()),
+    /// Logs in for every call, because some calls in the matrix invalidate tokens.
+    async fn caller(&self, caller: CallerKind) -> (&Rpc, MetadataMap) {
+        let name = match caller {
+            CallerKind::Anonymous => return (self.plain, MetadataMap::new()),
             CallerKind::BadToken => return (self.plain, with_token("aaaaaaaaaaaaaaaa.1")),
             CallerKind::Certified => return (self.certified, MetadataMap::new()),
-            CallerKind::Stranger => "stranger",
+            CallerKind::Unprivileged => "stranger",
             CallerKind::User => "user",
             CallerKind::Root => ROOT,
         };
@@ -94,39 +97,44 @@ impl Matrix<'_> {
     }
 
     pub(super) async fn prepare(&self) {
-        let nobody = MetadataMap::new();
+        let anonymous = MetadataMap::new();
         let enable = pb::AuthEnableRequest {};
 
-        // Refused unless it was switched off.
-        let _ = self.plain.with(&nobody, enable).await;
+        // Fails unless auth was disabled.
+        let _ = self.plain.with(&anonymous, enable).await;
         let root = with_token(&log_in(self.plain, ROOT).await);
         let grant = pb::LeaseGrantRequest {
             ttl: 600,
             id: LEASE,
         };
 
-        // Refused if it is still there.
+        // Fails if the lease still exists.
         let _ = self.plain.with(&root, grant).await;
         let put = pb::PutRequest {
             key: b"k".as_slice().into(),
             lease: LEASE,
             ..Default::default()
         };
-        self.plain.with(&root, put).await.expect("root may");
+        self.plain
+            .with(&root, put)
+            .await
+            .expect("root has permission");
     }
 
-    async fn ask(&self, method: &Method, shown: &RequestCase, who: CallerKind) -> AccessOutcome {
-        // What the calls of these two services may have used up or switched off.
+    async fn call(&self, method: &Method, case: &RequestCase, caller: CallerKind) -> AccessOutcome {
+        // Calls to these two services may have revoked the lease or disabled auth.
         if matches!(method.service, "etcdserverpb.Auth" | "etcdserverpb.Lease") {
             self.prepare().await;
         }
 
-        let (rpc, metadata) = self.caller(who).await;
-        let message = Raw(shown.message.clone());
+        let (rpc, metadata) = self.caller(caller).await;
+        let message = Raw(case.message.clone());
         if method.service == "etcdserverpb.Watch" {
             let first: Result<pb::WatchResponse, _> = rpc.first(method, message, metadata).await;
-            let told = first.expect("refused on the stream").cancel_reason;
-            return watch_verdict(&told, method);
+            let reason = first
+                .expect("the rejection is a stream message")
+                .cancel_reason;
+            return watch_verdict(&reason, method);
         }
 
         let first: Result<Raw, _> = rpc.first(method, message, metadata).await;
@@ -137,14 +145,14 @@ impl Matrix<'_> {
     }
 }
 
-/// A refused watch is told with the status as Go prints it.
+/// Parses the cancel reason of a rejected watch, which is a status in Go's format.
 pub(super) fn watch_verdict(reason: &str, method: &Method) -> AccessOutcome {
-    let Some(printed) = reason.strip_prefix("rpc error: code = ") else {
+    let Some(output) = reason.strip_prefix("rpc error: code = ") else {
         assert_eq!(reason, "");
         return AccessOutcome::Passes;
     };
 
-    let (code, text) = printed.split_once(" desc = ").expect("as Go prints it");
+    let (code, text) = output.split_once(" desc = ").expect("Go's status format");
     let code = match code {
         "InvalidArgument" => Code::InvalidArgument,
         "Unauthenticated" => Code::Unauthenticated,
@@ -155,11 +163,11 @@ pub(super) fn watch_verdict(reason: &str, method: &Method) -> AccessOutcome {
 }
 
 #[tokio::test]
-async fn each_call_is_open_to_those_who_may_and_to_nobody_else() {
+async fn rpcs_enforce_access_rules() {
     let member = AuthTestServer::start("auth-matrix", &[]);
     let plain = member.certified("").await;
     let certified = member.certified("user").await;
-    switch_on(&plain).await;
+    enable_auth(&plain).await;
 
     let matrix = Matrix {
         plain: &plain,
@@ -167,27 +175,29 @@ async fn each_call_is_open_to_those_who_may_and_to_nobody_else() {
     };
     matrix.prepare().await;
 
-    let mut wrong = Vec::new();
-    let mut asked = 0;
+    let mut mismatches = Vec::new();
+    let mut calls = 0;
     for method in METHODS {
-        for who in ALL {
-            for shown in requests(method, &format!("{who:?}")) {
-                let verdict = matrix.ask(method, &shown, who).await;
-                let expected = expected(who, shown.may);
+        for caller in ALL {
+            for case in requests(method, &format!("{caller:?}")) {
+                let verdict = matrix.call(method, &case, caller).await;
+                let expected = expected(caller, case.access);
                 if verdict != expected {
                     let path = method.path();
-                    wrong.push(format!("{path} as {who:?}: {verdict:?}, not {expected:?}"));
+                    mismatches.push(format!(
+                        "{path} as {caller:?}: {verdict:?}, not {expected:?}"
+                    ));
                 }
-                asked += 1;
+                calls += 1;
             }
         }
     }
 
     assert!(
-        wrong.is_empty(),
-        "{} of {asked}:\n{}",
-        wrong.len(),
-        wrong.join("\n")
+        mismatches.is_empty(),
+        "{} of {calls}:\n{}",
+        mismatches.len(),
+        mismatches.join("\n")
     );
-    println!("auth matrix: {asked} calls of {} methods", METHODS.len());
+    println!("auth matrix: {calls} calls of {} methods", METHODS.len());
 }

@@ -1,9 +1,9 @@
-//! A request for each RPC that shows its access rule, and the expected rule.
+//! The expected access rule of each RPC, with requests that exercise it.
 
 use kvorum_proto::{Method, authpb, etcdserverpb as pb, kvorumpb, v3electionpb, v3lockpb};
 use prost::{Message, bytes::Bytes};
 
-/// The lease that has the key `k`.
+/// The lease attached to the key `k`.
 pub(crate) const LEASE: i64 = 77;
 
 /// Expected access rule. Deliberately a second copy, as the server's own table is under test.
@@ -17,33 +17,32 @@ pub(crate) enum ExpectedAccess {
     Known,
     /// Users with permission for the keys from `k` on, and `root`.
     User,
-    /// Root.
     Root,
-    /// An administrator of trust, who has a certificate of his own; beside him root.
+    /// Holders of a cluster CA admin certificate, and `root`.
     Administrator,
 }
 
-/// A request.
+/// An encoded request and the rule that applies to it.
 pub(crate) struct RequestCase {
-    pub(crate) may: ExpectedAccess,
+    pub(crate) access: ExpectedAccess,
     pub(crate) message: Bytes,
 }
 
-fn shown(may: ExpectedAccess, message: &impl Message) -> Vec<RequestCase> {
+fn case(access: ExpectedAccess, message: &impl Message) -> Vec<RequestCase> {
     let message = message.encode_to_vec().into();
-    vec![RequestCase { may, message }]
+    vec![RequestCase { access, message }]
 }
 
-fn empty(may: ExpectedAccess) -> Vec<RequestCase> {
+fn empty(access: ExpectedAccess) -> Vec<RequestCase> {
     let message = Bytes::new();
-    vec![RequestCase { may, message }]
+    vec![RequestCase { access, message }]
 }
 
-/// Requests of a method. `who` keeps the places of several callers in queues apart.
+/// Returns the test requests for a method. `caller` gives each caller its own lock and election.
 ///
 /// # Panics
-/// If the method is not known here: then nobody has thought about who may call it.
-pub(crate) fn requests(method: &Method, who: &str) -> Vec<RequestCase> {
+/// If the method is not listed, so that a new RPC cannot be added without an access rule.
+pub(crate) fn requests(method: &Method, caller: &str) -> Vec<RequestCase> {
     match method.service {
         "etcdserverpb.KV" => kv(method.name),
         "etcdserverpb.Watch" => watch(),
@@ -51,15 +50,15 @@ pub(crate) fn requests(method: &Method, who: &str) -> Vec<RequestCase> {
         "etcdserverpb.Cluster" => cluster(method.name),
         "etcdserverpb.Maintenance" => maintenance(method.name),
         "etcdserverpb.Auth" => auth(method.name),
-        "v3lockpb.Lock" => lock(method.name, who),
-        "v3electionpb.Election" => election(method.name, who),
+        "v3lockpb.Lock" => lock(method.name, caller),
+        "v3electionpb.Election" => election(method.name, caller),
         "grpc.health.v1.Health" => empty(ExpectedAccess::All),
-        "kvorumpb.Membership" => shown(
+        "kvorumpb.Membership" => case(
             ExpectedAccess::Root,
             &kvorumpb::ReplaceMemberRequest::default(),
         ),
         "kvorumpb.Trust" => empty(ExpectedAccess::Administrator),
-        _ => panic!("{}: who may call it?", method.path()),
+        _ => panic!("{}: no expected access rule", method.path()),
     }
 }
 
@@ -78,15 +77,15 @@ fn kv(name: &str) -> Vec<RequestCase> {
     };
 
     match name {
-        "Range" | "RangeStream" => shown(ExpectedAccess::User, &range),
-        "Put" => shown(ExpectedAccess::User, &put),
+        "Range" | "RangeStream" => case(ExpectedAccess::User, &range),
+        "Put" => case(ExpectedAccess::User, &put),
         "DeleteRange" => {
             let key = Bytes::from_static(b"kx");
             let delete = pb::DeleteRangeRequest {
                 key,
                 ..Default::default()
             };
-            shown(ExpectedAccess::User, &delete)
+            case(ExpectedAccess::User, &delete)
         }
         "Txn" => {
             let op = pb::RequestOp {
@@ -96,10 +95,10 @@ fn kv(name: &str) -> Vec<RequestCase> {
                 success: vec![op],
                 ..Default::default()
             };
-            shown(ExpectedAccess::User, &txn)
+            case(ExpectedAccess::User, &txn)
         }
         "Compact" => empty(ExpectedAccess::Root),
-        _ => panic!("KV.{name}: who may call it?"),
+        _ => panic!("KV.{name}: no expected access rule"),
     }
 }
 
@@ -112,50 +111,50 @@ fn watch() -> Vec<RequestCase> {
     let request = pb::WatchRequest {
         request_union: Some(union),
     };
-    shown(ExpectedAccess::User, &request)
+    case(ExpectedAccess::User, &request)
 }
 
 fn lease(name: &str) -> Vec<RequestCase> {
     let id = LEASE;
     match name {
-        "LeaseGrant" => shown(
+        "LeaseGrant" => case(
             ExpectedAccess::Known,
             &pb::LeaseGrantRequest { ttl: 60, id: 0 },
         ),
-        "LeaseRevoke" => shown(ExpectedAccess::User, &pb::LeaseRevokeRequest { id }),
-        "LeaseKeepAlive" => shown(ExpectedAccess::User, &pb::LeaseKeepAliveRequest { id }),
+        "LeaseRevoke" => case(ExpectedAccess::User, &pb::LeaseRevokeRequest { id }),
+        "LeaseKeepAlive" => case(ExpectedAccess::User, &pb::LeaseKeepAliveRequest { id }),
         "LeaseTimeToLive" => {
             let with = |keys| pb::LeaseTimeToLiveRequest { id, keys };
-            let mut both = shown(ExpectedAccess::User, &with(true));
-            both.extend(shown(ExpectedAccess::Known, &with(false)));
+            let mut both = case(ExpectedAccess::User, &with(true));
+            both.extend(case(ExpectedAccess::Known, &with(false)));
             both
         }
         "LeaseLeases" => empty(ExpectedAccess::User),
-        _ => panic!("Lease.{name}: who may call it?"),
+        _ => panic!("Lease.{name}: no expected access rule"),
     }
 }
 
 fn cluster(name: &str) -> Vec<RequestCase> {
     match name {
         "MemberList" => empty(ExpectedAccess::Known),
-        // None of these names a member, or one that could be.
-        "MemberAdd" => shown(
+        // None of these requests refers to an existing or valid member.
+        "MemberAdd" => case(
             ExpectedAccess::Root,
             &pb::MemberAddRequest {
                 peer_ur_ls: vec!["none".to_owned()],
                 is_learner: true,
             },
         ),
-        "MemberRemove" => shown(ExpectedAccess::Root, &pb::MemberRemoveRequest { id: 1 }),
+        "MemberRemove" => case(ExpectedAccess::Root, &pb::MemberRemoveRequest { id: 1 }),
         "MemberUpdate" => {
             let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
-            shown(
+            case(
                 ExpectedAccess::Root,
                 &pb::MemberUpdateRequest { id: 1, peer_ur_ls },
             )
         }
-        "MemberPromote" => shown(ExpectedAccess::Root, &pb::MemberPromoteRequest { id: 1 }),
-        _ => panic!("Cluster.{name}: who may call it?"),
+        "MemberPromote" => case(ExpectedAccess::Root, &pb::MemberPromoteRequest { id: 1 }),
+        _ => panic!("Cluster.{name}: no expected access rule"),
     }
 }
 
@@ -168,25 +167,25 @@ fn maintenance(name: &str) -> Vec<RequestCase> {
                 alarm: pb::AlarmType::Nospace.into(),
                 ..Default::default()
             };
-            let mut both = shown(
+            let mut both = case(
                 ExpectedAccess::Known,
                 &with(pb::alarm_request::AlarmAction::Get),
             );
-            let lower = with(pb::alarm_request::AlarmAction::Deactivate);
-            both.extend(shown(ExpectedAccess::Root, &lower));
+            let disarm = with(pb::alarm_request::AlarmAction::Deactivate);
+            both.extend(case(ExpectedAccess::Root, &disarm));
             both
         }
         "Defragment" | "Hash" | "HashKV" | "Snapshot" | "MoveLeader" | "Downgrade" => {
             empty(ExpectedAccess::Root)
         }
-        _ => panic!("Maintenance.{name}: who may call it?"),
+        _ => panic!("Maintenance.{name}: no expected access rule"),
     }
 }
 
 fn auth(name: &str) -> Vec<RequestCase> {
     let text = |text: &str| text.to_owned();
     match name {
-        "Authenticate" => shown(
+        "Authenticate" => case(
             ExpectedAccess::All,
             &pb::AuthenticateRequest {
                 name: text("user"),
@@ -194,21 +193,21 @@ fn auth(name: &str) -> Vec<RequestCase> {
             },
         ),
         "UserGet" => {
-            let of = |name| pb::AuthUserGetRequest { name };
-            let mut both = shown(ExpectedAccess::User, &of(text("user")));
-            both.extend(shown(ExpectedAccess::Root, &of(text("ghost"))));
+            let get = |name| pb::AuthUserGetRequest { name };
+            let mut both = case(ExpectedAccess::User, &get(text("user")));
+            both.extend(case(ExpectedAccess::Root, &get(text("ghost"))));
             both
         }
         "RoleGet" => {
-            let of = |role| pb::AuthRoleGetRequest { role };
-            let mut both = shown(ExpectedAccess::User, &of(text("user")));
-            both.extend(shown(ExpectedAccess::Root, &of(text("ghost"))));
+            let get = |role| pb::AuthRoleGetRequest { role };
+            let mut both = case(ExpectedAccess::User, &get(text("user")));
+            both.extend(case(ExpectedAccess::Root, &get(text("ghost"))));
             both
         }
         "RoleGrantPermission" => {
             let perm = Some(authpb::Permission::default());
             let name = text("ghost");
-            shown(
+            case(
                 ExpectedAccess::Root,
                 &pb::AuthRoleGrantPermissionRequest { name, perm },
             )
@@ -219,7 +218,7 @@ fn auth(name: &str) -> Vec<RequestCase> {
                 name,
                 ..Default::default()
             };
-            shown(ExpectedAccess::Root, &add)
+            case(ExpectedAccess::Root, &add)
         }
         "AuthStatus" => empty(ExpectedAccess::AnonymousOrKnown),
         "AuthEnable"
@@ -233,29 +232,29 @@ fn auth(name: &str) -> Vec<RequestCase> {
         | "RoleList"
         | "RoleDelete"
         | "RoleRevokePermission" => empty(ExpectedAccess::Root),
-        _ => panic!("Auth.{name}: who may call it?"),
+        _ => panic!("Auth.{name}: no expected access rule"),
     }
 }
 
-fn lock(name: &str, who: &str) -> Vec<RequestCase> {
+fn lock(name: &str, caller: &str) -> Vec<RequestCase> {
     let lock = v3lockpb::LockRequest {
-        name: format!("k-lock-{who}").into(),
+        name: format!("k-lock-{caller}").into(),
         lease: 0,
     };
     match name {
-        "Lock" => shown(ExpectedAccess::User, &lock),
-        "Unlock" => shown(
+        "Lock" => case(ExpectedAccess::User, &lock),
+        "Unlock" => case(
             ExpectedAccess::User,
             &v3lockpb::UnlockRequest { key: lock.name },
         ),
-        _ => panic!("Lock.{name}: who may call it?"),
+        _ => panic!("Lock.{name}: no expected access rule"),
     }
 }
 
-fn election(name: &str, who: &str) -> Vec<RequestCase> {
-    let of = Bytes::from(format!("k-vote-{who}"));
+fn election(name: &str, caller: &str) -> Vec<RequestCase> {
+    let election = Bytes::from(format!("k-vote-{caller}"));
     let leader = Some(v3electionpb::LeaderKey {
-        name: of.clone(),
+        name: election.clone(),
         key: k(),
         rev: 1,
         lease: 0,
@@ -264,26 +263,26 @@ fn election(name: &str, who: &str) -> Vec<RequestCase> {
     match name {
         "Campaign" => {
             let request = v3electionpb::CampaignRequest {
-                name: of,
+                name: election,
                 ..Default::default()
             };
-            shown(ExpectedAccess::User, &request)
+            case(ExpectedAccess::User, &request)
         }
-        "Leader" | "Observe" => shown(
+        "Leader" | "Observe" => case(
             ExpectedAccess::User,
-            &v3electionpb::LeaderRequest { name: of },
+            &v3electionpb::LeaderRequest { name: election },
         ),
         "Proclaim" => {
             let value = Bytes::new();
-            shown(
+            case(
                 ExpectedAccess::User,
                 &v3electionpb::ProclaimRequest { leader, value },
             )
         }
-        "Resign" => shown(
+        "Resign" => case(
             ExpectedAccess::User,
             &v3electionpb::ResignRequest { leader },
         ),
-        _ => panic!("Election.{name}: who may call it?"),
+        _ => panic!("Election.{name}: no expected access rule"),
     }
 }

@@ -3,28 +3,28 @@
 use kvorum_proto::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::support::compare::{ServerKind, delete, get, on_both, put, range, refused};
+use crate::support::compare::{ServerKind, assert_rejected, delete, get, on_both, put, range};
 
 const KEY_MISSING: &str = "etcdserver: key is not provided";
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
 #[tokio::test]
-async fn an_empty_key_is_refused() {
+async fn rejects_empty_key() {
     on_both("empty-key", async |rpc, _| {
-        refused(rpc.call(get("")).await, Code::InvalidArgument, KEY_MISSING);
-        refused(
+        assert_rejected(rpc.call(get("")).await, Code::InvalidArgument, KEY_MISSING);
+        assert_rejected(
             rpc.call(range("", "b")).await,
             Code::InvalidArgument,
             KEY_MISSING,
         );
-        refused(
+        assert_rejected(
             rpc.call(put("", "v")).await,
             Code::InvalidArgument,
             KEY_MISSING,
         );
 
-        refused(
+        assert_rejected(
             rpc.call(delete("")).await,
             Code::InvalidArgument,
             KEY_MISSING,
@@ -34,16 +34,16 @@ async fn an_empty_key_is_refused() {
 }
 
 #[tokio::test]
-async fn a_request_over_the_limit_is_refused() {
-    on_both("too-large", async |rpc, side| {
+async fn rejects_oversized_request() {
+    on_both("too-large", async |rpc, server_kind| {
         let large = "x".repeat(1_600_000);
         let text = "etcdserver: request is too large";
-        refused(
+        assert_rejected(
             rpc.call(put("k", &large)).await,
             Code::InvalidArgument,
             text,
         );
-        refused(
+        assert_rejected(
             rpc.call(put(&large, "v")).await,
             Code::InvalidArgument,
             text,
@@ -54,46 +54,46 @@ async fn a_request_over_the_limit_is_refused() {
             .await
             .expect("1.5 MB are below the limit");
 
-        // Above what the transport takes, gRPC itself refuses.
+        // Above the transport limit, the gRPC layer rejects the message.
         let huge = "x".repeat(3_000_000);
         let status = rpc
             .call(put("k", &huge))
             .await
-            .expect_err("3 MB are refused");
+            .expect_err("3 MB exceeds the limit");
         assert_eq!(
             status.code(),
             Code::ResourceExhausted,
-            "{side:?}: {status:?}"
+            "{server_kind:?}: {status:?}"
         );
 
         let text = "grpc: received message larger than max (3000008 vs. 2097152)";
-        assert_eq!(status.message(), text, "{side:?}");
+        assert_eq!(status.message(), text, "{server_kind:?}");
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_value_given_to_ignore_value_is_refused() {
+async fn rejects_invalid_ignore_value() {
     on_both("ignore-value", async |rpc, _| {
         let request = pb::PutRequest {
             ignore_value: true,
             ..put("k", "v")
         };
         let text = "etcdserver: value is provided";
-        refused(rpc.call(request).await, Code::InvalidArgument, text);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, text);
 
         let request = pb::PutRequest {
             ignore_value: true,
             ..put("missing", "")
         };
         let text = "etcdserver: key not found";
-        refused(rpc.call(request).await, Code::InvalidArgument, text);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, text);
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_lease_given_to_ignore_lease_is_refused() {
+async fn rejects_invalid_ignore_lease() {
     on_both("ignore-lease", async |rpc, _| {
         let request = pb::PutRequest {
             ignore_lease: true,
@@ -101,49 +101,52 @@ async fn a_lease_given_to_ignore_lease_is_refused() {
             ..put("k", "v")
         };
         let text = "etcdserver: lease is provided";
-        refused(rpc.call(request).await, Code::InvalidArgument, text);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, text);
 
         let request = pb::PutRequest {
             ignore_lease: true,
             ..put("missing", "v")
         };
         let text = "etcdserver: key not found";
-        refused(rpc.call(request).await, Code::InvalidArgument, text);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, text);
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_range_end_before_the_key_is_an_empty_range() {
+async fn inverted_range_is_empty() {
     on_both("reversed-range", async |rpc, _| {
         rpc.call(put("b", "1")).await.expect("put");
-        let answer = rpc
+        let response = rpc
             .call(range("c", "a"))
             .await
-            .expect("an empty range is no error");
-        assert_eq!((answer.kvs.len(), answer.count, answer.more), (0, 0, false));
+            .expect("an empty range is valid");
+        assert_eq!(
+            (response.kvs.len(), response.count, response.more),
+            (0, 0, false)
+        );
 
-        let answer = rpc
+        let response = rpc
             .call(range("b", "b"))
             .await
-            .expect("an empty range is no error");
-        assert_eq!((answer.kvs.len(), answer.count), (0, 0));
+            .expect("an empty range is valid");
+        assert_eq!((response.kvs.len(), response.count), (0, 0));
 
         let request = pb::DeleteRangeRequest {
             range_end: "a".into(),
             ..delete("c")
         };
-        let answer = rpc.call(request).await.expect("an empty range is no error");
-        assert_eq!(answer.deleted, 0);
+        let response = rpc.call(request).await.expect("an empty range is valid");
+        assert_eq!(response.deleted, 0);
 
-        let revision = answer.header.expect("header").revision;
-        assert_eq!(revision, 2, "deleting nothing is no change");
+        let revision = response.header.expect("header").revision;
+        assert_eq!(revision, 2, "an empty delete keeps the revision");
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_zero_byte_as_range_end_means_everything_from_the_key_on() {
+async fn zero_range_end_is_unbounded() {
     on_both("open-range", async |rpc, _| {
         for key in ["a", "b", "c"] {
             rpc.call(put(key, key)).await.expect("put");
@@ -158,7 +161,7 @@ async fn a_zero_byte_as_range_end_means_everything_from_the_key_on() {
 }
 
 #[tokio::test]
-async fn a_negative_limit_is_no_limit() {
+async fn negative_limit_is_unlimited() {
     on_both("negative-limit", async |rpc, _| {
         for key in ["a", "b", "c"] {
             rpc.call(put(key, key)).await.expect("put");
@@ -168,9 +171,9 @@ async fn a_negative_limit_is_no_limit() {
                 limit,
                 ..range("a", "z")
             };
-            let answer = rpc.call(request).await.expect("range");
+            let response = rpc.call(request).await.expect("range");
             assert_eq!(
-                (answer.kvs.len(), answer.count, answer.more),
+                (response.kvs.len(), response.count, response.more),
                 (3, 3, false),
                 "{limit}"
             );
@@ -180,7 +183,7 @@ async fn a_negative_limit_is_no_limit() {
 }
 
 #[tokio::test]
-async fn an_unknown_sort_order_or_target_is_refused() {
+async fn rejects_unknown_sort_options() {
     on_both("sort-option", async |rpc, _| {
         let text = "etcdserver: invalid sort option";
         for value in [3, -1, i32::MAX] {
@@ -188,7 +191,7 @@ async fn an_unknown_sort_order_or_target_is_refused() {
                 sort_order: value,
                 ..get("k")
             };
-            refused(rpc.call(request).await, Code::InvalidArgument, text);
+            assert_rejected(rpc.call(request).await, Code::InvalidArgument, text);
         }
 
         for value in [5, -1, i32::MIN] {
@@ -196,14 +199,14 @@ async fn an_unknown_sort_order_or_target_is_refused() {
                 sort_target: value,
                 ..get("k")
             };
-            refused(rpc.call(request).await, Code::InvalidArgument, text);
+            assert_rejected(rpc.call(request).await, Code::InvalidArgument, text);
         }
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_future_or_compacted_revision_is_refused_and_a_negative_one_is_now() {
+async fn validates_range_revision() {
     on_both("revisions", async |rpc, _| {
         for value in ["1", "2", "3"] {
             rpc.call(put("k", value)).await.expect("put");
@@ -216,14 +219,14 @@ async fn a_future_or_compacted_revision_is_refused_and_a_negative_one_is_now() {
             })
             .await
         };
-        refused(at(5).await, Code::OutOfRange, FUTURE);
-        refused(at(i64::MAX).await, Code::OutOfRange, FUTURE);
+        assert_rejected(at(5).await, Code::OutOfRange, FUTURE);
+        assert_rejected(at(i64::MAX).await, Code::OutOfRange, FUTURE);
 
         for revision in [-1, i64::MIN, 0] {
-            let answer = at(revision)
+            let response = at(revision)
                 .await
                 .expect("a negative revision is the current one");
-            assert_eq!(answer.kvs[0].value, "3");
+            assert_eq!(response.kvs[0].value, "3");
         }
 
         let compact = pb::CompactionRequest {
@@ -231,7 +234,7 @@ async fn a_future_or_compacted_revision_is_refused_and_a_negative_one_is_now() {
             physical: true,
         };
         rpc.call(compact).await.expect("compaction");
-        refused(at(2).await, Code::OutOfRange, COMPACTED);
+        assert_rejected(at(2).await, Code::OutOfRange, COMPACTED);
 
         assert_eq!(
             at(3).await.expect("the compact revision can be read").kvs[0].value,
@@ -242,7 +245,7 @@ async fn a_future_or_compacted_revision_is_refused_and_a_negative_one_is_now() {
 }
 
 #[tokio::test]
-async fn a_compaction_of_the_past_or_future_is_refused() {
+async fn rejects_compacted_or_future_compaction() {
     on_both("compact", async |rpc, _| {
         for value in ["1", "2", "3"] {
             rpc.call(put("k", value)).await.expect("put");
@@ -255,11 +258,11 @@ async fn a_compaction_of_the_past_or_future_is_refused() {
             })
             .await
         };
-        refused(compact(5).await, Code::OutOfRange, FUTURE);
-        compact(3).await.expect("a revision of the history");
-        refused(compact(3).await, Code::OutOfRange, COMPACTED);
-        refused(compact(2).await, Code::OutOfRange, COMPACTED);
-        refused(compact(-7).await, Code::OutOfRange, COMPACTED);
+        assert_rejected(compact(5).await, Code::OutOfRange, FUTURE);
+        compact(3).await.expect("the revision exists");
+        assert_rejected(compact(3).await, Code::OutOfRange, COMPACTED);
+        assert_rejected(compact(2).await, Code::OutOfRange, COMPACTED);
+        assert_rejected(compact(-7).await, Code::OutOfRange, COMPACTED);
         compact(4)
             .await
             .expect("the current revision can be compacted");
@@ -268,7 +271,7 @@ async fn a_compaction_of_the_past_or_future_is_refused() {
 }
 
 #[tokio::test]
-async fn revision_filters_that_exclude_everything_leave_the_count() {
+async fn revision_filters_do_not_affect_count() {
     on_both("filters", async |rpc, _| {
         for key in ["a", "b", "c"] {
             rpc.call(put(key, key)).await.expect("put");
@@ -281,17 +284,20 @@ async fn revision_filters_that_exclude_everything_leave_the_count() {
             max_create_revision: 1,
             ..range("a", "z")
         };
-        let answer = rpc
+        let response = rpc
             .call(request)
             .await
-            .expect("contradicting filters are no error");
-        assert_eq!((answer.kvs.len(), answer.count, answer.more), (0, 3, false));
+            .expect("contradictory filters are valid");
+        assert_eq!(
+            (response.kvs.len(), response.count, response.more),
+            (0, 3, false)
+        );
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_put_with_an_unknown_lease_is_refused() {
+async fn rejects_put_with_unknown_lease() {
     on_both("unknown-lease", async |rpc, _| {
         let text = "etcdserver: requested lease not found";
         for lease in [12345, -1, i64::MAX] {
@@ -299,7 +305,7 @@ async fn a_put_with_an_unknown_lease_is_refused() {
                 lease,
                 ..put("k", "v")
             };
-            refused(rpc.call(request).await, Code::NotFound, text);
+            assert_rejected(rpc.call(request).await, Code::NotFound, text);
         }
         assert_eq!(rpc.call(get("k")).await.expect("range").count, 0);
     })
@@ -307,14 +313,14 @@ async fn a_put_with_an_unknown_lease_is_refused() {
 }
 
 #[tokio::test]
-async fn a_hash_of_the_future_is_refused() {
-    on_both("hash", async |rpc, side| {
-        let answer = rpc.call(pb::HashKvRequest { revision: 100 }).await;
-        refused(answer, Code::OutOfRange, FUTURE);
+async fn rejects_hash_of_future_revision() {
+    on_both("hash", async |rpc, server_kind| {
+        let response = rpc.call(pb::HashKvRequest { revision: 100 }).await;
+        assert_rejected(response, Code::OutOfRange, FUTURE);
         rpc.call(pb::HashKvRequest { revision: 0 })
             .await
             .expect("the current hash");
-        assert!(side == ServerKind::Etcd || rpc.call(pb::HashRequest {}).await.is_ok());
+        assert!(server_kind == ServerKind::Etcd || rpc.call(pb::HashRequest {}).await.is_ok());
     })
     .await;
 }

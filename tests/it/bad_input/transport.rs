@@ -1,4 +1,4 @@
-//! Broken messages, headers and methods.
+//! Malformed messages, headers and method names.
 
 use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
@@ -11,18 +11,18 @@ use crate::support::rpc::{Call, Raw};
 const PUT: &str = pb::PutRequest::PATH;
 
 #[tokio::test]
-async fn an_unknown_method_or_service_is_unimplemented() {
+async fn unknown_method_is_unimplemented() {
     on_both("unknown-method", async |rpc, _| {
         for path in [
             "/etcdserverpb.KV/Steal",
             "/etcdserverpb.Nothing/Range",
             "/x/y",
         ] {
-            let answer: Result<Raw, _> = rpc
+            let response: Result<Raw, _> = rpc
                 .call_with(path, Raw::default(), MetadataMap::new())
                 .await;
             assert_eq!(
-                answer.expect_err("no such method").code(),
+                response.expect_err("no such method").code(),
                 Code::Unimplemented,
                 "{path}"
             );
@@ -32,26 +32,30 @@ async fn an_unknown_method_or_service_is_unimplemented() {
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_message_are_refused() {
-    on_both("malformed", async |rpc, side| {
+async fn rejects_malformed_message() {
+    on_both("malformed", async |rpc, server_kind| {
         let broken: [&[u8]; 4] = [
             b"\x0a\xff\xff\xff\xff\x0f",                     // a key of 4 GiB
-            b"\x0a\x05ab",                                   // a key that ends too early
+            b"\x0a\x05ab",                                   // a truncated key
             b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff", // no field number
             b"\x08\x01",                                     // a key of the wrong type
         ];
 
         // Since 3.7, etcd skips a field of the wrong type.
-        let count = if side == ServerKind::Etcd { 3 } else { 4 };
+        let count = if server_kind == ServerKind::Etcd {
+            3
+        } else {
+            4
+        };
         for &bytes in &broken[..count] {
             let raw = Raw(bytes.into());
-            let answer: Result<pb::PutResponse, _> =
+            let response: Result<pb::PutResponse, _> =
                 rpc.call_with(PUT, raw, MetadataMap::new()).await;
-            let status = answer.expect_err("not a PutRequest");
+            let status = response.expect_err("not a PutRequest");
             assert_eq!(
                 status.code(),
                 Code::Internal,
-                "{side:?} {bytes:?}: {status:?}"
+                "{server_kind:?} {bytes:?}: {status:?}"
             );
         }
 
@@ -61,15 +65,15 @@ async fn bytes_that_are_no_message_are_refused() {
 }
 
 #[tokio::test]
-async fn unknown_fields_are_kept_out() {
+async fn ignores_unknown_fields() {
     on_both("unknown-fields", async |rpc, _| {
         let mut bytes = put("k", "v").encode_to_vec();
         bytes.extend_from_slice(b"\xfa\x3f\x02hi"); // field 1023
-        let answer: pb::PutResponse = rpc
+        let response: pb::PutResponse = rpc
             .call_with(PUT, Raw(bytes.into()), MetadataMap::new())
             .await
             .expect("unknown fields are skipped");
-        assert_eq!(answer.header.expect("header").revision, 2);
+        assert_eq!(response.header.expect("header").revision, 2);
         let kv = rpc.call(get("k")).await.expect("range").kvs.remove(0);
         assert_eq!(kv.value, "v");
     })
@@ -77,45 +81,45 @@ async fn unknown_fields_are_kept_out() {
 }
 
 #[tokio::test]
-async fn text_that_is_not_utf_8_is_refused() {
+async fn rejects_invalid_utf8() {
     on_both("not-utf8", async |rpc, _| {
         let raw = Raw((&b"\x0a\x02\xff\xfe"[..]).into()); // MemberAdd with a peer URL of ff fe
         let path = "/etcdserverpb.Cluster/MemberAdd";
-        let answer: Result<pb::MemberAddResponse, _> =
+        let response: Result<pb::MemberAddResponse, _> =
             rpc.call_with(path, raw, MetadataMap::new()).await;
-        answer.expect_err("a URL is text");
+        response.expect_err("a URL must be UTF-8");
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_token_is_ignored_while_authentication_is_off() {
+async fn ignores_token_while_auth_is_disabled() {
     on_both("token", async |rpc, _| {
         for token in [String::new(), "abc.123".to_owned(), "x".repeat(4096)] {
             let mut metadata = MetadataMap::new();
             metadata.insert("token", token.parse().expect("ASCII"));
-            let answer: Result<pb::PutResponse, _> =
+            let response: Result<pb::PutResponse, _> =
                 rpc.call_with(PUT, put("k", "v"), metadata).await;
-            answer.expect("authentication is off");
+            response.expect("authentication is off");
         }
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_token_of_one_mebibyte_does_not_hurt() {
-    on_both("token-large", async |rpc, side| {
-        for (bytes, words) in [(100_000, "431"), (1 << 20, "")] {
+async fn survives_oversized_token() {
+    on_both("token-large", async |rpc, server_kind| {
+        for (bytes, expected) in [(100_000, "431"), (1 << 20, "")] {
             let mut metadata = MetadataMap::new();
             metadata.insert("token", "x".repeat(bytes).parse().expect("ASCII"));
-            let answer: Result<pb::PutResponse, _> =
+            let response: Result<pb::PutResponse, _> =
                 rpc.call_with(PUT, put("k", "v"), metadata).await;
 
-            // etcd takes as much. Here headers end at 64 KiB: clients show the HTTP status for that, and a connection
-            // that goes on sending them is closed.
-            if side == ServerKind::Kvorum {
-                let status = answer.expect_err("more than headers may be");
-                assert!(status.message().contains(words), "{bytes}: {status:?}");
+            // etcd accepts headers of this size. kvorum limits them to 64 KiB: the client sees HTTP status 431, and a
+            // connection that keeps sending headers is closed.
+            if server_kind == ServerKind::Kvorum {
+                let status = response.expect_err("the header limit is exceeded");
+                assert!(status.message().contains(expected), "{bytes}: {status:?}");
             }
         }
         rpc.call(put("k", "v"))
@@ -126,18 +130,19 @@ async fn a_token_of_one_mebibyte_does_not_hurt() {
 }
 
 #[tokio::test]
-async fn a_client_that_requires_a_leader_gets_one() {
+async fn accepts_require_leader_header() {
     on_both("hasleader", async |rpc, _| {
         let mut metadata = MetadataMap::new();
         metadata.insert("hasleader", MetadataValue::from_static("true"));
-        let answer: Result<pb::PutResponse, _> = rpc.call_with(PUT, put("k", "v"), metadata).await;
-        answer.expect("a single member leads");
+        let response: Result<pb::PutResponse, _> =
+            rpc.call_with(PUT, put("k", "v"), metadata).await;
+        response.expect("a single member is the leader");
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_client_version_that_is_not_utf_8_is_refused() {
+async fn rejects_non_utf8_client_version() {
     on_both("client-version", async |rpc, _| {
         let mut metadata = MetadataMap::new();
         let value = tonic::codegen::http::HeaderValue::from_bytes(b"\xff\xfe").expect("opaque");
@@ -147,8 +152,9 @@ async fn a_client_version_that_is_not_utf_8_is_refused() {
             metadata.as_mut().insert(name.expect("a name"), value);
         }
 
-        let answer: Result<pb::PutResponse, _> = rpc.call_with(PUT, put("k", "v"), metadata).await;
-        let status = answer.expect_err("not text");
+        let response: Result<pb::PutResponse, _> =
+            rpc.call_with(PUT, put("k", "v"), metadata).await;
+        let status = response.expect_err("invalid UTF-8");
         assert_eq!(status.code(), Code::InvalidArgument);
         assert_eq!(status.message(), "etcdserver: invalid client api version");
     })

@@ -3,7 +3,9 @@
 use kvorum_proto::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::support::compare::{ServerKind, delete, get, on_both, op, put, range, refused, txn};
+use crate::support::compare::{
+    ServerKind, assert_rejected, delete, get, on_both, op, put, range, txn,
+};
 
 const DUPLICATE: &str = "etcdserver: duplicate key given in txn request";
 const TOO_MANY: &str = "etcdserver: too many operations in txn request";
@@ -25,10 +27,10 @@ fn missing(key: &str) -> pb::Compare {
 }
 
 #[tokio::test]
-async fn more_than_128_operations_are_refused() {
+async fn rejects_too_many_operations() {
     on_both("txn-ops", async |rpc, _| {
         rpc.call(txn(puts(128))).await.expect("128 are the limit");
-        refused(
+        assert_rejected(
             rpc.call(txn(puts(129))).await,
             Code::InvalidArgument,
             TOO_MANY,
@@ -38,27 +40,27 @@ async fn more_than_128_operations_are_refused() {
             failure: puts(129),
             ..Default::default()
         };
-        refused(rpc.call(request).await, Code::InvalidArgument, TOO_MANY);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, TOO_MANY);
 
         let request = pb::TxnRequest {
             compare: vec![missing("a"); 129],
             ..Default::default()
         };
-        refused(rpc.call(request).await, Code::InvalidArgument, TOO_MANY);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, TOO_MANY);
 
         // A nested transaction shares its parent's budget.
         let mut ops = puts(28);
         ops.push(op(txn((0..120).map(|_| op(get("x"))).collect())));
-        refused(rpc.call(txn(ops)).await, Code::InvalidArgument, TOO_MANY);
+        assert_rejected(rpc.call(txn(ops)).await, Code::InvalidArgument, TOO_MANY);
     })
     .await;
 }
 
 #[tokio::test]
-async fn two_puts_of_one_key_are_refused() {
+async fn rejects_duplicate_key() {
     on_both("txn-duplicate", async |rpc, _| {
         let twice = || vec![op(put("a", "1")), op(put("a", "2"))];
-        refused(
+        assert_rejected(
             rpc.call(txn(twice())).await,
             Code::InvalidArgument,
             DUPLICATE,
@@ -68,16 +70,16 @@ async fn two_puts_of_one_key_are_refused() {
             failure: twice(),
             ..Default::default()
         };
-        refused(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
 
         let ops = vec![op(put("a", "1")), op(delete("a"))];
-        refused(rpc.call(txn(ops)).await, Code::InvalidArgument, DUPLICATE);
+        assert_rejected(rpc.call(txn(ops)).await, Code::InvalidArgument, DUPLICATE);
         let wide = pb::DeleteRangeRequest {
             range_end: "c".into(),
             ..delete("a")
         };
         let ops = vec![op(wide.clone()), op(put("b", "1"))];
-        refused(rpc.call(txn(ops)).await, Code::InvalidArgument, DUPLICATE);
+        assert_rejected(rpc.call(txn(ops)).await, Code::InvalidArgument, DUPLICATE);
 
         let ops = vec![op(wide.clone()), op(wide)];
         rpc.call(txn(ops))
@@ -88,13 +90,13 @@ async fn two_puts_of_one_key_are_refused() {
 }
 
 #[tokio::test]
-async fn a_key_put_in_two_nested_transactions_is_refused() {
+async fn rejects_duplicate_key_in_nested_txn() {
     on_both("txn-nested-duplicate", async |rpc, _| {
         let nested = || op(txn(vec![op(put("a", "1"))]));
         let request = txn(vec![nested(), nested()]);
-        refused(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
         let request = txn(vec![op(put("a", "0")), nested()]);
-        refused(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, DUPLICATE);
 
         let exclusive = pb::TxnRequest {
             success: vec![op(put("a", "1"))],
@@ -109,21 +111,21 @@ async fn a_key_put_in_two_nested_transactions_is_refused() {
 }
 
 #[tokio::test]
-async fn an_empty_key_inside_a_transaction_is_refused() {
+async fn rejects_empty_key() {
     on_both("txn-empty-key", async |rpc, _| {
         let text = "etcdserver: key is not provided";
         for bad in [op(put("", "v")), op(get("")), op(delete(""))] {
-            refused(rpc.call(txn(vec![bad])).await, Code::InvalidArgument, text);
+            assert_rejected(rpc.call(txn(vec![bad])).await, Code::InvalidArgument, text);
         }
 
         let request = pb::TxnRequest {
             compare: vec![missing("")],
             ..Default::default()
         };
-        refused(rpc.call(request).await, Code::InvalidArgument, text);
+        assert_rejected(rpc.call(request).await, Code::InvalidArgument, text);
 
         let nested = op(txn(vec![op(put("", "v"))]));
-        refused(
+        assert_rejected(
             rpc.call(txn(vec![nested])).await,
             Code::InvalidArgument,
             text,
@@ -133,10 +135,10 @@ async fn an_empty_key_inside_a_transaction_is_refused() {
 }
 
 #[tokio::test]
-async fn an_operation_that_is_none_is_refused() {
+async fn rejects_empty_operation() {
     on_both("txn-empty-op", async |rpc, _| {
         let request = txn(vec![pb::RequestOp { request: None }]);
-        refused(
+        assert_rejected(
             rpc.call(request).await,
             Code::InvalidArgument,
             "etcdserver: key not found",
@@ -146,7 +148,7 @@ async fn an_operation_that_is_none_is_refused() {
 }
 
 #[tokio::test]
-async fn a_refused_operation_leaves_nothing_of_its_transaction() {
+async fn failed_txn_has_no_effect() {
     on_both("txn-all-or-nothing", async |rpc, _| {
         let lease = pb::PutRequest {
             lease: 77,
@@ -154,7 +156,7 @@ async fn a_refused_operation_leaves_nothing_of_its_transaction() {
         };
         let request = txn(vec![op(put("a", "1")), op(lease)]);
         let text = "etcdserver: requested lease not found";
-        refused(rpc.call(request).await, Code::NotFound, text);
+        assert_rejected(rpc.call(request).await, Code::NotFound, text);
 
         let future = pb::RangeRequest {
             revision: 99,
@@ -162,28 +164,28 @@ async fn a_refused_operation_leaves_nothing_of_its_transaction() {
         };
         let request = txn(vec![op(put("a", "1")), op(future)]);
         let text = "etcdserver: mvcc: required revision is a future revision";
-        refused(rpc.call(request).await, Code::OutOfRange, text);
+        assert_rejected(rpc.call(request).await, Code::OutOfRange, text);
 
         let ignoring = pb::PutRequest {
             ignore_value: true,
             ..put("b", "")
         };
         let request = txn(vec![op(put("a", "1")), op(ignoring)]);
-        refused(
+        assert_rejected(
             rpc.call(request).await,
             Code::InvalidArgument,
             "etcdserver: key not found",
         );
 
-        let answer = rpc.call(range("a", "z")).await.expect("range");
-        assert_eq!(answer.count, 0);
-        assert_eq!(answer.header.expect("header").revision, 1);
+        let response = rpc.call(range("a", "z")).await.expect("range");
+        assert_eq!(response.count, 0);
+        assert_eq!(response.header.expect("header").revision, 1);
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_compare_without_its_value_compares_with_zero() {
+async fn compare_without_value_uses_zero() {
     on_both("txn-compare-union", async |rpc, _| {
         for target in 0..5 {
             let compare = pb::Compare {
@@ -197,7 +199,7 @@ async fn a_compare_without_its_value_compares_with_zero() {
             };
             let succeeded = rpc.call(request).await.expect("txn").succeeded;
 
-            // A missing key has no value: no comparison of it holds.
+            // A value comparison on a missing key always fails.
             let value = pb::compare::CompareTarget::Value as i32;
             assert_eq!(succeeded, target != value, "target {target}");
         }
@@ -206,8 +208,8 @@ async fn a_compare_without_its_value_compares_with_zero() {
 }
 
 #[tokio::test]
-async fn an_unknown_compare_is_answered_as_etcd_does() {
-    on_both("txn-compare-unknown", async |rpc, side| {
+async fn accepts_unknown_compare_enums() {
+    on_both("txn-compare-unknown", async |rpc, server_kind| {
         rpc.call(put("k", "v")).await.expect("put");
         for (result, target) in [(9, 0), (0, 9), (-1, -1)] {
             let compare = pb::Compare {
@@ -220,20 +222,24 @@ async fn an_unknown_compare_is_answered_as_etcd_does() {
                 compare: vec![compare],
                 ..Default::default()
             };
-            let answer = rpc
+            let response = rpc
                 .call(request)
                 .await
-                .expect("unknown enum values are no error");
-            let expected = (result, target) != (0, 9) || answer.succeeded;
-            assert!(expected, "{side:?} {result} {target} {}", answer.succeeded);
+                .expect("unknown enum values are accepted");
+            let expected = (result, target) != (0, 9) || response.succeeded;
+            assert!(
+                expected,
+                "{server_kind:?} {result} {target} {}",
+                response.succeeded
+            );
         }
     })
     .await;
 }
 
 #[tokio::test]
-async fn nesting_without_end_is_refused_and_survived() {
-    on_both("txn-depth", async |rpc, side| {
+async fn limits_nesting_depth() {
+    on_both("txn-depth", async |rpc, server_kind| {
         let nested = |depth: usize| {
             (0..depth).fold(txn(vec![op(put("deep", "v"))]), |inner, _| {
                 txn(vec![op(inner)])
@@ -241,12 +247,12 @@ async fn nesting_without_end_is_refused_and_survived() {
         };
         rpc.call(nested(15)).await.expect("16 levels are fine");
 
-        if side == ServerKind::Kvorum {
-            // etcd has no limit of its own; kvorum's protects its stack and counts as too many operations.
-            refused(rpc.call(nested(20)).await, Code::InvalidArgument, TOO_MANY);
+        if server_kind == ServerKind::Kvorum {
+            // etcd has no depth limit. kvorum has one to protect its stack, and reports it as too many operations.
+            assert_rejected(rpc.call(nested(20)).await, Code::InvalidArgument, TOO_MANY);
             rpc.call(nested(90))
                 .await
-                .expect_err("deeper than any message may be");
+                .expect_err("the decoder's depth limit is exceeded");
         }
     })
     .await;

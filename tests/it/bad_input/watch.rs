@@ -19,20 +19,20 @@ fn stream(rpc: &Rpc) -> WatchStream {
 }
 
 async fn next(stream: &mut WatchStream) -> pb::WatchResponse {
-    stream.next().await.expect("the stream goes on")
+    stream.next().await.expect("the stream is open")
 }
 
-/// The answer is a refusal: created and canceled at once, under no id.
-fn assert_refused(answer: &pb::WatchResponse, reason: &str) {
-    assert!(answer.created && answer.canceled, "{answer:?}");
+/// A rejected watch gets one response that is both created and canceled, with ID -1.
+fn assert_watch_rejected(response: &pb::WatchResponse, reason: &str) {
+    assert!(response.created && response.canceled, "{response:?}");
     assert_eq!(
-        (answer.watch_id, answer.cancel_reason.as_str()),
+        (response.watch_id, response.cancel_reason.as_str()),
         (-1, reason)
     );
 }
 
 #[tokio::test]
-async fn a_watch_id_in_use_is_refused() {
+async fn rejects_duplicate_watch_id() {
     on_both("watch-id", async |rpc, _| {
         let mut stream = stream(rpc);
         for _ in 0..2 {
@@ -51,13 +51,13 @@ async fn a_watch_id_in_use_is_refused() {
         );
 
         let reason = "mvcc: duplicate watch ID provided on the WatchStream";
-        assert_refused(&next(&mut stream).await, reason);
+        assert_watch_rejected(&next(&mut stream).await, reason);
     })
     .await;
 }
 
 #[tokio::test]
-async fn an_empty_range_is_refused() {
+async fn rejects_empty_range() {
     on_both("watch-range", async |rpc, _| {
         let mut stream = stream(rpc);
         for end in ["a", "b"] {
@@ -67,14 +67,14 @@ async fn an_empty_range_is_refused() {
                     ..key("b")
                 })
                 .await;
-            assert_refused(&next(&mut stream).await, "mvcc: watcher range is empty");
+            assert_watch_rejected(&next(&mut stream).await, "mvcc: watcher range is empty");
         }
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_negative_start_revision_is_refused() {
+async fn rejects_negative_start_revision() {
     on_both("watch-negative", async |rpc, _| {
         let mut stream = stream(rpc);
         stream
@@ -84,13 +84,13 @@ async fn a_negative_start_revision_is_refused() {
             })
             .await;
         let reason = "etcdserver: mvcc: required revision has been compacted";
-        assert_refused(&next(&mut stream).await, reason);
+        assert_watch_rejected(&next(&mut stream).await, reason);
     })
     .await;
 }
 
 #[tokio::test]
-async fn cancelling_an_unknown_id_is_not_answered() {
+async fn ignores_cancel_of_unknown_id() {
     on_both("watch-cancel", async |rpc, _| {
         let mut stream = stream(rpc);
         stream.create(key("k")).await;
@@ -100,31 +100,31 @@ async fn cancelling_an_unknown_id_is_not_answered() {
             stream.cancel(id).await;
         }
 
-        // Answers come in order: the next one belongs to the put, so none belonged to the cancels.
+        // Responses are ordered. If the next one is the put's event, the cancels had no response.
         rpc.call(put("k", "v")).await.expect("put");
         assert_eq!(next(&mut stream).await.events.len(), 1);
 
         stream.cancel(0).await;
-        let answer = next(&mut stream).await;
-        assert!(answer.canceled && answer.cancel_reason.is_empty() && answer.watch_id == 0);
+        let response = next(&mut stream).await;
+        assert!(response.canceled && response.cancel_reason.is_empty() && response.watch_id == 0);
     })
     .await;
 }
 
 #[tokio::test]
-async fn progress_before_any_watcher_is_not_answered() {
+async fn ignores_progress_request_without_watchers() {
     on_both("watch-progress", async |rpc, _| {
         let mut stream = stream(rpc);
         stream.progress().await;
         stream.create(key("k")).await;
-        let answer = next(&mut stream).await;
-        assert!(answer.created && answer.watch_id == 0, "{answer:?}");
+        let response = next(&mut stream).await;
+        assert!(response.created && response.watch_id == 0, "{response:?}");
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_request_that_is_none_is_ignored() {
+async fn ignores_empty_request() {
     on_both("watch-none", async |rpc, _| {
         let mut stream = stream(rpc);
         stream
@@ -139,7 +139,7 @@ async fn a_request_that_is_none_is_ignored() {
 }
 
 #[tokio::test]
-async fn an_unknown_filter_is_ignored() {
+async fn ignores_unknown_filter() {
     on_both("watch-filter", async |rpc, _| {
         let mut stream = stream(rpc);
         stream
@@ -157,7 +157,7 @@ async fn an_unknown_filter_is_ignored() {
 }
 
 #[tokio::test]
-async fn a_start_in_the_compacted_past_is_cancelled_with_its_revision() {
+async fn compacted_start_revision_cancels_watch() {
     on_both("watch-compacted", async |rpc, _| {
         for value in ["1", "2", "3", "4"] {
             rpc.call(put("k", value)).await.expect("put");
@@ -177,21 +177,21 @@ async fn a_start_in_the_compacted_past_is_cancelled_with_its_revision() {
             })
             .await;
 
-        let answer = next(&mut stream).await;
-        assert!(answer.created && !answer.canceled, "{answer:?}");
-        let answer = next(&mut stream).await;
+        let response = next(&mut stream).await;
+        assert!(response.created && !response.canceled, "{response:?}");
+        let response = next(&mut stream).await;
         assert!(
-            answer.canceled && answer.compact_revision == 4,
-            "{answer:?}"
+            response.canceled && response.compact_revision == 4,
+            "{response:?}"
         );
-        assert_eq!(answer.cancel_reason, "");
-        assert_eq!(answer.header.expect("header").revision, 0);
+        assert_eq!(response.cancel_reason, "");
+        assert_eq!(response.header.expect("header").revision, 0);
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_hundred_thousand_watchers_on_one_stream_are_served() {
+async fn serves_100k_watchers_on_one_stream() {
     const COUNT: usize = 100_000;
     on_both("watch-many", async |rpc, _| {
         let mut stream = stream(rpc);
@@ -207,15 +207,15 @@ async fn a_hundred_thousand_watchers_on_one_stream_are_served() {
             }
         });
         for number in 0..COUNT {
-            let answer = next(&mut stream).await;
-            assert!(answer.created, "{answer:?}");
-            assert_eq!(usize::try_from(answer.watch_id), Ok(number));
+            let response = next(&mut stream).await;
+            assert!(response.created, "{response:?}");
+            assert_eq!(usize::try_from(response.watch_id), Ok(number));
         }
 
-        sender.await.expect("the sender ends");
+        sender.await.expect("the sender finishes");
         rpc.call(put("k99999", "v")).await.expect("put");
-        let answer = next(&mut stream).await;
-        assert_eq!((answer.watch_id, answer.events.len()), (99_999, 1));
+        let response = next(&mut stream).await;
+        assert_eq!((response.watch_id, response.events.len()), (99_999, 1));
     })
     .await;
 }

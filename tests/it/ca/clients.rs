@@ -1,4 +1,4 @@
-//! Real clients: etcdctl with passwords and certificates, and the way in which kube-apiserver uses its files.
+//! Client authentication with the cluster CA: etcdctl with passwords and certificates, and kube-apiserver's flags.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -8,38 +8,38 @@ use kvorum_tests::reference;
 
 use super::{Member, MemberFlags, text};
 use crate::client_libraries;
-use crate::etcdctl::PATIENT;
+use crate::etcdctl::TIMEOUT_FLAGS;
 
-/// A certificate for a user, made by the tool.
+/// A user's client certificate, issued by `kvorum cert client`.
 struct Files<'a> {
     dir: &'a Path,
     user: &'a str,
 }
 
 impl<'a> Files<'a> {
-    fn make(member: &Member, dir: &'a Path, user: &'a str) -> Self {
+    fn issue(member: &Member, dir: &'a Path, user: &'a str) -> Self {
         let out = dir.to_string_lossy();
-        member.told(&["cert", "client", user, "--out-dir", &out]);
+        member.run_ok(&["cert", "client", user, "--out-dir", &out]);
         Self { dir, user }
     }
 
-    fn etcdctl(&self, member: &Member, words: &[&str]) -> Output {
+    fn etcdctl(&self, member: &Member, args: &[&str]) -> Output {
         let cert = self.dir.join(format!("{}.crt", self.user));
         let key = self.dir.join(format!("{}.key", self.user));
-        let done = member.etcdctl(&cert, &key, words);
-        done.expect("was found before")
+        let output = member.etcdctl(&cert, &key, args);
+        output.expect("the tool is installed")
     }
 }
 
-fn good(output: &Output) -> String {
+fn assert_success(output: &Output) -> String {
     assert!(output.status.success(), "{}", text(output));
     text(output)
 }
 
-fn users(member: &Member) {
+fn enable_auth(member: &Member) {
     let cert = member.pki("admin.crt");
     let key = member.pki("admin.key");
-    for words in [
+    for args in [
         &["user", "add", "root:secret of root"][..],
         &["user", "grant-role", "root", "root"],
         &["role", "add", "apps"],
@@ -55,79 +55,81 @@ fn users(member: &Member) {
         &["user", "grant-role", "app", "apps"],
         &["auth", "enable"],
     ] {
-        let done = member.etcdctl(&cert, &key, words).expect("is installed");
-        assert!(done.status.success(), "{words:?}: {}", text(&done));
+        let output = member
+            .etcdctl(&cert, &key, args)
+            .expect("the tool is installed");
+        assert!(output.status.success(), "{args:?}: {}", text(&output));
     }
 }
 
 #[test]
-fn etcdctl_is_known_by_its_certificate_or_by_its_password() {
+fn etcdctl_authenticates_by_certificate_or_password() {
     if reference::etcdctl().is_none() {
         return;
     }
 
     let dir = TestDir::new("users");
     let member = MemberFlags::new(&dir, "a").start();
-    let app = Files::make(&member, dir.path(), "app");
-    let stranger = Files::make(&member, dir.path(), "stranger");
-    users(&member);
-    good(&app.etcdctl(&member, &["put", "/app/a", "1"]));
+    let app = Files::issue(&member, dir.path(), "app");
+    let unknown_user = Files::issue(&member, dir.path(), "stranger");
+    enable_auth(&member);
+    assert_success(&app.etcdctl(&member, &["put", "/app/a", "1"]));
 
-    let refused = text(&app.etcdctl(&member, &["put", "/other", "1"]));
-    assert!(refused.contains("permission denied"), "{refused}");
+    let rejected = text(&app.etcdctl(&member, &["put", "/other", "1"]));
+    assert!(rejected.contains("permission denied"), "{rejected}");
 
-    // A certificate of the cluster for whom there is no such user.
-    let nobody = stranger.etcdctl(&member, &["get", "/app/a"]);
-    assert!(!nobody.status.success(), "{}", text(&nobody));
+    // A valid certificate for a user that does not exist.
+    let denied = unknown_user.etcdctl(&member, &["get", "/app/a"]);
+    assert!(!denied.status.success(), "{}", text(&denied));
 
-    // A password says more than the certificate beside it.
+    // A password takes precedence over the certificate.
     let password = ["--user", "app:secret of app"];
-    let got = stranger.etcdctl(&member, &[&password[..], &["get", "/app/a"]].concat());
-    assert_eq!(good(&got), "/app/a\n1\n");
+    let received = unknown_user.etcdctl(&member, &[&password[..], &["get", "/app/a"]].concat());
+    assert_eq!(assert_success(&received), "/app/a\n1\n");
 
-    let wrong = stranger.etcdctl(&member, &["--user", "app:guess", "get", "/app/a"]);
+    let wrong = unknown_user.etcdctl(&member, &["--user", "app:guess", "get", "/app/a"]);
     assert!(
         text(&wrong).contains("invalid user ID or password"),
         "{}",
         text(&wrong)
     );
 
-    // The tools go on with the administrator's certificate.
-    member.told(&["token", "list"]);
+    // The CLI still works with the admin certificate.
+    member.run_ok(&["token", "list"]);
 }
 
 #[test]
-fn etcdctl_with_a_password_needs_no_certificate_where_the_settings_say_so() {
+fn password_suffices_without_client_cert_auth() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;
     };
 
     let dir = TestDir::new("passwords");
     let member = MemberFlags::new(&dir, "a").start_with(&["--client-cert-auth=false"]);
-    users(&member);
-    let ask = |words: &[&str]| {
+    enable_auth(&member);
+    let run = |args: &[&str]| {
         let mut command = Command::new(&etcdctl);
         command
             .arg(format!("--endpoints={}", member.client_url))
             .arg(format!("--cacert={}", member.pki("ca.pem").display()))
-            .args(PATIENT)
-            .args(words);
+            .args(TIMEOUT_FLAGS)
+            .args(args);
         command.output().expect("etcdctl starts")
     };
-    good(&ask(&["--user", "root:secret of root", "put", "k", "v"]));
+    assert_success(&run(&["--user", "root:secret of root", "put", "k", "v"]));
 
-    let nobody = ask(&["get", "k"]);
+    let denied = run(&["get", "k"]);
     assert!(
-        text(&nobody).contains("user name is empty"),
+        text(&denied).contains("user name is empty"),
         "{}",
-        text(&nobody)
+        text(&denied)
     );
 }
 
-/// --etcd-cafile, --etcd-certfile, --etcd-keyfile, by the code that a kube-apiserver reads them with.
+/// Loads --etcd-cafile, --etcd-certfile and --etcd-keyfile with the same code as kube-apiserver.
 #[test]
 #[ignore = "slow tier"]
-fn the_files_of_a_kube_apiserver_serve_the_go_client() {
+fn go_client_accepts_apiserver_files() {
     let Some(program) = client_libraries::go_client() else {
         return;
     };
@@ -135,13 +137,13 @@ fn the_files_of_a_kube_apiserver_serve_the_go_client() {
     let dir = TestDir::new("apiserver");
     let member = MemberFlags::new(&dir, "a").start();
     let out = dir.path().to_string_lossy().into_owned();
-    let told = member.told(&["cert", "client", "apiserver", "--out-dir", &out]);
+    let output = member.run_ok(&["cert", "client", "apiserver", "--out-dir", &out]);
 
-    // What is to be pasted names the files.
+    // The command prints the flags for kube-apiserver.
     let flag = |name: &str| {
-        let mut words = told.split_whitespace();
-        let flag = words.find_map(|word| word.strip_prefix(&format!("--{name}=")));
-        flag.unwrap_or_else(|| panic!("no --{name} in {told}"))
+        let mut args = output.split_whitespace();
+        let flag = args.find_map(|word| word.strip_prefix(&format!("--{name}=")));
+        flag.unwrap_or_else(|| panic!("no --{name} in {output}"))
             .to_owned()
     };
 
@@ -150,7 +152,7 @@ fn the_files_of_a_kube_apiserver_serve_the_go_client() {
         .env("GO_CLIENT_CAFILE", flag("etcd-cafile"))
         .env("GO_CLIENT_CERTFILE", flag("etcd-certfile"))
         .env("GO_CLIENT_KEYFILE", flag("etcd-keyfile"))
-        // Contests start processes that take an address only; the member of those checks has another name.
+        // Skipped checks: `contest` starts processes without TLS files, and others expect a different member name.
         .args([&flag("etcd-servers"), "auth", "contest", "maintenance"]);
     client_libraries::passes("kube-apiserver's files", "kvorum", &mut command);
 }

@@ -1,4 +1,4 @@
-//! Certificate authorities that were created at another time. `unattended::clocks` runs members with wrong clocks.
+//! CAs created in the past or future. `unattended::clocks` covers members with skewed clocks.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -13,38 +13,38 @@ use super::known_ca::{DAY_S, KnownCa, now};
 use super::{MemberFlags, join_command, text};
 
 /// Creates a member whose CA and certificate an earlier version has issued at `unix_s`.
-fn with_known_authority(place: &MemberFlags, unix_s: i64) {
-    let client = format!("http://127.0.0.1:{}", place.client_port);
-    let peer = format!("127.0.0.1:{}", place.peer_port);
+fn with_known_authority(options: &MemberFlags, unix_s: i64) {
+    let client = format!("http://127.0.0.1:{}", options.client_port);
+    let peer = format!("127.0.0.1:{}", options.peer_port);
     let mut command = std::process::Command::new(kvorum_tests::process::kvorum_bin());
     command
-        .args(["serve", "--log-format", "json", "--name", &place.name])
+        .args(["serve", "--log-format", "json", "--name", &options.name])
         .arg("--data-dir")
-        .arg(&place.data_dir)
+        .arg(&options.data_dir)
         .args(["--listen-client-urls", &client, "--client-allow-plain=true"])
         .args(["--listen-peer-urls", &format!("http://{peer}")])
         .args(["--initial-advertise-peer-urls", &format!("https://{peer}")])
         .args(["--peer-allow-plain=true", "--listen-metrics-urls=none"])
         .args(["--listen-console-url=none"]);
 
-    let mut server = Server::spawn_on(command, "kvorum", place.client_port);
+    let mut server = Server::spawn_on(command, "kvorum", options.client_port);
     assert!(server.wait_ready_or_end(), "{}", server.log());
     assert!(server.terminate().success());
 
-    let known = KnownCa::made_at(unix_s);
-    let bundle = known.node(&place.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
-    known.found(&place.data_dir, &bundle);
+    let known = KnownCa::created_at(unix_s);
+    let bundle = known.node(&options.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
+    known.install(&options.data_dir, &bundle);
 }
 
 #[test]
-fn the_ca_of_an_earlier_version_is_renewed_after_any_downtime() {
+fn renews_legacy_ca_after_long_downtime() {
     // After 400 days its issuing CA has expired, and after nine years its root is about to.
     for (age_days, roots) in [(400, 1), (9 * 365, 2)] {
         let dir = TestDir::new("long-off");
-        let place = MemberFlags::new(&dir, "a");
-        with_known_authority(&place, now() - age_days * DAY_S);
+        let options = MemberFlags::new(&dir, "a");
+        with_known_authority(&options, now() - age_days * DAY_S);
 
-        let member = place.start();
+        let member = options.start();
 
         let cert = member.pki("admin.crt");
         let key = member.pki("admin.key");
@@ -64,10 +64,10 @@ fn the_ca_of_an_earlier_version_is_renewed_after_any_downtime() {
 }
 
 #[test]
-fn a_host_joins_whatever_the_clocks_show() {
+fn join_tolerates_clock_skew() {
     for ahead_s in [-400 * DAY_S, 400 * DAY_S] {
         let dir = TestDir::new("join-clock");
-        let known = KnownCa::made_at(now() + ahead_s);
+        let known = KnownCa::created_at(now() + ahead_s);
         let validity = Validity::from_now(now() + ahead_s, DAY_S);
         let config = known.join_server(&known.sign(&CertificateSubject::JoinServer, validity));
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback exists");
@@ -80,13 +80,13 @@ fn a_host_joins_whatever_the_clocks_show() {
         let (socket, _) = listener.accept().expect("the host connects");
         let mut stream = StreamOwned::new(ServerConnection::new(config).expect("valid"), socket);
 
-        // The client speaks only after the server has, and only if it accepts the certificate.
-        let spoke = stream
+        // The client sends data only after the server does, and only if it accepts the certificate.
+        let exchange = stream
             .write_all(&[0])
             .and_then(|()| stream.read_exact(&mut [0]));
 
         joining.kill().expect("running");
-        joining.wait().expect("ends");
-        spoke.expect("the handshake succeeds");
+        joining.wait().expect("the process exits");
+        exchange.expect("the handshake succeeds");
     }
 }

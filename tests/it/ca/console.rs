@@ -7,44 +7,44 @@ use kvorum_tests::skip::program_or_skip;
 
 use super::{Member, MemberFlags, text};
 
-/// A member with a console, and its port.
-fn with_console(place: &MemberFlags) -> (Member, u16) {
+/// Starts a member with a console and returns the console port.
+fn with_console(options: &MemberFlags) -> (Member, u16) {
     let port = free_port();
     (
-        place.start_listening(&[("--listen-console-url", port)]),
+        options.start_listening(&[("--listen-console-url", port)]),
         port,
     )
 }
 
-fn curl(member: &Member, words: &[&str]) -> Output {
+fn curl(member: &Member, args: &[&str]) -> Output {
     let mut command = Command::new("curl");
     command
         .args(["--silent", "--show-error", "--max-time", "60", "--cacert"])
         .arg(member.pki("ca.pem"))
         .args(["--write-out", " %{http_code}"])
-        .args(words);
-    command.output().expect("was found before")
+        .args(args);
+    command.output().expect("the tool is installed")
 }
 
 #[test]
-fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
+fn console_defaults_to_tls_and_login() {
     let dir = TestDir::new("https-console");
     let (member, port) = with_console(&MemberFlags::new(&dir, "a"));
     let url = format!("https://127.0.0.1:{port}");
-    let invited = member
+    let log_line = member
         .server
         .wait_log(|line| line.contains("the console has no administrator yet"));
-    assert!(invited.contains(&format!("{url}/setup#")), "{invited}");
+    assert!(log_line.contains(&format!("{url}/setup#")), "{log_line}");
 
-    let link = member.told(&["admin", "login-link"]);
+    let link = member.run_ok(&["admin", "login-link"]);
     assert!(link.starts_with(&format!("{url}/setup#")), "{link}");
     assert!(link.contains("works once, until "), "{link}");
 
-    let nobody = super::tool(&dir.path().join("empty"), &["admin", "login-link"]);
+    let no_member = super::run_cli(&dir.path().join("empty"), &["admin", "login-link"]);
     assert!(
-        text(&nobody).contains("no member runs on"),
+        text(&no_member).contains("no member runs on"),
         "{}",
-        text(&nobody)
+        text(&no_member)
     );
 
     if program_or_skip("curl").is_none() {
@@ -57,8 +57,11 @@ fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
     assert!(data.ends_with(" 401"), "{data}");
 
     let evil = format!("https://evil.example:{port}/admin/v1/overview");
-    let there = format!("evil.example:{port}:127.0.0.1");
-    let rebound = text(&curl(&member, &["--insecure", "--resolve", &there, &evil]));
+    let resolve = format!("evil.example:{port}:127.0.0.1");
+    let rebound = text(&curl(
+        &member,
+        &["--insecure", "--resolve", &resolve, &evil],
+    ));
     assert!(
         rebound.contains("evil.example") && !rebound.ends_with(" 401"),
         "{rebound}"
@@ -72,11 +75,11 @@ fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
         .and_then(|rest| rest.split_whitespace().next());
     let body = format!(
         r#"{{"code":"{}","password":"vier gelbe Kaehne"}}"#,
-        code.expect("behind #")
+        code.expect("the link has a fragment")
     );
     let origin = format!("origin: {url}");
 
-    let set_up = curl(
+    let setup = curl(
         &member,
         &[
             "--header",
@@ -92,7 +95,7 @@ fn the_console_speaks_tls_wants_a_login_and_is_opened_from_the_machine() {
         ],
     );
 
-    let set_up = text(&set_up);
-    assert!(set_up.ends_with(" 200"), "{set_up}");
-    assert!(set_up.contains("__Host-"), "{set_up}");
+    let setup = text(&setup);
+    assert!(setup.ends_with(" 200"), "{setup}");
+    assert!(setup.contains("__Host-"), "{setup}");
 }

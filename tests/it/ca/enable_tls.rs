@@ -1,5 +1,4 @@
-//! Migration from plain text to TLS: a cluster of three members gets a CA and certificates, one member after the
-//! other, while a client writes.
+//! Rolling migration from plaintext to TLS: a three-member cluster gets a CA and certificates while a client writes.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -10,7 +9,7 @@ use kvorum_tests::until::until;
 use tokio::task::JoinHandle;
 
 use super::tls_client::Files;
-use super::{Member, text, tool};
+use super::{Member, run_cli, text};
 use crate::support::compare::{get, put};
 use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
@@ -23,7 +22,7 @@ enum TransportMode {
     Tls,
 }
 
-/// One of the three, and its ports: clients, members in plain, members by TLS.
+/// A member and its ports: client, plaintext peer and TLS peer.
 struct MigratingMember {
     name: &'static str,
     member: Member,
@@ -31,19 +30,19 @@ struct MigratingMember {
 }
 
 impl MigratingMember {
-    fn peer_url(&self, speaks: TransportMode) -> String {
+    fn peer_url(&self, mode: TransportMode) -> String {
         let [_, plain, tls] = self.ports;
-        match speaks {
+        match mode {
             TransportMode::Plain => format!("http://127.0.0.1:{plain}"),
             TransportMode::Both => format!("http://127.0.0.1:{plain},https://127.0.0.1:{tls}"),
             TransportMode::Tls => format!("https://127.0.0.1:{tls}"),
         }
     }
 
-    /// The flags of the server, and of the commands that get it certificates.
-    fn settings(&self, speaks: TransportMode) -> Vec<String> {
+    /// The flags shared by the server and the commands that obtain its certificates.
+    fn settings(&self, mode: TransportMode) -> Vec<String> {
         let port = self.ports[0];
-        let (clients, plain) = match speaks {
+        let (clients, plain) = match mode {
             TransportMode::Plain => (format!("http://127.0.0.1:{port}"), true),
             TransportMode::Both => (
                 format!("http://127.0.0.1:{port},https://127.0.0.1:{port}"),
@@ -52,34 +51,37 @@ impl MigratingMember {
             TransportMode::Tls => (format!("https://127.0.0.1:{port}"), false),
         };
 
-        let peers = self.peer_url(speaks);
-        let mut words = vec!["--data-dir", self.member.data_dir.to_str().expect("UTF-8")];
-        words.extend(["--name", self.name, "--listen-client-urls", &clients]);
-        words.extend(["--listen-peer-urls", &peers]);
-        words.extend([
+        let peers = self.peer_url(mode);
+        let mut args = vec!["--data-dir", self.member.data_dir.to_str().expect("UTF-8")];
+        args.extend(["--name", self.name, "--listen-client-urls", &clients]);
+        args.extend(["--listen-peer-urls", &peers]);
+        args.extend([
             "--listen-metrics-urls",
             "none",
             "--listen-console-url",
             "none",
         ]);
-        words.extend(
+        args.extend(
             plain
                 .then_some(["--client-allow-plain", "--peer-allow-plain"])
                 .iter()
                 .flatten(),
         );
-        words.into_iter().map(str::to_owned).collect()
+        args.into_iter().map(str::to_owned).collect()
     }
 
-    /// Starts, or starts anew, and waits until it serves.
-    fn start(&mut self, speaks: TransportMode, more: &[String]) {
+    /// Spawns the server without waiting for it to become ready.
+    fn start(&mut self, mode: TransportMode, extra_flags: &[String]) {
         let mut command = Command::new(kvorum_bin());
-        command.arg("serve").args(self.settings(speaks)).args(more);
+        command
+            .arg("serve")
+            .args(self.settings(mode))
+            .args(extra_flags);
         let server = Server::spawn_on(command, "kvorum", self.ports[0]);
         self.member.server = server;
     }
 
-    fn is_served(&self) {
+    fn wait_ready(&self) {
         assert!(
             self.member.server.wait_ready_or_end(),
             "{}",
@@ -87,33 +89,33 @@ impl MigratingMember {
         );
     }
 
-    fn restart(&mut self, speaks: TransportMode) {
+    fn restart(&mut self, mode: TransportMode) {
         assert!(self.member.server.terminate().success());
-        self.start(speaks, &[]);
-        self.is_served();
+        self.start(mode, &[]);
+        self.wait_ready();
     }
 
-    /// A command with the member's own settings, which must succeed.
-    fn run(&self, words: &[&str]) -> String {
+    /// Runs a command with the member's flags and asserts that it succeeds.
+    fn run(&self, args: &[&str]) -> String {
         let mut command = Command::new(kvorum_bin());
         let output = command
-            .args(words)
+            .args(args)
             .args(self.settings(TransportMode::Both))
             .output()
             .expect("starts");
-        assert!(output.status.success(), "{words:?}: {}", text(&output));
+        assert!(output.status.success(), "{args:?}: {}", text(&output));
         text(&output)
     }
 }
 
-/// A cluster as etcd's are started, without certificates.
-fn plain_three(dir: &TestDir) -> Vec<MigratingMember> {
-    let mut sites: Vec<MigratingMember> = ["m1", "m2", "m3"]
+/// Starts three members with `--initial-cluster` and without certificates.
+fn start_plaintext_cluster(dir: &TestDir) -> Vec<MigratingMember> {
+    let mut nodes: Vec<MigratingMember> = ["m1", "m2", "m3"]
         .into_iter()
         .map(|name| MigratingMember {
             name,
             member: Member {
-                // In its place comes the server, once the ports of all are known.
+                // A placeholder until the ports of all members are known.
                 server: Server::spawn_on(Command::new("true"), "nothing yet", 0),
                 data_dir: dir.path().join(name),
                 client_url: String::new(),
@@ -121,18 +123,18 @@ fn plain_three(dir: &TestDir) -> Vec<MigratingMember> {
             ports: free_ports(),
         })
         .collect();
-    let all: Vec<String> = sites
+    let all: Vec<String> = nodes
         .iter()
-        .map(|site| format!("{}={}", site.name, site.peer_url(TransportMode::Plain)))
+        .map(|node| format!("{}={}", node.name, node.peer_url(TransportMode::Plain)))
         .collect();
 
-    let founding = ["--initial-cluster".to_owned(), all.join(",")];
-    for site in &mut sites {
-        site.start(TransportMode::Plain, &founding);
+    let initial_cluster = ["--initial-cluster".to_owned(), all.join(",")];
+    for node in &mut nodes {
+        node.start(TransportMode::Plain, &initial_cluster);
     }
 
-    sites.iter().for_each(MigratingMember::is_served);
-    sites
+    nodes.iter().for_each(MigratingMember::wait_ready);
+    nodes
 }
 
 /// Client that writes in plain text to any member that accepts it.
@@ -151,8 +153,8 @@ impl Writer {
         let task = tokio::spawn(async move {
             for url in urls.iter().cycle() {
                 let value = count.load(Ordering::Relaxed) + 1;
-                // If this member is down, another takes the same write.
-                if is_written(url, &value.to_string()).await {
+                // If this member is down, the same write is retried on the next one.
+                if try_put(url, &value.to_string()).await {
                     count.store(value, Ordering::Relaxed);
                     if stopped.load(Ordering::Relaxed) {
                         return;
@@ -168,128 +170,131 @@ impl Writer {
         }
     }
 
-    /// Waits for a write that began after now.
-    async fn goes_on(&self) {
+    /// Waits for a write that started after this call.
+    async fn wait_for_write(&self) {
         let before = self.written.load(Ordering::Relaxed);
         until_async(async || {
-            assert!(!self.task.is_finished(), "nobody writes any more");
+            assert!(!self.task.is_finished(), "the writer has exited");
             let written = self.written.load(Ordering::Relaxed);
             (written >= before + 2).then_some(()).ok_or(written)
         })
         .await;
     }
 
-    async fn end(self) -> u64 {
+    async fn finish(self) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
-        self.task.await.expect("every write was taken");
+        self.task.await.expect("the writer succeeds");
         self.written.load(Ordering::Relaxed)
     }
 }
 
-async fn is_written(url: &str, value: &str) -> bool {
+async fn try_put(url: &str, value: &str) -> bool {
     match Rpc::connect(url).await {
         Ok(rpc) => rpc.call(put("k", value)).await.is_ok(),
         Err(_) => false,
     }
 }
 
-async fn is_served_in_plain(port: u16) -> bool {
+async fn serves_plaintext(port: u16) -> bool {
     match Rpc::connect(&format!("http://127.0.0.1:{port}")).await {
         Ok(rpc) => rpc.call(get("k")).await.is_ok(),
         Err(_) => false,
     }
 }
 
-/// The id of a member, as the commands take it.
-fn id(of: &Member, name: &str) -> String {
-    let list = text(&tool(&of.data_dir, &["member", "list"]));
+/// Returns a member's ID in the CLI's format.
+fn id(member: &Member, name: &str) -> String {
+    let list = text(&run_cli(&member.data_dir, &["member", "list"]));
     let line = list
         .lines()
         .find(|line| line.contains(&format!(", {name}, ")));
     let line = line.unwrap_or_else(|| panic!("{name} is not in {list}"));
-    line.split(',').next().expect("an id").to_owned()
+    line.split(',').next().expect("a member ID").to_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plain_cluster_gets_an_authority_and_tls_while_it_serves() {
+async fn migrates_plaintext_cluster_to_tls_online() {
     let dir = TestDir::new("from-plain");
-    let mut sites = plain_three(&dir);
-    let urls = sites
+    let mut nodes = start_plaintext_cluster(&dir);
+    let urls = nodes
         .iter()
-        .map(|site| format!("http://127.0.0.1:{}", site.ports[0]));
+        .map(|node| format!("http://127.0.0.1:{}", node.ports[0]));
     let writer = Writer::start(urls.collect());
-    writer.goes_on().await;
+    writer.wait_for_write().await;
 
-    // The first one makes the authority.
-    assert!(sites[0].member.server.terminate().success());
-    let refused = tool(&dir.path().join("nobody"), &["ca", "create"]);
+    // Create the CA on the first member.
+    assert!(nodes[0].member.server.terminate().success());
+    let rejected = run_cli(&dir.path().join("nobody"), &["ca", "create"]);
     assert!(
-        text(&refused).contains("holds no member"),
+        text(&rejected).contains("holds no member"),
         "{}",
-        text(&refused)
+        text(&rejected)
     );
 
-    let said = sites[0].run(&["ca", "create"]);
-    assert!(said.contains("created the certificate authority"), "{said}");
-    sites[0].start(TransportMode::Both, &[]);
-    sites[0].is_served();
-    update(&sites, 0, TransportMode::Both);
-    writer.goes_on().await;
+    let output = nodes[0].run(&["ca", "create"]);
+    assert!(
+        output.contains("created the certificate authority"),
+        "{output}"
+    );
+    nodes[0].start(TransportMode::Both, &[]);
+    nodes[0].wait_ready();
+    update_peer_urls(&nodes, 0, TransportMode::Both);
+    writer.wait_for_write().await;
 
-    // The others get their certificates from it.
+    // The other members obtain their certificates from it.
     for index in [1, 2] {
-        let first = &sites[0].member;
-        let id = id(first, sites[index].name);
-        let line = first.told(&["token", "create", "--role", "rejoin", "--member", &id]);
+        let first = &nodes[0].member;
+        let id = id(first, nodes[index].name);
+        let line = first.run_ok(&["token", "create", "--role", "rejoin", "--member", &id]);
         let token = line
             .trim()
             .strip_prefix("kvorum rejoin ")
-            .expect("a line to paste");
-        assert!(sites[index].member.server.terminate().success());
+            .expect("a rejoin command");
+        assert!(nodes[index].member.server.terminate().success());
 
-        sites[index].run(&["rejoin", token]);
-        sites[index].start(TransportMode::Both, &[]);
-        sites[index].is_served();
-        update(&sites, index, TransportMode::Both);
-        writer.goes_on().await;
+        nodes[index].run(&["rejoin", token]);
+        nodes[index].start(TransportMode::Both, &[]);
+        nodes[index].wait_ready();
+        update_peer_urls(&nodes, index, TransportMode::Both);
+        writer.wait_for_write().await;
     }
 
-    let written = writer.end().await;
+    let written = writer.finish().await;
 
-    leave_plain(&mut sites, &written.to_string()).await;
+    disable_plaintext(&mut nodes, &written.to_string()).await;
 }
 
-/// Tells the cluster where a member is reached from now on.
-fn update(sites: &[MigratingMember], index: usize, speaks: TransportMode) {
-    let first = &sites[0].member;
-    let site = &sites[index];
-    let id = id(first, site.name);
-    let urls = site.peer_url(speaks);
-    first.told(&["member", "update", &id, "--peer-urls", &urls]);
+/// Updates a member's peer URLs in the cluster.
+fn update_peer_urls(nodes: &[MigratingMember], index: usize, mode: TransportMode) {
+    let first = &nodes[0].member;
+    let node = &nodes[index];
+    let id = id(first, node.name);
+    let urls = node.peer_url(mode);
+    first.run_ok(&["member", "update", &id, "--peer-urls", &urls]);
 }
 
-/// Then nobody needs plain text any more.
-async fn leave_plain(sites: &mut [MigratingMember], written: &str) {
+/// Switches all members to TLS only.
+async fn disable_plaintext(nodes: &mut [MigratingMember], written: &str) {
     for index in 0..3 {
-        update(sites, index, TransportMode::Tls);
+        update_peer_urls(nodes, index, TransportMode::Tls);
     }
 
     for index in 0..3 {
-        sites[index].restart(TransportMode::Tls);
-        let port = sites[index].ports[0];
-        let files = Files::admin(&sites[0].member);
+        nodes[index].restart(TransportMode::Tls);
+        let port = nodes[index].ports[0];
+        let files = Files::admin(&nodes[0].member);
         let rpc = files
             .connect(([127, 0, 0, 1], port).into())
             .await
             .expect("TLS");
         let found = rpc.call(get("k")).await.expect("served");
         assert_eq!(found.kvs[0].value, written.as_bytes());
-        assert!(!is_served_in_plain(port).await);
+        assert!(!serves_plaintext(port).await);
     }
 
-    // A member tells what it shows a moment after it serves.
+    // A member reports its certificate shortly after it starts serving.
     until(|| {
-        let status = text(&sites[0].member.tool(&["ca", "status"]));
+        let status = text(&nodes[0].member.run_cli(&["ca", "status"]));
         let certified = status.lines().filter(|line| line.starts_with("member "));
         let has_all = certified.count() == 3;
         has_all.then_some(()).ok_or(status)

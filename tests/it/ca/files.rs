@@ -1,4 +1,4 @@
-//! Private keys that other users could read or replace: the member must refuse to start and explain the fix.
+//! Permissions and ownership of private keys: the member fixes loose modes, and otherwise fails to start with advice.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
@@ -9,24 +9,25 @@ use kvorum_tests::skip::skip;
 
 use super::MemberFlags;
 
-fn set(path: &Path, mode: u32) {
-    fs::set_permissions(path, Permissions::from_mode(mode)).expect("is ours");
+fn set_mode(path: &Path, mode: u32) {
+    fs::set_permissions(path, Permissions::from_mode(mode))
+        .expect("the test directory is writable");
 }
 
 #[test]
-fn loose_modes_are_repaired_and_links_or_other_owners_are_rejected() {
+fn repairs_modes_and_rejects_links_and_foreign_owners() {
     let dir = TestDir::new("loose-keys");
-    let place = MemberFlags::new(&dir, "a");
-    let mut member = place.start();
+    let options = MemberFlags::new(&dir, "a");
+    let mut member = options.start();
     assert!(member.server.terminate().success());
 
-    let pki = place.data_dir.join("pki");
+    let pki = options.data_dir.join("pki");
     let key = pki.join("node.pem");
 
     for (path, loose, tight) in [(&key, 0o664, 0o600), (&pki, 0o775, 0o700)] {
-        set(path, loose);
+        set_mode(path, loose);
 
-        let mut member = place.start();
+        let mut member = options.start();
 
         let mode = fs::metadata(path).expect("exists").permissions().mode();
         assert_eq!(mode & 0o777, tight);
@@ -35,22 +36,22 @@ fn loose_modes_are_repaired_and_links_or_other_owners_are_rejected() {
     }
 
     let moved = dir.path().join("node.pem");
-    fs::rename(&key, &moved).expect("is ours");
+    fs::rename(&key, &moved).expect("the test directory is writable");
     symlink(&moved, &key).expect("links");
-    let (code, said) = place.refused();
-    assert_eq!(code, Some(3), "{said}");
-    assert!(said.contains("symbolic link"), "{said}");
+    let (code, output) = options.start_failing();
+    assert_eq!(code, Some(3), "{output}");
+    assert!(output.contains("symbolic link"), "{output}");
 
-    fs::rename(&moved, &key).expect("is ours");
+    fs::rename(&moved, &key).expect("the test directory is writable");
     if chown(&key, Some(65_534), Some(65_534)).is_ok() {
-        let (code, said) = place.refused();
-        assert_eq!(code, Some(3), "{said}");
-        assert!(said.contains("chown "), "{said}");
-        chown(&key, Some(0), Some(0)).expect("is root's");
+        let (code, output) = options.start_failing();
+        assert_eq!(code, Some(3), "{output}");
+        assert!(output.contains("chown "), "{output}");
+        chown(&key, Some(0), Some(0)).expect("root can change the owner");
     } else {
         skip("root", "only root can change the owner of a file");
     }
 
-    let member = place.start();
+    let member = options.start();
     drop(member);
 }

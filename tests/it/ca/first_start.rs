@@ -10,7 +10,7 @@ use kvorum_tests::process::{Server, TestDir, kvorum_bin};
 use super::{MemberFlags, text};
 
 #[test]
-fn a_first_start_serves_etcdctl_with_the_certificates_that_it_made() {
+fn generated_certificates_work_with_etcdctl() {
     let dir = TestDir::new("first-start");
     let member = MemberFlags::new(&dir, "a").start();
     let cert = member.pki("admin.crt");
@@ -20,15 +20,15 @@ fn a_first_start_serves_etcdctl_with_the_certificates_that_it_made() {
     };
 
     assert!(put.status.success(), "{}", text(&put));
-    let got = member
+    let received = member
         .etcdctl(&cert, &key, &["get", "hello"])
-        .expect("is installed");
-    assert_eq!(text(&got), "hello\nworld\n");
+        .expect("the tool is installed");
+    assert_eq!(text(&received), "hello\nworld\n");
 
-    // A file must not go while they are looked at.
-    member.founded();
+    // Wait until no file can disappear during the listing.
+    member.wait_for_ca();
     let modes: BTreeMap<String, u32> = fs::read_dir(member.data_dir.join("pki"))
-        .expect("is there")
+        .expect("the path exists")
         .map(|entry| entry.expect("readable"))
         .map(|entry| {
             let mode = entry.metadata().expect("readable").permissions().mode();
@@ -51,28 +51,28 @@ fn a_first_start_serves_etcdctl_with_the_certificates_that_it_made() {
     }
 
     assert!(modes.values().all(|mode| *mode == 0o600), "{modes:?}");
-    let of_dir = fs::metadata(member.data_dir.join("pki")).expect("is there");
-    assert_eq!(of_dir.permissions().mode() & 0o777, 0o700);
+    let pki_dir = fs::metadata(member.data_dir.join("pki")).expect("the path exists");
+    assert_eq!(pki_dir.permissions().mode() & 0o777, 0o700);
 }
 
 #[test]
-fn a_certificate_of_the_cluster_is_what_lets_a_client_in() {
+fn issues_and_renews_client_certificate() {
     let dir = TestDir::new("client-cert");
     let member = MemberFlags::new(&dir, "a").start();
     let out = dir.path().join("out");
     let out_dir = out.to_string_lossy().into_owned();
-    let told = member.told(&["cert", "client", "app", "--out-dir", &out_dir]);
+    let output = member.run_ok(&["cert", "client", "app", "--out-dir", &out_dir]);
 
     for part in [
         format!("--endpoints={}", member.client_url),
         format!("--etcd-certfile={}", out.join("app.crt").display()),
         format!("--etcd-servers={}", member.client_url),
     ] {
-        assert!(told.contains(&part), "{part:?} is not in {told}");
+        assert!(output.contains(&part), "{part:?} is not in {output}");
     }
 
     let mode = |name: &str| {
-        let metadata = fs::metadata(out.join(name)).expect("is there");
+        let metadata = fs::metadata(out.join(name)).expect("the path exists");
         metadata.permissions().mode() & 0o777
     };
     assert_eq!(
@@ -86,104 +86,104 @@ fn a_certificate_of_the_cluster_is_what_lets_a_client_in() {
         assert!(put.status.success(), "{}", text(&put));
     }
 
-    let again = member.tool(&["cert", "client", "app", "--out-dir", &out_dir]);
+    let again = member.run_cli(&["cert", "client", "app", "--out-dir", &out_dir]);
     assert!(text(&again).contains("exists already"), "{}", text(&again));
 
-    // A renewal keeps the key: whoever reads the files at any moment has a pair. A lost one is replaced when asked for.
-    let read = |path| fs::read(path).expect("is there");
-    for (words, is_kept) in [(&[][..], true), (&["--new-key"], false)] {
+    // Renewal keeps the key unless `--new-key` is given, so a concurrent reader always sees a matching pair.
+    let read = |path| fs::read(path).expect("the path exists");
+    for (args, is_kept) in [(&[][..], true), (&["--new-key"], false)] {
         let old_key = read(&key);
         let old_cert = read(&cert);
         let renew = ["cert", "renew", "app", "--out-dir", &out_dir];
-        member.told(&[&renew, words].concat());
+        member.run_ok(&[&renew, args].concat());
         assert_eq!(read(&key) == old_key, is_kept);
         assert_ne!(read(&cert), old_cert);
     }
 
-    let list = member.told(&["cert", "list"]);
+    let list = member.run_ok(&["cert", "list"]);
     assert!(list.contains(", client, app, valid, "), "{list}");
 
-    // The certificate of a client is no administrator's.
+    // A client certificate does not grant admin access.
     let member_flags = ["token", "create", "--endpoints", &member.client_url];
     let ca = member.pki("ca.pem");
     let files = [("--cacert", &ca), ("--cert", &cert), ("--key", &key)];
-    let mut words: Vec<String> = member_flags.map(str::to_owned).into();
+    let mut args: Vec<String> = member_flags.map(str::to_owned).into();
     for (flag, path) in files {
-        words.extend([flag.to_owned(), path.to_string_lossy().into_owned()]);
+        args.extend([flag.to_owned(), path.to_string_lossy().into_owned()]);
     }
 
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let refused = member.tool(&words);
-    assert!(!refused.status.success(), "{}", text(&refused));
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let rejected = member.run_cli(&args);
+    assert!(!rejected.status.success(), "{}", text(&rejected));
     assert!(
-        text(&refused).contains("only administrators may do this"),
+        text(&rejected).contains("only administrators may do this"),
         "{}",
-        text(&refused)
+        text(&rejected)
     );
 }
 
 #[test]
-fn the_authority_is_shown_and_handed_out() {
+fn ca_status_and_export() {
     let dir = TestDir::new("ca");
     let member = MemberFlags::new(&dir, "a").start();
-    let status = member.told(&["ca", "status"]);
+    let status = member.run_ok(&["ca", "status"]);
     assert!(status.contains("trust domain "), "{status}");
     assert!(status.contains("no rotation is under way"), "{status}");
-    let exported = member.told(&["ca", "export"]);
-    let kept = fs::read_to_string(member.pki("ca.pem")).expect("is there");
-    assert_eq!(exported.trim(), kept.trim());
+    let exported = member.run_ok(&["ca", "export"]);
+    let on_disk = fs::read_to_string(member.pki("ca.pem")).expect("the path exists");
+    assert_eq!(exported.trim(), on_disk.trim());
 }
 
 #[test]
-fn a_member_that_nobody_could_reach_makes_no_token() {
+fn token_create_requires_advertised_address() {
     let dir = TestDir::new("unreachable");
-    let place = MemberFlags::new(&dir, "a");
-    let url = format!("https://127.0.0.1:{}", place.client_port);
+    let options = MemberFlags::new(&dir, "a");
+    let url = format!("https://127.0.0.1:{}", options.client_port);
     let mut command = Command::new(kvorum_bin());
     command
         .args(["serve", "--log-format", "json", "--data-dir"])
-        .arg(&place.data_dir)
+        .arg(&options.data_dir)
         .args(["--listen-client-urls", &url, "--listen-metrics-urls=none"])
         .arg("--listen-console-url=none");
 
-    let server = Server::spawn_on(command, "kvorum", place.client_port);
+    let server = Server::spawn_on(command, "kvorum", options.client_port);
     assert!(server.wait_ready_or_end(), "{}", server.log());
-    let refused = super::tool(&place.data_dir, &["token", "create"]);
-    assert_eq!(refused.status.code(), Some(7));
+    let rejected = super::run_cli(&options.data_dir, &["token", "create"]);
+    assert_eq!(rejected.status.code(), Some(7));
 
     assert!(
-        text(&refused).contains("start this one with --advertise"),
+        text(&rejected).contains("start this one with --advertise"),
         "{}",
-        text(&refused)
+        text(&rejected)
     );
 }
 
 #[test]
-fn tokens_are_made_listed_and_revoked() {
+fn creates_lists_and_revokes_tokens() {
     let dir = TestDir::new("tokens");
-    let place = MemberFlags::new(&dir, "a");
-    let member = place.start();
-    let line = member.told(&["token", "create", "--name", "b", "--ttl", "10m"]);
+    let options = MemberFlags::new(&dir, "a");
+    let member = options.start();
+    let line = member.run_ok(&["token", "create", "--name", "b", "--ttl", "10m"]);
     assert_eq!(line.lines().count(), 1, "{line}");
 
     let token = super::token_of(&line);
     let id = token.split('.').nth(1).expect("kv1.ID.…");
-    let list = member.told(&["token", "list"]);
+    let list = member.run_ok(&["token", "list"]);
     assert!(list.contains(&format!("{id}, member, b, open, ")), "{list}");
 
-    member.told(&["token", "revoke", id]);
+    member.run_ok(&["token", "revoke", id]);
     let other = MemberFlags::new(&dir, "b");
-    let refused = super::join(token, &other);
-    assert_eq!(refused.status.code(), Some(7));
+    let rejected = super::join(token, &other);
+    assert_eq!(rejected.status.code(), Some(7));
     assert!(
-        text(&refused).contains("unknown token"),
+        text(&rejected).contains("unknown token"),
         "{}",
-        text(&refused)
+        text(&rejected)
     );
 
     let typo = token.replacen(id, &id.chars().rev().collect::<String>(), 1);
     let typo = super::join(&typo, &other);
     assert_eq!(typo.status.code(), Some(7));
     assert!(!text(&typo).contains("unknown token"), "{}", text(&typo));
-    assert_ne!(text(&typo), text(&refused));
+    assert_ne!(text(&typo), text(&rejected));
 }

@@ -1,4 +1,4 @@
-//! PKI files that are missing, truncated, or from another cluster or machine, and data directories that cannot join.
+//! PKI files that are missing, truncated, or from another cluster or host, and data directories that cannot join.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,141 +7,146 @@ use std::process::Command;
 
 use kvorum_tests::process::TestDir;
 
-use super::{Member, MemberFlags, join, text, token_of, tool};
+use super::{Member, MemberFlags, join, run_cli, text, token_of};
 
-/// Starts, and stops again once its authority is the cluster's: before that a start would begin anew.
-fn made(place: &MemberFlags) {
-    let mut member = place.start();
-    member.founded();
+/// Runs the member until the cluster has adopted its CA. Before that, a restart would generate a new one.
+fn initialize(options: &MemberFlags) {
+    let mut member = options.start();
+    member.wait_for_ca();
     assert!(member.server.terminate().success());
 }
 
-fn pki(place: &MemberFlags, name: &str) -> std::path::PathBuf {
-    place.data_dir.join("pki").join(name)
+fn pki(options: &MemberFlags, name: &str) -> std::path::PathBuf {
+    options.data_dir.join("pki").join(name)
 }
 
 #[test]
-fn lost_and_half_written_files_are_named_with_the_way_out() {
+fn reports_missing_or_truncated_file_with_advice() {
     let dir = TestDir::new("lost-files");
-    let place = MemberFlags::new(&dir, "a");
-    made(&place);
-    let kept = dir.path().join("kept");
-    for (name, help) in [
+    let options = MemberFlags::new(&dir, "a");
+    initialize(&options);
+    let backup = dir.path().join("kept");
+    for (name, advice) in [
         ("seal.key", "copy it from another one (mode 600)"),
         ("ca.pem", "copy it from another one (mode 600)"),
         ("node.pem", "`kvorum rejoin TOKEN`"),
     ] {
-        let path = pki(&place, name);
-        fs::copy(&path, &kept).expect("is ours");
-        let length = fs::metadata(&path).expect("is there").len();
+        let path = pki(&options, name);
+        fs::copy(&path, &backup).expect("the test directory is writable");
+        let length = fs::metadata(&path).expect("the path exists").len();
         let file = OpenOptions::new().write(true).open(&path);
-        file.expect("is ours").set_len(length / 2).expect("is ours");
+        file.expect("the test directory is writable")
+            .set_len(length / 2)
+            .expect("the test directory is writable");
 
-        let (code, said) = place.refused();
-        assert_eq!(code, Some(3), "{said}");
-        for part in [format!("{} is damaged", path.display()), help.to_owned()] {
-            assert!(said.contains(&part), "{part:?} is not in {said}");
+        let (code, output) = options.start_failing();
+        assert_eq!(code, Some(3), "{output}");
+        for part in [format!("{} is damaged", path.display()), advice.to_owned()] {
+            assert!(output.contains(&part), "{part:?} is not in {output}");
         }
 
-        fs::remove_file(&path).expect("is ours");
-        let (code, said) = place.refused();
-        assert_eq!(code, Some(3), "{said}");
+        fs::remove_file(&path).expect("the test directory is writable");
+        let (code, output) = options.start_failing();
+        assert_eq!(code, Some(3), "{output}");
 
-        for part in [format!("{} is missing", path.display()), help.to_owned()] {
-            assert!(said.contains(&part), "{part:?} is not in {said}");
+        for part in [format!("{} is missing", path.display()), advice.to_owned()] {
+            assert!(output.contains(&part), "{part:?} is not in {output}");
         }
-        fs::copy(&kept, &path).expect("is ours");
+        fs::copy(&backup, &path).expect("the test directory is writable");
     }
 
-    // What a crash left of a file in the making is of no account.
-    fs::write(pki(&place, ".node.pem.new"), "half of").expect("is ours");
-    drop(place.start());
+    // A temporary file left by a crash is ignored.
+    fs::write(pki(&options, ".node.pem.new"), "half of").expect("the test directory is writable");
+    drop(options.start());
 }
 
 #[test]
-fn a_first_start_that_was_cut_short_begins_anew() {
+fn recovers_from_interrupted_first_start() {
     let dir = TestDir::new("cut-short");
-    let place = MemberFlags::new(&dir, "a");
-    made(&place);
+    let options = MemberFlags::new(&dir, "a");
+    initialize(&options);
 
-    // The domain comes last: without it nothing was served yet.
+    // The domain file is written last, so without it the member has never served.
     for name in ["domain", "node.pem", "admin.pem"] {
-        fs::remove_file(pki(&place, name)).expect("is there");
+        fs::remove_file(pki(&options, name)).expect("the path exists");
     }
 
     for name in ["log", "state.redb", "member.json"] {
-        let path = place.data_dir.join(name);
+        let path = options.data_dir.join(name);
         if path.is_dir() {
-            fs::remove_dir_all(path).expect("is ours")
+            fs::remove_dir_all(path).expect("the test directory is writable")
         } else {
-            fs::remove_file(path).expect("is ours")
+            fs::remove_file(path).expect("the test directory is writable")
         }
     }
 
-    let member = place.start();
-    member.told(&["token", "list"]);
+    let member = options.start();
+    member.run_ok(&["token", "list"]);
 }
 
-/// The seal key alone opens the authority's keys: a member that lost its domain must not begin anew over it.
+/// Only the seal key can decrypt the CA's keys, so a member that lost its domain file must not regenerate them.
 #[test]
-fn a_member_that_lost_its_domain_keeps_its_keys_and_says_how_to_get_it_back() {
+fn missing_domain_file_preserves_keys() {
     let dir = TestDir::new("lost-domain");
-    let place = MemberFlags::new(&dir, "a");
-    made(&place);
+    let options = MemberFlags::new(&dir, "a");
+    initialize(&options);
     let names = ["seal.key", "ca.pem", "node.pem", "admin.key"];
-    let keys = || names.map(|name| fs::read(pki(&place, name)).expect("is there"));
+    let keys = || names.map(|name| fs::read(pki(&options, name)).expect("the path exists"));
     let before = keys();
 
-    // All of them: the authority is still in the cluster's own state.
-    let own = place.data_dir.join("pki");
-    let away = dir.path().join("away");
-    fs::rename(&own, &away).expect("is ours");
+    // Remove the whole directory. The CA is still in the replicated state.
+    let pki_dir = options.data_dir.join("pki");
+    let moved_dir = dir.path().join("away");
+    fs::rename(&pki_dir, &moved_dir).expect("the test directory is writable");
 
-    let (code, said) = place.refused();
-    assert_eq!(code, Some(3), "{said}");
-    assert!(said.contains("restore it from a backup"), "{said}");
-    assert!(!own.exists(), "it has made other keys");
+    let (code, output) = options.start_failing();
+    assert_eq!(code, Some(3), "{output}");
+    assert!(output.contains("restore it from a backup"), "{output}");
+    assert!(!pki_dir.exists(), "new keys were generated");
 
-    fs::rename(&away, &own).expect("is ours");
-    let domain = fs::read(pki(&place, "domain")).expect("is there");
-    fs::remove_file(pki(&place, "domain")).expect("is ours");
-    let (code, said) = place.refused();
-    assert_eq!(code, Some(3), "{said}");
+    fs::rename(&moved_dir, &pki_dir).expect("the test directory is writable");
+    let domain = fs::read(pki(&options, "domain")).expect("the path exists");
+    fs::remove_file(pki(&options, "domain")).expect("the test directory is writable");
+    let (code, output) = options.start_failing();
+    assert_eq!(code, Some(3), "{output}");
 
     for part in ["pki/domain is missing", "copy it from another member"] {
-        assert!(said.contains(part), "{part:?} is not in {said}");
+        assert!(output.contains(part), "{part:?} is not in {output}");
     }
-    assert!(keys() == before, "its keys are others now");
+    assert!(keys() == before, "the keys changed");
 
-    fs::write(pki(&place, "domain"), domain).expect("is ours");
-    fs::set_permissions(pki(&place, "domain"), fs::Permissions::from_mode(0o600)).expect("is ours");
-    place.start().told(&["token", "list"]);
+    fs::write(pki(&options, "domain"), domain).expect("the test directory is writable");
+    fs::set_permissions(pki(&options, "domain"), fs::Permissions::from_mode(0o600))
+        .expect("the test directory is writable");
+    options.start().run_ok(&["token", "list"]);
 }
 
 #[test]
-fn the_seal_key_of_another_cluster_is_told_while_the_member_serves() {
+fn logs_foreign_seal_key_and_keeps_serving() {
     let dir = TestDir::new("foreign-seal");
-    let place = MemberFlags::new(&dir, "a");
+    let options = MemberFlags::new(&dir, "a");
     let other = MemberFlags::new(&dir, "b");
-    made(&place);
-    made(&other);
-    fs::copy(pki(&other, "seal.key"), pki(&place, "seal.key")).expect("is ours");
+    initialize(&options);
+    initialize(&other);
+    fs::copy(pki(&other, "seal.key"), pki(&options, "seal.key"))
+        .expect("the test directory is writable");
 
-    let member = place.start();
+    let member = options.start();
     let part = "cannot be decrypted with pki/seal.key: does that file belong to another cluster?";
     member.server.wait_log(|line| line.contains(part));
-    fs::copy(pki(&other, "domain"), pki(&place, "domain")).expect("is ours");
+    fs::copy(pki(&other, "domain"), pki(&options, "domain"))
+        .expect("the test directory is writable");
     drop(member);
 
-    let member = place.start();
+    let member = options.start();
     let part = "it belongs to another cluster; see pki/domain";
     member.server.wait_log(|line| line.contains(part));
 }
 
-/// The words of a tool that shows these files to a member.
-fn asked(member: &Member, ca: &Path, of: &Member) -> String {
+/// Runs `token list` against `member` with these roots and `identity`'s admin certificate, and returns the error.
+fn token_list_error(member: &Member, ca: &Path, identity: &Member) -> String {
     let path = |path: &Path| path.to_string_lossy().into_owned();
-    let words = [
+    let args = [
         "token".to_owned(),
         "list".to_owned(),
         "--endpoints".to_owned(),
@@ -149,46 +154,46 @@ fn asked(member: &Member, ca: &Path, of: &Member) -> String {
         "--cacert".to_owned(),
         path(ca),
         "--cert".to_owned(),
-        path(&of.pki("admin.crt")),
+        path(&identity.pki("admin.crt")),
         "--key".to_owned(),
-        path(&of.pki("admin.key")),
+        path(&identity.pki("admin.key")),
     ];
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
 
-    let refused = member.tool(&words);
-    assert_eq!(refused.status.code(), Some(7), "{}", text(&refused));
-    text(&refused)
+    let rejected = member.run_cli(&args);
+    assert_eq!(rejected.status.code(), Some(7), "{}", text(&rejected));
+    text(&rejected)
 }
 
 #[test]
-fn files_of_another_cluster_are_refused_on_both_sides() {
+fn rejects_foreign_ca_on_both_sides() {
     let dir = TestDir::new("foreign-ca");
     let member = MemberFlags::new(&dir, "a").start();
     let other = MemberFlags::new(&dir, "b").start();
-    let said = asked(&member, &other.pki("ca.pem"), &member);
+    let output = token_list_error(&member, &other.pki("ca.pem"), &member);
     for part in ["no certificate authority in ", "another cluster's file?"] {
-        assert!(said.contains(part), "{part:?} is not in {said}");
+        assert!(output.contains(part), "{part:?} is not in {output}");
     }
 
-    let said = asked(&member, &member.pki("ca.pem"), &other);
+    let output = token_list_error(&member, &member.pki("ca.pem"), &other);
     assert!(
-        said.contains("does not accept the client certificate"),
-        "{said}"
+        output.contains("does not accept the client certificate"),
+        "{output}"
     );
 
-    // The addresses are under the checksum, too.
-    let token = token_of(&other.told(&["token", "create"])).to_owned();
+    // The token's checksum also covers the addresses.
+    let token = token_of(&other.run_ok(&["token", "create"])).to_owned();
     let (secrets, _) = token.split_once('@').expect("addresses come last");
     let forged = format!("{secrets}@127.0.0.1:1");
-    let said = text(&join(&forged, &MemberFlags::new(&dir, "c")));
-    assert!(said.contains("typo"), "{said}");
+    let output = text(&join(&forged, &MemberFlags::new(&dir, "c")));
+    assert!(output.contains("typo"), "{output}");
 }
 
 #[test]
-fn a_directory_that_moved_to_another_machine_gets_certificates_for_its_new_names() {
+fn moved_data_dir_gets_certificates_for_new_names() {
     let dir = TestDir::new("moved");
-    let place = MemberFlags::new(&dir, "a");
-    made(&place);
+    let options = MemberFlags::new(&dir, "a");
+    initialize(&options);
     let moved = MemberFlags {
         data_dir: dir.path().join("moved"),
         ..MemberFlags::new(&dir, "a")
@@ -196,16 +201,16 @@ fn a_directory_that_moved_to_another_machine_gets_certificates_for_its_new_names
 
     let copied = Command::new("cp")
         .arg("-a")
-        .args([&place.data_dir, &moved.data_dir])
+        .args([&options.data_dir, &moved.data_dir])
         .status();
-    assert!(copied.expect("cp is there").success());
+    assert!(copied.expect("cp starts").success());
 
-    // Another user of the new machine has it.
-    let refused = match std::os::unix::fs::chown(pki(&moved, "seal.key"), Some(65_534), None) {
-        Ok(()) => moved.refused().1,
+    // On the new host, the file belongs to another user.
+    let log = match std::os::unix::fs::chown(pki(&moved, "seal.key"), Some(65_534), None) {
+        Ok(()) => moved.start_failing().1,
         Err(_) => "chown 0 ".to_owned(),
     };
-    assert!(refused.contains("chown 0 "), "{refused}");
+    assert!(log.contains("chown 0 "), "{log}");
 
     let _ = std::os::unix::fs::chown(pki(&moved, "seal.key"), Some(0), None);
     let url = format!("https://127.0.0.2:{}", moved.client_port);
@@ -214,71 +219,75 @@ fn a_directory_that_moved_to_another_machine_gets_certificates_for_its_new_names
         .server
         .wait_log(|line| line.contains("renewed certificates of this member"));
 
-    let list = member.told(&["ca", "status"]);
+    let list = member.run_ok(&["ca", "status"]);
     assert!(list.contains("trust domain "), "{list}");
-    let console = fs::read(member.pki("node.pem")).expect("is there");
+    let renewed = fs::read(member.pki("node.pem")).expect("the path exists");
     assert_ne!(
-        console,
-        fs::read(pki(&place, "node.pem")).expect("is there")
+        renewed,
+        fs::read(pki(&options, "node.pem")).expect("the path exists")
     );
 }
 
 #[test]
-fn a_machine_joins_with_an_empty_directory_or_not_at_all() {
+fn join_requires_empty_data_dir() {
     let dir = TestDir::new("not-empty");
-    let place = MemberFlags::new(&dir, "a");
-    let member = place.start();
-    let token = token_of(&member.told(&["token", "create"])).to_owned();
-    let of_a_member = MemberFlags::new(&dir, "b");
-    made(&of_a_member);
+    let options = MemberFlags::new(&dir, "a");
+    let member = options.start();
+    let token = token_of(&member.run_ok(&["token", "create"])).to_owned();
+    let existing_member = MemberFlags::new(&dir, "b");
+    initialize(&existing_member);
 
-    let refused = join(&token, &of_a_member);
-    assert_eq!(refused.status.code(), Some(7), "{}", text(&refused));
+    let rejected = join(&token, &existing_member);
+    assert_eq!(rejected.status.code(), Some(7), "{}", text(&rejected));
     for part in [
         "holds a member already",
         "`kvorum rejoin`",
         "another --data-dir",
     ] {
         assert!(
-            text(&refused).contains(part),
+            text(&rejected).contains(part),
             "{part:?} is not in {}",
-            text(&refused)
+            text(&rejected)
         );
     }
 
-    let of_somebody = MemberFlags::new(&dir, "c");
-    fs::create_dir_all(&of_somebody.data_dir).expect("is ours");
-    fs::write(of_somebody.data_dir.join("holiday.jpg"), "x").expect("is ours");
-    let refused = join(&token, &of_somebody);
-    assert_eq!(refused.status.code(), Some(7), "{}", text(&refused));
-    assert!(text(&refused).contains("holiday.jpg"), "{}", text(&refused));
+    let nonempty = MemberFlags::new(&dir, "c");
+    fs::create_dir_all(&nonempty.data_dir).expect("the test directory is writable");
+    fs::write(nonempty.data_dir.join("holiday.jpg"), "x").expect("the test directory is writable");
+    let rejected = join(&token, &nonempty);
+    assert_eq!(rejected.status.code(), Some(7), "{}", text(&rejected));
+    assert!(
+        text(&rejected).contains("holiday.jpg"),
+        "{}",
+        text(&rejected)
+    );
 
-    fs::remove_file(of_somebody.data_dir.join("holiday.jpg")).expect("is ours");
-    // The token is still good: nobody was asked.
-    let joined = join(&token, &of_somebody);
+    fs::remove_file(nonempty.data_dir.join("holiday.jpg")).expect("the test directory is writable");
+    // The token is still valid, because the cluster was never contacted.
+    let joined = join(&token, &nonempty);
     assert!(joined.status.success(), "{}", text(&joined));
 
-    let again = join(&token, &of_somebody);
+    let again = join(&token, &nonempty);
     assert!(
         text(&again).contains("holds a member already"),
         "{}",
         text(&again)
     );
 
-    // One that was interrupted does not begin a cluster of its own.
-    fs::write(pki(&of_somebody, "joining.key"), "x").expect("is ours");
-    let key = pki(&of_somebody, "joining.key");
+    // An interrupted join must not bootstrap a new cluster.
+    fs::write(pki(&nonempty, "joining.key"), "x").expect("the test directory is writable");
+    let key = pki(&nonempty, "joining.key");
     fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
-        .expect("is ours");
-    fs::remove_file(of_somebody.data_dir.join("member.json")).expect("is there");
+        .expect("the test directory is writable");
+    fs::remove_file(nonempty.data_dir.join("member.json")).expect("the path exists");
 
-    let (code, said) = of_somebody.refused();
-    assert_eq!(code, Some(3), "{said}");
+    let (code, output) = nonempty.start_failing();
+    assert_eq!(code, Some(3), "{output}");
     assert!(
-        said.contains("repeat `kvorum join` with the same token"),
-        "{said}"
+        output.contains("repeat `kvorum join` with the same token"),
+        "{output}"
     );
 
-    let nowhere = tool(&of_somebody.data_dir, &["rejoin", &token]);
+    let nowhere = run_cli(&nonempty.data_dir, &["rejoin", &token]);
     assert!(!nowhere.status.success(), "{}", text(&nowhere));
 }

@@ -1,5 +1,4 @@
-//! Attacks by someone with a stolen join token, on real processes. Each must fail with its own error text, and no text
-//! may contain the secret.
+//! Attacks on the join protocol. Each must fail with a distinct error that does not contain the token's secret.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -13,7 +12,7 @@ use std::time::Instant;
 use kvorum_member::peer::send_join_request;
 use kvorum_pki::{CertificateSubject, JoinToken, KeyPair, KeyPairChain, Validity, csr};
 use kvorum_proto::kvorumpb::{
-    JoinErrorCode, JoinRequest, TokenRole, join_response::Result as Answer,
+    JoinErrorCode, JoinRequest, TokenRole, join_response::Result as JoinResult,
 };
 use kvorum_tests::process::{TestDir, free_ports, kvorum_bin};
 use kvorum_tests::until::until;
@@ -24,22 +23,22 @@ use tokio_rustls::TlsConnector;
 use super::known_ca::{DAY_S, KnownCa, now};
 use super::{Member, MemberFlags, join, text};
 
-/// Proxy between the joining machine and the member.
+/// Behavior of the proxy between the joining host and the member.
 #[derive(Clone)]
 enum ProxyMode {
-    /// Bytes as they are, to this peer port; the first connection's are kept.
+    /// Forwards bytes unchanged to this peer address and records them.
     Relay(SocketAddr),
-    /// Attacker with a CA of his own, who answers in the member's place.
+    /// Impersonates the member with the attacker's own CA.
     Impostor(Arc<KeyPairChain>, Arc<KnownCa>),
 }
 
-/// A proxy at the address that tokens name.
+/// A man-in-the-middle proxy at the address in the join tokens.
 struct MitmProxy {
-    way: Arc<Mutex<ProxyMode>>,
-    /// Bytes that joining machines sent through the proxy.
-    heard: Arc<Mutex<Vec<Vec<u8>>>>,
-    /// Bytes that an impostor could read.
-    told: Arc<AtomicUsize>,
+    mode: Arc<Mutex<ProxyMode>>,
+    /// Bytes that joining hosts sent, per connection.
+    captured: Arc<Mutex<Vec<Vec<u8>>>>,
+    /// Number of bytes that the impostor could decrypt.
+    leaked_bytes: Arc<AtomicUsize>,
     connections: Arc<AtomicUsize>,
 }
 
@@ -48,40 +47,42 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 impl MitmProxy {
-    fn listen(port: u16, way: ProxyMode) -> Self {
-        let middle = Self {
-            way: Arc::new(Mutex::new(way)),
-            heard: Arc::default(),
-            told: Arc::default(),
+    fn listen(port: u16, mode: ProxyMode) -> Self {
+        let proxy = Self {
+            mode: Arc::new(Mutex::new(mode)),
+            captured: Arc::default(),
+            leaked_bytes: Arc::default(),
             connections: Arc::default(),
         };
 
         let socket = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
-        let way = middle.way.clone();
-        let heard = middle.heard.clone();
-        let told = middle.told.clone();
-        let connections = middle.connections.clone();
+        let mode = proxy.mode.clone();
+        let captured = proxy.captured.clone();
+        let leaked_bytes = proxy.leaked_bytes.clone();
+        let connections = proxy.connections.clone();
         thread::spawn(move || {
             for joiner in socket.incoming().flatten() {
                 connections.fetch_add(1, Ordering::SeqCst);
-                let way = lock(&way).clone();
-                let heard = heard.clone();
-                let told = told.clone();
-                thread::spawn(move || match way {
-                    ProxyMode::Relay(to) => relay(&joiner, to, &heard),
-                    ProxyMode::Impostor(bundle, known) => impostor(joiner, &bundle, &known, &told),
+                let mode = lock(&mode).clone();
+                let captured = captured.clone();
+                let leaked_bytes = leaked_bytes.clone();
+                thread::spawn(move || match mode {
+                    ProxyMode::Relay(to) => relay(&joiner, to, &captured),
+                    ProxyMode::Impostor(bundle, known) => {
+                        impostor(joiner, &bundle, &known, &leaked_bytes)
+                    }
                 });
             }
         });
-        middle
+        proxy
     }
 
-    fn go(&self, way: ProxyMode) {
-        *lock(&self.way) = way;
+    fn set_mode(&self, mode: ProxyMode) {
+        *lock(&self.mode) = mode;
     }
 }
 
-fn relay(joiner: &TcpStream, to: SocketAddr, heard: &Mutex<Vec<Vec<u8>>>) {
+fn relay(joiner: &TcpStream, to: SocketAddr, captured: &Mutex<Vec<Vec<u8>>>) {
     let Ok(member) = TcpStream::connect(to) else {
         return;
     };
@@ -89,85 +90,85 @@ fn relay(joiner: &TcpStream, to: SocketAddr, heard: &Mutex<Vec<Vec<u8>>>) {
         return;
     };
 
-    let back = thread::spawn({
+    let downstream = thread::spawn({
         let (Ok(mut joiner), Ok(mut member)) = (joiner.try_clone(), member.try_clone()) else {
             return;
         };
         move || {
             let _ended = std::io::copy(&mut member, &mut joiner);
-            let _gone = joiner.shutdown(Shutdown::Write);
+            let _closed = joiner.shutdown(Shutdown::Write);
         }
     });
 
-    let mut said = Vec::new();
-    let mut piece = [0; 4096];
-    while let Ok(count @ 1..) = up.read(&mut piece) {
-        said.extend_from_slice(&piece[..count]);
-        if down.write_all(&piece[..count]).is_err() {
+    let mut sent = Vec::new();
+    let mut chunk = [0; 4096];
+    while let Ok(count @ 1..) = up.read(&mut chunk) {
+        sent.extend_from_slice(&chunk[..count]);
+        if down.write_all(&chunk[..count]).is_err() {
             break;
         }
     }
 
-    let _gone = down.shutdown(Shutdown::Write);
-    lock(heard).push(said);
-    let _ended = back.join();
+    let _closed = down.shutdown(Shutdown::Write);
+    lock(captured).push(sent);
+    let _ended = downstream.join();
 }
 
-/// Answers the handshake as a member would, and hopes to hear a request.
-fn impostor(joiner: TcpStream, bundle: &KeyPairChain, known: &KnownCa, told: &AtomicUsize) {
+/// Completes the handshake like a member and counts the bytes that the client sends.
+fn impostor(joiner: TcpStream, bundle: &KeyPairChain, known: &KnownCa, leaked_bytes: &AtomicUsize) {
     let connection = ServerConnection::new(known.join_server(bundle)).expect("TLS");
     let mut stream = StreamOwned::new(connection, joiner);
-    let mut piece = [0; 4096];
-    while let Ok(count @ 1..) = stream.read(&mut piece) {
-        told.fetch_add(count, Ordering::SeqCst);
+    let mut chunk = [0; 4096];
+    while let Ok(count @ 1..) = stream.read(&mut chunk) {
+        leaked_bytes.fetch_add(count, Ordering::SeqCst);
     }
 }
 
-/// A founder that tells others to come through a proxy.
+/// A single member that advertises the proxy's address to joining hosts.
 struct JoinAttackSetup {
     dir: TestDir,
     member: Member,
     peer: SocketAddr,
-    middle: MitmProxy,
+    proxy: MitmProxy,
 }
 
 impl JoinAttackSetup {
     fn new(name: &str) -> Self {
         let dir = TestDir::new(name);
         let [port] = free_ports();
-        let mut place = MemberFlags::new(&dir, "a");
-        place.flags = vec![
+        let mut options = MemberFlags::new(&dir, "a");
+        options.extra_flags = vec![
             "--initial-advertise-peer-urls".to_owned(),
             format!("https://127.0.0.1:{port}"),
         ];
 
-        let peer = SocketAddr::from(([127, 0, 0, 1], place.peer_port));
-        let middle = MitmProxy::listen(port, ProxyMode::Relay(peer));
-        let member = place.start();
+        let peer = SocketAddr::from(([127, 0, 0, 1], options.peer_port));
+        let proxy = MitmProxy::listen(port, ProxyMode::Relay(peer));
+        let member = options.start();
 
-        // From then on somebody who does not ask twice is heard.
-        member.founded();
+        // From here on, a join succeeds without retries.
+        member.wait_for_ca();
         Self {
             member,
             dir,
             peer,
-            middle,
+            proxy,
         }
     }
 
-    fn token(&self, words: &[&str]) -> String {
-        let line = self.member.told(&[&["token", "create"], words].concat());
+    fn token(&self, args: &[&str]) -> String {
+        let line = self.member.run_ok(&[&["token", "create"], args].concat());
         let token = line.split_whitespace().last().expect("a token");
         token.to_owned()
     }
 
-    /// An empty machine.
-    fn machine(&self, name: &str) -> MemberFlags {
+    /// Returns the flags of a new host with an empty data directory.
+    fn host(&self, name: &str) -> MemberFlags {
         MemberFlags::new(&self.dir, name)
     }
 
     fn members(&self) -> usize {
-        let list = self.member.told(&["member", "list"]);
+        let list = self.member.run_ok(&["member", "list"]);
         list.lines().count()
     }
 }
@@ -179,45 +180,51 @@ fn secret_of(token: &str) -> String {
 const IMPOSTOR: &str = "somebody in between";
 const OTHER_CLUSTER: &str = "the address of another cluster";
 
-/// Refusals by what was tried.
+/// Error output by attack.
 #[derive(Default)]
 struct Rejections(BTreeMap<&'static str, String>);
 
 impl Rejections {
-    /// A join that must not have worked: what it says, for people.
-    fn refused(&mut self, what: &'static str, token: &str, joined: &Output) {
-        let said = text(joined);
-        assert_eq!(joined.status.code(), Some(7), "{what}: {said}");
+    /// Asserts that a join failed without revealing the secret, and records its output.
+    fn record(&mut self, attack: &'static str, token: &str, joined: &Output) {
+        let output = text(joined);
+        assert_eq!(joined.status.code(), Some(7), "{attack}: {output}");
         assert!(
-            !said.contains(&secret_of(token)),
-            "{what} shows the secret: {said}"
+            !output.contains(&secret_of(token)),
+            "{attack} leaks the secret: {output}"
         );
-        assert!(!said.contains(token), "{what} shows the token: {said}");
-        self.0.insert(what, said);
+        assert!(
+            !output.contains(token),
+            "{attack} leaks the token: {output}"
+        );
+        self.0.insert(attack, output);
     }
 
-    fn are_distinct_and_helpful(&self, wanted: &[(&str, &str)]) {
-        for (what, part) in wanted {
-            let said = &self.0[what];
-            assert!(said.contains(part), "{what}: {part:?} is not in {said}");
+    fn assert_distinct_messages(&self, expected: &[(&str, &str)]) {
+        for (attack, part) in expected {
+            let output = &self.0[attack];
+            assert!(
+                output.contains(part),
+                "{attack}: {part:?} is not in {output}"
+            );
         }
 
         let mut texts: Vec<&String> = self.0.values().collect();
         texts.sort();
         texts.dedup();
 
-        // Whoever is not the cluster that the pin names is the same stranger, and the words name both possibilities.
+        // A pin mismatch looks the same in both cases, so one message names both possible causes.
         assert_eq!(self.0[IMPOSTOR], self.0[OTHER_CLUSTER]);
         assert_eq!(texts.len() + 1, self.0.len(), "{:#?}", self.0);
 
-        for (what, said) in &self.0 {
-            println!("{what}: {}", said.trim());
+        for (attack, output) in &self.0 {
+            println!("{attack}: {}", output.trim());
         }
     }
 }
 
-fn impostor_way() -> ProxyMode {
-    let known = KnownCa::made_at(now() - DAY_S);
+fn impostor_mode() -> ProxyMode {
+    let known = KnownCa::created_at(now() - DAY_S);
     let bundle = known.sign(
         &CertificateSubject::JoinServer,
         Validity::from_now(now(), DAY_S),
@@ -226,64 +233,65 @@ fn impostor_way() -> ProxyMode {
 }
 
 #[test]
-fn a_token_is_good_for_one_machine_of_its_cluster_and_for_nothing_else() {
-    let scene = JoinAttackSetup::new("attacks");
-    let mut told = Rejections::default();
+fn token_admits_exactly_one_host() {
+    let setup = JoinAttackSetup::new("attacks");
+    let mut rejections = Rejections::default();
 
-    // Somebody in between, with an authority of his own: he gets nothing to read, and the token stays good.
-    let token = scene.token(&[]);
-    scene.middle.go(impostor_way());
-    let joined = join(&token, &scene.machine("b"));
-    told.refused(IMPOSTOR, &token, &joined);
+    // A man in the middle with another CA receives nothing, and the token stays valid.
+    let token = setup.token(&[]);
+    setup.proxy.set_mode(impostor_mode());
+    let joined = join(&token, &setup.host("b"));
+    rejections.record(IMPOSTOR, &token, &joined);
     assert_eq!(
-        scene.middle.told.load(Ordering::SeqCst),
+        setup.proxy.leaked_bytes.load(Ordering::SeqCst),
         0,
-        "bytes were told"
+        "the impostor received data"
     );
 
     // The address leads to another cluster's member.
-    let stranger_place = MemberFlags::new(&scene.dir, "x");
-    let stranger = stranger_place.start();
-    let port = stranger_place.peer_port;
-    scene
-        .middle
-        .go(ProxyMode::Relay(SocketAddr::from(([127, 0, 0, 1], port))));
+    let foreign_options = MemberFlags::new(&setup.dir, "x");
+    let foreign_member = foreign_options.start();
+    let port = foreign_options.peer_port;
+    setup
+        .proxy
+        .set_mode(ProxyMode::Relay(SocketAddr::from(([127, 0, 0, 1], port))));
 
-    let joined = join(&token, &scene.machine("b"));
-    told.refused(OTHER_CLUSTER, &token, &joined);
-    drop(stranger);
+    let joined = join(&token, &setup.host("b"));
+    rejections.record(OTHER_CLUSTER, &token, &joined);
+    drop(foreign_member);
 
-    // Relayed as it is, it works; what was overheard is worth nothing.
-    scene.middle.go(ProxyMode::Relay(scene.peer));
-    lock(&scene.middle.heard).clear();
-    let joined = join(&token, &scene.machine("b"));
+    // The join works through a passive relay, but the captured bytes cannot be replayed.
+    setup.proxy.set_mode(ProxyMode::Relay(setup.peer));
+    lock(&setup.proxy.captured).clear();
+    let joined = join(&token, &setup.host("b"));
     assert!(joined.status.success(), "{}", text(&joined));
-    assert_eq!(scene.members(), 2);
+    assert_eq!(setup.members(), 2);
 
-    replay(&scene);
+    replay(&setup);
 
-    let joined = join(&token, &scene.machine("c"));
-    told.refused("used", &token, &joined);
+    let joined = join(&token, &setup.host("c"));
+    rejections.record("used", &token, &joined);
 
-    let token = expired(&scene);
-    told.refused("expired", &token, &join(&token, &scene.machine("c")));
+    let token = expired(&setup);
+    rejections.record("expired", &token, &join(&token, &setup.host("c")));
 
-    let token = scene.token(&[]);
+    let token = setup.token(&[]);
     let id = token.split('.').nth(1).expect("kv1.ID.…");
-    scene.member.told(&["token", "revoke", id]);
-    told.refused("revoked", &token, &join(&token, &scene.machine("c")));
+    setup.member.run_ok(&["token", "revoke", id]);
+    rejections.record("revoked", &token, &join(&token, &setup.host("c")));
 
-    let list = scene.member.told(&["member", "list"]);
-    let id = list.split(',').next().expect("an id").trim().to_owned();
-    let token = scene.token(&["--role", "rejoin", "--member", &id]);
-    told.refused(
-        "another purpose",
-        &token,
-        &join(&token, &scene.machine("c")),
-    );
+    let list = setup.member.run_ok(&["member", "list"]);
+    let id = list
+        .split(',')
+        .next()
+        .expect("a member ID")
+        .trim()
+        .to_owned();
+    let token = setup.token(&["--role", "rejoin", "--member", &id]);
+    rejections.record("another purpose", &token, &join(&token, &setup.host("c")));
 
-    assert_eq!(scene.members(), 2, "nobody else came in");
-    told.are_distinct_and_helpful(&[
+    assert_eq!(setup.members(), 2, "an unexpected member joined");
+    rejections.assert_distinct_messages(&[
         (IMPOSTOR, "the connection is being intercepted"),
         (OTHER_CLUSTER, "the address now belongs to another cluster"),
         ("used", "used token"),
@@ -291,14 +299,14 @@ fn a_token_is_good_for_one_machine_of_its_cluster_and_for_nothing_else() {
         ("revoked", "unknown token"),
         ("another purpose", "wrong role"),
     ]);
-    scene.logs_no_secret_of(&token);
+    setup.assert_secret_not_logged(&token);
 }
 
 impl JoinAttackSetup {
-    /// Checks that the member logs a rejected join with the token's id, and never its secret.
-    fn logs_no_secret_of(&self, token: &str) {
+    /// Checks that the member logs the rejected join, but not the token's secret.
+    fn assert_secret_not_logged(&self, token: &str) {
         let server = &self.member.server;
-        // The line of the last attempt may be late.
+        // The last attempt may not be logged yet.
         server.wait_log(|line| {
             line.contains("rejected a join request") && line.contains("wrong role")
         });
@@ -307,94 +315,96 @@ impl JoinAttackSetup {
     }
 }
 
-/// A token whose time is up.
-fn expired(scene: &JoinAttackSetup) -> String {
-    // One that is over before it is written down would not be made.
-    let token = scene.token(&["--ttl", "5s"]);
+/// Returns an expired token.
+fn expired(setup: &JoinAttackSetup) -> String {
+    // A token that expires before it is committed would not be created.
+    let token = setup.token(&["--ttl", "5s"]);
     until(|| {
-        let list = scene.member.told(&["token", "list"]);
+        let list = setup.member.run_ok(&["token", "list"]);
         list.contains(", expired, ").then_some(()).ok_or(list)
     });
     token
 }
 
-/// Sends again what a machine has sent, byte for byte.
-fn replay(scene: &JoinAttackSetup) {
-    // What passed is kept once the connection has ended, which may be after the machine was let in.
-    let heard = until(|| {
-        let heard = lock(&scene.middle.heard).clone();
-        let has_request = heard.iter().any(|said| said.len() > 200);
+/// Replays the captured connections byte for byte.
+fn replay(setup: &JoinAttackSetup) {
+    // A connection is recorded when it closes, which may be after the join has completed.
+    let captured = until(|| {
+        let captured = lock(&setup.proxy.captured).clone();
+        let has_request = captured.iter().any(|bytes| bytes.len() > 200);
         has_request
-            .then_some(heard)
-            .ok_or("no request was overheard")
+            .then_some(captured)
+            .ok_or("no request was captured")
     });
 
-    let before = scene.members();
-    for said in heard {
-        let mut stream = TcpStream::connect(scene.peer).expect("the member listens");
-        let _refused = stream.write_all(&said);
-        let _gone = stream.shutdown(Shutdown::Write);
-        let mut answer = Vec::new();
-        let _cut = stream.read_to_end(&mut answer);
+    let before = setup.members();
+    for bytes in captured {
+        let mut stream = TcpStream::connect(setup.peer).expect("the member listens");
+        let _rejected = stream.write_all(&bytes);
+        let _closed = stream.shutdown(Shutdown::Write);
+        let mut response = Vec::new();
+        let _cut = stream.read_to_end(&mut response);
     }
 
-    assert_eq!(scene.members(), before, "a replay let somebody in");
+    assert_eq!(setup.members(), before, "a replay added a member");
 }
 
 #[test]
-fn of_two_machines_with_one_token_one_comes_in() {
-    let scene = JoinAttackSetup::new("two-machines");
+fn concurrent_joins_with_one_token_admit_one() {
+    let setup = JoinAttackSetup::new("two-machines");
     for round in 0..3 {
-        let token = scene.token(&["--role", "learner"]);
+        let token = setup.token(&["--role", "learner"]);
         let start = |name: String| {
-            let place = scene.machine(&name);
+            let options = setup.host(&name);
             let mut command = Command::new(kvorum_bin());
-            command.arg("join").arg(&token).args(place.settings());
+            command.arg("join").arg(&token).args(options.settings());
             command.stdout(Stdio::piped()).stderr(Stdio::piped());
             command.spawn().expect("starts")
         };
-        let both = ["left", "right"].map(|side| start(format!("{side}-{round}")));
-        let both = both.map(|child| child.wait_with_output().expect("ends"));
-        let good = both.iter().filter(|output| output.status.success()).count();
-        let said: Vec<String> = both.iter().map(text).collect();
-        assert_eq!(good, 1, "{said:#?}");
+        let both = ["left", "right"].map(|name| start(format!("{name}-{round}")));
+        let both = both.map(|child| child.wait_with_output().expect("the process exits"));
+        let successes = both.iter().filter(|output| output.status.success()).count();
+        let message: Vec<String> = both.iter().map(text).collect();
+        assert_eq!(successes, 1, "{message:#?}");
         assert!(
-            said.iter().any(|said| said.contains("used token")),
-            "{said:#?}"
+            message.iter().any(|message| message.contains("used token")),
+            "{message:#?}"
         );
         assert!(
-            said.iter().all(|said| !said.contains(&secret_of(&token))),
-            "{said:#?}"
+            message
+                .iter()
+                .all(|message| !message.contains(&secret_of(&token))),
+            "{message:#?}"
         );
 
-        // Room for the next learner.
-        let list = scene.member.told(&["member", "list"]);
+        // Free the learner slot for the next round.
+        let list = setup.member.run_ok(&["member", "list"]);
         let learner = list.lines().find(|line| line.trim_end().ends_with("true"));
         let id = learner
             .and_then(|line| line.split(',').next())
-            .expect("one came in");
-        scene.member.told(&["member", "remove", id.trim()]);
+            .expect("one learner joined");
+        setup.member.run_ok(&["member", "remove", id.trim()]);
     }
 }
 
-/// Who knows everything about a token but its secret is rejected, and the token stays good.
+/// A request with the right token ID and a wrong secret is rejected, and the token stays valid.
 #[test]
-fn a_guessed_secret_is_refused_and_uses_nothing_up() {
-    let scene = JoinAttackSetup::new("guessed-secret");
-    let text = scene.token(&[]);
-    let token = JoinToken::parse(&text).expect("its own text");
+fn wrong_secret_does_not_consume_token() {
+    let setup = JoinAttackSetup::new("guessed-secret");
+    let text = setup.token(&[]);
+    let token = JoinToken::parse(&text).expect("a valid token");
     let key = KeyPair::generate().expect("a key");
     let csr_der = csr::create(&key).expect("a request");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime");
-    let ask = |secret: &[u8]| {
+    let send_join = |secret: &[u8]| {
         runtime.block_on(async {
             let config = token.pin.client_config();
             let connector = TlsConnector::from(Arc::new(config.expect("TLS")));
             let name = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
-            let socket = tokio::net::TcpStream::connect(scene.peer).await;
+            let socket = tokio::net::TcpStream::connect(setup.peer).await;
             let socket = socket.expect("the member listens");
             let stream = connector.connect(name, socket).await.expect("a handshake");
             let request = JoinRequest {
@@ -407,93 +417,99 @@ fn a_guessed_secret_is_refused_and_uses_nothing_up() {
                 ..JoinRequest::default()
             };
             let response = send_join_request(stream, request).await;
-            response.expect("an answer").result
+            response.expect("a response").result
         })
     };
-    let Some(Answer::Refused(refused)) = ask(&[7; 16]) else {
-        panic!("it was taken");
+    let Some(JoinResult::Refused(rejected)) = send_join(&[7; 16]) else {
+        panic!("the wrong secret was accepted");
     };
 
-    assert_eq!(refused.reason(), JoinErrorCode::Secret, "{refused:?}");
-    assert!(!refused.text.contains(&secret_of(&text)), "{refused:?}");
-    println!("with a guessed secret: {}", refused.text);
-    assert!(matches!(ask(&token.secret[..]), Some(Answer::Granted(_))));
+    assert_eq!(rejected.reason(), JoinErrorCode::Secret, "{rejected:?}");
+    assert!(!rejected.text.contains(&secret_of(&text)), "{rejected:?}");
+    println!("with a guessed secret: {}", rejected.text);
+    assert!(matches!(
+        send_join(&token.secret[..]),
+        Some(JoinResult::Granted(_))
+    ));
 }
 
 #[test]
-fn every_slip_of_a_key_is_found_without_asking_anybody() {
-    let scene = JoinAttackSetup::new("slips");
-    let token = scene.token(&[]);
-    let whole = JoinToken::parse(&token).expect("its own text");
+fn detects_token_typos_locally() {
+    let setup = JoinAttackSetup::new("slips");
+    let token = setup.token(&[]);
+    let original = JoinToken::parse(&token).expect("a valid token");
     let letters: Vec<char> = (' '..='~').collect();
     let all: Vec<char> = token.chars().collect();
-    let mut slips = 0;
+    let mut typos = 0;
     let mut same = 0;
     let mut reasons = std::collections::BTreeSet::new();
 
-    let mut look = |changed: String| {
+    let mut check = |changed: String| {
         if changed == token {
             return;
         }
 
-        slips += 1;
+        typos += 1;
         match JoinToken::parse(&changed) {
             Ok(read) => {
-                assert!(read == whole, "{changed} is read as another token");
-                assert_eq!(changed.replace(' ', ""), token, "only blanks do not matter");
+                assert!(read == original, "{changed} is read as another token");
+                assert_eq!(changed.replace(' ', ""), token, "only spaces are ignored");
                 same += 1;
             }
-            Err(slip) => {
-                let said = slip.to_string();
-                assert!(!said.contains(&secret_of(&token)), "{said}");
-                reasons.insert(said);
+            Err(error) => {
+                let output = error.to_string();
+                assert!(!output.contains(&secret_of(&token)), "{output}");
+                reasons.insert(output);
             }
         }
     };
 
-    for place in 0..all.len() {
+    for position in 0..all.len() {
         for letter in &letters {
             let mut changed = all.clone();
-            changed[place] = *letter;
-            look(changed.iter().collect());
+            changed[position] = *letter;
+            check(changed.iter().collect());
             let mut longer = all.clone();
-            longer.insert(place, *letter);
-            look(longer.iter().collect());
+            longer.insert(position, *letter);
+            check(longer.iter().collect());
         }
 
         let mut shorter = all.clone();
-        shorter.remove(place);
-        look(shorter.iter().collect());
-        if place > 0 {
+        shorter.remove(position);
+        check(shorter.iter().collect());
+        if position > 0 {
             let mut swapped = all.clone();
-            swapped.swap(place - 1, place);
-            look(swapped.iter().collect());
+            swapped.swap(position - 1, position);
+            check(swapped.iter().collect());
         }
     }
 
     println!(
-        "slips: {slips} tried, {same} of them are the same token with a blank in it, the others are refused as: {reasons:#?}"
+        "typos: {typos} tried, {same} only added a space, the others were rejected with: {reasons:#?}"
     );
 
-    // The binary says the same, and asks nobody.
-    let before = scene.middle.connections.load(Ordering::SeqCst);
-    for place in (0..all.len()).step_by(7) {
+    // The binary also rejects typos without connecting.
+    let before = setup.proxy.connections.load(Ordering::SeqCst);
+    for position in (0..all.len()).step_by(7) {
         let mut changed = all.clone();
-        changed[place] = if changed[place] == '7' { '8' } else { '7' };
+        changed[position] = if changed[position] == '7' { '8' } else { '7' };
         let changed: String = changed.into_iter().collect();
-        let refused = join(&changed, &scene.machine("b"));
-        let said = text(&refused);
-        assert_eq!(refused.status.code(), Some(7), "{place}: {said}");
-        assert!(!said.contains(&secret_of(&changed)), "{place}: {said}");
+        let rejected = join(&changed, &setup.host("b"));
+        let output = text(&rejected);
+        assert_eq!(rejected.status.code(), Some(7), "{position}: {output}");
+        assert!(
+            !output.contains(&secret_of(&changed)),
+            "{position}: {output}"
+        );
     }
 
-    assert_eq!(scene.middle.connections.load(Ordering::SeqCst), before);
-    let begin = Instant::now();
-    let joined = join(&token, &scene.machine("b"));
+    assert_eq!(setup.proxy.connections.load(Ordering::SeqCst), before);
+    let started = Instant::now();
+    let joined = join(&token, &setup.host("b"));
     assert!(
         joined.status.success(),
         "after {:?}: {}",
-        begin.elapsed(),
+        started.elapsed(),
         text(&joined)
     );
 }

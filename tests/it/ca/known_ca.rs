@@ -1,4 +1,4 @@
-//! CA with keys known to the test, stored where a member would create its own. So tests can create certificates that
+//! A CA whose keys the test knows, installed where a member would create its own. Lets tests create certificates that
 //! no member would issue.
 
 use std::fs;
@@ -34,7 +34,7 @@ pub(crate) struct KnownCa {
 
 impl KnownCa {
     /// Creates a CA as earlier versions did at this time: the root expires after ten years, the issuing CA after one.
-    pub(crate) fn made_at(unix_s: i64) -> Self {
+    pub(crate) fn created_at(unix_s: i64) -> Self {
         let days = |days| Validity::from_now(unix_s, days * DAY_S);
         let domain = TrustDomain::generate().expect("random");
         let root = RootCa::generate(&domain, days(3653)).expect("a root");
@@ -60,27 +60,27 @@ impl KnownCa {
         Arc::new(tls::join_server_config(bundle, Arc::new(trust)).expect("valid"))
     }
 
-    /// A certificate for the member in a data directory.
+    /// Issues a certificate for the member in `data_dir`.
     pub(crate) fn node(&self, data_dir: &Path, validity: Validity) -> KeyPairChain {
-        let member = fs::read(data_dir.join("member.json")).expect("a member lives here");
-        let member: Value = serde_json::from_slice(&member).expect("is JSON");
-        let id = member["member_id"].as_str().expect("in hexadecimal digits");
+        let member = fs::read(data_dir.join("member.json")).expect("member.json exists");
+        let member: Value = serde_json::from_slice(&member).expect("valid JSON");
+        let id = member["member_id"].as_str().expect("a hexadecimal ID");
         let subject = CertificateSubject::Member {
-            member_id: u64::from_str_radix(id, 16).expect("in hexadecimal digits"),
+            member_id: u64::from_str_radix(id, 16).expect("a hexadecimal ID"),
             member_name: member["name"].as_str().unwrap_or_default().to_owned(),
             names: vec!["127.0.0.1".into(), "localhost".into()],
         };
         self.sign(&subject, validity)
     }
 
-    /// Makes this the authority of the member in a data directory, which has none.
-    pub(crate) fn found(&self, data_dir: &Path, node: &KeyPairChain) {
+    /// Installs this CA for the member in `data_dir`, which must not have one yet.
+    pub(crate) fn install(&self, data_dir: &Path, node: &KeyPairChain) {
         let sealed = |key: &KeyPair, aad| {
             let sealed = seal(&self.seal_key, key.pkcs8(), aad);
             sealed.expect("sealed").into()
         };
         let validity = Validity::from_certificate(&self.issuer.certificate).expect("a certificate");
-        let founding = CaInit {
+        let init = CaInit {
             domain: self.domain.0.to_vec().into(),
             root_der: self.root.certificate.to_vec().into(),
             sealed_root_key: sealed(&self.root.key, ROOT_KEY_AAD),
@@ -100,7 +100,7 @@ impl KnownCa {
             (secret_files::SEAL_KEY, self.seal_key.to_text().as_bytes()),
             (secret_files::CA_PEM, ca.as_bytes()),
             (secret_files::MEMBER_PEM, node.to_pem().as_bytes()),
-            ("founding", &founding.encode_to_vec()),
+            ("founding", &init.encode_to_vec()),
             (secret_files::DOMAIN, self.domain.to_string().as_bytes()),
         ] {
             secret_files::write_secret(&dir, name, bytes).expect("written");

@@ -1,7 +1,7 @@
-//! Load on all members, which accounts for every request.
+//! A load on all members that accounts for every request.
 //!
 //! Each worker puts a key and reads it back on one member. It opens a new connection every second and whenever its
-//! certificate files change. A failed request is judged by what was done to the cluster at that time
+//! certificate files change. A failed request is classified by the failures injected at that time
 //! (`InjectedFailures`):
 //!
 //! * if its member was being killed or started, the client tries another member, and the request has failed only if
@@ -24,16 +24,16 @@ use super::tls_client::{Files, PresentedSerials};
 use crate::support::compare::{get, put};
 use crate::support::rpc::Rpc;
 
-/// As etcd's clients wait for one call.
-const CALL: Duration = Duration::from_secs(20);
-/// Between two attempts of a client.
+/// Deadline of one call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Delay between retries.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// A connection lives so long: each new one shows the certificate of now.
-const CONNECTION: Duration = Duration::from_secs(1);
-/// After the kill of a leader, what was on its way through it may be lost for so long.
-const LEADER_LOST: Duration = Duration::from_secs(20);
+/// Workers reconnect after this time, so that they see the server's current certificate.
+const CONNECTION_LIFETIME: Duration = Duration::from_secs(1);
+/// How long after a leader is killed its in-flight requests may fail.
+const LEADER_LOSS_WINDOW: Duration = Duration::from_secs(20);
 /// Errors that etcd returns after the loss of a leader.
-const LEADER_TEXTS: [&str; 4] = [
+const LEADER_LOSS_ERRORS: [&str; 4] = [
     "etcdserver: leader changed",
     "etcdserver: no leader",
     "etcdserver: request timed out, possibly due to previous leader failure",
@@ -43,9 +43,9 @@ const LEADER_TEXTS: [&str; 4] = [
 /// Failures that the test currently causes.
 #[derive(Debug, Default)]
 pub(crate) struct InjectedFailures {
-    /// Members that were killed, and when they served again; nothing yet where they do not.
+    /// Killed members, with the time at which each was ready again, if it is.
     down: Mutex<BTreeMap<SocketAddr, Option<Instant>>>,
-    /// When a leader was killed last.
+    /// When a leader was last killed.
     leader_killed: Mutex<Option<Instant>>,
 }
 
@@ -54,13 +54,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl InjectedFailures {
-    /// Told before the kill.
-    pub(crate) fn goes_down(&self, member: SocketAddr) {
+    /// Call before killing a member.
+    pub(crate) fn mark_down(&self, member: SocketAddr) {
         lock(&self.down).insert(member, None);
     }
 
-    /// Told once it serves again.
-    pub(crate) fn is_back(&self, member: SocketAddr) {
+    /// Call once the member is ready again.
+    pub(crate) fn mark_up(&self, member: SocketAddr) {
         lock(&self.down).insert(member, Some(Instant::now()));
     }
 
@@ -68,14 +68,14 @@ impl InjectedFailures {
         *lock(&self.leader_killed) = Some(Instant::now());
     }
 
-    /// Returns `true` if a request that began at `begun` may have met the member while it was down.
-    fn was_down(&self, member: SocketAddr, begun: Instant) -> bool {
+    /// Returns `true` if a request started at `started` may have reached the member while it was down.
+    fn was_down(&self, member: SocketAddr, started: Instant) -> bool {
         let down = lock(&self.down).get(&member).copied();
-        down.is_some_and(|back| back.is_none_or(|back| begun < back))
+        down.is_some_and(|up_since| up_since.is_none_or(|up_since| started < up_since))
     }
 
     fn leader_lost(&self) -> bool {
-        lock(&self.leader_killed).is_some_and(|at| at.elapsed() < LEADER_LOST)
+        lock(&self.leader_killed).is_some_and(|at| at.elapsed() < LEADER_LOSS_WINDOW)
     }
 }
 
@@ -83,30 +83,30 @@ impl InjectedFailures {
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     pub(crate) done: AtomicU64,
-    /// Answered by another member, because the one that was asked was killed.
+    /// Retries on another member because the first was killed.
     pub(crate) retried_elsewhere: AtomicU64,
-    /// Asked again after a leader was killed.
+    /// Retries after a leader was killed.
     pub(crate) retried_later: AtomicU64,
-    /// All others, in words.
+    /// Descriptions of all other failures.
     pub(crate) failed: Mutex<Vec<String>>,
 }
 
 /// A load that runs until it is stopped.
 pub(crate) struct Load {
     pub(crate) tally: Arc<Tally>,
-    pub(crate) damage: Arc<InjectedFailures>,
-    /// For each member, what it has shown.
+    pub(crate) failures: Arc<InjectedFailures>,
+    /// The certificates that each member has presented.
     pub(crate) seen: Vec<PresentedSerials>,
     stop: Arc<AtomicBool>,
     workers: Vec<JoinHandle<()>>,
 }
 
 impl Load {
-    /// So many workers for each member.
+    /// Starts `workers_each` workers per member.
     pub(crate) fn start(members: &[SocketAddr], files: &Files, workers_each: usize) -> Self {
         let mut load = Self {
             tally: Arc::default(),
-            damage: Arc::default(),
+            failures: Arc::default(),
             seen: members
                 .iter()
                 .map(|_| PresentedSerials::default())
@@ -115,17 +115,17 @@ impl Load {
             workers: Vec::new(),
         };
 
-        for (place, number) in
+        for (index, number) in
             (0..members.len()).flat_map(|p| (0..workers_each).map(move |n| (p, n)))
         {
             let worker = Worker {
-                name: format!("{place}-{number}"),
-                place,
+                name: format!("{index}-{number}"),
+                index,
                 members: members.to_vec(),
                 files: files.clone(),
                 seen: load.seen.clone(),
                 tally: load.tally.clone(),
-                damage: load.damage.clone(),
+                failures: load.failures.clone(),
                 stop: load.stop.clone(),
             };
             load.workers.push(tokio::spawn(worker.run()));
@@ -134,7 +134,7 @@ impl Load {
         load
     }
 
-    /// Ends it; the tally is complete then.
+    /// Stops the workers and returns the final tally.
     pub(crate) async fn stop(self) -> (Arc<Tally>, Vec<PresentedSerials>) {
         self.stop.store(true, Ordering::SeqCst);
         for worker in self.workers {
@@ -146,16 +146,16 @@ impl Load {
 
 struct Worker {
     name: String,
-    place: usize,
+    index: usize,
     members: Vec<SocketAddr>,
     files: Files,
     seen: Vec<PresentedSerials>,
     tally: Arc<Tally>,
-    damage: Arc<InjectedFailures>,
+    failures: Arc<InjectedFailures>,
     stop: Arc<AtomicBool>,
 }
 
-/// A connection and what it was made with.
+/// A connection and the client certificate that it uses.
 struct WorkerConnection {
     rpc: Rpc,
     since: Instant,
@@ -164,115 +164,117 @@ struct WorkerConnection {
 
 /// Classification of a failed request.
 enum FailureCause {
-    Elsewhere,
-    Later,
+    MemberDown,
+    LeaderLost,
     Failed,
 }
 
 impl Worker {
     async fn run(self) {
-        let mut line = None;
+        let mut connection = None;
         let mut number = 0u64;
         while !self.stop.load(Ordering::SeqCst) {
             number += 1;
             let value = number.to_string();
-            let begun = Instant::now();
-            if let Err(text) = self.request(self.place, &mut line, &value).await {
-                self.again(&value, begun, text).await;
+            let started = Instant::now();
+            if let Err(text) = self.request(self.index, &mut connection, &value).await {
+                self.retry(&value, started, text).await;
             }
             self.tally.done.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    fn judge(&self, place: usize, begun: Instant, text: &str) -> FailureCause {
-        if self.damage.was_down(self.members[place], begun) {
-            FailureCause::Elsewhere
-        } else if self.damage.leader_lost() && LEADER_TEXTS.iter().any(|t| text.contains(t)) {
-            FailureCause::Later
+    fn classify(&self, index: usize, started: Instant, text: &str) -> FailureCause {
+        if self.failures.was_down(self.members[index], started) {
+            FailureCause::MemberDown
+        } else if self.failures.leader_lost() && LEADER_LOSS_ERRORS.iter().any(|t| text.contains(t))
+        {
+            FailureCause::LeaderLost
         } else {
             FailureCause::Failed
         }
     }
 
     /// Retries a failed request as a client that knows all members.
-    async fn again(&self, value: &str, first_begun: Instant, first: String) {
-        let mut place = self.place;
-        let mut begun = first_begun;
+    async fn retry(&self, value: &str, first_started: Instant, first: String) {
+        let mut index = self.index;
+        let mut started = first_started;
         let mut text = first;
         loop {
-            match self.judge(place, begun, &text) {
-                FailureCause::Elsewhere => {
+            match self.classify(index, started, &text) {
+                FailureCause::MemberDown => {
                     self.tally.retried_elsewhere.fetch_add(1, Ordering::Relaxed);
-                    place = (place + 1) % self.members.len();
+                    index = (index + 1) % self.members.len();
                 }
-                FailureCause::Later => {
+                FailureCause::LeaderLost => {
                     self.tally.retried_later.fetch_add(1, Ordering::Relaxed);
                 }
-                FailureCause::Failed => return self.failed(place, &text),
+                FailureCause::Failed => return self.failed(index, &text),
             }
 
-            if first_begun.elapsed() > PATIENCE {
-                return self.failed(place, &format!("nobody answered: {text}"));
+            if first_started.elapsed() > PATIENCE {
+                return self.failed(index, &format!("retries timed out: {text}"));
             }
 
             sleep(RETRY_PAUSE).await;
-            begun = Instant::now();
-            match self.request(place, &mut None, value).await {
+            started = Instant::now();
+            match self.request(index, &mut None, value).await {
                 Ok(()) => return,
                 Err(next) => text = next,
             }
         }
     }
 
-    fn failed(&self, place: usize, text: &str) {
-        let told = format!("{} of {} at member {place}: {text}", self.name, self.place);
-        lock(&self.tally.failed).push(told);
+    fn failed(&self, index: usize, text: &str) {
+        let description = format!("{} of {} at member {index}: {text}", self.name, self.index);
+        lock(&self.tally.failed).push(description);
     }
 
-    /// Puts, and reads back.
+    /// Puts a value and reads it back.
     async fn request(
         &self,
-        place: usize,
-        line: &mut Option<WorkerConnection>,
+        index: usize,
+        connection: &mut Option<WorkerConnection>,
         value: &str,
     ) -> Result<(), String> {
-        let asked = async {
-            let rpc = self.connection(place, line).await?;
+        let request = async {
+            let rpc = self.connection(index, connection).await?;
             let key = format!("load/{}", self.name);
-            let told = |status: tonic::Status| format!("{:?} {}", status.code(), status.message());
-            rpc.call(put(&key, value)).await.map_err(told)?;
-            let found = rpc.call(get(&key)).await.map_err(told)?;
+            let describe =
+                |status: tonic::Status| format!("{:?} {}", status.code(), status.message());
+            rpc.call(put(&key, value)).await.map_err(describe)?;
+            let found = rpc.call(get(&key)).await.map_err(describe)?;
             match found.kvs.first() {
                 Some(pair) if pair.value == value => Ok(()),
                 found => Err(format!("{key} is {found:?}, not {value}")),
             }
         };
-        let answer = timeout(CALL, asked).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {CALL:?}")));
-        if answer.is_err() {
-            *line = None;
+        let result = timeout(CALL_TIMEOUT, request).await;
+        let result = result.unwrap_or_else(|_| Err(format!("no response within {CALL_TIMEOUT:?}")));
+        if result.is_err() {
+            *connection = None;
         }
 
-        answer
+        result
     }
 
     async fn connection(
         &self,
-        place: usize,
-        line: &mut Option<WorkerConnection>,
+        index: usize,
+        connection: &mut Option<WorkerConnection>,
     ) -> Result<Rpc, String> {
         let files = self.files.state();
-        if let Some(line) = line.as_ref()
-            && line.since.elapsed() < CONNECTION
-            && line.files == files
+        if let Some(connection) = connection.as_ref()
+            && connection.since.elapsed() < CONNECTION_LIFETIME
+            && connection.files == files
         {
-            return Ok(line.rpc.clone());
+            return Ok(connection.rpc.clone());
         }
 
-        let config = self.files.config_soon(&self.seen[place]);
-        let rpc = Rpc::connect_tls(self.members[place], config).await;
-        let rpc = rpc.map_err(|error| words(&error))?;
-        *line = Some(WorkerConnection {
+        let config = self.files.load_config(&self.seen[index]);
+        let rpc = Rpc::connect_tls(self.members[index], config).await;
+        let rpc = rpc.map_err(|error| error_chain(&error))?;
+        *connection = Some(WorkerConnection {
             rpc: rpc.clone(),
             since: Instant::now(),
             files,
@@ -281,8 +283,8 @@ impl Worker {
     }
 }
 
-/// An error with all that is behind it.
-fn words(error: &dyn std::error::Error) -> String {
+/// Formats an error with its chain of sources.
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(error) = next {

@@ -23,24 +23,28 @@ use crate::support::compare::{get, put};
 use crate::support::rpc::{Duplex, Rpc};
 use crate::support::until::until_async;
 
-/// Starts it with a console and figures, both over TLS; where they are.
-fn start_with_all(place: &MemberFlags) -> (Member, SocketAddr, SocketAddr) {
-    let [console, figures] = free_ports();
+/// Starts the member with TLS console and metrics listeners, and returns their addresses.
+fn start_with_console_and_metrics(options: &MemberFlags) -> (Member, SocketAddr, SocketAddr) {
+    let [console, metrics] = free_ports();
     let listeners = [
         ("--listen-console-url", console),
-        ("--listen-metrics-urls", figures),
+        ("--listen-metrics-urls", metrics),
     ];
     let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
-    (place.start_listening(&listeners), at(console), at(figures))
+    (
+        options.start_listening(&listeners),
+        at(console),
+        at(metrics),
+    )
 }
 
-/// A sign-in to the console by a certificate.
+/// Console login with a client certificate.
 const SIGN_IN: &str = "POST /admin/v1/login/certificate";
-const FIGURES: &str = "GET /metrics";
+const METRICS: &str = "GET /metrics";
 
-/// The first line of the answer to one request; none where there is no answer.
-async fn status(at: SocketAddr, files: &Files, what: &str) -> Option<String> {
-    let config = files.config_soon(&PresentedSerials::default());
+/// Sends a request and returns the status line, or `None` if there is no response.
+async fn status(at: SocketAddr, files: &Files, request_line: &str) -> Option<String> {
+    let config = files.load_config(&PresentedSerials::default());
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
@@ -49,25 +53,25 @@ async fn status(at: SocketAddr, files: &Files, what: &str) -> Option<String> {
     let mut stream = stream.ok()?;
 
     let request = format!(
-        "{what} HTTP/1.1\r\nHost: {at}\r\nOrigin: https://{at}\r\nX-Kvorum: 1\r\nContent-Type: application/json\r\n\
+        "{request_line} HTTP/1.1\r\nHost: {at}\r\nOrigin: https://{at}\r\nX-Kvorum: 1\r\nContent-Type: application/json\r\n\
          Content-Length: 2\r\nConnection: close\r\n\r\n{{}}"
     );
     stream.write_all(request.as_bytes()).await.ok()?;
 
-    let mut answer = Vec::new();
-    // An end without TLS's goodbye is an end as well.
-    let _ended = stream.read_to_end(&mut answer).await;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    answer.lines().next().map(str::to_owned)
+    let mut response = Vec::new();
+    // Treat a close without a TLS close_notify as end of stream.
+    let _ended = stream.read_to_end(&mut response).await;
+    let response = String::from_utf8_lossy(&response).into_owned();
+    response.lines().next().map(str::to_owned)
 }
 
-async fn is_served(at: SocketAddr, files: &Files, what: &str) -> bool {
-    let status = status(at, files, what).await;
+async fn is_served(at: SocketAddr, files: &Files, request_line: &str) -> bool {
+    let status = status(at, files, request_line).await;
     status.is_some_and(|line| line.contains(" 200"))
 }
 
-/// A copy of the administrator's files of a member.
-fn stolen(member: &Member, to: &Path) -> Files {
+/// Copies a member's admin certificate, key and roots.
+fn copy_admin_files(member: &Member, to: &Path) -> Files {
     fs::create_dir_all(to).expect("a directory");
     let own = Files::admin(member);
     let copy = Files {
@@ -86,7 +90,7 @@ fn stolen(member: &Member, to: &Path) -> Files {
     copy
 }
 
-/// A watch that is open; when it ended.
+/// Opens a watch. The task returns the time at which it ended.
 async fn watch(rpc: &Rpc) -> tokio::task::JoinHandle<Instant> {
     let mut stream: Duplex<pb::WatchRequest> = rpc.open();
     let create = pb::WatchCreateRequest {
@@ -106,73 +110,73 @@ async fn watch(rpc: &Rpc) -> tokio::task::JoinHandle<Instant> {
     })
 }
 
-/// Until a new connection is worth nothing.
-async fn refused(at: SocketAddr, files: &Files) {
+/// Waits until new connections with these files are rejected.
+async fn wait_until_rejected(at: SocketAddr, files: &Files) {
     until_async(async || match files.connect(at).await {
-        Ok(rpc) if rpc.call(get("k")).await.is_ok() => Err("it is served"),
+        Ok(rpc) if rpc.call(get("k")).await.is_ok() => Err("still accepted"),
         _ => Ok(()),
     })
     .await;
 }
 
-async fn status_with(member: &Member, part: &str) -> String {
+async fn wait_for_ca_status(member: &Member, part: &str) -> String {
     until_async(async || {
-        let told = text(&member.tool(&["ca", "status"]));
-        if told.contains(part) {
-            Ok(told)
+        let output = text(&member.run_cli(&["ca", "status"]));
+        if output.contains(part) {
+            Ok(output)
         } else {
-            Err(told)
+            Err(output)
         }
     })
     .await
 }
 
-/// Removes the third member and returns its id.
-async fn remove_third(three: &TestCluster) -> String {
-    let own = three.members[2].tool(&["member", "list"]);
+/// Removes the third member and returns its ID.
+async fn remove_third(cluster: &TestCluster) -> String {
+    let own = cluster.members[2].run_cli(&["member", "list"]);
     let own = text(&own);
     let line = own.lines().find(|line| line.contains(", c, "));
     let id = line.and_then(|line| line.split(',').next());
     let id = id.unwrap_or_else(|| panic!("{own}")).to_owned();
 
-    // One that has just started is not counted on at once.
+    // Retry: a member that has just started does not count as healthy yet.
     until_async(async || {
-        let said = three.members[0].tool(&["member", "remove", &id]);
-        said.status.success().then_some(()).ok_or(text(&said))
+        let output = cluster.members[0].run_cli(&["member", "remove", &id]);
+        output.status.success().then_some(()).ok_or(text(&output))
     })
     .await;
     id
 }
 
-/// And nobody takes that back.
-fn is_listed_as_refused(three: &TestCluster, serial: &str, id: &str) {
-    let list = three.members[1].told(&["cert", "list"]);
+/// Asserts that the certificate is listed as revoked and cannot be unrevoked.
+fn assert_permanently_revoked(cluster: &TestCluster, serial: &str, id: &str) {
+    let list = cluster.members[1].run_ok(&["cert", "list"]);
     let line = list.lines().find(|line| line.starts_with(serial));
     let line = line.unwrap_or_else(|| panic!("{list}"));
     assert!(line.contains("its member was removed"), "{line}");
     assert!(list.contains(&format!("member {id}")), "{list}");
 
-    let back = three.members[0].tool(&["cert", "unrevoke", serial]);
+    let output = cluster.members[0].run_cli(&["cert", "unrevoke", serial]);
     assert!(
-        text(&back).contains("its member was removed"),
+        text(&output).contains("its member was removed"),
         "{}",
-        text(&back)
+        text(&output)
     );
 }
 
-/// A change of the root waits for what may be shown, and not for this certificate.
-async fn changes_the_root_without(three: &TestCluster, serial: &str) {
-    three.members[0].told(&["ca", "rotate", "--grace", "1h"]);
-    // Once the members have made others for themselves.
-    let told = status_with(&three.members[0], "copy pki/admin.* of member").await;
-    assert!(told.contains("step 4 of 5"), "{told}");
-    assert!(!told.contains(serial), "{told}");
-    assert!(told.contains("--end-grace"), "{told}");
-    three.members[1].told(&["ca", "rotate", "--end-grace"]);
-    status_with(&three.members[0], "no rotation is under way").await;
+/// A root rotation waits for certificates that may still be used, but not for this one.
+async fn rotate_root_ignoring(cluster: &TestCluster, serial: &str) {
+    cluster.members[0].run_ok(&["ca", "rotate", "--grace", "1h"]);
+    // Wait until the members have renewed their own certificates.
+    let output = wait_for_ca_status(&cluster.members[0], "copy pki/admin.* of member").await;
+    assert!(output.contains("step 4 of 5"), "{output}");
+    assert!(!output.contains(serial), "{output}");
+    assert!(output.contains("--end-grace"), "{output}");
+    cluster.members[1].run_ok(&["ca", "rotate", "--end-grace"]);
+    wait_for_ca_status(&cluster.members[0], "no rotation is under way").await;
 }
 
-/// Adds the user of the administrators' certificates, whom the console wants to know.
+/// Adds the user named in admin certificates, which the console login requires.
 async fn add_user(rpc: &Rpc) {
     let user = pb::AuthUserAddRequest {
         name: "root".to_owned(),
@@ -183,67 +187,70 @@ async fn add_user(rpc: &Rpc) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_a_removed_member_made_for_itself_is_worth_nothing() {
+async fn removal_revokes_admin_certificate() {
     let dir = TestDir::new("evicted");
-    let mut three = TestCluster::start(&dir, &[]).await;
-    assert!(three.members[0].server.terminate().success());
+    let mut cluster = TestCluster::start(&dir, &[]).await;
+    assert!(cluster.members[0].server.terminate().success());
 
-    let (member, console, figures) = start_with_all(&three.places[0]);
-    three.members[0] = member;
-    let copy = stolen(&three.members[2], &dir.path().join("stolen"));
+    let (member, console, metrics) = start_with_console_and_metrics(&cluster.options[0]);
+    cluster.members[0] = member;
+    let copy = copy_admin_files(&cluster.members[2], &dir.path().join("stolen"));
     let serial = Serial::from_certificate(&certificates(&copy.cert)[0]).expect("a certificate");
     let serial = serial.to_string();
-    three.lists(&serial).await;
+    cluster.wait_until_listed(&serial).await;
 
-    let good = Files::admin(&three.members[1]);
-    let root = good.connect(address(&three.members[1])).await;
+    let valid = Files::admin(&cluster.members[1]);
+    let root = valid.connect(address(&cluster.members[1])).await;
     let root = root.expect("accepted");
     root.call(put("k", "before")).await.expect("served");
     add_user(&root).await;
 
     let mut open = Vec::new();
-    for member in &three.members[..2] {
+    for member in &cluster.members[..2] {
         let rpc = copy.connect(address(member)).await.expect("accepted");
         rpc.call(get("k")).await.expect("served");
         open.push((watch(&rpc).await, rpc));
     }
 
-    for (at, what) in [(console, SIGN_IN), (figures, FIGURES)] {
+    for (at, request_line) in [(console, SIGN_IN), (metrics, METRICS)] {
         assert!(
-            is_served(at, &copy, what).await,
-            "{what}: {:?}",
-            status(at, &copy, what).await
+            is_served(at, &copy, request_line).await,
+            "{request_line}: {:?}",
+            status(at, &copy, request_line).await
         );
     }
 
-    let id = remove_third(&three).await;
+    let id = remove_third(&cluster).await;
     let removed = Instant::now();
     let mut ended = Vec::new();
-    for (watched, rpc) in open {
-        let at = tokio::time::timeout(PATIENCE, watched).await;
+    for (watch_task, rpc) in open {
+        let at = tokio::time::timeout(PATIENCE, watch_task).await;
         ended.push(at.expect("the watch ends").expect("no panic"));
         let call = rpc.call(get("k")).await.expect_err("an open connection");
         println!("on an open connection: {call}");
     }
 
-    for member in &three.members[..2] {
-        refused(address(member), &copy).await;
+    for member in &cluster.members[..2] {
+        wait_until_rejected(address(member), &copy).await;
     }
 
-    for (at, what) in [(console, SIGN_IN), (figures, FIGURES)] {
+    for (at, request_line) in [(console, SIGN_IN), (metrics, METRICS)] {
         until_async(async || {
-            if is_served(at, &copy, what).await {
-                Err(what)
+            if is_served(at, &copy, request_line).await {
+                Err(request_line)
             } else {
                 Ok(())
             }
         })
         .await;
-        assert!(is_served(at, &good, what).await, "another member's: {what}");
+        assert!(
+            is_served(at, &valid, request_line).await,
+            "another member's certificate: {request_line}"
+        );
     }
 
     println!(
-        "a member removed: its administrator's watches ended after {:?}, everything after {:?}",
+        "member removed: watches with its admin certificate ended after {:?}, all access after {:?}",
         ended
             .iter()
             .map(|at| at.saturating_duration_since(removed))
@@ -255,59 +262,70 @@ async fn what_a_removed_member_made_for_itself_is_worth_nothing() {
         .expect("others are served");
 
     let part = "issued by a member that has been removed";
-    three.members[0].server.wait_log(|line| line.contains(part));
+    cluster.members[0]
+        .server
+        .wait_log(|line| line.contains(part));
 
-    // And of those that did not get in at all.
+    // Rejected handshakes are logged too.
     let part = "rejected connection on client endpoint";
-    three.members[1].server.wait_log(|line| line.contains(part));
+    cluster.members[1]
+        .server
+        .wait_log(|line| line.contains(part));
 
-    is_listed_as_refused(&three, &serial, &id);
-    changes_the_root_without(&three, &serial).await;
+    assert_permanently_revoked(&cluster, &serial, &id);
+    rotate_root_ignoring(&cluster, &serial).await;
 }
 
-/// A copy of an administrator's files works for as long as was promised where it is used, and is not waited for where it
-/// is not.
+/// A copied admin certificate stays valid during the grace period while it is in use. Once it is idle, the rotation
+/// does not wait for it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn a_copy_that_is_used_lives_through_a_change_of_the_root() {
+async fn copied_admin_certificate_survives_rotation_while_used() {
     let dir = TestDir::new("copied-admin");
     let member = MemberFlags::new(&dir, "a").start();
-    let copy = stolen(&member, &dir.path().join("laptop"));
+    let copy = copy_admin_files(&member, &dir.path().join("laptop"));
     let own = Files::admin(&member);
     let at = address(&member);
 
-    // A tenth of it is ten seconds.
-    member.told(&["ca", "rotate", "--grace", "100s"]);
-    let begun = Instant::now();
-    status_with(&member, "step 4 of 5").await;
+    // The idle timeout is a tenth of the grace period: ten seconds.
+    member.run_ok(&["ca", "rotate", "--grace", "100s"]);
+    let started = Instant::now();
+    wait_for_ca_status(&member, "step 4 of 5").await;
 
     let laptop = Files {
-        // Whom to trust it has from the cluster.
+        // The client has fetched the current roots from the cluster.
         roots: own.roots.clone(),
         ..copy
     };
     let used = Instant::now();
     let mut calls = 0;
 
-    // Twice as long as one that is not used is waited for.
+    // Twice the idle timeout.
     while used.elapsed() < Duration::from_secs(20) {
-        let rpc = laptop.connect(at).await.expect("accepted to the end");
-        rpc.call(get("k")).await.expect("served to the end");
+        let rpc = laptop
+            .connect(at)
+            .await
+            .expect("accepted during the grace period");
+        rpc.call(get("k"))
+            .await
+            .expect("served during the grace period");
         calls += 1;
-        // Between two uses.
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 
-    let told = status_with(&member, "step 4 of 5").await;
-    assert!(told.contains("was used at"), "{told}");
+    let output = wait_for_ca_status(&member, "step 4 of 5").await;
+    assert!(output.contains("was used at"), "{output}");
 
-    // From here on nobody uses it.
-    status_with(&member, "no rotation is under way").await;
+    // The copy is idle from here on.
+    wait_for_ca_status(&member, "no rotation is under way").await;
     println!(
         "a copy was used {calls} times for 20 s of a grace period of 100 s; the rotation ended after {:?}",
-        begun.elapsed()
+        started.elapsed()
     );
-    refused(at, &laptop).await;
-    let rpc = own.connect(at).await.expect("the member's own is new");
+    wait_until_rejected(at, &laptop).await;
+    let rpc = own
+        .connect(at)
+        .await
+        .expect("the member's own certificate was renewed");
     rpc.call(get("k")).await.expect("served");
 }

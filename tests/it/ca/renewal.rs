@@ -17,69 +17,74 @@ use crate::number_from_env;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn certificates_are_renewed_under_load_and_no_request_fails() {
-    // The shortest life that a member takes, and time for two renewals of it.
-    let life_s = number_from_env("KVORUM_TEST_RENEWAL_LIFE", 30);
+async fn renewal_under_load_fails_no_request() {
+    // The minimum lifetime that a member accepts, and enough time for two renewals.
+    let lifetime_s = number_from_env("KVORUM_TEST_RENEWAL_LIFE", 30);
     let total_s = number_from_env("KVORUM_TEST_RENEWAL_SECONDS", 65);
     let dir = TestDir::new("renewal");
-    let life = format!("{life_s}s");
+    let lifetime = format!("{lifetime_s}s");
     let flags = [
         "--node-cert-life",
-        &life,
+        &lifetime,
         "--client-cert-life",
-        &life,
+        &lifetime,
         "--console-cert-life",
-        &life,
+        &lifetime,
     ];
-    let three = TestCluster::start(&dir, &flags).await;
+    let cluster = TestCluster::start(&dir, &flags).await;
 
     let out = dir.path().join("client");
-    let files = Files::make(&three.members[0], &out, "app", &[]);
-    let addresses: Vec<_> = three.members.iter().map(address).collect();
-    let before = term(&files, &three).await;
+    let files = Files::issue(&cluster.members[0], &out, "app", &[]);
+    let addresses: Vec<_> = cluster.members.iter().map(address).collect();
+    let before = term(&files, &cluster).await;
     let load = Load::start(&addresses, &files, 2);
     let mut renewals = 0u64;
     let out_text = out.to_string_lossy().into_owned();
 
-    // Two thirds of its life, as the members do it for themselves.
-    let pause = Duration::from_secs(life_s * 2 / 3);
+    // Renew after two thirds of the lifetime, as members do.
+    let pause = Duration::from_secs(lifetime_s * 2 / 3);
     let renewing = async {
         loop {
             tokio::time::sleep(pause).await;
-            three.members[0].told(&["cert", "renew", "app", "--out-dir", &out_text]);
+            cluster.members[0].run_ok(&["cert", "renew", "app", "--out-dir", &out_text]);
             renewals += 1;
         }
     };
     let _over: Result<(), _> = timeout(Duration::from_secs(total_s), renewing).await;
-    let elections = term(&files, &three).await - before;
+    let elections = term(&files, &cluster).await - before;
     let (tally, seen) = load.stop().await;
     let failed = tally.failed.lock().expect("not poisoned").clone();
 
-    let shown: Vec<usize> = seen
+    let presented: Vec<usize> = seen
         .iter()
         .map(super::tls_client::PresentedSerials::count)
         .collect();
     println!(
-        "renewal: {total_s} s, lives of {life_s} s: {} requests, {} failed; certificates that the members showed on the \
-         wire: {shown:?}; the client's was renewed {renewals} times; {elections} elections",
+        "renewal: {total_s} s with a lifetime of {lifetime_s} s: {} requests, {} failed; certificates presented per member: \
+         {presented:?}; {renewals} client renewals; {elections} elections",
         tally.done.load(Ordering::Relaxed),
         failed.len()
     );
-    assert!(failed.is_empty(), "{}\n{}", failed.join("\n"), three.logs());
+    assert!(
+        failed.is_empty(),
+        "{}\n{}",
+        failed.join("\n"),
+        cluster.logs()
+    );
 
-    // A life and a third of it pass between the first sight of one and the last chance to see the next.
-    let wanted = (total_s / life_s).max(2);
-    for count in shown {
+    // Each member must have presented at least one certificate per lifetime.
+    let expected = (total_s / lifetime_s).max(2);
+    for count in presented {
         assert!(
-            count as u64 >= wanted,
-            "{count} certificates, {wanted} are to be seen"
+            count as u64 >= expected,
+            "saw {count} certificates, expected at least {expected}"
         );
     }
 }
 
-async fn term(files: &Files, three: &TestCluster) -> u64 {
-    let rpc = files.connect(address(&three.members[0])).await;
-    let rpc = rpc.expect("a good certificate");
+async fn term(files: &Files, cluster: &TestCluster) -> u64 {
+    let rpc = files.connect(address(&cluster.members[0])).await;
+    let rpc = rpc.expect("the TLS handshake succeeds");
     let status = rpc.call(pb::StatusRequest {}).await;
-    status.expect("it serves").raft_term
+    status.expect("the member serves").raft_term
 }

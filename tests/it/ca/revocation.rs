@@ -23,13 +23,13 @@ use crate::support::compare::{get, put};
 use crate::support::rpc::{Duplex, Rpc};
 use crate::support::until::until_async;
 
-/// Newest revision that a watch received, and the time at which it ended.
+/// The last revision that a watch received, and the time at which it ended.
 struct WatchResult {
-    newest: i64,
+    last_revision: i64,
     ended: Instant,
 }
 
-/// A watch of the whole prefix, open now.
+/// Opens a watch on the prefix `k`.
 async fn watch(rpc: &Rpc) -> JoinHandle<WatchResult> {
     let mut stream: Duplex<pb::WatchRequest> = rpc.open();
     let create = pb::WatchCreateRequest {
@@ -43,26 +43,30 @@ async fn watch(rpc: &Rpc) -> JoinHandle<WatchResult> {
     assert!(created.created && !created.canceled, "{created:?}");
     let rpc = rpc.clone();
     tokio::spawn(async move {
-        let mut newest = 0;
+        let mut last_revision = 0;
         while let Ok(response) = stream.next().await {
-            let of =
+            let revision_of =
                 |event: &kvorum_proto::mvccpb::Event| event.kv.as_ref().map(|kv| kv.mod_revision);
-            newest = response.events.iter().filter_map(of).fold(newest, i64::max);
+            last_revision = response
+                .events
+                .iter()
+                .filter_map(revision_of)
+                .fold(last_revision, i64::max);
             if response.canceled {
                 break;
             }
         }
 
-        // The connection lives as long as this does.
+        // Keep the connection open until the watch ends.
         drop(rpc);
         WatchResult {
-            newest,
+            last_revision,
             ended: Instant::now(),
         }
     })
 }
 
-/// HTTP/1 by TLS: one request after the other on one connection.
+/// An HTTP/1.1 keep-alive connection over TLS.
 struct Http {
     stream: StreamOwned<ClientConnection, TcpStream>,
 }
@@ -78,7 +82,7 @@ impl Http {
         })
     }
 
-    /// The key `k`, through the gateway: the head of the answer.
+    /// Reads the key `k` through the gateway and returns the start of the response.
     fn read(&mut self) -> std::io::Result<String> {
         let body = r#"{"key":"aw=="}"#;
         let request = format!(
@@ -87,46 +91,49 @@ impl Http {
         );
         self.stream.write_all(request.as_bytes())?;
 
-        let mut answer = vec![0; 4096];
-        let count = self.stream.read(&mut answer)?;
+        let mut response = vec![0; 4096];
+        let count = self.stream.read(&mut response)?;
         if count == 0 {
             return Err(std::io::ErrorKind::UnexpectedEof.into());
         }
 
-        Ok(String::from_utf8_lossy(&answer[..count]).into_owned())
+        Ok(String::from_utf8_lossy(&response[..count]).into_owned())
     }
 }
 
 /// TLS configuration with the same certificate for HTTP/1, with session resumption.
 fn http_config(files: &Files) -> Arc<ClientConfig> {
-    let config = files.config_soon(&PresentedSerials::default());
+    let config = files.load_config(&PresentedSerials::default());
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Arc::new(config)
 }
 
-/// Reads again and again over one connection; when that ended.
-fn reads_until_the_end(mut http: Http) -> thread::JoinHandle<Instant> {
+/// Reads in a loop on one connection. The thread returns the time at which it was closed.
+fn read_until_closed(mut http: Http) -> thread::JoinHandle<Instant> {
     thread::spawn(move || {
         until(|| match http.read() {
-            Ok(_) => Err("an open connection is served for ever"),
+            Ok(_) => Err("the open connection is still served"),
             Err(_) => Ok(Instant::now()),
         })
     })
 }
 
-/// An idle connection: when the other side ends it.
-fn idles_until_the_end(mut http: Http) -> thread::JoinHandle<Instant> {
+/// Keeps a connection idle. The thread returns the time at which the server closed it.
+fn idle_until_closed(mut http: Http) -> thread::JoinHandle<Instant> {
     thread::spawn(move || {
         let mut byte = [0];
         let ended = http.stream.read(&mut byte);
-        assert!(!matches!(ended, Ok(1..)), "nobody asked anything");
+        assert!(
+            !matches!(ended, Ok(1..)),
+            "unexpected data on an idle connection"
+        );
 
         if let Err(error) = ended {
             let kinds = [std::io::ErrorKind::WouldBlock, std::io::ErrorKind::TimedOut];
             assert!(
                 !kinds.contains(&error.kind()),
-                "an idle connection stays for ever"
+                "the idle connection was not closed"
             );
         }
 
@@ -134,8 +141,8 @@ fn idles_until_the_end(mut http: Http) -> thread::JoinHandle<Instant> {
     })
 }
 
-/// Tries anew until it is refused; when the first attempt began that was.
-async fn refused_at(at: SocketAddr, files: &Files) -> Instant {
+/// Reconnects until rejected, and returns the start time of the first rejected attempt.
+async fn wait_until_rejected(at: SocketAddr, files: &Files) -> Instant {
     until_async(async || {
         let attempt = Instant::now();
         match files.connect(at).await {
@@ -146,20 +153,24 @@ async fn refused_at(at: SocketAddr, files: &Files) -> Instant {
     .await
 }
 
-struct Open {
+struct OpenConnections {
     watches: Vec<JoinHandle<WatchResult>>,
     busy: Vec<thread::JoinHandle<Instant>>,
     idle: Vec<thread::JoinHandle<Instant>>,
 }
 
-async fn open_everything(three: &TestCluster, files: &Files, config: &Arc<ClientConfig>) -> Open {
-    let mut open = Open {
+async fn open_everything(
+    cluster: &TestCluster,
+    files: &Files,
+    config: &Arc<ClientConfig>,
+) -> OpenConnections {
+    let mut open = OpenConnections {
         watches: Vec::new(),
         busy: Vec::new(),
         idle: Vec::new(),
     };
 
-    for member in &three.members {
+    for member in &cluster.members {
         let rpc = files.connect(address(member)).await.expect("accepted");
         open.watches.push(watch(&rpc).await);
         let at = address(member);
@@ -168,9 +179,9 @@ async fn open_everything(three: &TestCluster, files: &Files, config: &Arc<Client
             let head = http.read().expect("served");
             assert!(head.starts_with("HTTP/1.1 200"), "{head}");
             if idles {
-                open.idle.push(idles_until_the_end(http))
+                open.idle.push(idle_until_closed(http))
             } else {
-                open.busy.push(reads_until_the_end(http))
+                open.busy.push(read_until_closed(http))
             }
         }
     }
@@ -178,64 +189,64 @@ async fn open_everything(three: &TestCluster, files: &Files, config: &Arc<Client
     open
 }
 
-fn latest(of: impl Iterator<Item = Instant>, since: Instant) -> f64 {
-    let times = of.map(|at| at.saturating_duration_since(since).as_secs_f64());
+fn latest(instants: impl Iterator<Item = Instant>, since: Instant) -> f64 {
+    let times = instants.map(|at| at.saturating_duration_since(since).as_secs_f64());
     times.fold(0.0, f64::max)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_revoked_certificate_is_worth_nothing_anywhere() {
+async fn revocation_closes_all_connections() {
     let dir = TestDir::new("revocation");
-    let three = TestCluster::start(&dir, &[]).await;
+    let cluster = TestCluster::start(&dir, &[]).await;
     let out = dir.path().join("clients");
-    let app = Files::make(&three.members[0], &out, "app", &[]);
-    let other = Files::make(&three.members[0], &out, "other", &[]);
-    let admin = Files::admin(&three.members[0]);
+    let app = Files::issue(&cluster.members[0], &out, "app", &[]);
+    let other = Files::issue(&cluster.members[0], &out, "other", &[]);
+    let admin = Files::admin(&cluster.members[0]);
     let root = admin
-        .connect(address(&three.members[0]))
+        .connect(address(&cluster.members[0]))
         .await
         .expect("accepted");
     root.call(put("k", "before")).await.expect("served");
 
     let config = http_config(&app);
-    let of_other = http_config(&other);
-    let open = open_everything(&three, &app, &config).await;
-    let mut kept = Http::open(address(&three.members[1]), &of_other).expect("accepted");
-    kept.read().expect("served");
+    let other_config = http_config(&other);
+    let open = open_everything(&cluster, &app, &config).await;
+    let mut unaffected = Http::open(address(&cluster.members[1]), &other_config).expect("accepted");
+    unaffected.read().expect("served");
 
-    three.members[0].told(&["cert", "revoke", "--user", "app"]);
+    cluster.members[0].run_ok(&["cert", "revoke", "--user", "app"]);
     let revoked = Instant::now();
     let written = root.call(put("k", "after")).await.expect("served");
     let after = written.header.expect("a header").revision;
 
     let mut fresh = Vec::new();
-    for member in &three.members {
-        fresh.push(refused_at(address(member), &app).await);
+    for member in &cluster.members {
+        fresh.push(wait_until_rejected(address(member), &app).await);
     }
 
     let mut watched = Vec::new();
     for task in open.watches {
         let ended = tokio::time::timeout(PATIENCE, task).await;
-        watched.push(ended.expect("a watch goes on for ever").expect("no panic"));
+        watched.push(ended.expect("the watch ends").expect("no panic"));
     }
 
     let join = |threads: Vec<thread::JoinHandle<Instant>>| -> Vec<Instant> {
         threads
             .into_iter()
-            .map(|t| t.join().expect("it ends"))
+            .map(|t| t.join().expect("the thread succeeds"))
             .collect()
     };
     let busy = join(open.busy);
     let idle = join(open.idle);
 
-    // What was agreed on before is not taken up again.
-    for member in &three.members {
+    // Resuming an earlier TLS session must fail.
+    for member in &cluster.members {
         let again = Http::open(address(member), &config).and_then(|mut http| http.read());
-        again.expect_err("a session of before is worth nothing");
+        again.expect_err("session resumption is rejected");
     }
 
     println!(
-        "revoked, seconds until the last of three members knew it: new connections {:.3}, open watches {:.3}, busy HTTP \
+        "seconds until all members enforced the revocation: new connections {:.3}, open watches {:.3}, busy HTTP \
          {:.3}, idle HTTP {:.3}",
         latest(fresh.into_iter(), revoked),
         latest(watched.iter().map(|w| w.ended), revoked),
@@ -245,87 +256,88 @@ async fn a_revoked_certificate_is_worth_nothing_anywhere() {
 
     for watched in &watched {
         assert!(
-            watched.newest < after,
-            "a watch got revision {}, written at {after} when its owner was not trusted any more",
-            watched.newest
+            watched.last_revision < after,
+            "a watch received revision {}, but revision {after} was written after the revocation",
+            watched.last_revision
         );
     }
 
-    kept.read().expect("others are not disturbed");
-    let word = three.members[2].told(&["cert", "unrevoke", "--user", "app"]);
-    assert!(word.contains("accepted again"), "{word}");
-    until(|| Http::open(address(&three.members[0]), &config).and_then(|mut http| http.read()));
+    unaffected.read().expect("other users are unaffected");
+    let output = cluster.members[2].run_ok(&["cert", "unrevoke", "--user", "app"]);
+    assert!(output.contains("accepted again"), "{output}");
+    until(|| Http::open(address(&cluster.members[0]), &config).and_then(|mut http| http.read()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_certificate_is_revoked_and_another_of_the_same_user_is_not() {
+async fn revoking_serial_spares_other_certificates() {
     let dir = TestDir::new("revoke-serial");
     let member = super::MemberFlags::new(&dir, "a").start();
-    let stolen = Files::make(&member, &dir.path().join("1"), "app", &[]);
-    let good = Files::make(&member, &dir.path().join("2"), "app", &[]);
+    let stolen = Files::issue(&member, &dir.path().join("1"), "app", &[]);
+    let valid = Files::issue(&member, &dir.path().join("2"), "app", &[]);
     let serial = Serial::from_certificate(&certificates(&stolen.cert)[0]).expect("a certificate");
     let rpc = stolen.connect(address(&member)).await.expect("accepted");
     let watched = watch(&rpc).await;
-    member.told(&["cert", "revoke", &serial.to_string()]);
+    member.run_ok(&["cert", "revoke", &serial.to_string()]);
 
     let revoked = Instant::now();
     let ended = tokio::time::timeout(PATIENCE, watched).await;
-    let ended = ended.expect("it ends").expect("no panic").ended;
-    refused_at(address(&member), &stolen).await;
+    let ended = ended.expect("the watch ends").expect("no panic").ended;
+    wait_until_rejected(address(&member), &stolen).await;
     println!(
         "revoked by its serial: the watch ended after {:.3} s",
         ended.saturating_duration_since(revoked).as_secs_f64()
     );
-    let rpc = good.connect(address(&member)).await.expect("accepted");
+    let rpc = valid.connect(address(&member)).await.expect("accepted");
     rpc.call(get("k")).await.expect("served");
 }
 
-/// The certificate of the last member, once that has told the others of it.
-fn listed_node(three: &TestCluster) -> String {
+/// Returns the serial of the last member's certificate, once the cluster lists it.
+fn listed_member_serial(cluster: &TestCluster) -> String {
     until(|| {
-        let chain = certificates(&three.members[2].pki("node.pem"));
+        let chain = certificates(&cluster.members[2].pki("node.pem"));
         let serial = Serial::from_certificate(&chain[0])
             .expect("a certificate")
             .to_string();
-        let list = three.members[0].told(&["cert", "list"]);
+        let list = cluster.members[0].run_ok(&["cert", "list"]);
         list.contains(&serial).then_some(serial).ok_or(list)
     })
 }
 
-/// A member whose key was stolen: the others hear nobody who shows that certificate, and go on.
+/// If a member's key is stolen, its peers reject the revoked certificate and keep serving.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_certificate_is_revoked_is_cut_off_from_the_others() {
+async fn revoked_member_is_isolated() {
     let dir = TestDir::new("revoke-member");
-    let three = TestCluster::start(&dir, &[]).await;
-    let serial = listed_node(&three);
-    let admins: Vec<Files> = three.members.iter().map(Files::admin).collect();
-    let cut = admins[2]
-        .connect(address(&three.members[2]))
+    let cluster = TestCluster::start(&dir, &[]).await;
+    let serial = listed_member_serial(&cluster);
+    let admins: Vec<Files> = cluster.members.iter().map(Files::admin).collect();
+    let isolated = admins[2]
+        .connect(address(&cluster.members[2]))
         .await
         .expect("accepted");
-    cut.call(put("k", "1")).await.expect("served");
-    three.members[0].told(&["cert", "revoke", &serial]);
+    isolated.call(put("k", "1")).await.expect("served");
+    cluster.members[0].run_ok(&["cert", "revoke", &serial]);
 
     let revoked = Instant::now();
-    let alone = until_async(async || {
-        let asked = Instant::now();
-        let answer = tokio::time::timeout(Duration::from_secs(2), cut.call(put("k", "2"))).await;
-        match answer {
-            Ok(Ok(_)) => Err("it still writes"),
-            _ => Ok(asked),
+    let cut_off_at = until_async(async || {
+        let attempt = Instant::now();
+        let response =
+            tokio::time::timeout(Duration::from_secs(2), isolated.call(put("k", "2"))).await;
+        match response {
+            Ok(Ok(_)) => Err("the member still accepts writes"),
+            _ => Ok(attempt),
         }
     })
     .await;
     println!(
-        "a member's certificate revoked: it could do nothing any more after {:.3} s",
-        alone.saturating_duration_since(revoked).as_secs_f64()
+        "member certificate revoked: isolated after {:.3} s",
+        cut_off_at.saturating_duration_since(revoked).as_secs_f64()
     );
 
     let rpc = admins[0]
-        .connect(address(&three.members[0]))
+        .connect(address(&cluster.members[0]))
         .await
         .expect("accepted");
 
-    // The one that was cut off may have led.
+    // Retry, because the isolated member may have been the leader.
     until_async(async || rpc.call(put("k", "3")).await).await;
 }

@@ -17,25 +17,25 @@ use super::tls_client::{Files, address};
 use crate::number_from_env;
 use crate::support::until::{until_async, within_async};
 
-/// Far above what a rotation takes here.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Much longer than a rotation takes.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns the rotation stage that `kvorum ca status` shows; 0 for none.
-fn stage(three: &TestCluster, running: usize) -> u32 {
-    let told = text(&three.members[running].tool(&["ca", "status"]));
-    let step = told.split("rotation, step ").nth(1);
+fn stage(cluster: &TestCluster, running: usize) -> u32 {
+    let output = text(&cluster.members[running].run_cli(&["ca", "status"]));
+    let step = output.split("rotation, step ").nth(1);
     let digit = step.and_then(|step| step.chars().next());
     match digit.and_then(|digit| digit.to_digit(10)) {
         Some(stage) => stage,
         None => {
-            // Anything else is an answer that did not come: as good as the first stage.
-            u32::from(!told.contains("no rotation is under way"))
+            // Treat a failed status query as stage 1.
+            u32::from(!output.contains("no rotation is under way"))
         }
     }
 }
 
 struct RotationTest {
-    three: TestCluster,
+    cluster: TestCluster,
     load: Load,
     files: Files,
     out: String,
@@ -47,7 +47,7 @@ struct RotationTest {
 impl RotationTest {
     async fn leader(&self) -> usize {
         until_async(async || {
-            for (place, member) in self.three.members.iter().enumerate() {
+            for (index, member) in self.cluster.members.iter().enumerate() {
                 let Ok(rpc) = self.files.connect(address(member)).await else {
                     continue;
                 };
@@ -55,30 +55,30 @@ impl RotationTest {
                     continue;
                 };
 
-                let own = status.header.map_or(0, |header| header.member_id);
-                if own != 0 && status.leader == own {
-                    return Ok(place);
+                let id = status.header.map_or(0, |header| header.member_id);
+                if id != 0 && status.leader == id {
+                    return Ok(index);
                 }
             }
-            Err("nobody leads")
+            Err("no leader")
         })
         .await
     }
 
-    /// Kills a member and starts it again: the leader and the others in turn.
+    /// Kills and restarts a member, alternating between the leader and the followers.
     async fn kill(&mut self, stage: u32) {
         let leader = self.leader().await;
         let victim = (leader + self.next) % 3;
         self.next += 1;
         let is_leader = victim == leader;
-        let at = address(&self.three.members[victim]);
-        self.load.damage.goes_down(at);
+        let at = address(&self.cluster.members[victim]);
+        self.load.failures.mark_down(at);
         if is_leader {
-            self.load.damage.leader_killed();
+            self.load.failures.leader_killed();
         }
 
-        self.three.members[victim].server.kill();
-        // The others go on without it for a while.
+        self.cluster.members[victim].server.kill();
+        // Let the other members serve some requests without it.
         let done = || self.load.tally.done.load(Ordering::Relaxed);
         let before = done();
         until_async(async || {
@@ -86,26 +86,26 @@ impl RotationTest {
             (done >= before + 50).then_some(()).ok_or(done)
         })
         .await;
-        self.three.members[victim] = self.three.places[victim].start();
-        self.load.damage.is_back(at);
+        self.cluster.members[victim] = self.cluster.options[victim].start();
+        self.load.failures.mark_up(at);
 
-        let who = if is_leader {
+        let role = if is_leader {
             "the leader"
         } else {
             "a follower"
         };
-        self.kills.push(format!("stage {stage}: {who}"));
+        self.kills.push(format!("stage {stage}: {role}"));
     }
 
-    /// One change of the root, with a kill in every stage that is seen.
+    /// Runs one root rotation and kills a member in every observed stage.
     async fn rotate(&mut self) {
-        // Clients get a tenth of it to take up what they were given.
+        // Clients get a tenth of the grace period to load their new certificates.
         let rotate = ["ca", "rotate", "--grace", "200s"];
-        self.three.members[0].told(&rotate);
+        self.cluster.members[0].run_ok(&rotate);
         let mut seen = BTreeSet::new();
         let mut renewed = false;
-        let rotated = within_async(PATIENCE, async || {
-            let now = stage(&self.three, 0);
+        let rotated = within_async(ROTATION_TIMEOUT, async || {
+            let now = stage(&self.cluster, 0);
             if now == 0 {
                 return Ok(());
             }
@@ -115,55 +115,61 @@ impl RotationTest {
             }
 
             if now == 4 && !renewed {
-                // What the stage waits for: clients with certificates of the old root only.
+                // This stage waits for clients whose only certificate is from the old root.
                 let renew = ["cert", "renew", "app", "--out-dir", &self.out];
-                renewed = self.three.members[0].tool(&renew).status.success();
+                renewed = self.cluster.members[0].run_cli(&renew).status.success();
             }
 
             Err(now)
         });
         if let Err(last) = rotated.await {
-            let logs = self.three.logs();
+            let logs = self.cluster.logs();
             panic!("stage {last} after {seen:?}, renewed: {renewed}\n{logs}");
         }
 
-        assert!(seen.contains(&4), "clients were waited for: {seen:?}");
+        assert!(
+            seen.contains(&4),
+            "the rotation did not wait for clients: {seen:?}"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn the_root_is_changed_under_load_and_kills_and_no_request_fails() {
+async fn rotation_survives_kills_under_load() {
     let rotations = number_from_env("KVORUM_TEST_ROTATIONS", 1);
     let dir = TestDir::new("rotation");
-    let three = TestCluster::start(&dir, &[]).await;
+    let cluster = TestCluster::start(&dir, &[]).await;
     let out = dir.path().join("client");
-    let files = Files::make(&three.members[0], &out, "app", &[]);
-    let addresses: Vec<_> = three.members.iter().map(address).collect();
-    let mut drill = RotationTest {
+    let files = Files::issue(&cluster.members[0], &out, "app", &[]);
+    let addresses: Vec<_> = cluster.members.iter().map(address).collect();
+    let mut test = RotationTest {
         load: Load::start(&addresses, &files, 2),
         out: out.to_string_lossy().into_owned(),
-        three,
+        cluster,
         files,
         kills: Vec::new(),
         next: 0,
     };
 
-    let before = super::tls_client::certificates(&drill.files.roots);
-    let begin = Instant::now();
+    let before = super::tls_client::certificates(&test.files.roots);
+    let started = Instant::now();
     for _ in 0..rotations {
-        drill.rotate().await;
+        test.rotate().await;
     }
 
-    let took = begin.elapsed();
+    let took = started.elapsed();
     let RotationTest {
-        three, load, kills, ..
-    } = drill;
+        cluster,
+        load,
+        kills,
+        ..
+    } = test;
     let (tally, _) = load.stop().await;
     let failed = tally.failed.lock().expect("not poisoned").clone();
     println!(
-        "rotation: {rotations} in {:.0} s; killed with -9 in {}; {} requests, {} failed; {} answered by another member \
-         since the one asked was killed, {} asked again after the leader was killed",
+        "rotation: {rotations} in {:.0} s; killed in {}; {} requests, {} failed; {} retried on another member, \
+         {} retried after the leader was killed",
         took.as_secs_f64(),
         kills.join(", "),
         tally.done.load(Ordering::Relaxed),
@@ -171,15 +177,20 @@ async fn the_root_is_changed_under_load_and_kills_and_no_request_fails() {
         tally.retried_elsewhere.load(Ordering::Relaxed),
         tally.retried_later.load(Ordering::Relaxed),
     );
-    assert!(failed.is_empty(), "{}\n{}", failed.join("\n"), three.logs());
+    assert!(
+        failed.is_empty(),
+        "{}\n{}",
+        failed.join("\n"),
+        cluster.logs()
+    );
 
-    // A member writes the file a moment after the cluster has dropped the root.
-    let kept = until_async(async || {
-        let kept = super::tls_client::certificates(&three.members[0].pki("ca.pem"));
-        (kept.len() == 1)
-            .then_some(kept)
-            .ok_or("the old roots stay")
+    // The member rewrites the file shortly after the cluster has dropped the old root.
+    let roots = until_async(async || {
+        let roots = super::tls_client::certificates(&cluster.members[0].pki("ca.pem"));
+        (roots.len() == 1)
+            .then_some(roots)
+            .ok_or("the old root is still trusted")
     })
     .await;
-    assert!(!before.contains(&kept[0]), "the root is another one");
+    assert!(!before.contains(&roots[0]), "the root did not change");
 }

@@ -13,7 +13,7 @@ use super::{Member, MemberFlags, join, text, token_of};
 /// Returns the secrets to search for: the lines of all private keys, the seal key, and the secret of a token.
 fn canaries(member: &Member, token: &str) -> Vec<String> {
     let mut all = Vec::new();
-    for entry in fs::read_dir(member.data_dir.join("pki")).expect("is there") {
+    for entry in fs::read_dir(member.data_dir.join("pki")).expect("the path exists") {
         let text = fs::read(entry.expect("readable").path()).expect("readable");
         let text = String::from_utf8_lossy(&text).into_owned();
         let mut secret = false;
@@ -26,7 +26,7 @@ fn canaries(member: &Member, token: &str) -> Vec<String> {
         }
     }
 
-    let seal = fs::read_to_string(member.pki("seal.key")).expect("is text");
+    let seal = fs::read_to_string(member.pki("seal.key")).expect("valid UTF-8");
     all.extend(
         seal.lines()
             .filter(|line| line.len() >= 32)
@@ -41,15 +41,13 @@ fn canaries(member: &Member, token: &str) -> Vec<String> {
 fn files_below(dir: &Path, found: &mut Vec<(String, Vec<u8>)>) {
     for entry in fs::read_dir(dir).expect("readable") {
         let path = entry.expect("readable").path();
-        match path.is_dir() {
-            true if path.ends_with("pki") => {}
-            true => files_below(&path, found),
-            // Sockets have no content.
-            false if path.is_file() => found.push((
+        if path.is_dir() && !path.ends_with("pki") {
+            files_below(&path, found);
+        } else if path.is_file() {
+            found.push((
                 path.display().to_string(),
                 fs::read(&path).expect("readable"),
-            )),
-            false => {}
+            ));
         }
     }
 }
@@ -59,69 +57,72 @@ fn contains(text: &[u8], word: &str) -> bool {
 }
 
 #[test]
-fn secrets_are_neither_in_the_log_nor_in_the_store_nor_in_answers() {
+fn secrets_absent_from_logs_store_and_output() {
     let dir = TestDir::new("canaries");
     let mut first = MemberFlags::new(&dir, "a").start();
-    let line = first.told(&["token", "create"]);
+    let line = first.run_ok(&["token", "create"]);
     let token = token_of(&line).to_owned();
-    let place = MemberFlags::new(&dir, "b");
-    let joined = join(&token, &place);
+    let options = MemberFlags::new(&dir, "b");
+    let joined = join(&token, &options);
     assert!(joined.status.success(), "{}", text(&joined));
 
-    let mut second = place.start();
+    let mut second = options.start();
     let used = join(&token, &MemberFlags::new(&dir, "c"));
     assert!(!used.status.success(), "{}", text(&used));
 
-    let mut places = vec![
+    let mut outputs = vec![
         ("log of a".to_owned(), first.server.log().into_bytes()),
         ("log of b".to_owned(), second.server.log().into_bytes()),
         ("join".to_owned(), text(&joined).into_bytes()),
         ("a used token".to_owned(), text(&used).into_bytes()),
         (
             "token list".to_owned(),
-            first.told(&["token", "list"]).into_bytes(),
+            first.run_ok(&["token", "list"]).into_bytes(),
         ),
         (
             "ca status".to_owned(),
-            first.told(&["ca", "status"]).into_bytes(),
+            first.run_ok(&["ca", "status"]).into_bytes(),
         ),
     ];
 
-    // Files come and go while members run.
+    // Stop the members first, because they create and delete files while running.
     for member in [&mut first, &mut second] {
         assert!(member.server.terminate().success());
     }
 
     let canaries = canaries(&first, &token);
-    files_below(&first.data_dir, &mut places);
-    files_below(&second.data_dir, &mut places);
-    assert!(places.len() > 8);
+    files_below(&first.data_dir, &mut outputs);
+    files_below(&second.data_dir, &mut outputs);
+    assert!(outputs.len() > 8);
 
-    let known = kvorum_pki::JoinToken::parse(&token).expect("well formed");
-    let id = &known.id;
-    let secret = &known.secret[..];
-    let holds = |part: &[u8]| {
-        let mut all = places.iter();
+    let parsed = kvorum_pki::JoinToken::parse(&token).expect("well formed");
+    let id = &parsed.id;
+    let secret = &parsed.secret[..];
+    let appears = |part: &[u8]| {
+        let mut all = outputs.iter();
         all.any(|(_, bytes)| memchr::memmem::find(bytes, part).is_some())
     };
-    assert!(holds(id.as_bytes()), "the token is in the log or the state");
-    assert!(!holds(secret), "the secret of the token is in clear");
+    assert!(
+        appears(id.as_bytes()),
+        "the token ID is in neither the log nor the state"
+    );
+    assert!(!appears(secret), "the token secret is stored in plaintext");
 
-    for (name, bytes) in &places {
+    for (name, bytes) in &outputs {
         for canary in &canaries {
-            assert!(!contains(bytes, canary), "{name} holds a secret");
+            assert!(!contains(bytes, canary), "{name} contains a secret");
         }
     }
 }
 
 #[test]
-fn the_process_table_does_not_show_the_token_of_a_join() {
+fn join_hides_token_from_process_table() {
     let dir = TestDir::new("hidden-token");
     let member = MemberFlags::new(&dir, "a").start();
-    let token = token_of(&member.told(&["token", "create"])).to_owned();
+    let token = token_of(&member.run_ok(&["token", "create"])).to_owned();
     let secret = token.split('.').nth(2).expect("kv1.ID.SECRET.…").to_owned();
 
-    // It goes on asking where nobody listens any more.
+    // With the member stopped, the join keeps retrying and can be inspected.
     drop(member);
     let mut command = Command::new(kvorum_bin());
     command
@@ -136,16 +137,16 @@ fn the_process_table_does_not_show_the_token_of_a_join() {
         .expect("starts");
     let line = format!("/proc/{}/cmdline", child.id());
     let hidden = within(PATIENCE, PAUSE, || {
-        let words = fs::read(&line).unwrap_or_default();
-        let hidden = contains(&words, "join\0-\0") && !contains(&words, &secret);
+        let args = fs::read(&line).unwrap_or_default();
+        let hidden = contains(&args, "join\0-\0") && !contains(&args, &secret);
         hidden.then_some(()).ok_or(())
     });
 
     let _ = child.kill();
     let _ = child.wait();
-    let mut said = String::new();
-    let stderr = child.stderr.as_mut().expect("is a pipe");
-    stderr.read_to_string(&mut said).expect("is text");
-    assert!(hidden.is_ok(), "{said}");
-    assert!(!said.contains(&secret), "{said}");
+    let mut output = String::new();
+    let stderr = child.stderr.as_mut().expect("piped");
+    stderr.read_to_string(&mut output).expect("valid UTF-8");
+    assert!(hidden.is_ok(), "{output}");
+    assert!(!output.contains(&secret), "{output}");
 }

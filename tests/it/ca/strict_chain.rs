@@ -11,7 +11,7 @@ use super::{Member, MemberFlags, text};
 
 /// Verifies the member's chain with OpenSSL and returns its output. Only the roots that the member provides are
 /// trusted.
-fn verified(openssl: &std::path::Path, member: &Member, roots: &std::path::Path) -> String {
+fn verify_chain(openssl: &std::path::Path, member: &Member, roots: &std::path::Path) -> String {
     let output = Command::new(openssl)
         .args([
             "s_client",
@@ -31,7 +31,7 @@ fn verified(openssl: &std::path::Path, member: &Member, roots: &std::path::Path)
 }
 
 #[tokio::test]
-async fn openssl_verifies_a_member_after_the_root_has_changed() {
+async fn openssl_verifies_chain_after_rotation() {
     let Some(openssl) = program_or_skip("openssl") else {
         return;
     };
@@ -40,19 +40,21 @@ async fn openssl_verifies_a_member_after_the_root_has_changed() {
     let member = MemberFlags::new(&dir, "a").start();
     let roots = dir.path().join("roots.pem");
     for _ in 0..2 {
-        let before = member.told(&["ca", "export"]);
-        // Counted in whole seconds: of a single one, a moment may be left, in which this command has the old certificate.
-        member.told(&["ca", "rotate", "--grace", "2s"]);
+        let before = member.run_ok(&["ca", "export"]);
+        // The grace period counts whole seconds. With 1s, it could end while this command still uses the old
+        // certificate.
+        member.run_ok(&["ca", "rotate", "--grace", "2s"]);
         until(|| {
-            let exported = member.told(&["ca", "export"]);
-            let is_over = member
-                .told(&["ca", "status"])
+            let exported = member.run_ok(&["ca", "export"]);
+            let is_done = member
+                .run_ok(&["ca", "status"])
                 .contains("no rotation is under way");
-            let is_other = exported != before && exported.matches("BEGIN CERTIFICATE").count() == 1;
+            let is_new_root =
+                exported != before && exported.matches("BEGIN CERTIFICATE").count() == 1;
             std::fs::write(&roots, &exported).expect("written");
-            let said = verified(&openssl, &member, &roots);
-            let is_good = is_over && is_other && said.contains("Verification: OK");
-            is_good.then_some(()).ok_or(said)
+            let output = verify_chain(&openssl, &member, &roots);
+            let is_verified = is_done && is_new_root && output.contains("Verification: OK");
+            is_verified.then_some(()).ok_or(output)
         });
     }
 }

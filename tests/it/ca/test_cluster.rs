@@ -6,39 +6,39 @@ use super::{Member, MemberFlags, join, text, token_of};
 use crate::support::until::until_async;
 
 pub(crate) struct TestCluster {
-    pub(crate) places: Vec<MemberFlags>,
+    pub(crate) options: Vec<MemberFlags>,
     pub(crate) members: Vec<Member>,
 }
 
 impl TestCluster {
     /// Starts the members with the given flags and waits until all are voters and have their certificates.
     pub(crate) async fn start(dir: &TestDir, flags: &[&str]) -> Self {
-        let mut three = Self {
-            places: Vec::new(),
+        let mut cluster = Self {
+            options: Vec::new(),
             members: Vec::new(),
         };
         for name in ["a", "b", "c"] {
-            let mut place = MemberFlags::new(dir, name);
-            place.flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
-            if let Some(first) = three.members.first() {
-                let line = first.told(&["token", "create"]);
-                let joined = join(token_of(&line), &place);
+            let mut options = MemberFlags::new(dir, name);
+            options.extra_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+            if let Some(first) = cluster.members.first() {
+                let line = first.run_ok(&["token", "create"]);
+                let joined = join(token_of(&line), &options);
                 assert!(joined.status.success(), "{}", text(&joined));
             }
 
-            three.members.push(place.start());
-            three.places.push(place);
-            three.settled(three.members.len()).await;
+            cluster.members.push(options.start());
+            cluster.options.push(options);
+            cluster.settled(cluster.members.len()).await;
         }
 
-        three
+        cluster
     }
 
-    /// Waits until so many vote, and have told the cluster which certificate they show.
+    /// Waits until `count` members are voters and have reported their certificates.
     async fn settled(&self, count: usize) {
         until_async(async || {
-            let status = self.members[0].tool(&["ca", "status"]);
-            let list = self.members[0].tool(&["member", "list"]);
+            let status = self.members[0].run_cli(&["ca", "status"]);
+            let list = self.members[0].run_cli(&["member", "list"]);
             let status = text(&status);
             let list = text(&list);
             let nodes = status.lines().filter(|line| line.starts_with("member "));
@@ -50,18 +50,17 @@ impl TestCluster {
         .await;
     }
 
-    /// Waits until a certificate is on the cluster's list: a member tells of its administrator's a moment after it has
-    /// made it.
-    pub(crate) async fn lists(&self, serial: &str) {
+    /// Waits until the cluster lists a certificate. A member reports its admin certificate shortly after issuing it.
+    pub(crate) async fn wait_until_listed(&self, serial: &str) {
         until_async(async || {
-            let list = text(&self.members[0].tool(&["cert", "list"]));
-            let has_it = list.lines().any(|line| line.starts_with(serial));
-            has_it.then_some(()).ok_or(list)
+            let list = text(&self.members[0].run_cli(&["cert", "list"]));
+            let is_listed = list.lines().any(|line| line.starts_with(serial));
+            is_listed.then_some(()).ok_or(list)
         })
         .await;
     }
 
-    /// Each machine can be administered.
+    /// Returns `true` if every member has its admin key.
     fn have_admins(&self) -> bool {
         self.members
             .iter()

@@ -18,12 +18,12 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 use super::Member;
 use crate::support::rpc::Rpc;
 
-/// The serial numbers of the certificates that one server has shown, each handshake again.
+/// Serial numbers of all certificates that a server has presented.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PresentedSerials(Arc<Mutex<BTreeSet<String>>>);
 
 impl PresentedSerials {
-    fn note(&self, leaf: &CertificateDer<'_>) {
+    fn record(&self, leaf: &CertificateDer<'_>) {
         let serial = Serial::from_certificate(leaf)
             .expect("a certificate")
             .to_string();
@@ -46,7 +46,7 @@ pub(crate) struct Files {
 
 impl Files {
     /// Files created by `kvorum cert client USER --out-dir DIR`.
-    pub(crate) fn of(dir: &Path, user: &str) -> Self {
+    pub(crate) fn in_dir(dir: &Path, user: &str) -> Self {
         Self {
             cert: dir.join(format!("{user}.crt")),
             key: dir.join(format!("{user}.key")),
@@ -54,15 +54,15 @@ impl Files {
         }
     }
 
-    /// Has them made.
-    pub(crate) fn make(member: &Member, dir: &Path, user: &str, more: &[&str]) -> Self {
+    /// Issues a client certificate with the CLI.
+    pub(crate) fn issue(member: &Member, dir: &Path, user: &str, extra_args: &[&str]) -> Self {
         let out = dir.to_string_lossy();
-        let words = ["cert", "client", user, "--out-dir", &*out];
-        member.told(&[&words[..], more].concat());
-        Self::of(dir, user)
+        let args = ["cert", "client", user, "--out-dir", &*out];
+        member.run_ok(&[&args[..], extra_args].concat());
+        Self::in_dir(dir, user)
     }
 
-    /// The administrator's on the machine of a member.
+    /// A member's local admin certificate.
     pub(crate) fn admin(member: &Member) -> Self {
         Self {
             cert: member.pki("admin.crt"),
@@ -71,13 +71,13 @@ impl Files {
         }
     }
 
-    /// Changes whenever the certificate does.
+    /// Returns the certificate file's content, to detect renewals.
     pub(crate) fn state(&self) -> Vec<u8> {
         fs::read(&self.cert).unwrap_or_default()
     }
 
-    /// Reads them anew. Key and certificate are two files: whoever reads between the two looks again.
-    pub(crate) fn config_soon(&self, seen: &PresentedSerials) -> Arc<ClientConfig> {
+    /// Loads the files, retrying if a concurrent renewal made key and certificate mismatch.
+    pub(crate) fn load_config(&self, seen: &PresentedSerials) -> Arc<ClientConfig> {
         until(|| self.config(seen))
     }
 
@@ -97,7 +97,7 @@ impl Files {
 
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("the usual versions")
+            .expect("the default TLS versions")
             .dangerous()
             .with_custom_certificate_verifier(verifier)
             .with_client_auth_cert(certificates(&self.cert), key)?;
@@ -109,7 +109,7 @@ impl Files {
         &self,
         address: SocketAddr,
     ) -> Result<Rpc, tonic::transport::Error> {
-        let config = self.config_soon(&PresentedSerials::default());
+        let config = self.load_config(&PresentedSerials::default());
         Rpc::connect_tls(address, config).await
     }
 }
@@ -124,7 +124,7 @@ pub(crate) fn address(member: &Member) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], member.server.port()))
 }
 
-/// Verifies as everybody does, and notes whom.
+/// Performs standard verification and records the server's certificate.
 #[derive(Debug)]
 struct RecordingVerifier {
     inner: Arc<WebPkiServerVerifier>,
@@ -135,15 +135,15 @@ impl ServerCertVerifier for RecordingVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
-        above: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let verified = self
             .inner
-            .verify_server_cert(leaf, above, name, ocsp, now)?;
-        self.seen.note(leaf);
+            .verify_server_cert(leaf, intermediates, name, ocsp, now)?;
+        self.seen.record(leaf);
         Ok(verified)
     }
 
@@ -170,24 +170,24 @@ impl ServerCertVerifier for RecordingVerifier {
     }
 }
 
-/// One request by HTTP/1, and the whole answer.
+/// Sends an HTTP/1.1 GET request and returns the raw response.
 pub(crate) async fn http_get(at: SocketAddr, files: &Files, path: &str) -> String {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-    let config = files.config_soon(&PresentedSerials::default());
+    let config = files.load_config(&PresentedSerials::default());
     let mut config = ClientConfig::clone(&config);
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
     let socket = tokio::net::TcpStream::connect(at)
         .await
-        .expect("it listens");
+        .expect("the server is listening");
     let name = ServerName::from(at.ip());
     let mut stream = connector.connect(name, socket).await.expect("accepted");
     let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("sent");
 
-    let mut answer = Vec::new();
-    // An end without TLS's goodbye is an end as well.
-    let _ended = stream.read_to_end(&mut answer).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    // Treat a close without a TLS close_notify as end of stream.
+    let _ended = stream.read_to_end(&mut response).await;
+    String::from_utf8_lossy(&response).into_owned()
 }

@@ -8,7 +8,7 @@ use kvorum_proto::etcdserverpb as pb;
 use super::load::{Load, LoadOptions};
 use super::members::Cluster;
 use super::proxy::LinkFaults;
-use super::{history_check, one_at_a_time, seed};
+use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{ServerKind, op, put, txn};
 use crate::support::rpc::Rpc;
 
@@ -16,19 +16,19 @@ use crate::support::rpc::Rpc;
 const BATCH: u64 = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_away_for_long_catches_up_while_the_others_write() {
-    let _one = one_at_a_time().await;
+async fn lagging_member_catches_up_under_load() {
+    let _guard = lock_cluster().await;
     let mib = crate::number_from_env("KVORUM_TEST_CLUSTER_BEHIND_MIB", 96);
-    let flags: &[&str] = match super::members::side() {
+    let flags: &[&str] = match super::members::server_kind() {
         ServerKind::Etcd => &["--snapshot-count=100", "--snapshot-catchup-entries=50"],
         ServerKind::Kvorum => &[],
     };
     let mut cluster = Cluster::start_with("far-behind", 3, flags);
-    let leader = cluster.agreed().await;
-    let absent = (leader + 1) % 3;
-    cluster.kill(absent);
+    let leader = cluster.wait_for_stable_leader().await;
+    let lagging = (leader + 1) % 3;
+    cluster.kill(lagging);
 
-    let load = Load::start(cluster.running_urls(), LoadOptions::usual(seed().next()));
+    let load = Load::start(cluster.running_urls(), LoadOptions::standard(seed().next()));
     // Far more than the leader keeps in memory.
     let rpc = cluster.rpc(leader).await;
     let value = "x".repeat(64 * 1024);
@@ -37,16 +37,19 @@ async fn a_member_that_was_away_for_long_catches_up_while_the_others_write() {
         rpc.call(put(&key, &value)).await.expect("put");
     }
 
-    let begun = load.clock().nanos();
-    let back = Instant::now();
-    cluster.restart(absent);
-    caught_up(&cluster, absent).await;
-    println!("{mib} MiB behind: level after {:?}", back.elapsed());
+    let started = load.clock().nanos();
+    let restarted_at = Instant::now();
+    cluster.restart(lagging);
+    caught_up(&cluster, lagging).await;
+    println!(
+        "{mib} MiB behind: caught up after {:?}",
+        restarted_at.elapsed()
+    );
     load.progress(50).await;
 
-    let pause = load.longest_gap(begun, load.clock().nanos());
-    println!("longest time without a write meanwhile: {pause:?}");
-    if cluster.side == ServerKind::Kvorum && mib < 256 {
+    let pause = load.longest_gap(started, load.clock().nanos());
+    println!("longest write gap during catch-up: {pause:?}");
+    if cluster.server_kind == ServerKind::Kvorum && mib < 256 {
         assert_eq!(
             snapshots_sent(&cluster),
             0,
@@ -55,19 +58,19 @@ async fn a_member_that_was_away_for_long_catches_up_while_the_others_write() {
     }
 
     load.stop().await;
-    cluster.settled().await;
-    history_check::equal_hashes(&cluster)
+    cluster.wait_converged().await;
+    history_check::check_hashes_equal(&cluster)
         .await
-        .unwrap_or_else(|wrong| panic!("{wrong}"));
+        .unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Waits until the member has what the others had when it was asked first.
-async fn caught_up(cluster: &Cluster, place: usize) {
+/// Waits until the member reaches the leader's current revision.
+async fn caught_up(cluster: &Cluster, index: usize) {
     let leader = cluster.leader().await;
-    let goal = cluster.told(leader).await.revision;
+    let goal = cluster.status(leader).await.revision;
     cluster
         .until("the member has caught up", async || {
-            let view = cluster.view(place).await?;
+            let view = cluster.try_status(index).await?;
             (view.revision >= goal).then_some(())
         })
         .await;
@@ -79,8 +82,8 @@ fn snapshots_sent(cluster: &Cluster) -> u64 {
         let rest = line.strip_prefix("etcd_network_snapshot_send_success{")?;
         rest.rsplit_once(' ')?.1.trim().parse::<u64>().ok()
     };
-    let sent = |place| {
-        let page = cluster.page(place, "/metrics").unwrap_or_default();
+    let sent = |index| {
+        let page = cluster.page(index, "/metrics").unwrap_or_default();
         page.lines().filter_map(count).sum::<u64>()
     };
     cluster.running().into_iter().map(sent).sum()
@@ -89,11 +92,11 @@ fn snapshots_sent(cluster: &Cluster) -> u64 {
 /// 200 MiB of data, a round trip of 300 ms, and writes of 2 MB/s.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn a_distant_member_catches_up_with_one_snapshot() {
+async fn distant_member_needs_one_snapshot() {
     const VALUE_BYTES: usize = 16 << 10;
     const PUTS_PER_S: u32 = 122;
 
-    let _one = one_at_a_time().await;
+    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("distant", 1);
     let rpc = cluster.rpc(0).await;
     let value = "x".repeat(VALUE_BYTES);
@@ -119,16 +122,21 @@ async fn a_distant_member_catches_up_with_one_snapshot() {
     cluster.net.set(0, distant, link);
     cluster.net.set(distant, 0, link);
 
-    let begun = Instant::now();
+    let started = Instant::now();
     cluster.spawn(distant);
 
     let is_close = async || {
         let leader = cluster
-            .view(0)
+            .try_status(0)
             .await
             .ok_or("no status of the leader")?
             .revision;
-        let behind = leader - cluster.view(distant).await.ok_or("no status")?.revision;
+        let behind = leader
+            - cluster
+                .try_status(distant)
+                .await
+                .ok_or("no status")?
+                .revision;
         (behind < i64::from(PUTS_PER_S))
             .then_some(())
             .ok_or("more than a second behind")
@@ -136,8 +144,8 @@ async fn a_distant_member_catches_up_with_one_snapshot() {
     let caught_up = crate::support::until::within_async(Duration::from_secs(200), is_close).await;
     println!(
         "{:?}: {caught_up:?} after {:?} and {} snapshots",
-        cluster.side,
-        begun.elapsed(),
+        cluster.server_kind,
+        started.elapsed(),
         snapshots_sent(&cluster)
     );
     assert_eq!((caught_up, snapshots_sent(&cluster)), (Ok(()), 1));
@@ -147,48 +155,48 @@ async fn a_distant_member_catches_up_with_one_snapshot() {
 
 /// Restart and catch-up of many keys. `KVORUM_TEST_CLUSTER_KEYS=1000000` is the long run.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_with_many_keys_restarts_and_a_new_one_gets_them() {
-    let _one = one_at_a_time().await;
+async fn restart_and_join_with_many_keys() {
+    let _guard = lock_cluster().await;
     let keys = crate::number_from_env("KVORUM_TEST_CLUSTER_KEYS", 20_000);
     let mut cluster = Cluster::start("many-keys", 3);
-    let leader = cluster.agreed().await;
+    let leader = cluster.wait_for_stable_leader().await;
     fill(&cluster.rpc(leader).await, keys).await;
-    cluster.settled().await;
+    cluster.wait_converged().await;
 
     let follower = (leader + 1) % 3;
     cluster.kill(follower);
-    let begun = Instant::now();
+    let started = Instant::now();
     cluster.restart(follower);
     println!(
         "{keys} keys: a killed follower serves after {:?}",
-        begun.elapsed()
+        started.elapsed()
     );
     cluster.kill(leader);
 
-    let begun = Instant::now();
+    let started = Instant::now();
     cluster.restart(leader);
     println!(
         "{keys} keys: a killed leader serves after {:?}",
-        begun.elapsed()
+        started.elapsed()
     );
 
-    let leader = cluster.agreed().await;
-    let (place, _) = cluster.add_member(leader, true).await;
-    let begun = Instant::now();
-    cluster.spawn(place);
-    cluster.wait_up(place).await;
-    caught_up(&cluster, place).await;
+    let leader = cluster.wait_for_stable_leader().await;
+    let (index, _) = cluster.add_member(leader, true).await;
+    let started = Instant::now();
+    cluster.spawn(index);
+    cluster.wait_up(index).await;
+    caught_up(&cluster, index).await;
     println!(
         "{keys} keys: a new member has all of them after {:?}",
-        begun.elapsed()
+        started.elapsed()
     );
-    cluster.settled().await;
-    history_check::equal_hashes(&cluster)
+    cluster.wait_converged().await;
+    history_check::check_hashes_equal(&cluster)
         .await
-        .unwrap_or_else(|wrong| panic!("{wrong}"));
+        .unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Puts so many keys of 36 bytes with values of 256, in transactions from several tasks.
+/// Writes 36-byte keys with 256-byte values, in transactions from several tasks.
 async fn fill(rpc: &Rpc, keys: u64) {
     const WRITERS: u64 = 8;
 
@@ -219,5 +227,5 @@ async fn fill(rpc: &Rpc, keys: u64) {
         ..Default::default()
     };
     let count = rpc.call(all).await.expect("count").count;
-    assert_eq!(count, i64::try_from(keys).expect("few"));
+    assert_eq!(count, i64::try_from(keys).expect("the count fits"));
 }

@@ -3,21 +3,23 @@
 use super::{
     history_check,
     load::{Load, LoadOptions},
+    lock_cluster,
     members::Cluster,
-    one_at_a_time, seed,
+    seed,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_servers_that_are_no_cluster_are_found_out() {
-    let _one = one_at_a_time().await;
-    let cluster = Cluster::start_apart("apart", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::usual(seed().next()));
+async fn detects_split_brain() {
+    let _guard = lock_cluster().await;
+    let cluster = Cluster::start_independent("apart", 3);
+    let load = Load::start(cluster.urls(), LoadOptions::standard(seed().next()));
     load.progress(100).await;
 
     let history = load.stop().await;
     let log = history_check::read_log(&cluster.rpc(0).await).await;
-    let wrong = history_check::judge_log(&history, &log.expect("one history of three"));
-    let wrong = wrong.expect_err("each of the three took writes of its own");
-    let first: String = wrong.chars().take(120).collect();
-    println!("three servers that are no cluster: {first} …");
+    let error =
+        history_check::check_log(&history, &log.expect("the first server's log is readable"));
+    let error = error.expect_err("each server accepted different writes");
+    let first: String = error.chars().take(120).collect();
+    println!("three independent servers: {first} …");
 }

@@ -14,24 +14,24 @@ use tokio::{task::JoinHandle, time::sleep};
 
 use super::latency::LatencyStats;
 use super::members::Cluster;
-use super::{history_check, one_at_a_time};
+use super::{history_check, lock_cluster};
 use crate::support::compare::put;
 use crate::support::until::within_async;
 
 const MIB: u64 = 1 << 20;
 const QUOTA: u64 = 32 * MIB;
-/// Each writer's pace: together about 2 MiB a second, of which compaction keeps some seconds.
+/// Together the writers produce about 2 MiB/s, of which compaction retains a few seconds.
 const WRITERS: u64 = 8;
 const PAUSE: Duration = Duration::from_millis(16);
 const VALUE_BYTES: usize = 4096;
 const KEYS: u64 = 200;
-/// A file holds dead pages until they are used again, and grows by more than it needs.
+/// Size limit of a data directory. Files keep free pages until they are reused, and grow in large steps.
 const FILE_MAX: u64 = 6 * QUOTA;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn churn_at_quota_goes_on_without_a_command() {
-    let _one = one_at_a_time().await;
+async fn churn_at_quota_needs_no_maintenance() {
+    let _guard = lock_cluster().await;
     let seconds = crate::number_from_env("KVORUM_TEST_CLUSTER_CHURN_SECONDS", 30);
     let quota = format!("--quota-backend-bytes={QUOTA}");
     let flags = [
@@ -40,8 +40,8 @@ async fn churn_at_quota_goes_on_without_a_command() {
         "--auto-compaction-retention=4s",
     ];
     let cluster = Cluster::start_with("churn", 3, &flags);
-    let span = Duration::from_secs(seconds);
-    let begun = Instant::now();
+    let duration = Duration::from_secs(seconds);
+    let started = Instant::now();
     let written = Arc::new(AtomicU64::new(0));
 
     let mut writers = Vec::new();
@@ -52,8 +52,8 @@ async fn churn_at_quota_goes_on_without_a_command() {
         writers.push(tokio::spawn(async move {
             let mut times = Vec::new();
             for number in 0.. {
-                // A slow disk takes longer for as much.
-                if begun.elapsed() >= span && written.load(Ordering::Relaxed) > QUOTA {
+                // On a slow disk, keep going until more than the quota has been written.
+                if started.elapsed() >= duration && written.load(Ordering::Relaxed) > QUOTA {
                     break;
                 }
 
@@ -61,9 +61,9 @@ async fn churn_at_quota_goes_on_without_a_command() {
                 let called = Instant::now();
                 rpc.call(put(&key, &value))
                     .await
-                    .unwrap_or_else(|status| panic!("after {:?}: {status}", begun.elapsed()));
+                    .unwrap_or_else(|status| panic!("after {:?}: {status}", started.elapsed()));
                 written.fetch_add(VALUE_BYTES as u64, Ordering::Relaxed);
-                times.push((called - begun, called.elapsed()));
+                times.push((called - started, called.elapsed()));
                 sleep(PAUSE).await;
             }
 
@@ -71,44 +71,44 @@ async fn churn_at_quota_goes_on_without_a_command() {
         }));
     }
 
-    let is_over = || writers.iter().all(JoinHandle::is_finished);
-    let largest = watch_files(&cluster, is_over).await;
+    let is_done = || writers.iter().all(JoinHandle::is_finished);
+    let largest = peak_disk_usage(&cluster, is_done).await;
     let mut all = Vec::new();
     for writer in writers {
-        all.extend(writer.await.expect("every write was taken"));
+        all.extend(writer.await.expect("the writer succeeds"));
     }
 
-    tell(&all, span, largest);
+    print_summary(&all, duration, largest);
     let written = all.len() as u64 * VALUE_BYTES as u64;
     assert!(written > QUOTA, "only {} MiB written", written / MIB);
     assert!(largest < FILE_MAX, "a state of {} MiB", largest / MIB);
 
-    cluster.settled().await;
-    history_check::equal_hashes(&cluster)
+    cluster.wait_converged().await;
+    history_check::check_hashes_equal(&cluster)
         .await
-        .unwrap_or_else(|wrong| panic!("{wrong}"));
+        .unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// The most that any member's folder took meanwhile.
-async fn watch_files(cluster: &Cluster, is_over: impl Fn() -> bool) -> u64 {
+/// Returns the largest disk usage of any member until the writers finish.
+async fn peak_disk_usage(cluster: &Cluster, is_done: impl Fn() -> bool) -> u64 {
     let mut largest = 0;
     let over = within_async(Duration::MAX, async || {
         for member in &cluster.members {
             largest = largest.max(bytes_in(&member.data_dir));
         }
-        is_over().then_some(()).ok_or(())
+        is_done().then_some(()).ok_or(())
     });
     let _over = over.await;
     largest
 }
 
 /// Returns the disk usage of a folder, without holes in sparse files.
-fn bytes_in(folder: &Path) -> u64 {
+fn bytes_in(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt as _;
 
     let mut sum = 0;
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        // A file may go while we look.
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        // Files may disappear concurrently.
         sum += match entry.metadata() {
             Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
             Ok(metadata) => metadata.blocks() * 512,
@@ -119,10 +119,10 @@ fn bytes_in(folder: &Path) -> u64 {
     sum
 }
 
-fn tell(all: &[(Duration, Duration)], span: Duration, largest: u64) {
+fn print_summary(all: &[(Duration, Duration)], duration: Duration, largest: u64) {
     let mut parts = vec![LatencyStats::default(); 3];
     for (called, took) in all {
-        let part = called.as_secs_f64() / span.as_secs_f64() * 3.0;
+        let part = called.as_secs_f64() / duration.as_secs_f64() * 3.0;
         parts[(part as usize).min(2)].add(*took);
     }
 
@@ -132,7 +132,7 @@ fn tell(all: &[(Duration, Duration)], span: Duration, largest: u64) {
         .collect();
 
     println!(
-        "churn: {} writes of {VALUE_BYTES} B in {span:?}, quota {} MiB, largest folder {} MiB; \
+        "churn: {} writes of {VALUE_BYTES} B in {duration:?}, quota {} MiB, largest data directory {} MiB; \
          p99.9 in each third: {}",
         all.len(),
         QUOTA / MIB,

@@ -1,4 +1,4 @@
-//! Limits per client: its calls wait for each other, too many are rejected, and other clients are not affected.
+//! Per-client limits: excess calls are queued, then rejected, without affecting other clients.
 
 use std::net::SocketAddr;
 
@@ -11,17 +11,17 @@ use prost::bytes::Bytes;
 use tokio::{net::TcpSocket, sync::mpsc, task::JoinSet, time::timeout};
 use tonic::{Code, Status, metadata::MetadataMap};
 
+use super::lock_cluster;
 use super::members::Cluster;
-use super::one_at_a_time;
 use crate::support::rpc::{Duplex, Rpc};
 use crate::support::until::until_async;
 
 /// Connects from 127.0.0.2, which counts as another client.
-async fn other(server: &Server) -> Rpc {
+async fn connect_other_client(server: &Server) -> Rpc {
     let to = server.address().parse().expect("an address");
     Rpc::connect_from(SocketAddr::from(([127, 0, 0, 2], 0)), to)
         .await
-        .expect("up")
+        .expect("the server is listening")
 }
 
 fn get(key: &str, serializable: bool) -> pb::RangeRequest {
@@ -32,8 +32,8 @@ fn get(key: &str, serializable: bool) -> pb::RangeRequest {
     }
 }
 
-fn is_told(refused: &Status, setting: &str) -> bool {
-    refused.code() == Code::ResourceExhausted && refused.message().contains(setting)
+fn is_limit_error(rejected: &Status, setting: &str) -> bool {
+    rejected.code() == Code::ResourceExhausted && rejected.message().contains(setting)
 }
 
 /// HTTP/2 without gRPC.
@@ -47,9 +47,9 @@ impl Http {
             .expect("an address of loopback");
 
         let to = server.address().parse().expect("an address");
-        let stream = socket.connect(to).await.expect("up");
+        let stream = socket.connect(to).await.expect("the server is listening");
         let (sender, connection) = h2::client::Builder::new()
-            // Answers of a few bytes, hundreds of them, are what is asked for here.
+            // This test expects hundreds of tiny responses.
             .data_frame_budget(16 << 20)
             .handshake(stream)
             .await
@@ -58,23 +58,23 @@ impl Http {
         Self(sender)
     }
 
-    /// Asks, and gives the status and the beginning of the answer.
-    async fn ask(&self, method: Method, path: &str, body: &'static str) -> (u16, String) {
+    /// Sends a request and returns the status and the first chunk of the body.
+    async fn request(&self, method: Method, path: &str, body: &'static str) -> (u16, String) {
         let request = Request::builder()
             .method(method)
             .uri(format!("http://localhost{path}"))
             .body(())
             .expect("a request");
         let mut sender = self.0.clone().ready().await.expect("open");
-        let (answer, mut sending) = sender.send_request(request, false).expect("open");
+        let (response, mut sending) = sender.send_request(request, false).expect("open");
         sending
             .send_data(Bytes::from_static(body.as_bytes()), true)
             .expect("open");
 
-        let answer = answer.await.expect("an answer");
-        let status = answer.status().as_u16();
-        let first = answer.into_body().data().await;
-        let text = first.map(|piece| piece.expect("whole").to_vec());
+        let response = response.await.expect("a response");
+        let status = response.status().as_u16();
+        let first = response.into_body().data().await;
+        let text = first.map(|chunk| chunk.expect("a complete chunk").to_vec());
         let text = String::from_utf8_lossy(&text.unwrap_or_default()).into_owned();
         (status, text)
     }
@@ -83,78 +83,91 @@ impl Http {
 const FIRST: &str = r#"{"key":"Zmlyc3Q="}"#;
 const SERIALIZABLE: &str = r#"{"key":"Zmlyc3Q=","serializable":true}"#;
 
-/// Two calls at once, 128 that wait: of 142 that cannot be answered, twelve are refused at once.
+/// With 2 calls in flight and 128 queued, 12 of 142 blocked calls are rejected immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_of_a_client_wait_for_each_other_and_too_many_are_refused() {
-    let _one = one_at_a_time().await;
+async fn queues_then_rejects_excess_calls() {
+    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start_with("crowd", 3, &["--max-client-calls=2"]);
-    cluster.agreed().await;
+    cluster.wait_for_stable_leader().await;
 
-    // No linearizable read is answered from now on, before its time is over.
+    // Without a quorum, linearizable reads block until they time out.
     cluster.kill(1);
     cluster.kill(2);
     let server = cluster.server(0);
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (results_tx, mut results_rx) = mpsc::unbounded_channel();
     let mut calls = JoinSet::new();
-    let rpc = Rpc::connect(&server.url()).await.expect("up");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     for _ in 0..142 {
         let rpc = rpc.clone();
-        let tell = tell.clone();
+        let results_tx = results_tx.clone();
         calls.spawn(async move {
-            let answer = rpc.call(get("first", false)).await;
-            // Nobody listens any more once the test has seen enough.
-            let _ = tell.send(answer.expect_err("there is no leader to ask"));
+            let response = rpc.call(get("first", false)).await;
+            // The receiver is dropped once the test has seen enough results.
+            let _ = results_tx.send(response.expect_err("there is no leader"));
         });
     }
 
     for _ in 0..12 {
-        let refused = timeout(PATIENCE, told.recv()).await.expect("in time");
-        let refused = refused.expect("142 calls");
-        assert!(is_told(&refused, "--max-client-calls"), "{refused:?}");
+        let rejected = timeout(PATIENCE, results_rx.recv())
+            .await
+            .expect("no timeout");
+        let rejected = rejected.expect("142 calls");
+        assert!(
+            is_limit_error(&rejected, "--max-client-calls"),
+            "{rejected:?}"
+        );
     }
 
-    let quiet = other(server).await;
-    let answer = quiet.call(get("first", true)).await;
-    assert_eq!(answer.expect("not its matter").count, 0);
+    let quiet = connect_other_client(server).await;
+    let response = quiet.call(get("first", true)).await;
+    assert_eq!(response.expect("other clients are unaffected").count, 0);
 
-    let failed = timeout(PATIENCE, told.recv()).await.expect("in time");
+    let failed = timeout(PATIENCE, results_rx.recv())
+        .await
+        .expect("no timeout");
     let failed = failed.expect("142 calls");
-    assert_eq!(failed.code(), Code::Unavailable, "its time is over");
+    assert_eq!(failed.code(), Code::Unavailable, "the call times out");
 
     calls.shutdown().await;
-    through_the_gateway(server).await;
+    check_gateway_limits(server).await;
 }
 
-/// Makes 142 JSON calls: clients of the gateway have the same limits.
-async fn through_the_gateway(server: &Server) {
-    let (tell, mut told) = mpsc::unbounded_channel();
+/// Checks that the same limits apply to gateway clients.
+async fn check_gateway_limits(server: &Server) {
+    let (results_tx, mut results_rx) = mpsc::unbounded_channel();
     let mut calls = JoinSet::new();
     let flooder = std::sync::Arc::new(Http::connect(server, [127, 0, 0, 3]).await);
     for _ in 0..142 {
         let flooder = flooder.clone();
-        let tell = tell.clone();
+        let results_tx = results_tx.clone();
         calls.spawn(async move {
-            let answer = flooder.ask(Method::POST, "/v3/kv/range", FIRST).await;
-            let _ = tell.send(answer);
+            let response = flooder.request(Method::POST, "/v3/kv/range", FIRST).await;
+            let _ = results_tx.send(response);
         });
     }
 
     for _ in 0..12 {
-        let refused = timeout(PATIENCE, told.recv()).await.expect("in time");
-        let (status, text) = refused.expect("142 calls");
+        let rejected = timeout(PATIENCE, results_rx.recv())
+            .await
+            .expect("no timeout");
+        let (status, text) = rejected.expect("142 calls");
         assert_eq!(status, 429, "{text}");
         assert!(text.contains("--max-client-calls"), "{text}");
     }
 
     let quiet = Http::connect(server, [127, 0, 0, 2]).await;
-    let (status, text) = quiet.ask(Method::POST, "/v3/kv/range", SERIALIZABLE).await;
+    let (status, text) = quiet
+        .request(Method::POST, "/v3/kv/range", SERIALIZABLE)
+        .await;
     assert_eq!(status, 200, "{text}");
 
-    let (status, text) = timeout(PATIENCE, told.recv())
+    let (status, text) = timeout(PATIENCE, results_rx.recv())
         .await
-        .expect("in time")
+        .expect("no timeout")
         .expect("142 calls");
-    assert_eq!(status, 503, "its time is over: {text}");
+    assert_eq!(status, 503, "the call times out: {text}");
     calls.shutdown().await;
 }
 
@@ -170,25 +183,29 @@ async fn unlock(rpc: &Rpc, held: lock::LockResponse) {
     let _: lock::UnlockResponse = rpc
         .call_with("/v3lockpb.Lock/Unlock", request, MetadataMap::new())
         .await
-        .expect("one who waits takes no place");
+        .expect("waiters do not use a call slot");
 }
 
-/// As many wait as may be open, and there is one place for calls.
+/// The waiters use all stream slots, and there is a single call slot.
 #[tokio::test]
-async fn a_client_whose_locks_all_wait_can_unlock() {
+async fn blocked_locks_do_not_prevent_unlock() {
     let dir = TestDir::new("crowd-locks");
     let flags = ["--max-client-calls=1", "--max-client-streams=8"];
     let options = flags
         .iter()
         .fold(ServerOptions::new(&dir), |o, flag| o.flag(*flag));
     let server = options.start();
-    let rpc = Rpc::connect(&server.url()).await.expect("up");
-    let quiet = other(&server).await;
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
+    let quiet = connect_other_client(&server).await;
     let held = lock(&rpc).await.expect("free");
     let mut waiting = JoinSet::new();
     for _ in 0..8 {
         let rpc = rpc.clone();
-        waiting.spawn(async move { unlock(&rpc, lock(&rpc).await.expect("its turn")).await });
+        waiting.spawn(async move {
+            unlock(&rpc, lock(&rpc).await.expect("the lock is acquired")).await
+        });
     }
 
     let queue = || pb::RangeRequest {
@@ -202,26 +219,31 @@ async fn a_client_whose_locks_all_wait_can_unlock() {
     })
     .await;
 
-    let refused = lock(&rpc).await.expect_err("one too many");
-    assert!(is_told(&refused, "--max-client-streams"), "{refused:?}");
+    let rejected = lock(&rpc).await.expect_err("one too many");
+    assert!(
+        is_limit_error(&rejected, "--max-client-streams"),
+        "{rejected:?}"
+    );
     rpc.call(get("first", false))
         .await
-        .expect("a place is free");
+        .expect("a call slot is free");
     unlock(&rpc, held).await;
     timeout(PATIENCE, waiting.join_all())
         .await
-        .expect("in turn");
+        .expect("all waiters get the lock");
     assert_eq!(quiet.call(queue()).await.expect("served").count, 0);
 }
 
 #[tokio::test]
-async fn a_client_has_only_so_many_streams_and_leaves_others_theirs() {
+async fn limits_streams_per_client() {
     let dir = TestDir::new("crowd-streams");
     let server = ServerOptions::new(&dir)
         .flag("--max-client-streams=8")
         .start();
-    let rpc = Rpc::connect(&server.url()).await.expect("up");
-    let quiet = other(&server).await;
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
+    let quiet = connect_other_client(&server).await;
     let watch = async |rpc: &Rpc| -> Result<Duplex<pb::WatchRequest>, Status> {
         let mut stream = rpc.open::<pb::WatchRequest>();
         let create = pb::WatchCreateRequest {
@@ -238,47 +260,66 @@ async fn a_client_has_only_so_many_streams_and_leaves_others_theirs() {
         streams.push(watch(&rpc).await.expect("one of eight"));
     }
 
-    let refused = watch(&rpc).await.map(drop).expect_err("one too many");
-    assert!(is_told(&refused, "--max-client-streams"), "{refused:?}");
+    let rejected = watch(&rpc).await.map(drop).expect_err("one too many");
+    assert!(
+        is_limit_error(&rejected, "--max-client-streams"),
+        "{rejected:?}"
+    );
     let keep_alive = rpc.open::<pb::LeaseKeepAliveRequest>().next().await;
-    let refused = keep_alive.expect_err("one too many");
-    assert!(is_told(&refused, "--max-client-streams"), "{refused:?}");
+    let rejected = keep_alive.expect_err("one too many");
+    assert!(
+        is_limit_error(&rejected, "--max-client-streams"),
+        "{rejected:?}"
+    );
 
     let http = Http::connect(&server, [127, 0, 0, 1]).await;
     let create = r#"{"create_request":{"key":"Zmlyc3Q="}}"#;
-    let (status, text) = http.ask(Method::POST, "/v3/watch", create).await;
+    let (status, text) = http.request(Method::POST, "/v3/watch", create).await;
     assert_eq!(status, 429, "{text}");
     assert!(text.contains("--max-client-streams"), "{text}");
 
-    watch(&quiet).await.map(drop).expect("not its matter");
-    rpc.call(get("first", false)).await.expect("no stream");
+    watch(&quiet)
+        .await
+        .map(drop)
+        .expect("other clients are unaffected");
+    rpc.call(get("first", false))
+        .await
+        .expect("unary calls are unaffected");
     streams.pop();
     let again = async { while watch(&rpc).await.is_err() {} };
-    timeout(PATIENCE, again).await.expect("room again");
+    timeout(PATIENCE, again)
+        .await
+        .expect("a stream slot is freed");
 }
 
-/// Expensive pages are created one at a time per address, and a few requests may wait.
+/// Expensive HTTP endpoints serve one request at a time per address, with a short queue.
 #[tokio::test]
-async fn whoever_floods_the_pages_of_a_member_is_refused_alone() {
+async fn metrics_flood_affects_only_flooder() {
     let dir = TestDir::new("crowd-pages");
     let server = ServerOptions::new(&dir).start();
     let flooder = std::sync::Arc::new(Http::connect(&server, [127, 0, 0, 1]).await);
     let quiet = Http::connect(&server, [127, 0, 0, 2]).await;
-    let mut asked = JoinSet::new();
+    let mut requests = JoinSet::new();
     for _ in 0..500 {
         let flooder = flooder.clone();
-        asked.spawn(async move { flooder.ask(Method::GET, "/metrics", "").await });
+        requests.spawn(async move { flooder.request(Method::GET, "/metrics", "").await });
     }
 
-    let (status, text) = quiet.ask(Method::GET, "/metrics", "").await;
+    let (status, text) = quiet.request(Method::GET, "/metrics", "").await;
     assert_eq!(status, 200, "{text}");
-    let answers = asked.join_all().await;
-    let served = answers.iter().filter(|answer| answer.0 == 200).count();
-    let refused = answers.iter().filter(|answer| answer.0 == 429).count();
-    assert_eq!(served + refused, 500);
-    assert!(served > 0 && refused > 0, "{served} served");
+    let responses = requests.join_all().await;
+    let served = responses
+        .iter()
+        .filter(|response| response.0 == 200)
+        .count();
+    let rejected = responses
+        .iter()
+        .filter(|response| response.0 == 429)
+        .count();
+    assert_eq!(served + rejected, 500);
+    assert!(served > 0 && rejected > 0, "{served} served");
 
-    // Probes are another matter, from the same address as well.
-    let (status, text) = flooder.ask(Method::GET, "/readyz", "").await;
+    // Probes are exempt, even from the same address.
+    let (status, text) = flooder.request(Method::GET, "/readyz", "").await;
     assert_eq!(status, 200, "{text}");
 }

@@ -6,20 +6,21 @@ use super::{
     history_check,
     latency::LatencyStats,
     load::{Load, LoadOptions},
+    lock_cluster,
     members::Cluster,
-    one_at_a_time, seed,
+    seed,
 };
 
 /// Maximum outage. A healthy cluster is far below it; the output shows the measured times.
 const OUTAGE_MAX: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_killed_under_load_lose_nothing_and_writes_resume() {
-    let _one = one_at_a_time().await;
+async fn kills_lose_no_writes() {
+    let _guard = lock_cluster().await;
     let kills = crate::number_from_env("KVORUM_TEST_CLUSTER_KILLS", 12);
     let mut random = seed();
     let mut cluster = Cluster::start("kills", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
     load.progress(200).await;
 
     let mut leaders = LatencyStats::default();
@@ -32,7 +33,7 @@ async fn members_killed_under_load_lose_nothing_and_writes_resume() {
             _ => random.below(3) as usize,
         };
 
-        // The moment of the kill.
+        // Randomize the time of the kill.
         tokio::time::sleep(Duration::from_millis(random.below(300))).await;
         let killed = load.clock().nanos();
         cluster.kill(victim);
@@ -46,13 +47,13 @@ async fn members_killed_under_load_lose_nothing_and_writes_resume() {
             others.add(outage);
         }
 
-        // It comes back sometimes at once, sometimes far behind.
+        // Randomize the downtime, and thus how far the member lags.
         tokio::time::sleep(Duration::from_millis(random.below(500))).await;
         cluster.restart(victim);
         load.progress(20).await;
     }
 
     let history = load.stop().await;
-    println!("outage after {kills} kills: of leaders {leaders}; of others {others}");
-    history_check::expect_sound(&cluster, &history, "kills").await;
+    println!("outage in {kills} kills: leaders {leaders}; followers {others}");
+    history_check::assert_consistent(&cluster, &history, "kills").await;
 }

@@ -10,57 +10,60 @@ use tonic::Code;
 use super::load::{Load, LoadOptions};
 use super::members::{self, Cluster};
 use super::proxy::MemberIndex;
-use super::{history_check, one_at_a_time, seed};
-use crate::support::compare::{get, put, refused};
+use super::{history_check, lock_cluster, seed};
+use crate::support::compare::{assert_rejected, get, put};
 use crate::support::rpc::Rpc;
 
-/// Of a lease, seconds: far more than a thread may stand still between two renewals.
+/// Lease TTL in seconds. Much longer than a thread may be descheduled between two renewals.
 const TTL: i64 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_moves_to_whom_it_is_given() {
-    let _one = one_at_a_time().await;
+async fn move_leader_transfers_leadership() {
+    let _guard = lock_cluster().await;
     let cluster = Cluster::start("move-leader", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::usual(seed().next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(seed().next()));
     for _ in 0..5 {
-        let leader = cluster.agreed().await;
-        let heir = (leader + 1) % 3;
-        let before = cluster.told(leader).await;
-        let target_id = cluster.told(heir).await.id;
-        let give = |target_id| pb::MoveLeaderRequest { target_id };
-        let ask = async |place: MemberIndex, target_id| {
-            let url = cluster.members[place].client_url();
-            members::ask(&url, give(target_id), PATIENCE).await
+        let leader = cluster.wait_for_stable_leader().await;
+        let transferee = (leader + 1) % 3;
+        let before = cluster.status(leader).await;
+        let target_id = cluster.status(transferee).await.id;
+        let move_leader = |target_id| pb::MoveLeaderRequest { target_id };
+        let transfer = async |index: MemberIndex, target_id| {
+            let url = cluster.members[index].client_url();
+            members::call(&url, move_leader(target_id), PATIENCE).await
         };
-        refused(
-            ask(heir, target_id).await,
+        assert_rejected(
+            transfer(transferee, target_id).await,
             Code::FailedPrecondition,
             "etcdserver: not leader",
         );
-        refused(
-            ask(leader, 12345).await,
+        assert_rejected(
+            transfer(leader, 12345).await,
             Code::FailedPrecondition,
             "etcdserver: bad leader transferee",
         );
-        ask(leader, target_id)
+        transfer(leader, target_id)
             .await
-            .expect("a follower that is level can lead");
+            .expect("an up-to-date follower can become leader");
 
-        let after = cluster.told(leader).await;
-        assert_eq!(after.leader, target_id, "answered before it was done");
+        let after = cluster.status(leader).await;
+        assert_eq!(
+            after.leader, target_id,
+            "responded before the transfer completed"
+        );
         assert_eq!(after.term, before.term + 1);
         load.progress(20).await;
     }
 
     let history = load.stop().await;
-    history_check::expect_sound(&cluster, &history, "moved leaders").await;
+    history_check::assert_consistent(&cluster, &history, "moved leaders").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn followers_serve_what_the_leader_serves() {
-    let _one = one_at_a_time().await;
+async fn followers_forward_requests() {
+    let _guard = lock_cluster().await;
     let cluster = Cluster::start("followers", 3);
-    let leader = cluster.agreed().await;
+    let leader = cluster.wait_for_stable_leader().await;
     let all: Vec<Rpc> = [
         cluster.rpc(leader).await,
         cluster.rpc((leader + 1) % 3).await,
@@ -68,7 +71,7 @@ async fn followers_serve_what_the_leader_serves() {
     ]
     .into();
 
-    // A write through any member is there in a linearizable read through any other, at once.
+    // A write through any member is immediately visible to a linearizable read through any other.
     for number in 0..60 {
         let value = number.to_string();
         let writer = &all[number % 3];
@@ -96,7 +99,7 @@ async fn leases_through_followers(all: &[Rpc]) {
     };
     all[2].call(leased).await.expect("a put through the other");
 
-    // Alive for twice its time, by a renewal each second through followers in turn.
+    // Keep the lease alive for twice its TTL, renewing through alternating followers.
     for turn in 0..2 * TTL as usize {
         sleep(Duration::from_secs(1)).await;
         let mut stream = all[1 + turn % 2].open::<pb::LeaseKeepAliveRequest>();
@@ -105,8 +108,8 @@ async fn leases_through_followers(all: &[Rpc]) {
     }
 
     for rpc in all {
-        let ask = pb::LeaseTimeToLiveRequest { id, keys: true };
-        let left = rpc.call(ask).await.expect("TTL through any member");
+        let request = pb::LeaseTimeToLiveRequest { id, keys: true };
+        let left = rpc.call(request).await.expect("TTL through any member");
         assert_eq!((left.granted_ttl, left.keys.len()), (TTL, 1));
         assert!((1..=TTL).contains(&left.ttl), "{left:?}");
     }
@@ -125,7 +128,7 @@ async fn leases_through_followers(all: &[Rpc]) {
     assert_eq!(all[0].call(get("leased")).await.expect("get").count, 0);
 
     let again = all[2].call(pb::LeaseRevokeRequest { id }).await;
-    refused(
+    assert_rejected(
         again,
         Code::NotFound,
         "etcdserver: requested lease not found",

@@ -8,30 +8,30 @@ use std::{
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::members::Cluster;
-use super::{history_check, one_at_a_time, seed};
+use super::{history_check, lock_cluster, seed};
 use crate::client_libraries;
 use crate::support::compare::ServerKind;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_asked_to_stop_hands_over_first() {
-    let _one = one_at_a_time().await;
+async fn stopping_leader_transfers_leadership() {
+    let _guard = lock_cluster().await;
     let mut random = seed();
     let mut cluster = Cluster::start("handover", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
     let mut gaps = LatencyStats::default();
 
     for _ in 0..3 {
         load.progress(100).await;
-        let leader = cluster.agreed().await;
-        let before = cluster.told(leader).await;
-        let asked = load.clock().nanos();
+        let leader = cluster.wait_for_stable_leader().await;
+        let before = cluster.status(leader).await;
+        let stopped_at = load.clock().nanos();
         cluster.stop(leader);
 
-        // Nobody waited for the old one to be missed: another led before it was gone. Who follows that one may hear of it
-        // a moment later.
+        // A new leader was elected before the old one exited, without an election timeout. The remaining follower may
+        // learn of it slightly later.
         let mut views = Vec::new();
-        for place in cluster.running() {
-            views.push(cluster.told(place).await);
+        for index in cluster.running() {
+            views.push(cluster.status(index).await);
         }
 
         let view = views.iter().find(|view| view.leader == view.id);
@@ -39,20 +39,20 @@ async fn a_leader_that_is_asked_to_stop_hands_over_first() {
         assert_eq!(
             view.term,
             before.term + 1,
-            "one election, and nobody contested it"
+            "expected a single uncontested election"
         );
 
         load.progress(100).await;
-        gaps.add(load.longest_gap(asked, load.clock().nanos()));
+        gaps.add(load.longest_gap(stopped_at, load.clock().nanos()));
         cluster.restart(leader);
     }
 
-    println!("longest time without a write around a leader's stop: {gaps}");
+    println!("longest write gap around a leader's shutdown: {gaps}");
     let history = load.stop().await;
-    history_check::expect_sound(&cluster, &history, "handover").await;
+    history_check::assert_consistent(&cluster, &history, "handover").await;
 }
 
-/// A client of its own process that runs until its input ends.
+/// A client process that runs until its stdin is closed.
 pub(super) struct BackgroundClient(Child);
 
 impl BackgroundClient {
@@ -68,60 +68,62 @@ impl BackgroundClient {
         drop(self.0.stdin.take());
         let mut printed = String::new();
         let mut stdout = self.0.stdout.take().expect("piped");
-        stdout.read_to_string(&mut printed).expect("it prints text");
-        self.0.wait().expect("an own child can be waited for");
+        stdout
+            .read_to_string(&mut printed)
+            .expect("the output is UTF-8");
+        self.0.wait().expect("the child can be reaped");
         printed
     }
 }
 
 impl Drop for BackgroundClient {
     fn drop(&mut self) {
-        // Ended already, unless the test failed.
+        // The process has already exited unless the test failed.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
 /// Waits until the client has written some more.
-async fn writes_on(cluster: &Cluster) {
-    let before = cluster.told(0).await.revision;
-    let look = async || (cluster.told(0).await.revision > before + 50).then_some(());
-    cluster.until("the client writes", look).await;
+async fn wait_for_writes(cluster: &Cluster) {
+    let before = cluster.status(0).await.revision;
+    let has_progressed = async || (cluster.status(0).await.revision > before + 50).then_some(());
+    cluster.until("the client writes", has_progressed).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn a_rolling_restart_fails_no_call_of_the_official_client() {
+async fn rolling_restart_fails_no_go_client_call() {
     let Some(program) = client_libraries::go_client() else {
         return;
     };
 
-    let _one = one_at_a_time().await;
+    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("rolling", 3);
     let rounds = crate::number_from_env("KVORUM_TEST_CLUSTER_ROLLS", 1);
     let endpoints = cluster.urls().join(",");
     let steady = BackgroundClient::start(&program, &endpoints);
-    writes_on(&cluster).await;
+    wait_for_writes(&cluster).await;
 
     for _ in 0..rounds {
-        for place in 0..3 {
-            cluster.stop(place);
-            cluster.restart(place);
-            // As an operator does: the next one goes when this one is back.
-            cluster.agreed().await;
-            writes_on(&cluster).await;
+        for index in 0..3 {
+            cluster.stop(index);
+            cluster.restart(index);
+            // Like an operator, wait for this member before restarting the next.
+            cluster.wait_for_stable_leader().await;
+            wait_for_writes(&cluster).await;
         }
     }
 
     let printed = steady.end();
     let last = printed.lines().last().unwrap_or_default();
     println!("rolling restart of three members, {rounds} times: {last}");
-    assert!(
-        last.starts_with("ok "),
-        "the client did not end well:\n{printed}"
-    );
+    assert!(last.starts_with("ok "), "the client failed:\n{printed}");
 
-    // etcd loses proposals that were on their way to a leader that stops; its clients wait for them in vain.
+    // etcd loses proposals in flight to a stopping leader, so its clients time out.
     let none_failed = last.ends_with(" 0 failed");
-    assert!(none_failed || cluster.side == ServerKind::Etcd, "{printed}");
+    assert!(
+        none_failed || cluster.server_kind == ServerKind::Etcd,
+        "{printed}"
+    );
 }

@@ -21,82 +21,82 @@ use crate::support::until::within_async;
 /// Maximum number of steps of the linearizability search per key.
 const STEPS_MAX: usize = 2_000_000;
 
-/// Hashing reads everything.
-const HASH_MAX: Duration = Duration::from_secs(60);
+/// Hashing reads the whole store.
+const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Every revision from the first on, with its events.
+/// All revisions with their events.
 pub(crate) type Log = Vec<(i64, Vec<Event>)>;
 
 /// Numbers of checked calls, events and leases.
 #[derive(Debug, Default)]
-pub(crate) struct Figures {
+pub(crate) struct CheckStats {
     calls: usize,
-    unanswered: usize,
+    indeterminate: usize,
     revisions: usize,
     watches: usize,
     events: usize,
     leases: usize,
-    /// Keys whose second opinion would have taken too long.
+    /// Keys for which the linearizability search exceeded its step limit.
     undecided: usize,
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for CheckStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} calls ({} writes unanswered), {} revisions, {} watches with {} events, {} leases: no violation",
-            self.calls, self.unanswered, self.revisions, self.watches, self.events, self.leases
+            "{} calls ({} indeterminate writes), {} revisions, {} watches with {} events, {} leases: no violation",
+            self.calls, self.indeterminate, self.revisions, self.watches, self.events, self.leases
         )?;
         match self.undecided {
             0 => Ok(()),
-            keys => write!(f, " (no second opinion on {keys} keys)"),
+            keys => write!(f, " (linearizability undecided for {keys} keys)"),
         }
     }
 }
 
-/// Waits until the cluster is level, and judges. Says what is wrong.
-pub(crate) async fn judge(cluster: &Cluster, history: &History) -> Result<Figures, String> {
-    let leader = cluster.settled().await;
-    leases_end(cluster, leader).await;
-    cluster.settled().await;
-    let log = equal_logs(cluster).await?;
-    equal_hashes(cluster).await?;
-    match no_lease_ended_early(history, &log) {
-        // There a leader that was replaced and does not know it renews leases.
-        Err(early) if cluster.side == ServerKind::Etcd => println!("etcd: {early}"),
+/// Waits for the cluster to converge, then runs all checks and returns the first violation.
+pub(crate) async fn check(cluster: &Cluster, history: &History) -> Result<CheckStats, String> {
+    let leader = cluster.wait_converged().await;
+    wait_for_lease_expiry(cluster, leader).await;
+    cluster.wait_converged().await;
+    let log = check_logs_equal(cluster).await?;
+    check_hashes_equal(cluster).await?;
+    match check_lease_lifetimes(history, &log) {
+        // In etcd, a deposed leader may still renew leases until it notices.
+        Err(early) if cluster.server_kind == ServerKind::Etcd => println!("etcd: {early}"),
         outcome => outcome?,
     }
 
-    judge_log(history, &log)
+    check_log(history, &log)
 }
 
-/// Panics with what is wrong; `what` names the test and its figures.
-pub(crate) async fn expect_sound(cluster: &Cluster, history: &History, what: &str) {
-    match judge(cluster, history).await {
-        Ok(figures) => println!("{what}: {figures}"),
-        Err(wrong) => panic!("{what}: {wrong}\n{}", cluster.describe().await),
+/// Panics on a violation, and otherwise prints the statistics under `label`.
+pub(crate) async fn assert_consistent(cluster: &Cluster, history: &History, label: &str) {
+    match check(cluster, history).await {
+        Ok(stats) => println!("{label}: {stats}"),
+        Err(error) => panic!("{label}: {error}\n{}", cluster.describe().await),
     }
 }
 
 /// Runs the checks that need only the history and the log.
-pub(crate) fn judge_log(history: &History, log: &Log) -> Result<Figures, String> {
+pub(crate) fn check_log(history: &History, log: &Log) -> Result<CheckStats, String> {
     let ids: Vec<i64> = history.leases.iter().map(|lease| lease.id).collect();
     let model = history::check_with_leases(&history.calls, log, &ids)
         .map_err(|violation| violation.to_string())?;
     for received in &history.watches {
         watch_guarantees::check(received, &model)
-            .map_err(|broken| format!("{broken}; request {:?}", received.request))?;
+            .map_err(|violation| format!("{violation}; request {:?}", received.request))?;
     }
 
     let undecided = match linearizable::check(&history.calls, STEPS_MAX) {
         Ok(CheckResult::Linearizable) => 0,
         Ok(CheckResult::Unknown(keys)) => keys.len(),
-        Err(wrong) => return Err(wrong.to_string()),
+        Err(error) => return Err(error.to_string()),
     };
 
-    Ok(Figures {
+    Ok(CheckStats {
         calls: history.calls.len(),
-        unanswered: unanswered(&history.calls),
+        indeterminate: indeterminate(&history.calls),
         revisions: log.len(),
         watches: history.watches.len(),
         events: events(history),
@@ -105,7 +105,7 @@ pub(crate) fn judge_log(history: &History, log: &Log) -> Result<Figures, String>
     })
 }
 
-fn unanswered(calls: &[Call]) -> usize {
+fn indeterminate(calls: &[Call]) -> usize {
     calls.iter().filter(|call| call.reply.is_none()).count()
 }
 
@@ -115,37 +115,37 @@ fn events(history: &History) -> usize {
 }
 
 /// Waits until all leases have expired. The load has stopped, so no client renews them.
-async fn leases_end(cluster: &Cluster, leader: MemberIndex) {
+async fn wait_for_lease_expiry(cluster: &Cluster, leader: MemberIndex) {
     cluster
-        .until("all leases end", async || {
-            let left = cluster.ask(leader, pb::LeaseLeasesRequest {}).await.ok()?;
+        .until("all leases expire", async || {
+            let left = cluster.call(leader, pb::LeaseLeasesRequest {}).await.ok()?;
             left.leases.is_empty().then_some(())
         })
         .await;
 }
 
-/// Every voter gives the same history to a watcher from the first revision on.
-async fn equal_logs(cluster: &Cluster) -> Result<Log, String> {
+/// Checks that a watch from the first revision returns the same events on every voter.
+async fn check_logs_equal(cluster: &Cluster) -> Result<Log, String> {
     let mut first: Option<(MemberIndex, Log)> = None;
-    for place in cluster.running() {
+    for index in cluster.running() {
         if cluster
-            .view(place)
+            .try_status(index)
             .await
             .is_some_and(|view| view.is_learner)
         {
             continue;
         }
 
-        let log = read_log(&cluster.rpc(place).await)
+        let log = read_log(&cluster.rpc(index).await)
             .await
-            .map_err(|wrong| format!("member {place}: {wrong}"))?;
+            .map_err(|error| format!("member {index}: {error}"))?;
         match &first {
-            None => first = Some((place, log)),
+            None => first = Some((index, log)),
             Some((_, other)) if *other == log => {}
             Some((other, before)) => {
-                let differ = before.iter().zip(&log).find(|(one, two)| one != two);
+                let difference = before.iter().zip(&log).find(|(one, two)| one != two);
                 return Err(format!(
-                    "members {other} and {place} have other histories ({} and {} revisions): {differ:?}",
+                    "members {other} and {index} have different histories ({} and {} revisions): {difference:?}",
                     before.len(),
                     log.len()
                 ));
@@ -153,13 +153,13 @@ async fn equal_logs(cluster: &Cluster) -> Result<Log, String> {
         }
     }
 
-    Ok(first.expect("some member runs").1)
+    Ok(first.expect("a member is running").1)
 }
 
-/// Reads everything up to now by a watch.
+/// Reads all events up to the current revision through a watch.
 pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
-    let nothing = rpc.call(range("\0", "")).await;
-    let now = nothing.map_err(|status| status.to_string())?;
+    let response = rpc.call(range("\0", "")).await;
+    let now = response.map_err(|status| status.to_string())?;
     let now = now.header.map_or(0, |header| header.revision);
     let mut log = BTreeMap::<i64, Vec<Event>>::new();
     let mut stream = rpc.open::<pb::WatchRequest>();
@@ -172,15 +172,15 @@ pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
     stream.create(everything).await;
 
     while now > 1 && log.last_key_value().is_none_or(|(at, _)| *at < now) {
-        let answer = timeout(Duration::from_secs(30), stream.next())
+        let reply = timeout(Duration::from_secs(30), stream.next())
             .await
-            .map_err(|_| format!("the watch stops short of revision {now}"))?
+            .map_err(|_| format!("the watch did not reach revision {now}"))?
             .map_err(|status| status.to_string())?;
-        if answer.canceled {
-            return Err(format!("the history cannot be watched: {answer:?}"));
+        if reply.canceled {
+            return Err(format!("failed to watch the history: {reply:?}"));
         }
 
-        for event in answer.events {
+        for event in reply.events {
             let at = event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
             log.entry(at).or_default().push(event);
         }
@@ -189,15 +189,15 @@ pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
     Ok(log.into_iter().collect())
 }
 
-/// All members have the same hash of the same revision.
-pub(crate) async fn equal_hashes(cluster: &Cluster) -> Result<(), String> {
+/// Checks that all voters have the same hash at a common revision.
+pub(crate) async fn check_hashes_equal(cluster: &Cluster) -> Result<(), String> {
     let hashes = within_async(PATIENCE, async || {
         let hashes = hashes(cluster).await?;
-        // A compaction between two answers changes the hash.
-        let is_even = hashes.windows(2).all(|pair| pair[0].2 == pair[1].2);
-        is_even
+        // A compaction between two responses changes the hash.
+        let same_compaction = hashes.windows(2).all(|pair| pair[0].2 == pair[1].2);
+        same_compaction
             .then_some(hashes)
-            .ok_or("the members never had the same compaction".to_owned())
+            .ok_or("the compacted revisions never matched".to_owned())
     });
     let hashes = hashes.await?;
     if hashes.windows(2).all(|pair| pair[0].1 == pair[1].1) {
@@ -207,35 +207,35 @@ pub(crate) async fn equal_hashes(cluster: &Cluster) -> Result<(), String> {
     Err(format!("the hashes differ: {hashes:?}"))
 }
 
-/// Returns the members with their hashes of the newest revision that all have, and their compacted revisions.
+/// Returns each voter's index, its hash at the latest common revision, and its compacted revision.
 async fn hashes(cluster: &Cluster) -> Result<Vec<(MemberIndex, u32, i64)>, String> {
     let mut voters = Vec::new();
     let mut at = i64::MAX;
-    for place in cluster.running() {
-        let view = cluster.told(place).await;
-        // A learner is not asked for hashes.
+    for index in cluster.running() {
+        let view = cluster.status(index).await;
+        // Learners do not serve HashKV.
         if !view.is_learner {
-            voters.push(place);
+            voters.push(index);
             at = at.min(view.revision);
         }
     }
 
     let mut hashes = Vec::new();
-    for place in voters {
+    for index in voters {
         let request = pb::HashKvRequest { revision: at };
-        let url = cluster.members[place].client_url();
-        let answer = members::ask(&url, request, HASH_MAX)
+        let url = cluster.members[index].client_url();
+        let response = members::call(&url, request, HASH_TIMEOUT)
             .await
             .map_err(|status| status.to_string())?;
-        hashes.push((place, answer.hash, answer.compact_revision));
+        hashes.push((index, response.hash, response.compact_revision));
     }
 
     Ok(hashes)
 }
 
-/// No revision that ended a lease was seen before the lease's time.
-fn no_lease_ended_early(history: &History, log: &Log) -> Result<(), String> {
-    // When a revision is first known to have been there: the earliest answer that has it or a later one.
+/// Checks that no client observed a lease's expiry before its TTL had elapsed.
+fn check_lease_lifetimes(history: &History, log: &Log) -> Result<(), String> {
+    // For each revision, the earliest time at which a response showed it or a later one.
     let mut seen: BTreeMap<i64, u64> = BTreeMap::new();
     for call in &history.calls {
         if let Some(reply) = &call.reply {
@@ -260,9 +260,15 @@ fn no_lease_ended_early(history: &History, log: &Log) -> Result<(), String> {
     }
 
     for lease in &history.leases {
-        if let Some(told) = lease.told_gone.filter(|told| *told < lease.alive_until) {
-            let early = Duration::from_nanos(lease.alive_until - told);
-            return Err(format!("lease {} was gone {early:?} too early", lease.id));
+        if let Some(reported) = lease
+            .reported_gone_at
+            .filter(|reported| *reported < lease.alive_until)
+        {
+            let early = Duration::from_nanos(lease.alive_until - reported);
+            return Err(format!(
+                "lease {} was reported gone {early:?} too early",
+                lease.id
+            ));
         }
         let Some(revision) = ends.get(lease.key.as_bytes()) else {
             continue;
@@ -273,7 +279,7 @@ fn no_lease_ended_early(history: &History, log: &Log) -> Result<(), String> {
         if known < lease.alive_until {
             let early = Duration::from_nanos(lease.alive_until - known);
             return Err(format!(
-                "lease {} ended {early:?} too early, at revision {revision}",
+                "lease {} expired {early:?} too early, at revision {revision}",
                 lease.id
             ));
         }

@@ -17,20 +17,19 @@ use super::leases::{self, LeaseRecord};
 use super::watchers;
 use super::workload::OperationSource;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 use crate::support::until::until_async;
 
 /// Time after which a client gives up a call and tries another member.
-const ANSWER_MAX: Duration = Duration::from_secs(4);
-const CONNECT_MAX: Duration = Duration::from_millis(500);
-/// After a failure, before the next try.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
 
 /// Amount of load.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoadOptions {
     pub(crate) clients: usize,
-    /// Between two calls of one client, on average.
+    /// Mean delay between two calls of a client.
     pub(crate) pause: Duration,
     pub(crate) watchers: usize,
     pub(crate) lease_holders: usize,
@@ -38,8 +37,8 @@ pub(crate) struct LoadOptions {
 }
 
 impl LoadOptions {
-    /// Enough to have something in flight at any moment, little enough for two cores.
-    pub(crate) fn usual(seed: u64) -> Self {
+    /// Enough load to always have calls in flight, but light enough for two cores.
+    pub(crate) fn standard(seed: u64) -> Self {
         Self {
             clients: 12,
             pause: Duration::from_millis(20),
@@ -50,13 +49,13 @@ impl LoadOptions {
     }
 }
 
-/// One clock for all who record.
+/// The clock shared by all recorded calls.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(Instant);
 
 impl Clock {
     pub(crate) fn nanos(self) -> u64 {
-        u64::try_from(self.0.elapsed().as_nanos()).expect("a test ends within centuries")
+        u64::try_from(self.0.elapsed().as_nanos()).expect("the elapsed time fits")
     }
 }
 
@@ -74,24 +73,24 @@ impl LoadState {
         *self.stop.borrow()
     }
 
-    /// Waits, or ends early when the load is to stop.
-    pub(super) async fn rest(&self, for_so_long: Duration) {
+    /// Sleeps, returning early if the load is stopped.
+    pub(super) async fn sleep(&self, duration: Duration) {
         let mut stop = self.stop.clone();
-        // Late or stopped, the caller looks anyway.
-        let _ = timeout(for_so_long, stop.wait_for(|stop| *stop)).await;
+        // The caller checks `stopped` either way.
+        let _ = timeout(duration, stop.wait_for(|stop| *stop)).await;
     }
 
-    /// Connects to one of the members; nothing if that one is not there.
-    pub(super) async fn connect(&self, random: &mut Seed) -> Option<Rpc> {
+    /// Connects to a random member. Returns `None` if it is unreachable.
+    pub(super) async fn connect(&self, random: &mut Rng) -> Option<Rpc> {
         let url = {
             let urls = self.urls.borrow();
             urls[random.below(urls.len() as u64) as usize].clone()
         };
-        let connected = timeout(CONNECT_MAX, Rpc::connect(&url)).await;
+        let connected = timeout(CONNECT_TIMEOUT, Rpc::connect(&url)).await;
         match connected {
             Ok(Ok(rpc)) => Some(rpc),
             _ => {
-                self.rest(PAUSE_AFTER_FAILURE).await;
+                self.sleep(PAUSE_AFTER_FAILURE).await;
                 None
             }
         }
@@ -118,8 +117,8 @@ pub(crate) struct History {
 }
 
 impl Load {
-    /// Starts everything against these members.
-    pub(crate) fn start(urls: Vec<String>, size: LoadOptions) -> Self {
+    /// Starts the clients, watchers and lease holders.
+    pub(crate) fn start(urls: Vec<String>, options: LoadOptions) -> Self {
         let urls = watch::Sender::new(urls);
         let stop = watch::Sender::new(false);
         let shared = LoadState {
@@ -129,14 +128,25 @@ impl Load {
             acknowledged: Arc::default(),
         };
 
-        let seed = Seed::new(size.seed);
-        let own = |kind: u64, number: usize| seed.split(kind * 1000 + number as u64);
-        let clients = (0..size.clients)
-            .map(|number| tokio::spawn(client(shared.clone(), number, size.pause, own(1, number))));
-        let watchers = (0..size.watchers)
-            .map(|number| tokio::spawn(watchers::watch(shared.clone(), number, own(2, number))));
-        let leases = (0..size.lease_holders)
-            .map(|number| tokio::spawn(leases::hold(shared.clone(), number, own(3, number))));
+        let seed = Rng::new(options.seed);
+        let task_seed = |kind: u64, number: usize| seed.split(kind * 1000 + number as u64);
+        let clients = (0..options.clients).map(|number| {
+            tokio::spawn(client(
+                shared.clone(),
+                number,
+                options.pause,
+                task_seed(1, number),
+            ))
+        });
+        let watchers = (0..options.watchers).map(|number| {
+            tokio::spawn(watchers::watch(
+                shared.clone(),
+                number,
+                task_seed(2, number),
+            ))
+        });
+        let leases = (0..options.lease_holders)
+            .map(|number| tokio::spawn(leases::hold(shared.clone(), number, task_seed(3, number))));
 
         Self {
             clients: clients.collect(),
@@ -148,7 +158,7 @@ impl Load {
         }
     }
 
-    /// Names the members that there are now.
+    /// Updates the endpoints after a membership change.
     pub(crate) fn set_urls(&self, urls: Vec<String>) {
         self.urls.send_replace(urls);
     }
@@ -157,7 +167,7 @@ impl Load {
         self.shared.clock
     }
 
-    /// When writes were acknowledged so far, in order.
+    /// Returns the times of all acknowledged writes, sorted.
     pub(crate) fn acknowledged(&self) -> Vec<u64> {
         let mut all = self
             .shared
@@ -169,7 +179,7 @@ impl Load {
         all
     }
 
-    /// Waits until so many more writes have been acknowledged than now.
+    /// Waits until this many more writes have been acknowledged.
     pub(crate) async fn progress(&self, writes: usize) {
         let goal = self.count() + writes;
         until_async(async || {
@@ -184,7 +194,7 @@ impl Load {
         acknowledged.unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// The longest time without an acknowledged write that began or ended in this span.
+    /// Returns the longest gap between acknowledged writes that overlaps the interval.
     pub(crate) fn longest_gap(&self, from: u64, to: u64) -> Duration {
         let all = self.acknowledged();
         let gaps = all
@@ -194,7 +204,7 @@ impl Load {
         Duration::from_nanos(longest.unwrap_or(u64::MAX))
     }
 
-    /// Ends the load and returns what it has seen.
+    /// Stops the load and returns its history.
     pub(crate) async fn stop(self) -> History {
         self.stop.send_replace(true);
         let mut history = History::default();
@@ -209,10 +219,10 @@ impl Load {
         }
 
         for holder in self.leases {
-            let stories = holder.await.expect("a lease holder does not panic");
-            for mut story in stories {
-                history.calls.append(&mut story.calls);
-                history.leases.push(story);
+            let leases = holder.await.expect("a lease holder does not panic");
+            for mut lease in leases {
+                history.calls.append(&mut lease.calls);
+                history.leases.push(lease);
             }
         }
 
@@ -220,8 +230,8 @@ impl Load {
     }
 }
 
-async fn client(shared: LoadState, number: usize, pause: Duration, mut random: Seed) -> Vec<Call> {
-    let mut draw = OperationSource::new(number, random.split(7));
+async fn client(shared: LoadState, number: usize, pause: Duration, mut random: Rng) -> Vec<Call> {
+    let mut source = OperationSource::new(number, random.split(7));
     let mut calls = Vec::new();
     let mut rpc = None;
     while !shared.stopped() {
@@ -230,23 +240,26 @@ async fn client(shared: LoadState, number: usize, pause: Duration, mut random: S
             continue;
         };
 
-        let request = draw.next();
+        let request = source.next();
         match record(&shared, connected, request, &mut calls).await {
-            Ok(reply) => draw.learn(&reply),
+            Ok(reply) => source.learn(&reply),
             Err(_) => {
                 rpc = None;
-                shared.rest(PAUSE_AFTER_FAILURE).await;
+                shared.sleep(PAUSE_AFTER_FAILURE).await;
             }
         }
 
-        let most = 2 * u64::try_from(pause.as_micros()).unwrap_or(0) + 1;
-        shared.rest(Duration::from_micros(random.below(most))).await;
+        let max_pause_us = 2 * u64::try_from(pause.as_micros()).unwrap_or(0) + 1;
+        shared
+            .sleep(Duration::from_micros(random.below(max_pause_us)))
+            .await;
     }
 
     calls
 }
 
-/// Sends one request and notes it with its times; a write without an answer is noted as one that may have been done.
+/// Sends a request and records it with its timestamps. A failed write is recorded as indeterminate, since it may have
+/// been applied.
 pub(super) async fn record(
     shared: &LoadState,
     rpc: &Rpc,
@@ -254,34 +267,35 @@ pub(super) async fn record(
     calls: &mut Vec<Call>,
 ) -> Result<Reply, Status> {
     let called = shared.clock.nanos();
-    let answer = timeout(ANSWER_MAX, send(rpc, &request)).await;
+    let response = timeout(RESPONSE_TIMEOUT, send(rpc, &request)).await;
     let returned = shared.clock.nanos();
-    let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
-    if answer.is_ok() && may_write(&request) {
+    let response =
+        response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")));
+    if response.is_ok() && may_write(&request) {
         let acknowledged = shared.acknowledged.lock();
         acknowledged
             .unwrap_or_else(PoisonError::into_inner)
             .push(returned);
     }
-    if answer.is_ok() || may_write(&request) {
+    if response.is_ok() || may_write(&request) {
         calls.push(Call {
             called,
             returned,
             request,
-            reply: answer.clone().ok(),
+            reply: response.clone().ok(),
         });
     }
 
-    answer
+    response
 }
 
 fn may_write(request: &Request) -> bool {
     !matches!(request, Request::Range(_))
 }
 
-/// Sends it; the reply's header keeps what the model knows: the revision.
+/// Sends a request and strips the response header down to the revision, the only field that the model knows.
 async fn send(rpc: &Rpc, request: &Request) -> Result<Reply, Status> {
-    let bare = |header: Option<pb::ResponseHeader>| {
+    let revision_only = |header: Option<pb::ResponseHeader>| {
         header.map(|header| pb::ResponseHeader {
             revision: header.revision,
             ..Default::default()
@@ -290,22 +304,22 @@ async fn send(rpc: &Rpc, request: &Request) -> Result<Reply, Status> {
     Ok(match request.clone() {
         Request::Range(request) => {
             let mut reply = rpc.call(request).await?;
-            reply.header = bare(reply.header);
+            reply.header = revision_only(reply.header);
             Reply::Range(reply)
         }
         Request::Put(request) => {
             let mut reply = rpc.call(request).await?;
-            reply.header = bare(reply.header);
+            reply.header = revision_only(reply.header);
             Reply::Put(reply)
         }
         Request::DeleteRange(request) => {
             let mut reply = rpc.call(request).await?;
-            reply.header = bare(reply.header);
+            reply.header = revision_only(reply.header);
             Reply::DeleteRange(reply)
         }
         Request::Txn(request) => {
             let mut reply = rpc.call(request).await?;
-            reply.header = bare(reply.header);
+            reply.header = revision_only(reply.header);
             Reply::Txn(reply)
         }
     })

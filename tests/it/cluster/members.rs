@@ -23,12 +23,11 @@ use crate::support::compare::ServerKind;
 use crate::support::rpc::{Call, Rpc};
 use crate::support::until::within_async;
 
-/// A member that does not answer a question about itself within this is taken for absent.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// A member that does not respond within this time counts as down.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The servers that cluster tests run: kvorum, or the reference etcd with `KVORUM_TEST_CLUSTER_OF=etcd`,
-/// to see whether what is expected here holds for etcd too.
-pub(crate) fn side() -> ServerKind {
+/// The server under test: kvorum, or etcd with `KVORUM_TEST_CLUSTER_OF=etcd` to validate the tests' expectations.
+pub(crate) fn server_kind() -> ServerKind {
     match std::env::var("KVORUM_TEST_CLUSTER_OF").as_deref() {
         Ok("etcd") => ServerKind::Etcd,
         Ok("kvorum") | Err(_) => ServerKind::Kvorum,
@@ -36,13 +35,13 @@ pub(crate) fn side() -> ServerKind {
     }
 }
 
-/// One member, running or not.
+/// A member, which may or may not be running.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) name: String,
     pub(crate) data_dir: PathBuf,
     pub(crate) server: Option<Server>,
-    /// A program and its arguments to run the next process under, as in `strace -f`.
+    /// A command such as `strace -f` that wraps the next process.
     pub(crate) wrapper: Vec<String>,
     client_port: u16,
     peer_port: u16,
@@ -61,8 +60,8 @@ impl Member {
         format!("http://127.0.0.1:{}", self.front_port)
     }
 
-    fn command(&self, side: ServerKind, flags: &[String]) -> Command {
-        let program = match side {
+    fn command(&self, server_kind: ServerKind, flags: &[String]) -> Command {
+        let program = match server_kind {
             ServerKind::Kvorum => kvorum_bin(),
             ServerKind::Etcd => {
                 reference::etcd().expect("KVORUM_TEST_CLUSTER_OF=etcd needs an etcd")
@@ -78,7 +77,7 @@ impl Member {
             None => Command::new(program),
         };
 
-        if side == ServerKind::Etcd {
+        if server_kind == ServerKind::Etcd {
             // The default since 3.5.
             command.arg("--pre-vote=true");
         } else {
@@ -118,33 +117,33 @@ pub(crate) struct MemberStatus {
     pub(crate) is_learner: bool,
 }
 
-/// Some members, most of them running.
+/// The members of a test cluster and the network between them.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) side: ServerKind,
+    pub(crate) server_kind: ServerKind,
     pub(crate) net: ProxyNetwork,
     pub(crate) members: Vec<Member>,
-    /// For every member's start.
+    /// Additional flags for every member.
     pub(crate) flags: Vec<String>,
     dir: TestDir,
 }
 
 impl Cluster {
-    /// A new cluster of `count` members that serves.
+    /// Starts a cluster of `count` members and waits until it is ready.
     pub(crate) fn start(name: &str, count: usize) -> Self {
         Self::start_with(name, count, &[])
     }
 
     /// Starts a cluster with additional flags for every member.
     pub(crate) fn start_with(name: &str, count: usize, flags: &[&str]) -> Self {
-        let mut cluster = Self::begun(name, count, flags);
+        let mut cluster = Self::spawn_with(name, count, flags);
         cluster.wait_all_ready();
         cluster
     }
 
     /// Starts a cluster without waiting until it is ready.
-    pub(crate) fn begun(name: &str, count: usize, flags: &[&str]) -> Self {
-        let mut cluster = Self::unborn(name, count, flags);
+    pub(crate) fn spawn_with(name: &str, count: usize, flags: &[&str]) -> Self {
+        let mut cluster = Self::prepare(name, count, flags);
         let all: Vec<String> = cluster.members.iter().map(named_url).collect();
         for member in &mut cluster.members {
             member.initial_cluster = all.join(",");
@@ -153,9 +152,9 @@ impl Cluster {
         cluster
     }
 
-    /// So many members that know nothing of each other: what no client must ever take for one cluster.
-    pub(crate) fn start_apart(name: &str, count: usize) -> Self {
-        let mut cluster = Self::unborn(name, count, &[]);
+    /// Starts `count` separate single-member clusters, to simulate a split brain.
+    pub(crate) fn start_independent(name: &str, count: usize) -> Self {
+        let mut cluster = Self::prepare(name, count, &[]);
         for member in &mut cluster.members {
             member.initial_cluster = named_url(member);
         }
@@ -164,9 +163,9 @@ impl Cluster {
         cluster
     }
 
-    fn unborn(name: &str, count: usize, flags: &[&str]) -> Self {
+    fn prepare(name: &str, count: usize, flags: &[&str]) -> Self {
         let mut cluster = Self {
-            side: side(),
+            server_kind: server_kind(),
             net: ProxyNetwork::new(),
             members: Vec::new(),
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
@@ -180,21 +179,21 @@ impl Cluster {
     }
 
     fn spawn_all(&mut self) {
-        for place in 0..self.members.len() {
-            self.spawn(place);
+        for index in 0..self.members.len() {
+            self.spawn(index);
         }
     }
 
     fn wait_all_ready(&mut self) {
-        for place in 0..self.members.len() {
-            self.wait_ready(place);
+        for index in 0..self.members.len() {
+            self.wait_ready(index);
         }
     }
 
-    /// Prepares a member with a name, ports and a folder, and does not start it.
+    /// Allocates a name, ports and a data directory for a member without starting it.
     fn new_member(&mut self, initial_state: &'static str) -> MemberIndex {
-        let place = self.members.len();
-        let name = format!("m{place}");
+        let index = self.members.len();
+        let name = format!("m{index}");
         let [client_port, peer_port] = free_ports();
         self.members.push(Member {
             data_dir: self.dir.path().join(&name),
@@ -203,76 +202,85 @@ impl Cluster {
             wrapper: Vec::new(),
             client_port,
             peer_port,
-            front_port: self.net.front(place, peer_port),
+            front_port: self.net.front(index, peer_port),
             initial_cluster: String::new(),
             initial_state,
         });
-        place
+        index
     }
 
     /// Starts the process of a member and does not wait.
-    pub(crate) fn spawn(&mut self, place: MemberIndex) {
-        let member = &mut self.members[place];
-        let command = member.command(self.side, &self.flags);
-        let brand = match self.side {
+    pub(crate) fn spawn(&mut self, index: MemberIndex) {
+        let member = &mut self.members[index];
+        let command = member.command(self.server_kind, &self.flags);
+        let name = match self.server_kind {
             ServerKind::Kvorum => "kvorum",
             ServerKind::Etcd => "etcd",
         };
-        let server = Server::spawn_on(command, brand, member.client_port);
-        self.net.set_pid(place, server.pid());
+        let server = Server::spawn_on(command, name, member.client_port);
+        self.net.set_pid(index, server.pid());
         member.server = Some(server);
     }
 
-    /// Waits until a member that was spawned serves.
-    pub(crate) fn wait_ready(&self, place: MemberIndex) {
-        let server = self.server(place);
+    /// Waits until a spawned member is ready.
+    pub(crate) fn wait_ready(&self, index: MemberIndex) {
+        let server = self.server(index);
         let ready = server.wait_ready_or_end();
-        assert!(ready, "member {place} ended:\n{}", server.log());
+        assert!(ready, "member {index} exited:\n{}", server.log());
     }
 
-    /// Starts a member again and waits until it serves.
-    pub(crate) fn restart(&mut self, place: MemberIndex) {
-        self.spawn(place);
-        self.wait_ready(place);
+    /// Restarts a member and waits until it is ready.
+    pub(crate) fn restart(&mut self, index: MemberIndex) {
+        self.spawn(index);
+        self.wait_ready(index);
     }
 
     /// `kill -9`.
-    pub(crate) fn kill(&mut self, place: MemberIndex) {
-        if let Some(mut server) = self.members[place].server.take() {
+    pub(crate) fn kill(&mut self, index: MemberIndex) {
+        if let Some(mut server) = self.members[index].server.take() {
             server.kill();
         }
     }
 
-    /// SIGTERM, and waits until the process has ended as one does that was asked to.
-    pub(crate) fn stop(&mut self, place: MemberIndex) {
-        let mut server = self.members[place].server.take().expect("it runs");
+    /// Sends SIGTERM and waits for a clean exit.
+    pub(crate) fn stop(&mut self, index: MemberIndex) {
+        let mut server = self.members[index]
+            .server
+            .take()
+            .expect("the member is running");
         let status = server.terminate();
-        // etcd ends by the signal in the end.
-        let asked = self.side == ServerKind::Etcd && status.code().is_none();
-        assert!(status.success() || asked, "{status}:\n{}", server.log());
+        // etcd re-raises the signal after shutting down.
+        let signaled = self.server_kind == ServerKind::Etcd && status.code().is_none();
+        assert!(status.success() || signaled, "{status}:\n{}", server.log());
     }
 
-    /// Waits until a member ends by itself; returns how, and its log.
-    pub(crate) fn wait_exit(&mut self, place: MemberIndex) -> (ExitStatus, String) {
-        let mut server = self.members[place].server.take().expect("it was started");
+    /// Waits for a member to exit on its own, and returns its exit status and log.
+    pub(crate) fn wait_exit(&mut self, index: MemberIndex) -> (ExitStatus, String) {
+        let mut server = self.members[index]
+            .server
+            .take()
+            .expect("the member was started");
         let status = server.wait_exit();
         (status, server.log())
     }
 
-    pub(crate) fn server(&self, place: MemberIndex) -> &Server {
-        self.members[place].server.as_ref().expect("it runs")
+    pub(crate) fn server(&self, index: MemberIndex) -> &Server {
+        self.members[index]
+            .server
+            .as_ref()
+            .expect("the member is running")
     }
 
-    /// The members whose process was started and not taken down.
+    /// Returns the members that were started and not stopped or killed by the test.
     pub(crate) fn running(&self) -> Vec<MemberIndex> {
         (0..self.members.len())
-            .filter(|place| self.members[*place].server.is_some())
+            .filter(|index| self.members[*index].server.is_some())
             .collect()
     }
 
-    /// Waits until a member that was spawned answers questions about itself; one that is no voter serves little else.
-    pub(crate) async fn wait_up(&self, place: MemberIndex) {
-        self.told(place).await;
+    /// Waits until a spawned member responds to `Status`, one of the few RPCs that learners serve.
+    pub(crate) async fn wait_up(&self, index: MemberIndex) {
+        self.status(index).await;
     }
 
     pub(crate) fn urls(&self) -> Vec<String> {
@@ -280,36 +288,39 @@ impl Cluster {
     }
 
     pub(crate) fn running_urls(&self) -> Vec<String> {
-        self.running_urls_but(usize::MAX)
+        self.running_urls_except(usize::MAX)
     }
 
-    pub(crate) fn running_urls_but(&self, absent: MemberIndex) -> Vec<String> {
-        let places = self.running().into_iter().filter(|place| *place != absent);
-        places
-            .map(|place| self.members[place].client_url())
+    pub(crate) fn running_urls_except(&self, excluded: MemberIndex) -> Vec<String> {
+        let indexes = self
+            .running()
+            .into_iter()
+            .filter(|index| *index != excluded);
+        indexes
+            .map(|index| self.members[index].client_url())
             .collect()
     }
 
     /// Connects to one member.
-    pub(crate) async fn rpc(&self, place: MemberIndex) -> Rpc {
-        Rpc::connect(&self.members[place].client_url())
+    pub(crate) async fn rpc(&self, index: MemberIndex) -> Rpc {
+        Rpc::connect(&self.members[index].client_url())
             .await
             .expect("a running member accepts connections")
     }
 
-    /// Asks one member, on a connection of its own, and waits only so long.
-    pub(crate) async fn ask<Q: Call>(
+    /// Calls a member on a new connection, with a timeout.
+    pub(crate) async fn call<Q: Call>(
         &self,
-        place: MemberIndex,
+        index: MemberIndex,
         request: Q,
-    ) -> Result<Q::Answer, Status> {
-        ask(&self.members[place].client_url(), request, ANSWER_MAX).await
+    ) -> Result<Q::Response, Status> {
+        call(&self.members[index].client_url(), request, RESPONSE_TIMEOUT).await
     }
 
-    /// A page as the member serves it now, head and all; nothing if it does not in time.
-    pub(crate) fn page(&self, place: MemberIndex, path: &str) -> Option<String> {
-        let mut stream = TcpStream::connect(self.server(place).address()).ok()?;
-        // Longer than a server waits for a read that it cannot do.
+    /// Sends an HTTP GET request and returns the raw response, or `None` on failure.
+    pub(crate) fn page(&self, index: MemberIndex, path: &str) -> Option<String> {
+        let mut stream = TcpStream::connect(self.server(index).address()).ok()?;
+        // Longer than the server's own timeout for a read without a quorum.
         stream
             .set_read_timeout(Some(Duration::from_secs(15)))
             .ok()?;
@@ -317,47 +328,51 @@ impl Cluster {
         let request =
             format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        Some(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        Some(response)
     }
 
     /// Returns the status of the member, or `None` if it does not respond.
-    pub(crate) async fn view(&self, place: MemberIndex) -> Option<MemberStatus> {
-        let answer = self.ask(place, pb::StatusRequest {}).await.ok()?;
-        let header = answer.header?;
+    pub(crate) async fn try_status(&self, index: MemberIndex) -> Option<MemberStatus> {
+        let response = self.call(index, pb::StatusRequest {}).await.ok()?;
+        let header = response.header?;
         Some(MemberStatus {
             id: header.member_id,
-            leader: answer.leader,
-            term: answer.raft_term,
+            leader: response.leader,
+            term: response.raft_term,
             revision: header.revision,
-            applied: answer.raft_applied_index,
-            is_learner: answer.is_learner,
+            applied: response.raft_applied_index,
+            is_learner: response.is_learner,
         })
     }
 
     /// Waits until the member responds and returns its status.
-    pub(crate) async fn told(&self, place: MemberIndex) -> MemberStatus {
-        self.until("the member answers", async || self.view(place).await)
+    pub(crate) async fn status(&self, index: MemberIndex) -> MemberStatus {
+        self.until("the member responds", async || self.try_status(index).await)
             .await
     }
 
     /// The leader that most members agree on, if there is one now.
     pub(crate) async fn leader_now(&self) -> Option<MemberIndex> {
         let mut views = Vec::new();
-        for place in self.running() {
-            if let Some(view) = self.view(place).await {
-                views.push((place, view));
+        for index in self.running() {
+            if let Some(view) = self.try_status(index).await {
+                views.push((index, view));
             }
         }
 
-        let own = |(_, view): &&(MemberIndex, MemberStatus)| view.leader == view.id && view.id != 0;
-        // A leader that was cut off may not know yet: the newest term decides.
-        let (place, leader) = views.iter().filter(own).max_by_key(|(_, view)| view.term)?;
+        let is_leader =
+            |(_, view): &&(MemberIndex, MemberStatus)| view.leader == view.id && view.id != 0;
+        // An isolated leader may not know that it was deposed, so the highest term wins.
+        let (index, leader) = views
+            .iter()
+            .filter(is_leader)
+            .max_by_key(|(_, view)| view.term)?;
         let agree = views
             .iter()
             .filter(|(_, view)| (view.leader, view.term) == (leader.id, leader.term));
-        (agree.count() * 2 > views.len()).then_some(*place)
+        (agree.count() * 2 > views.len()).then_some(*index)
     }
 
     /// Waits for a leader.
@@ -366,19 +381,19 @@ impl Cluster {
             .await
     }
 
-    /// Waits for a leader that is not `old`, seen from the others.
+    /// Waits until a member other than `old` is the leader.
     pub(crate) async fn leader_other_than(&self, old: MemberIndex) -> MemberIndex {
-        let another = async || self.leader_now().await.filter(|place| *place != old);
+        let another = async || self.leader_now().await.filter(|index| *index != old);
         self.until("there is another leader", another).await
     }
 
     /// Waits until all running members follow one leader.
-    pub(crate) async fn agreed(&self) -> MemberIndex {
+    pub(crate) async fn wait_for_stable_leader(&self) -> MemberIndex {
         self.until("all members follow one leader", async || {
             let leader = self.leader_now().await?;
-            let first = self.view(leader).await?;
-            for place in self.running() {
-                let view = self.view(place).await?;
+            let first = self.try_status(leader).await?;
+            for index in self.running() {
+                let view = self.try_status(index).await?;
                 if (view.leader, view.term) != (first.id, first.term) {
                     return None;
                 }
@@ -388,16 +403,16 @@ impl Cluster {
         .await
     }
 
-    /// Waits until all running members follow one leader and have applied the same.
-    pub(crate) async fn settled(&self) -> MemberIndex {
-        self.until("all members are level", async || {
+    /// Waits until all running members follow one leader and are at the same revision.
+    pub(crate) async fn wait_converged(&self) -> MemberIndex {
+        self.until("all members have converged", async || {
             let leader = self.leader_now().await?;
-            let first = self.view(leader).await?;
-            for place in self.running() {
-                let view = self.view(place).await?;
-                let level = (view.leader, view.term, view.revision)
+            let first = self.try_status(leader).await?;
+            for index in self.running() {
+                let view = self.try_status(index).await?;
+                let caught_up = (view.leader, view.term, view.revision)
                     == (first.id, first.term, first.revision);
-                if !level {
+                if !caught_up {
                     return None;
                 }
             }
@@ -407,42 +422,45 @@ impl Cluster {
         .await
     }
 
-    /// Looks again and again until there is a result.
-    pub(crate) async fn until<T>(&self, what: &str, look: impl AsyncFn() -> Option<T>) -> T {
-        match within_async(PATIENCE, async || look().await.ok_or(())).await {
+    /// Polls until `check` returns a value. On timeout, panics with the state of the cluster.
+    pub(crate) async fn until<T>(&self, condition: &str, check: impl AsyncFn() -> Option<T>) -> T {
+        match within_async(PATIENCE, async || check().await.ok_or(())).await {
             Ok(found) => found,
-            Err(()) => panic!("not within {PATIENCE:?}: {what}; {}", self.describe().await),
+            Err(()) => panic!(
+                "not within {PATIENCE:?}: {condition}; {}",
+                self.describe().await
+            ),
         }
     }
 
     /// Describes the status and last log lines of all members, for a failed test.
     pub(crate) async fn describe(&self) -> String {
         let mut lines = Vec::new();
-        for place in self.running() {
-            let view = self.view(place).await;
-            let log = self.server(place).log();
+        for index in self.running() {
+            let view = self.try_status(index).await;
+            let log = self.server(index).log();
             let log: Vec<&str> = log.lines().collect();
             let last = log[log.len().saturating_sub(12)..].join("\n    ");
-            lines.push(format!("member {place}: {view:?}\n    {last}"));
+            lines.push(format!("member {index}: {view:?}\n    {last}"));
         }
         lines.join("\n")
     }
 
-    /// Asks for a new member as `etcdctl member add` does; returns its place and id. Its process is not started.
+    /// Adds a member as `etcdctl member add` does, without starting it. Returns its index and ID.
     pub(crate) async fn add_member(
         &mut self,
         through: MemberIndex,
         is_learner: bool,
     ) -> (MemberIndex, u64) {
-        let place = self.new_member("existing");
+        let index = self.new_member("existing");
         let request = pb::MemberAddRequest {
-            peer_ur_ls: vec![self.members[place].peer_url()],
+            peer_ur_ls: vec![self.members[index].peer_url()],
             is_learner,
         };
-        let answer = self.admin(through, request).await;
-        let added = answer.member.expect("the answer has the new member").id;
-        let own = named_url(&self.members[place]);
-        let others = answer.members.iter().filter(|member| member.id != added);
+        let response = self.admin(through, request).await;
+        let added = response.member.expect("the response has the new member").id;
+        let own = named_url(&self.members[index]);
+        let others = response.members.iter().filter(|member| member.id != added);
         let mut all: Vec<String> = others
             .flat_map(|member| {
                 let name = &member.name;
@@ -453,39 +471,39 @@ impl Cluster {
             })
             .collect();
         all.push(own);
-        self.members[place].initial_cluster = all.join(",");
-        (place, added)
+        self.members[index].initial_cluster = all.join(",");
+        (index, added)
     }
 
-    /// A change of the cluster, asked for again while the cluster is not ready for it or changes its leader.
+    /// Sends an administrative request, retrying while the cluster is unhealthy or changes its leader.
     pub(crate) async fn admin<Q: Call + Clone + std::fmt::Debug>(
         &self,
         through: MemberIndex,
         request: Q,
-    ) -> Q::Answer {
+    ) -> Q::Response {
         let url = self.members[through].client_url();
-        let ask = async || ask(&url, request.clone(), Duration::from_secs(15)).await;
-        match within_async(PATIENCE, ask).await {
-            Ok(answer) => answer,
+        let attempt = async || call(&url, request.clone(), Duration::from_secs(15)).await;
+        match within_async(PATIENCE, attempt).await {
+            Ok(response) => response,
             Err(status) => panic!("{request:?}: {status:?}; {}", self.describe().await),
         }
     }
 }
 
-/// One request on a connection of its own.
-pub(crate) async fn ask<Q: Call>(
+/// Sends one request on a new connection.
+pub(crate) async fn call<Q: Call>(
     url: &str,
     request: Q,
-    at_most: Duration,
-) -> Result<Q::Answer, Status> {
-    let asking = async {
+    limit: Duration,
+) -> Result<Q::Response, Status> {
+    let call = async {
         let rpc = Rpc::connect(url)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         rpc.call(request).await
     };
-    let late = |_| Status::deadline_exceeded("the test did not wait longer");
-    timeout(at_most, asking).await.map_err(late)?
+    let timed_out = |_| Status::deadline_exceeded("the request timed out");
+    timeout(limit, call).await.map_err(timed_out)?
 }
 
 fn named_url(member: &Member) -> String {

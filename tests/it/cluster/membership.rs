@@ -8,26 +8,26 @@ use tonic::Code;
 use super::load::{Load, LoadOptions};
 use super::members::{self, Cluster};
 use super::proxy::MemberIndex;
-use super::{history_check, one_at_a_time, seed};
+use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{ServerKind, get, put};
 use crate::support::rpc::Rpc;
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 use crate::support::until::until_async;
 
-/// The log line of a member that finds itself removed, in the words of both.
+/// Both kvorum and etcd log this word when a member learns of its removal.
 const REMOVED: &str = "removed";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_grows_to_five_and_shrinks_to_one_under_load() {
-    let _one = one_at_a_time().await;
+async fn grows_and_shrinks_under_load() {
+    let _guard = lock_cluster().await;
     let cycles = crate::number_from_env("KVORUM_TEST_CLUSTER_CYCLES", 1);
     let mut random = seed();
     let mut cluster = Cluster::start("membership", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
 
     for _ in 0..cycles {
-        // New members of kvorum ask for their promotion themselves if they are told to.
-        if cluster.side == ServerKind::Kvorum {
+        // With this flag, new kvorum learners request their own promotion.
+        if cluster.server_kind == ServerKind::Kvorum {
             cluster.flags = vec!["--auto-promote=true".to_owned()];
         }
         grow(&mut cluster, &load, 5).await;
@@ -38,71 +38,71 @@ async fn a_cluster_grows_to_five_and_shrinks_to_one_under_load() {
     }
 
     let history = load.stop().await;
-    let what = format!("{cycles} times 3, 5, 3, 1, 3 members");
-    history_check::expect_sound(&cluster, &history, &what).await;
+    let label = format!("{cycles} times 3, 5, 3, 1, 3 members");
+    history_check::assert_consistent(&cluster, &history, &label).await;
 }
 
-/// Adds learners, starts them, and sees each become a voter.
+/// Adds and promotes learners until the cluster has `count` members.
 async fn grow(cluster: &mut Cluster, load: &Load, count: usize) {
     while cluster.running().len() < count {
-        let leader = cluster.agreed().await;
-        let (place, id) = cluster.add_member(leader, true).await;
-        cluster.spawn(place);
-        cluster.wait_up(place).await;
-        promoted(cluster, leader, id).await;
-        cluster.wait_ready(place);
+        let leader = cluster.wait_for_stable_leader().await;
+        let (index, id) = cluster.add_member(leader, true).await;
+        cluster.spawn(index);
+        cluster.wait_up(index).await;
+        wait_for_promotion(cluster, leader, id).await;
+        cluster.wait_ready(index);
         load.set_urls(cluster.running_urls());
         load.progress(20).await;
     }
 }
 
-/// Waits for a learner's promotion, and asks for it if nobody else does.
-async fn promoted(cluster: &Cluster, leader: MemberIndex, id: u64) {
-    let by_itself = !cluster.flags.is_empty();
+/// Waits for a learner's promotion, and requests it unless it is automatic.
+async fn wait_for_promotion(cluster: &Cluster, leader: MemberIndex, id: u64) {
+    let auto_promote = !cluster.flags.is_empty();
     cluster
-        .until("the learner votes", async || {
+        .until("the learner is promoted", async || {
             let list = pb::MemberListRequest { linearizable: true };
-            let list = cluster.ask(leader, list).await.ok()?;
+            let list = cluster.call(leader, list).await.ok()?;
             let member = list.members.iter().find(|member| member.id == id)?;
-            if member.is_learner && !by_itself {
-                // Refused until it has caught up.
-                let _ = cluster.ask(leader, pb::MemberPromoteRequest { id }).await;
+            if member.is_learner && !auto_promote {
+                // Rejected until the learner has caught up.
+                let _ = cluster.call(leader, pb::MemberPromoteRequest { id }).await;
             }
             (!member.is_learner).then_some(())
         })
         .await;
 }
 
-/// Removes any member, the leader too, and sees it end by itself.
-async fn shrink(cluster: &mut Cluster, load: &Load, count: usize, random: &mut Seed) {
+/// Removes random members, possibly the leader, and checks that each exits on its own.
+async fn shrink(cluster: &mut Cluster, load: &Load, count: usize, random: &mut Rng) {
     while cluster.running().len() > count {
-        cluster.agreed().await;
+        cluster.wait_for_stable_leader().await;
         let running = cluster.running();
         let victim = running[random.below(running.len() as u64) as usize];
         let through = *running
             .iter()
-            .find(|place| **place != victim)
-            .expect("two run");
-        let id = cluster.told(victim).await.id;
-        load.set_urls(cluster.running_urls_but(victim));
+            .find(|index| **index != victim)
+            .expect("two members are running");
+        let id = cluster.status(victim).await.id;
+        load.set_urls(cluster.running_urls_except(victim));
         remove(cluster, through, id).await;
 
         let (status, log) = cluster.wait_exit(victim);
         assert!(
             log.contains(REMOVED),
-            "ended with {status} and no reason:\n{log}"
+            "exited with {status} without logging the removal:\n{log}"
         );
         load.progress(20).await;
     }
 }
 
-/// A removal whose answer got lost is found done when it is asked for again.
+/// Retries the removal. NotFound means that an earlier attempt succeeded but its response was lost.
 async fn remove(cluster: &Cluster, through: MemberIndex, id: u64) {
     cluster
         .until("the member is removed", async || {
             let request = pb::MemberRemoveRequest { id };
             let url = cluster.members[through].client_url();
-            match members::ask(&url, request, Duration::from_secs(10)).await {
+            match members::call(&url, request, Duration::from_secs(10)).await {
                 Ok(_) => Some(()),
                 Err(status) if status.code() == Code::NotFound => Some(()),
                 Err(_) => None,
@@ -112,61 +112,63 @@ async fn remove(cluster: &Cluster, through: MemberIndex, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_data_directory_is_refused_with_the_way_back() {
-    let _one = one_at_a_time().await;
+async fn rejects_wiped_data_dir_with_advice() {
+    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("wiped", 3);
-    let leader = cluster.agreed().await;
+    let leader = cluster.wait_for_stable_leader().await;
     let rpc = cluster.rpc(leader).await;
     rpc.call(put("k", "v")).await.expect("put");
 
     let wiped = (leader + 1) % 3;
     cluster.kill(wiped);
-    let folder = &cluster.members[wiped].data_dir;
-    std::fs::remove_dir_all(folder).expect("the test's own folder");
+    let data_dir = &cluster.members[wiped].data_dir;
+    std::fs::remove_dir_all(data_dir).expect("the data directory is removed");
     cluster.spawn(wiped);
 
     let (status, log) = cluster.wait_exit(wiped);
     assert!(!status.success(), "{log}");
-    println!("a wiped member ends with {status}: {}", last(&log));
-    if cluster.side == ServerKind::Kvorum {
-        let helps = log.contains("member remove") || log.contains("replace");
-        assert!(helps, "names no command to run:\n{log}");
+    println!("a wiped member exits with {status}: {}", last_line(&log));
+    if cluster.server_kind == ServerKind::Kvorum {
+        let has_advice = log.contains("member remove") || log.contains("replace");
+        assert!(has_advice, "no recovery command in the log:\n{log}");
     }
 
-    let kept = rpc.call(get("k")).await.expect("the others serve on");
+    let kept = rpc
+        .call(get("k"))
+        .await
+        .expect("the other members keep serving");
     assert_eq!(kept.kvs[0].value, "v");
 }
 
-fn last(log: &str) -> &str {
+fn last_line(log: &str) -> &str {
     log.lines().last().unwrap_or_default()
 }
 
-/// As in etcd, clients that connect before a new cluster has a leader must get a response once it has one, and no
-/// error.
+/// As in etcd, requests that arrive before a new cluster has a leader must wait for one instead of failing.
 #[tokio::test]
-async fn clients_that_come_before_a_new_cluster_is_there_are_not_refused() {
-    let _one = one_at_a_time().await;
-    let cluster = Cluster::begun("early-clients", 3, &[]);
-    let begin = Instant::now();
-    for place in 0..3 {
-        let url = cluster.members[place].client_url();
+async fn early_requests_wait_for_first_leader() {
+    let _guard = lock_cluster().await;
+    let cluster = Cluster::spawn_with("early-clients", 3, &[]);
+    let started = Instant::now();
+    for index in 0..3 {
+        let url = cluster.members[index].client_url();
         let rpc = until_async(async || Rpc::connect(&url).await).await;
-        let answer = until_async(async || match rpc.call(put("early", "value")).await {
-            // A machine that stands still for seconds: that long nobody waits in silence.
-            Err(status) if begin.elapsed() > Duration::from_secs(5) => Err(status),
-            answer => Ok(answer),
+        let response = until_async(async || match rpc.call(put("early", "value")).await {
+            // On a host that stalls for seconds, the request may legitimately time out.
+            Err(status) if started.elapsed() > Duration::from_secs(5) => Err(status),
+            response => Ok(response),
         });
-        let answer = answer.await;
-        answer.expect("served as soon as there is somebody to serve");
+        let response = response.await;
+        response.expect("served once there is a leader");
     }
 }
 
-/// An etcd refuses that for the rest of the second, as the id of a new member contains no smaller unit.
+/// etcd rejects this within the same second, because it derives member IDs from the time in seconds.
 #[tokio::test]
-async fn a_removed_member_can_be_added_again_at_once() {
-    let _one = one_at_a_time().await;
+async fn readds_removed_member_immediately() {
+    let _guard = lock_cluster().await;
     let cluster = Cluster::start("again", 1);
-    if cluster.side == ServerKind::Etcd {
+    if cluster.server_kind == ServerKind::Etcd {
         return;
     }
 
@@ -184,17 +186,17 @@ async fn a_removed_member_can_be_added_again_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_emptied_member_is_rejected_even_if_it_starts_before_its_peers() {
-    let _one = one_at_a_time().await;
+async fn rejects_wiped_member_that_starts_first() {
+    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("emptied-first", 3);
-    let good = cluster.settled().await;
-    let stale = (good + 1) % 3;
-    let emptied = (good + 2) % 3;
+    let healthy = cluster.wait_converged().await;
+    let stale = (healthy + 1) % 3;
+    let emptied = (healthy + 2) % 3;
 
     // The members publish their incarnations with their first ticks.
-    let enough = cluster.told(good).await.revision + 200;
-    let rpc = cluster.rpc(good).await;
-    while cluster.told(stale).await.revision < enough {
+    let target_revision = cluster.status(healthy).await.revision + 200;
+    let rpc = cluster.rpc(healthy).await;
+    while cluster.status(stale).await.revision < target_revision {
         rpc.call(crate::support::compare::put("k", "v"))
             .await
             .expect("put");
@@ -204,9 +206,9 @@ async fn an_emptied_member_is_rejected_even_if_it_starts_before_its_peers() {
     rpc.call(crate::support::compare::put("acknowledged", "v"))
         .await
         .expect("put");
-    [good, emptied]
+    [healthy, emptied]
         .into_iter()
-        .for_each(|place| cluster.kill(place));
+        .for_each(|index| cluster.kill(index));
 
     std::fs::remove_dir_all(&cluster.members[emptied].data_dir).expect("the directory is removed");
     cluster.spawn(emptied);
@@ -219,7 +221,7 @@ async fn an_emptied_member_is_rejected_even_if_it_starts_before_its_peers() {
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("knows this member with other data"), "{log}");
 
-    cluster.restart(good);
+    cluster.restart(healthy);
     cluster.wait_ready(stale);
     let found = cluster
         .rpc(stale)

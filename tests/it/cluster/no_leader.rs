@@ -1,4 +1,4 @@
-//! One of three endpoints has no leader, and Go's clientv3 lists all three.
+//! Go's clientv3 with three endpoints, one of which has no leader.
 
 use std::time::Duration;
 
@@ -6,20 +6,25 @@ use kvorum_proto::etcdserverpb as pb;
 use tonic::Code;
 
 use super::graceful_stop::BackgroundClient;
+use super::lock_cluster;
 use super::members::Cluster;
-use super::one_at_a_time;
 use crate::client_libraries::go_client;
 use crate::support::compare::{ServerKind, put};
 
-/// Runs the client for longer than a request timeout, and returns its summary. `begin` runs once it is writing.
-async fn run_client(cluster: &Cluster, program: &std::path::Path, begin: impl FnOnce()) -> String {
+/// Runs the client for longer than a request timeout, and returns its summary. `on_writing` runs once it is writing.
+async fn run_client(
+    cluster: &Cluster,
+    program: &std::path::Path,
+    on_writing: impl FnOnce(),
+) -> String {
     let leader = cluster.leader().await;
-    let before = cluster.told(leader).await.revision;
+    let before = cluster.status(leader).await.revision;
     let client = BackgroundClient::start(program, &cluster.urls().join(","));
-    let is_writing = async || (cluster.view(leader).await?.revision > before + 1).then_some(());
+    let is_writing =
+        async || (cluster.try_status(leader).await?.revision > before + 1).then_some(());
     cluster.until("the client writes", is_writing).await;
 
-    begin();
+    on_writing();
     let seconds = crate::number_from_env("KVORUM_TEST_CLUSTER_NO_LEADER_SECONDS", 8);
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     let printed = tokio::task::spawn_blocking(|| client.end()).await;
@@ -29,25 +34,27 @@ async fn run_client(cluster: &Cluster, program: &std::path::Path, begin: impl Fn
         .last()
         .unwrap_or_default()
         .to_owned();
-    println!("{:?}: {summary}", cluster.side);
+    println!("{:?}: {summary}", cluster.server_kind);
     summary
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn clients_avoid_a_member_that_restarted_without_its_peers() {
+async fn clients_avoid_member_restarted_in_isolation() {
     let Some(program) = go_client() else { return };
-    let _one = one_at_a_time().await;
+    let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("restarted-alone", 3);
-    let alone = (cluster.agreed().await + 1) % 3;
-    cluster.stop(alone);
-    cluster.net.isolate(alone, 0..3);
-    cluster.spawn(alone);
+    let isolated = (cluster.wait_for_stable_leader().await + 1) % 3;
+    cluster.stop(isolated);
+    cluster.net.isolate(isolated, 0..3);
+    cluster.spawn(isolated);
 
     let summary = run_client(&cluster, &program, || {}).await;
     assert!(summary.ends_with(" 0 failed"), "{summary}");
-    if cluster.side == ServerKind::Kvorum {
-        let metrics = cluster.page(alone, "/metrics").expect("metrics are served");
+    if cluster.server_kind == ServerKind::Kvorum {
+        let metrics = cluster
+            .page(isolated, "/metrics")
+            .expect("metrics are served");
         assert!(metrics.contains("etcd_server_has_leader 0"));
         let calls = metrics
             .lines()
@@ -58,11 +65,11 @@ async fn clients_avoid_a_member_that_restarted_without_its_peers() {
         );
         assert!(
             cluster
-                .page(alone, "/livez")
+                .page(isolated, "/livez")
                 .is_some_and(|page| page.contains(" 200 "))
         );
 
-        let rpc = cluster.rpc(alone).await;
+        let rpc = cluster.rpc(isolated).await;
         let members = rpc.call(pb::MemberListRequest::default()).await;
         assert_eq!(members.expect("local commands work").members.len(), 3);
 
@@ -71,9 +78,9 @@ async fn clients_avoid_a_member_that_restarted_without_its_peers() {
     }
 
     cluster.net.heal();
-    cluster.wait_ready(alone);
+    cluster.wait_ready(isolated);
     cluster
-        .rpc(alone)
+        .rpc(isolated)
         .await
         .call(put("k", "v"))
         .await
@@ -82,14 +89,14 @@ async fn clients_avoid_a_member_that_restarted_without_its_peers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn clients_retry_elsewhere_when_a_running_member_loses_its_peers() {
+async fn clients_fail_over_from_isolated_member() {
     let Some(program) = go_client() else { return };
-    let _one = one_at_a_time().await;
+    let _guard = lock_cluster().await;
     let cluster = Cluster::start("isolated-follower", 3);
-    let alone = (cluster.agreed().await + 1) % 3;
+    let isolated = (cluster.wait_for_stable_leader().await + 1) % 3;
 
-    // The outcome of the writes that it forwards before it notices is unknown, so these fail.
-    run_client(&cluster, &program, || cluster.net.isolate(alone, 0..3)).await;
+    // Writes that the member forwards before it notices the partition have an unknown outcome, and fail.
+    run_client(&cluster, &program, || cluster.net.isolate(isolated, 0..3)).await;
     let summary = run_client(&cluster, &program, || {}).await;
     assert!(summary.ends_with(" 0 failed"), "{summary}");
 }

@@ -1,4 +1,4 @@
-//! One client that sends far too many requests, while another one must be served.
+//! One client floods the leader with requests while another must still be served.
 
 use std::{
     net::SocketAddr,
@@ -12,15 +12,15 @@ use std::{
 use kvorum_proto::etcdserverpb as pb;
 
 use super::latency::LatencyStats;
+use super::lock_cluster;
 use super::members::Cluster;
-use super::one_at_a_time;
 use crate::number_from_env;
 use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
 
-/// Connections of the client that floods.
+/// Connections of the flooding client.
 const CONNECTIONS: u64 = 4;
-/// Pairs of a write and a read of the other one.
+/// Number of put and get pairs of the well-behaved client.
 const PAIRS: usize = 50;
 
 fn put(key: &str) -> pb::PutRequest {
@@ -31,29 +31,29 @@ fn put(key: &str) -> pb::PutRequest {
     }
 }
 
-/// Writes, each read back, one after the other; how long each call took.
-async fn serve_me(rpc: &Rpc) -> LatencyStats {
+/// Runs sequential put and get pairs and returns their latencies.
+async fn measure_latency(rpc: &Rpc) -> LatencyStats {
     let mut took = LatencyStats::default();
     for number in 0..PAIRS {
         let key = format!("quiet/{}", number % 10);
-        let begin = Instant::now();
+        let started = Instant::now();
         rpc.call(put(&key)).await.expect("written");
-        took.add(begin.elapsed());
+        took.add(started.elapsed());
 
         let get = pb::RangeRequest {
             key: key.into_bytes().into(),
             ..Default::default()
         };
-        let begin = Instant::now();
+        let started = Instant::now();
         let read = rpc.call(get).await.expect("read");
-        took.add(begin.elapsed());
+        took.add(started.elapsed());
         assert_eq!(read.kvs.len(), 1);
     }
 
     took
 }
 
-/// Open calls, each followed by the next, until it is told to stop.
+/// Keeps a fixed number of calls in flight until stopped.
 struct OverloadClient {
     stop: Arc<AtomicBool>,
     served: Arc<AtomicUsize>,
@@ -71,7 +71,7 @@ impl OverloadClient {
         };
 
         for connection in 0..CONNECTIONS {
-            let rpc = Rpc::connect(url).await.expect("up");
+            let rpc = Rpc::connect(url).await.expect("the server is listening");
             for call in 0..calls / CONNECTIONS {
                 let rpc = rpc.clone();
                 let stop = Arc::clone(&flood.stop);
@@ -82,7 +82,7 @@ impl OverloadClient {
                     while !stop.load(Ordering::Relaxed) {
                         match rpc.call(put(&key)).await {
                             Ok(_) => served.fetch_add(1, Ordering::Relaxed),
-                            // Too many at once: to say so is an answer as well, and the client comes again.
+                            // A rejection is acceptable under overload. Back off and retry.
                             Err(_) => {
                                 tokio::time::sleep(Duration::from_millis(10)).await;
                                 continue;
@@ -108,11 +108,11 @@ impl OverloadClient {
 /// A client without credentials must not be able to block others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn a_client_that_floods_keeps_nobody_else_from_being_served() {
-    let _one = one_at_a_time().await;
+async fn flood_does_not_starve_other_clients() {
+    let _guard = lock_cluster().await;
     let cluster = Cluster::start("flood", 3);
-    let leader = cluster.agreed().await;
-    let before = cluster.told(leader).await;
+    let leader = cluster.wait_for_stable_leader().await;
+    let before = cluster.status(leader).await;
     let url = cluster.server(leader).url();
     let to: SocketAddr = cluster
         .server(leader)
@@ -121,22 +121,24 @@ async fn a_client_that_floods_keeps_nobody_else_from_being_served() {
         .expect("an address");
 
     let from = SocketAddr::from(([127, 0, 0, 2], 0));
-    let quiet = Rpc::connect_from(from, to).await.expect("up");
-    let alone = serve_me(&quiet).await;
+    let quiet = Rpc::connect_from(from, to)
+        .await
+        .expect("the server is listening");
+    let baseline = measure_latency(&quiet).await;
     let calls = number_from_env("KVORUM_TEST_CLUSTER_FLOOD_CALLS", 4000);
     let flood = OverloadClient::start(&url, calls).await;
-    let begin = Instant::now();
+    let started = Instant::now();
     until_async(async || {
         let served = flood.served.load(Ordering::Relaxed);
         (served >= 2000).then_some(()).ok_or(served)
     })
     .await;
 
-    let beside = serve_me(&quiet).await;
-    let took = begin.elapsed();
+    let under_load = measure_latency(&quiet).await;
+    let took = started.elapsed();
     let served = flood.stop().await;
     println!("flood of {calls} open calls, {served} served in {took:?}");
-    println!("the other client alone: {alone}; beside it: {beside}");
-    let after = cluster.told(leader).await;
+    println!("latency of the other client: idle {baseline}; during the flood {under_load}");
+    let after = cluster.status(leader).await;
     assert_eq!((after.leader, after.term), (before.leader, before.term));
 }

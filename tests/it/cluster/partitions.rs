@@ -9,69 +9,75 @@ use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::members::{self, Cluster};
 use super::proxy::LinkFaults;
-use super::{history_check, one_at_a_time, seed};
+use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{get, put};
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 
-/// Longer than any election timeout that is drawn at default timers.
+/// Longer than any randomized election timeout with default settings.
 const SEVERAL_ELECTIONS: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_isolated_leader_is_replaced_and_answers_no_linearizable_read() {
-    let _one = one_at_a_time().await;
+async fn isolated_leader_serves_no_linearizable_read() {
+    let _guard = lock_cluster().await;
     let cluster = Cluster::start("isolated-leader", 3);
-    let old = cluster.agreed().await;
+    let old = cluster.wait_for_stable_leader().await;
     let rpc = cluster.rpc(old).await;
     rpc.call(put("k", "before")).await.expect("put");
     cluster.net.isolate(old, 0..3);
 
     let new = cluster.leader_other_than(old).await;
-    let newer = cluster.rpc(new).await;
-    newer.call(put("k", "after")).await.expect("put");
+    let new_leader = cluster.rpc(new).await;
+    new_leader.call(put("k", "after")).await.expect("put");
     let url = cluster.members[old].client_url();
-    let answer = members::ask(&url, get("k"), Duration::from_secs(12)).await;
-    let status = answer.expect_err("it cannot know that it still leads");
+    let response = members::call(&url, get("k"), Duration::from_secs(12)).await;
+    let status = response.expect_err("the old leader cannot confirm its leadership");
     println!("a read on the isolated leader: {status}");
 
     let serializable = kvorum_proto::etcdserverpb::RangeRequest {
         serializable: true,
         ..get("k")
     };
-    let local = rpc.call(serializable).await.expect("what it has, it gives");
+    let local = rpc
+        .call(serializable)
+        .await
+        .expect("serializable reads need no quorum");
     assert_eq!(local.kvs[0].value, "before");
 
     cluster.net.heal();
-    cluster.settled().await;
-    let now = rpc.call(get("k")).await.expect("it follows again");
+    cluster.wait_converged().await;
+    let now = rpc
+        .call(get("k"))
+        .await
+        .expect("the old leader has rejoined");
     assert_eq!(now.kvs[0].value, "after");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_was_cut_off_does_not_disturb_the_leader_when_it_is_back() {
-    let _one = one_at_a_time().await;
+async fn rejoining_follower_does_not_disrupt_leader() {
+    let _guard = lock_cluster().await;
     let cluster = Cluster::start("cut-off", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::usual(seed().next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(seed().next()));
 
-    // Both ways, then each way alone: it hears nobody, nobody hears it.
+    // Cut both directions, then inbound only, then outbound only.
     for cut in 0..3 {
-        // Then all members know the leader, and have logged it.
+        // After this, all members know the leader and have logged it.
         load.progress(20).await;
         let before = leader_changes(&cluster);
-        let is_kept = keeps_its_leader(&cluster, &load, cut).await;
+        let is_kept = leader_survives_cut(&cluster, &load, cut).await;
         let now = leader_changes(&cluster);
-        // The machine may have been too slow for a leader.
-        let was_handed_over = now.by_disks > before.by_disks && now.others == before.others;
-        assert!(is_kept || was_handed_over, "cut {cut} cost an election");
+        // On a slow host, a disk stall may legitimately cause a leadership transfer.
+        let was_transferred = now.disk_stalls > before.disk_stalls && now.others == before.others;
+        assert!(is_kept || was_transferred, "cut {cut} caused an election");
     }
 
     let history = load.stop().await;
-    history_check::expect_sound(&cluster, &history, "cut-off follower").await;
+    history_check::assert_consistent(&cluster, &history, "cut-off follower").await;
 }
 
 /// Leader changes in the logs of all members.
 struct LeaderChanges {
-    /// Those with which a leader gave way because its disk did not finish a write.
-    by_disks: usize,
+    /// Leadership transfers caused by a stalled disk write.
+    disk_stalls: usize,
     others: usize,
 }
 
@@ -80,18 +86,18 @@ fn leader_changes(cluster: &Cluster) -> LeaderChanges {
     let logs: Vec<String> = servers.map(Server::log).collect();
     let lines = logs.iter().flat_map(|log| log.lines());
     let changes = lines.filter(|line| line.contains("leader changed"));
-    let (by_disks, others): (Vec<_>, Vec<_>) =
+    let (disk_stalls, others): (Vec<_>, Vec<_>) =
         changes.partition(|line| line.contains("did not finish a write"));
     LeaderChanges {
-        by_disks: by_disks.len(),
+        disk_stalls: disk_stalls.len(),
         others: others.len(),
     }
 }
 
-/// Cuts a follower off and connects it again. Returns `true` if that moved no leader.
-async fn keeps_its_leader(cluster: &Cluster, load: &Load, cut: usize) -> bool {
-    let leader = cluster.agreed().await;
-    let before = cluster.told(leader).await;
+/// Isolates a follower and reconnects it. Returns `true` if leader and term are unchanged.
+async fn leader_survives_cut(cluster: &Cluster, load: &Load, cut: usize) -> bool {
+    let leader = cluster.wait_for_stable_leader().await;
+    let before = cluster.status(leader).await;
     let follower = (leader + 1) % 3;
     for other in (0..3).filter(|other| *other != follower) {
         match cut {
@@ -104,45 +110,45 @@ async fn keeps_its_leader(cluster: &Cluster, load: &Load, cut: usize) -> bool {
     sleep(SEVERAL_ELECTIONS).await;
     load.progress(20).await;
     cluster.net.heal();
-    cluster.agreed().await;
+    cluster.wait_for_stable_leader().await;
     load.progress(20).await;
-    let now = cluster.told(leader).await;
+    let now = cluster.status(leader).await;
     (now.leader, now.term) == (before.leader, before.term)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_under_load_break_no_promise() {
-    let _one = one_at_a_time().await;
+async fn partitions_preserve_consistency() {
+    let _guard = lock_cluster().await;
     let cycles = crate::number_from_env("KVORUM_TEST_CLUSTER_PARTITIONS", KINDS);
     let mut random = seed();
     let cluster = Cluster::start("partitions", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::usual(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
     load.progress(50).await;
 
     let mut outages = LatencyStats::default();
     for cycle in 0..cycles {
-        let begun = load.clock().nanos();
-        damage(&cluster, cycle % KINDS, &mut random).await;
+        let started = load.clock().nanos();
+        inject_partition(&cluster, cycle % KINDS, &mut random).await;
         load.progress(30).await;
-        outages.add(load.longest_gap(begun, load.clock().nanos()));
+        outages.add(load.longest_gap(started, load.clock().nanos()));
         cluster.net.heal();
         load.progress(30).await;
     }
 
     let history = load.stop().await;
-    println!("longest time without a write in {cycles} partitions: {outages}");
-    history_check::expect_sound(&cluster, &history, "partitions").await;
+    println!("longest write gap in {cycles} partitions: {outages}");
+    history_check::assert_consistent(&cluster, &history, "partitions").await;
 }
 
 const KINDS: u64 = 8;
 
-/// Every kind leaves a majority that can hear each other, and lasts for a while.
-async fn damage(cluster: &Cluster, kind: u64, random: &mut Seed) {
+/// Injects a partition for a random time. Every kind leaves a connected majority.
+async fn inject_partition(cluster: &Cluster, kind: u64, random: &mut Rng) {
     let leader = cluster.leader().await;
     let other = (leader + 1 + random.below(2) as usize) % 3;
     let third = 3 - leader - other;
     let net = &cluster.net;
-    let span = Duration::from_millis(500 + random.below(2500));
+    let duration = Duration::from_millis(500 + random.below(2500));
 
     match kind {
         0 => net.isolate(leader, 0..3),
@@ -154,7 +160,7 @@ async fn damage(cluster: &Cluster, kind: u64, random: &mut Seed) {
             net.cut_one_way(other, leader);
             net.cut_one_way(third, leader);
         }
-        // The leader hears one of the two only, and the two hear each other: a bridge.
+        // A bridge: the third member can reach both sides of the cut.
         3 => net.cut(leader, other),
         4 => net.isolate(other, 0..3),
         5 => {
@@ -178,7 +184,7 @@ async fn damage(cluster: &Cluster, kind: u64, random: &mut Seed) {
                 jitter: Duration::from_millis(60),
                 ..LinkFaults::default()
             };
-            let drip = LinkFaults {
+            let throttled = LinkFaults {
                 bytes_per_second: 4_000,
                 ..slow
             };
@@ -192,9 +198,9 @@ async fn damage(cluster: &Cluster, kind: u64, random: &mut Seed) {
                 net.set(from, to, slow);
             }
 
-            net.set(leader, third, drip);
+            net.set(leader, third, throttled);
         }
     }
 
-    sleep(span).await;
+    sleep(duration).await;
 }

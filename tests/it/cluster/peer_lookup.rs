@@ -2,8 +2,8 @@
 
 use std::fs;
 
-/// The one of `pids` that holds the socket with this local port, connected to `remote_port` on loopback, by itself or
-/// as the tracer of who does.
+/// Returns the process in `pids` that owns the loopback socket with these ports, directly or through a child (as
+/// `strace` does).
 pub(super) fn holder(pids: &[u32], local_port: u16, remote_port: u16) -> Option<u32> {
     let table = fs::read_to_string("/proc/net/tcp").ok()?;
     let socket = format!("socket:[{}]", inode(&table, local_port, remote_port)?);
@@ -21,21 +21,21 @@ fn child_holds(pid: u32, socket: &str) -> bool {
         .any(|child| holds(child, socket).unwrap_or(false))
 }
 
-/// Reads the socket's number from a table as `/proc/net/tcp`.
+/// Finds the socket's inode in a table in the format of `/proc/net/tcp`.
 fn inode(table: &str, local_port: u16, remote_port: u16) -> Option<&str> {
     let local = format!(":{local_port:04X}");
     let remote = format!(":{remote_port:04X}");
     table.lines().skip(1).find_map(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-        let is_it = fields.get(1)?.ends_with(&local) && fields.get(2)?.ends_with(&remote);
-        is_it.then(|| fields.get(9).copied())?
+        let is_match = fields.get(1)?.ends_with(&local) && fields.get(2)?.ends_with(&remote);
+        is_match.then(|| fields.get(9).copied())?
     })
 }
 
-/// An error means that the process is gone, or goes.
+/// An error means that the process has exited or is exiting.
 fn holds(pid: u32, socket: &str) -> std::io::Result<bool> {
     for entry in fs::read_dir(format!("/proc/{pid}/fd"))? {
-        // A descriptor may be closed between the listing and the look.
+        // A descriptor may be closed between the listing and the readlink.
         let target = fs::read_link(entry?.path());
         if target.is_ok_and(|target| target.as_os_str() == socket) {
             return Ok(true);
@@ -51,11 +51,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_is_found_as_the_holder_of_its_own_connection() {
+    fn finds_owner_of_own_connection() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("loopback");
         let remote = listener.local_addr().expect("bound");
-        let dialled = TcpStream::connect(remote).expect("loopback");
-        let local = dialled.local_addr().expect("connected");
+        let stream = TcpStream::connect(remote).expect("loopback");
+        let local = stream.local_addr().expect("connected");
         let pids = [u32::MAX, std::process::id()];
         let found = holder(&pids, local.port(), remote.port());
         assert_eq!(found, Some(std::process::id()));

@@ -24,9 +24,9 @@ use tokio::{
 };
 
 use super::peer_lookup;
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 
-/// A member's number in its cluster.
+/// A member's index in its cluster.
 pub(crate) type MemberIndex = usize;
 
 /// Faults of a link in one direction.
@@ -37,21 +37,21 @@ pub(crate) struct LinkFaults {
     /// Maximum additional random latency. The order of the bytes is kept.
     pub(crate) jitter: Duration,
     /// True if the link transfers nothing.
-    pub(crate) hole: bool,
+    pub(crate) blocked: bool,
     /// Maximum bytes per second; 0 for no limit.
     pub(crate) bytes_per_second: u32,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Links {
-    ways: HashMap<(MemberIndex, MemberIndex), LinkFaults>,
-    /// Counts up to break every connection between two members.
+    faults: HashMap<(MemberIndex, MemberIndex), LinkFaults>,
+    /// Incremented to reset all connections between two members.
     resets: HashMap<(MemberIndex, MemberIndex), u64>,
 }
 
 impl Links {
-    fn way(&self, way: (MemberIndex, MemberIndex)) -> LinkFaults {
-        self.ways.get(&way).copied().unwrap_or_default()
+    fn direction(&self, direction: (MemberIndex, MemberIndex)) -> LinkFaults {
+        self.faults.get(&direction).copied().unwrap_or_default()
     }
 
     fn resets(&self, (from, to): (MemberIndex, MemberIndex)) -> u64 {
@@ -67,7 +67,7 @@ struct Shared {
     pids: Mutex<HashMap<MemberIndex, u32>>,
 }
 
-/// The proxies of one cluster; they end with this value.
+/// The proxies of one cluster. They stop when this is dropped.
 #[derive(Debug)]
 pub(crate) struct ProxyNetwork {
     shared: Arc<Shared>,
@@ -81,14 +81,14 @@ impl ProxyNetwork {
         let (runtime_out, runtime_in) = std::sync::mpsc::channel();
         let (running, ended) = oneshot::channel::<()>();
 
-        // A thread of its own: the load must not delay what passes here.
+        // Use a separate thread, so that the test's load does not delay peer traffic.
         thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
-                .expect("a runtime can be made");
+                .expect("the runtime starts");
             let _ = runtime_out.send(runtime.handle().clone());
-            // An error is the end of the sender, which is what is waited for.
+            // Run until the sender is dropped.
             let _ = runtime.block_on(ended);
         });
 
@@ -103,37 +103,37 @@ impl ProxyNetwork {
         }
     }
 
-    /// Listens for the peers of the member at `place`, whose own peer port is `behind`; returns the port to advertise.
-    pub(crate) fn front(&self, place: MemberIndex, behind: u16) -> u16 {
-        let listener = StdListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("loopback has ports");
-        listener.set_nonblocking(true).expect("a socket's setting");
+    /// Starts a proxy in front of the member's peer port `backend`, and returns the port to advertise.
+    pub(crate) fn front(&self, index: MemberIndex, backend: u16) -> u16 {
+        let listener = StdListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+        listener.set_nonblocking(true).expect("a valid socket");
         let port = listener.local_addr().expect("bound").port();
         let shared = Arc::clone(&self.shared);
-        self.runtime.spawn(accept(listener, place, behind, shared));
+        self.runtime.spawn(accept(listener, index, backend, shared));
         port
     }
 
-    /// Says which process is the member at `place` now, or traces it.
-    pub(crate) fn set_pid(&self, place: MemberIndex, pid: u32) {
+    /// Registers the member's current process, or the tracer that wraps it.
+    pub(crate) fn set_pid(&self, index: MemberIndex, pid: u32) {
         let mut pids = self.shared.pids.lock();
         let pids = pids.as_mut().unwrap_or_else(|error| error.get_mut());
-        pids.insert(place, pid);
+        pids.insert(index, pid);
     }
 
-    /// Sets one direction of one pair.
+    /// Sets the faults of the link from `from` to `to`.
     pub(crate) fn set(&self, from: MemberIndex, to: MemberIndex, link: LinkFaults) {
         self.shared.links.send_modify(|links| {
-            links.ways.insert((from, to), link);
+            links.faults.insert((from, to), link);
         });
     }
 
     /// Blocks the link from `from` to `to`, but not the other direction.
     pub(crate) fn cut_one_way(&self, from: MemberIndex, to: MemberIndex) {
-        let hole = LinkFaults {
-            hole: true,
+        let blocked = LinkFaults {
+            blocked: true,
             ..LinkFaults::default()
         };
-        self.set(from, to, hole);
+        self.set(from, to, blocked);
     }
 
     /// Blocks the links between two members in both directions.
@@ -142,18 +142,18 @@ impl ProxyNetwork {
         self.cut_one_way(other, one);
     }
 
-    /// Blocks all links between `place` and `others`.
+    /// Blocks all links between `index` and `others`.
     pub(crate) fn isolate(
         &self,
-        place: MemberIndex,
+        index: MemberIndex,
         others: impl IntoIterator<Item = MemberIndex>,
     ) {
-        for other in others.into_iter().filter(|other| *other != place) {
-            self.cut(place, other);
+        for other in others.into_iter().filter(|other| *other != index) {
+            self.cut(index, other);
         }
     }
 
-    /// Breaks the connections between the two; new ones are let through.
+    /// Resets the existing connections between two members. New ones are allowed.
     pub(crate) fn reset(&self, one: MemberIndex, other: MemberIndex) {
         self.shared.links.send_modify(|links| {
             *links
@@ -163,98 +163,103 @@ impl ProxyNetwork {
         });
     }
 
-    /// All links are as new.
+    /// Removes all faults.
     pub(crate) fn heal(&self) {
-        self.shared.links.send_modify(|links| links.ways.clear());
+        self.shared.links.send_modify(|links| links.faults.clear());
     }
 }
 
-async fn accept(listener: StdListener, to: MemberIndex, behind: u16, shared: Arc<Shared>) {
-    let listener = TcpListener::from_std(listener).expect("this is inside a runtime");
+async fn accept(listener: StdListener, to: MemberIndex, backend: u16, shared: Arc<Shared>) {
+    let listener = TcpListener::from_std(listener).expect("called inside a runtime");
     let front = listener.local_addr().expect("bound").port();
-    while let Ok((dialled, address)) = listener.accept().await {
+    while let Ok((inbound, address)) = listener.accept().await {
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
-            let Some(from) = dialler(&shared, address, front) else {
-                return; // Its process is gone already.
+            let Some(from) = source_member(&shared, address, front) else {
+                return; // The process has already exited.
             };
-            let Ok(onward) = TcpStream::connect((Ipv4Addr::LOCALHOST, behind)).await else {
-                return; // The dialler sees its connection end, as it does with a member that is down.
+            let Ok(outbound) = TcpStream::connect((Ipv4Addr::LOCALHOST, backend)).await else {
+                return; // The peer sees the connection close, as if the member were down.
             };
-            pass(dialled, onward, (from, to), &shared).await;
+            forward(inbound, outbound, (from, to), &shared).await;
         });
     }
 }
 
-/// Which member dialled.
-fn dialler(shared: &Shared, address: SocketAddr, front: u16) -> Option<MemberIndex> {
+/// Identifies the member that opened a connection.
+fn source_member(shared: &Shared, address: SocketAddr, front: u16) -> Option<MemberIndex> {
     let pids = shared.pids.lock().unwrap_or_else(PoisonError::into_inner);
     let known: Vec<u32> = pids.values().copied().collect();
     let holder = peer_lookup::holder(&known, address.port(), front)?;
-    let place = pids.iter().find(|(_, pid)| **pid == holder)?;
-    Some(*place.0)
+    let index = pids.iter().find(|(_, pid)| **pid == holder)?;
+    Some(*index.0)
 }
 
-/// Passes bytes in both directions until the connection ends or is to be broken.
-async fn pass(
-    dialled: TcpStream,
-    onward: TcpStream,
-    way: (MemberIndex, MemberIndex),
+/// Forwards both directions until the connection closes or is reset.
+async fn forward(
+    inbound: TcpStream,
+    outbound: TcpStream,
+    direction: (MemberIndex, MemberIndex),
     shared: &Shared,
 ) {
-    for stream in [&dialled, &onward] {
+    for stream in [&inbound, &outbound] {
         let _ = stream.set_nodelay(true);
-        // Dropped, they are reset.
+        // With zero linger, dropping the socket sends a TCP reset.
         let _ = stream.set_zero_linger();
     }
 
     let mut links = shared.links.subscribe();
-    let resets = links.borrow().resets(way);
-    let (dialled_in, dialled_out) = dialled.into_split();
-    let (onward_in, onward_out) = onward.into_split();
-    let there = half(dialled_in, onward_out, way, shared.links.subscribe());
-    let back = half(
-        onward_in,
-        dialled_out,
-        (way.1, way.0),
+    let resets = links.borrow().resets(direction);
+    let (inbound_read, inbound_write) = inbound.into_split();
+    let (outbound_read, outbound_write) = outbound.into_split();
+    let upstream = forward_one_way(
+        inbound_read,
+        outbound_write,
+        direction,
+        shared.links.subscribe(),
+    );
+    let downstream = forward_one_way(
+        outbound_read,
+        inbound_write,
+        (direction.1, direction.0),
         shared.links.subscribe(),
     );
 
-    let broken = links.wait_for(|links| links.resets(way) != resets);
+    let reset = links.wait_for(|links| links.resets(direction) != resets);
     tokio::select! {
-        _ = async { tokio::join!(there, back) } => {}
-        _ = broken => {}
+        _ = async { tokio::join!(upstream, downstream) } => {}
+        _ = reset => {}
     }
 }
 
-/// One direction of one connection.
-async fn half(
+/// Forwards one direction of a connection and applies the link's faults.
+async fn forward_one_way(
     mut read: OwnedReadHalf,
     mut write: OwnedWriteHalf,
-    way: (MemberIndex, MemberIndex),
+    direction: (MemberIndex, MemberIndex),
     mut links: watch::Receiver<Links>,
 ) {
     // Up to 4 MiB in flight, the default limit of a TCP send buffer on Linux.
     let (queue, mut due) = mpsc::channel::<(Instant, Vec<u8>)>(256);
     let mut reading_links = links.clone();
     let reading = async move {
-        let mut jitter = Seed::new(way.0 as u64 * 64 + way.1 as u64);
+        let mut jitter = Rng::new(direction.0 as u64 * 64 + direction.1 as u64);
         let mut buffer = vec![0; 16 * 1024];
-        while open(&mut reading_links, way).await.is_ok() {
+        while wait_unblocked(&mut reading_links, direction).await.is_ok() {
             let Ok(len @ 1..) = read.read(&mut buffer).await else {
                 break;
             };
 
-            let link = reading_links.borrow_and_update().way(way);
-            // A slow link.
+            let link = reading_links.borrow_and_update().direction(direction);
+            // Throttle.
             if link.bytes_per_second > 0 {
                 let seconds = len as f64 / f64::from(link.bytes_per_second);
                 sleep(Duration::from_secs_f64(seconds)).await;
             }
 
-            let late = link.delay + scaled(link.jitter, &mut jitter);
-            let piece = (Instant::now() + late, buffer[..len].to_vec());
-            if queue.send(piece).await.is_err() {
+            let delay = link.delay + random_duration(link.jitter, &mut jitter);
+            let chunk = (Instant::now() + delay, buffer[..len].to_vec());
+            if queue.send(chunk).await.is_err() {
                 break;
             }
         }
@@ -263,7 +268,9 @@ async fn half(
     let writing = async move {
         while let Some((at, bytes)) = due.recv().await {
             sleep_until(at).await;
-            if open(&mut links, way).await.is_err() || write.write_all(&bytes).await.is_err() {
+            if wait_unblocked(&mut links, direction).await.is_err()
+                || write.write_all(&bytes).await.is_err()
+            {
                 break;
             }
         }
@@ -272,18 +279,20 @@ async fn half(
     tokio::join!(reading, writing);
 }
 
-/// Waits until the way is no hole, and tells how it is.
-async fn open(
+/// Waits until the link is not blocked, and returns its faults.
+async fn wait_unblocked(
     links: &mut watch::Receiver<Links>,
-    way: (MemberIndex, MemberIndex),
+    direction: (MemberIndex, MemberIndex),
 ) -> Result<LinkFaults, watch::error::RecvError> {
-    let links = links.wait_for(|links| !links.way(way).hole).await?;
-    Ok(links.way(way))
+    let links = links
+        .wait_for(|links| !links.direction(direction).blocked)
+        .await?;
+    Ok(links.direction(direction))
 }
 
-/// Between nothing and all of it.
-fn scaled(most: Duration, random: &mut Seed) -> Duration {
-    let micros = u64::try_from(most.as_micros()).unwrap_or(u64::MAX - 1);
+/// Returns a random duration up to `max`.
+fn random_duration(max: Duration, random: &mut Rng) -> Duration {
+    let micros = u64::try_from(max.as_micros()).unwrap_or(u64::MAX - 1);
     Duration::from_micros(random.below(micros + 1))
 }
 
@@ -293,66 +302,70 @@ mod tests {
 
     use super::*;
 
-    /// A connection through a front that takes this process for member 0, and its end behind the front.
-    async fn through(net: &ProxyNetwork) -> (TcpStream, TcpStream) {
-        let behind = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+    /// Connects as member 0 through the proxy of member 1, and returns both ends.
+    async fn connect_through(net: &ProxyNetwork) -> (TcpStream, TcpStream) {
+        let backend = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
             .expect("loopback");
         net.set_pid(0, std::process::id());
 
-        let front = net.front(1, behind.local_addr().expect("bound").port());
+        let front = net.front(1, backend.local_addr().expect("bound").port());
         let near = TcpStream::connect((Ipv4Addr::LOCALHOST, front))
             .await
-            .expect("the front accepts");
-        let (far, _) = behind.accept().await.expect("the front dials");
+            .expect("the proxy accepts");
+        let (far, _) = backend.accept().await.expect("the proxy connects");
         (near, far)
     }
 
     /// Time after which missing data counts as blocked.
-    const HELD: Duration = Duration::from_millis(300);
+    const BLOCKED_AFTER: Duration = Duration::from_millis(300);
 
-    async fn sees(
+    async fn delivers(
         from: &mut TcpStream,
         to: &mut TcpStream,
         text: &str,
-        patience: Duration,
+        limit: Duration,
     ) -> bool {
-        from.write_all(text.as_bytes()).await.expect("a live end");
-        let mut got = vec![0; text.len()];
-        let reading = to.read_exact(&mut got);
-        let read = tokio::time::timeout(patience, reading).await;
-        read.is_ok_and(|read| read.is_ok()) && got == text.as_bytes()
+        from.write_all(text.as_bytes())
+            .await
+            .expect("the connection is open");
+        let mut received = vec![0; text.len()];
+        let reading = to.read_exact(&mut received);
+        let read = tokio::time::timeout(limit, reading).await;
+        read.is_ok_and(|read| read.is_ok()) && received == text.as_bytes()
     }
 
     #[tokio::test]
-    async fn a_hole_holds_one_direction_and_gives_back_what_it_held() {
+    async fn cut_blocks_one_direction_until_healed() {
         let net = ProxyNetwork::new();
-        let (mut near, mut far) = through(&net).await;
-        assert!(sees(&mut near, &mut far, "there", PATIENCE).await);
+        let (mut near, mut far) = connect_through(&net).await;
+        assert!(delivers(&mut near, &mut far, "there", PATIENCE).await);
 
         net.cut_one_way(0, 1);
-        assert!(!sees(&mut near, &mut far, "held", HELD).await);
-        assert!(sees(&mut far, &mut near, "back", PATIENCE).await);
+        assert!(!delivers(&mut near, &mut far, "held", BLOCKED_AFTER).await);
+        assert!(delivers(&mut far, &mut near, "back", PATIENCE).await);
 
         net.heal();
         let mut held = [0; 4];
-        far.read_exact(&mut held).await.expect("it comes now");
+        far.read_exact(&mut held)
+            .await
+            .expect("the data arrives after healing");
         assert_eq!(&held, b"held");
     }
 
     #[tokio::test]
-    async fn a_delay_delays_and_a_reset_breaks() {
+    async fn applies_delay_and_reset() {
         let net = ProxyNetwork::new();
-        let (mut near, mut far) = through(&net).await;
-        let late = LinkFaults {
+        let (mut near, mut far) = connect_through(&net).await;
+        let delayed = LinkFaults {
             delay: Duration::from_millis(120),
             ..LinkFaults::default()
         };
-        net.set(0, 1, late);
+        net.set(0, 1, delayed);
 
-        let begun = Instant::now();
-        assert!(sees(&mut near, &mut far, "late", PATIENCE).await);
-        assert!(begun.elapsed() >= late.delay);
+        let started = Instant::now();
+        assert!(delivers(&mut near, &mut far, "late", PATIENCE).await);
+        assert!(started.elapsed() >= delayed.delay);
 
         net.reset(1, 0);
         assert!(near.read_u8().await.is_err());
@@ -360,19 +373,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_drip_takes_its_time() {
+    async fn limits_bandwidth() {
         let net = ProxyNetwork::new();
-        let (mut near, mut far) = through(&net).await;
-        let drip = LinkFaults {
+        let (mut near, mut far) = connect_through(&net).await;
+        let throttled = LinkFaults {
             bytes_per_second: 40,
             ..LinkFaults::default()
         };
-        net.set(0, 1, drip);
+        net.set(0, 1, throttled);
 
-        let begun = Instant::now();
-        near.write_all(b"eight by").await.expect("a live end");
-        let mut got = [0; 8];
-        far.read_exact(&mut got).await.expect("all of it");
-        assert!(begun.elapsed() >= Duration::from_millis(120));
+        let started = Instant::now();
+        near.write_all(b"eight by")
+            .await
+            .expect("the connection is open");
+        let mut received = [0; 8];
+        far.read_exact(&mut received)
+            .await
+            .expect("all bytes arrive");
+        assert!(started.elapsed() >= Duration::from_millis(120));
     }
 }

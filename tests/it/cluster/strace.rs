@@ -6,11 +6,11 @@ use std::{
     process::{Child, ChildStderr, Command, Stdio},
 };
 
-/// The calls that make bytes durable, in kvorum (whose log is opened for synchronous writes) and in etcd.
+/// The system calls that persist data in kvorum (which opens its log for synchronous writes) and in etcd.
 pub(super) const SYNCS: &str = "fdatasync,fsync,pwrite64,pwritev2,msync";
 
-/// The words of an injection, as in `error=EIO:when=3`.
-fn words(fault: &str) -> [String; 4] {
+/// Returns the strace arguments for a fault such as `error=EIO:when=3`.
+fn inject_args(fault: &str) -> [String; 4] {
     [
         "-e".to_owned(),
         format!("trace={SYNCS}"),
@@ -25,7 +25,7 @@ pub(super) fn wrapper(fault: &str) -> Option<Vec<String>> {
     let program = program_or_skip("strace")?;
     let mut all = vec![program.display().to_string()];
     all.extend(["-f", "-qq", "-o", "/dev/null"].map(str::to_owned));
-    all.extend(words(fault));
+    all.extend(inject_args(fault));
     Some(all)
 }
 
@@ -33,16 +33,16 @@ pub(super) fn wrapper(fault: &str) -> Option<Vec<String>> {
 #[derive(Debug)]
 pub(super) struct StraceGuard {
     child: Child,
-    /// Kept open: a tracer that cannot print ends.
+    /// Kept open, because strace exits if it cannot write to stderr.
     _stderr: BufReader<ChildStderr>,
 }
 
 impl StraceGuard {
-    /// Attaches, and returns when it has; nothing if there is no `strace`, or it may not.
+    /// Returns once strace has attached, or `None` if it is not installed or not permitted.
     pub(super) fn attach(pid: u32, fault: &str) -> Option<Self> {
         let mut command = Command::new(program_or_skip("strace")?);
         command.args(["-f", "-o", "/dev/null", "-p", &pid.to_string()]);
-        command.args(words(fault)).stderr(Stdio::piped());
+        command.args(inject_args(fault)).stderr(Stdio::piped());
         let mut child = command.spawn().expect("strace starts");
         let mut stderr = BufReader::new(child.stderr.take().expect("piped"));
         let mut line = String::new();
@@ -67,7 +67,7 @@ impl StraceGuard {
 
 impl Drop for StraceGuard {
     fn drop(&mut self) {
-        // On this signal it lets go of the process and leaves it running.
+        // On SIGINT, strace detaches and leaves the process running.
         let pid = self.child.id().to_string();
         let _ = Command::new("kill").args(["-s", "INT", &pid]).status();
         let _ = self.child.wait();

@@ -8,16 +8,16 @@ use tokio::time::{Instant, timeout};
 
 use super::load::LoadState;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 
-/// Maximum time that a watcher stays with one member, ms.
+/// Maximum time that a watcher stays with one member.
 const STAY_MAX_MS: u64 = 3_000;
-/// The store is written all the time; who gets nothing for so long asks for progress, or goes elsewhere.
-const SILENCE_MAX: Duration = Duration::from_millis(500);
+/// The load writes constantly. After this long without events, a watcher requests progress and eventually moves on.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Watches until the load stops; returns what came from each member in turn.
-pub(super) async fn watch(shared: LoadState, number: usize, mut random: Seed) -> Vec<WatcherLog> {
-    let mut parts: Vec<WatcherLog> = Vec::new();
+/// Watches until the load stops, and returns one log per connection.
+pub(super) async fn watch(shared: LoadState, number: usize, mut random: Rng) -> Vec<WatcherLog> {
+    let mut logs: Vec<WatcherLog> = Vec::new();
     let mut next = 1;
     while !shared.stopped() {
         let Some(rpc) = shared.connect(&mut random).await else {
@@ -25,19 +25,19 @@ pub(super) async fn watch(shared: LoadState, number: usize, mut random: Seed) ->
         };
 
         let stay = Duration::from_millis(200 + random.below(STAY_MAX_MS));
-        let mut part = WatcherLog {
+        let mut log = WatcherLog {
             request: request(number, next),
             ..WatcherLog::default()
         };
-        follow(&shared, &rpc, &mut part, Instant::now() + stay).await;
-        next = next.max(part.last_revision() + 1);
-        parts.push(part);
+        follow(&shared, &rpc, &mut log, Instant::now() + stay).await;
+        next = next.max(log.last_revision() + 1);
+        logs.push(log);
     }
 
-    parts
+    logs
 }
 
-/// Three kinds of watchers in turn: of everything, of what clients share, and of deletions only.
+/// Cycles through three kinds of watchers: all keys, the shared keys, and deletions only.
 fn request(number: usize, start_revision: i64) -> pb::WatchCreateRequest {
     let everything = pb::WatchCreateRequest {
         key: vec![0].into(),
@@ -65,25 +65,25 @@ fn request(number: usize, start_revision: i64) -> pb::WatchCreateRequest {
     }
 }
 
-/// Takes what comes until it is time to go, or this member has nothing more to give.
-async fn follow(shared: &LoadState, rpc: &Rpc, part: &mut WatcherLog, until: Instant) {
+/// Collects responses until the deadline, or until the stream ends or stays idle.
+async fn follow(shared: &LoadState, rpc: &Rpc, log: &mut WatcherLog, until: Instant) {
     let mut stream = rpc.open::<pb::WatchRequest>();
-    stream.create(part.request.clone()).await;
-    let mut silent = 0;
+    stream.create(log.request.clone()).await;
+    let mut idle_periods = 0;
     while !shared.stopped() && Instant::now() < until {
-        match timeout(SILENCE_MAX, stream.next()).await {
+        match timeout(IDLE_TIMEOUT, stream.next()).await {
             Ok(Ok(response)) if response.created => {
-                part.created_revision = response.header.map_or(0, |header| header.revision);
+                log.created_revision = response.header.map_or(0, |header| header.revision);
             }
             Ok(Ok(response)) if response.canceled => return,
             Ok(Ok(response)) => {
-                silent = 0;
-                part.responses.push(response);
+                idle_periods = 0;
+                log.responses.push(response);
             }
             Ok(Err(_)) => return,
             Err(_) => {
-                silent += 1;
-                if silent > 3 || stream.requests.try_send(progress()).is_err() {
+                idle_periods += 1;
+                if idle_periods > 3 || stream.requests.try_send(progress()).is_err() {
                     return;
                 }
             }

@@ -6,23 +6,23 @@ use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use kvorum_tests::harness::history::{Reply, Request};
 
 use crate::support::compare::{delete, get, op, put, range, txn};
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 
-/// So few that clients meet.
+/// Few enough keys that clients conflict.
 const KEYS: u64 = 12;
 
-/// One client's choices.
+/// Generates one client's requests.
 #[derive(Debug)]
 pub(super) struct OperationSource {
     number: usize,
     serial: u64,
-    random: Seed,
-    /// The revision at which this client last saw a key change, to compare with.
+    random: Rng,
+    /// The last observed mod revision of each key, for compares.
     seen: BTreeMap<Vec<u8>, i64>,
 }
 
 impl OperationSource {
-    pub(super) fn new(number: usize, random: Seed) -> Self {
+    pub(super) fn new(number: usize, random: Rng) -> Self {
         Self {
             number,
             serial: 0,
@@ -35,11 +35,11 @@ impl OperationSource {
         format!("k/{:02}", self.random.below(KEYS))
     }
 
-    /// Says who wrote it and when, so that the history can tell all writes apart.
+    /// Returns a unique value, so that the checker can tell all writes apart.
     fn value(&mut self) -> String {
         self.serial += 1;
-        let more = "v".repeat(self.random.below(60) as usize);
-        format!("{}.{}.{more}", self.number, self.serial)
+        let padding = "v".repeat(self.random.below(60) as usize);
+        format!("{}.{}.{padding}", self.number, self.serial)
     }
 
     pub(super) fn next(&mut self) -> Request {
@@ -62,7 +62,7 @@ impl OperationSource {
                 prev_kv: true,
                 ..delete(&key)
             }),
-            88..97 => Request::Txn(self.several()),
+            88..97 => Request::Txn(self.multi_key_txn()),
             _ => Request::Txn(txn(vec![op(get(&key)), op(range("k/", "k0"))])),
         }
     }
@@ -75,7 +75,7 @@ impl OperationSource {
         }
     }
 
-    /// Puts if the key is still what this client saw last.
+    /// Compare-and-swap on the last observed mod revision.
     fn compare_and_put(&mut self, key: &str) -> pb::TxnRequest {
         use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 
@@ -94,8 +94,8 @@ impl OperationSource {
         }
     }
 
-    /// Two keys and a deletion at one revision, and a read among them.
-    fn several(&mut self) -> pb::TxnRequest {
+    /// Two puts, a delete and a read in one transaction.
+    fn multi_key_txn(&mut self) -> pb::TxnRequest {
         let mut keys: Vec<String> = (0..3).map(|_| self.key()).collect();
         // A transaction must not write a key twice.
         keys.dedup();
@@ -103,8 +103,8 @@ impl OperationSource {
         keys.dedup();
 
         let mut ops = Vec::new();
-        for (place, key) in keys.iter().enumerate() {
-            ops.push(match place {
+        for (index, key) in keys.iter().enumerate() {
+            ops.push(match index {
                 2 => op(delete(key)),
                 _ => op(self.put(key)),
             });
@@ -114,14 +114,14 @@ impl OperationSource {
         txn(ops)
     }
 
-    /// Remembers what a reply says of keys.
+    /// Records the mod revisions in a response.
     pub(super) fn learn(&mut self, reply: &Reply) {
         match reply {
-            Reply::Range(reply) => self.see(&reply.kvs),
+            Reply::Range(reply) => self.observe(&reply.kvs),
             Reply::Txn(reply) => {
                 for part in &reply.responses {
                     if let Some(pb::response_op::Response::ResponseRange(reply)) = &part.response {
-                        self.see(&reply.kvs);
+                        self.observe(&reply.kvs);
                     }
                 }
             }
@@ -129,7 +129,7 @@ impl OperationSource {
         }
     }
 
-    fn see(&mut self, kvs: &[KeyValue]) {
+    fn observe(&mut self, kvs: &[KeyValue]) {
         for kv in kvs {
             self.seen.insert(kv.key.to_vec(), kv.mod_revision);
         }

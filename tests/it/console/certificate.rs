@@ -9,12 +9,12 @@ use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::https::{Https, Stream, certificates, shown};
-use super::{PASSWORD, invitation};
+use super::https::{Https, Stream, certificates, presented_certificate};
+use super::{PASSWORD, setup_code};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A member that makes its own certificates.
+/// A member with its own cluster CA.
 struct Member {
     server: Server,
     data_dir: PathBuf,
@@ -50,83 +50,90 @@ impl Member {
         self.data_dir.join("pki").join(name)
     }
 
-    /// A browser; with the administrator's certificate, or without any.
+    /// Returns a browser, with the admin certificate if `certified`.
     fn browser(&self, certified: bool) -> Https {
         let cert = self.pki("admin.crt");
         let key = self.pki("admin.key");
-        let own = certified.then_some((&*cert, &*key));
-        Https::new(&self.console, &self.pki("ca.pem"), own)
+        let identity = certified.then_some((&*cert, &*key));
+        Https::new(&self.console, &self.pki("ca.pem"), identity)
     }
 
-    /// The stream of events of a session, begun.
+    /// Opens a session's event stream.
     fn follow(&self, https: &Https, session: &str) -> Stream {
-        let mut stream = https.connect("localhost").expect("is let in");
+        let mut stream = https
+            .connect("localhost")
+            .expect("the certificate is accepted");
         let port = self.console.rsplit(':').next().expect("a port");
         let request = format!(
             "GET /admin/v1/events HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\n\r\n"
         );
-        stream.write_all(request.as_bytes()).expect("is open");
+        stream
+            .write_all(request.as_bytes())
+            .expect("the connection is open");
 
-        let mut some = [0; 4096];
-        let count = stream.read(&mut some).expect("the stream begins");
-        assert!(some[..count].starts_with(b"HTTP/1.1 200"));
+        let mut buffer = [0; 4096];
+        let count = stream.read(&mut buffer).expect("the stream starts");
+        assert!(buffer[..count].starts_with(b"HTTP/1.1 200"));
         stream
     }
 }
 
-/// Waits for the end of a stream that brings a sample each second.
+/// Waits for the server to close a stream that sends a sample every second.
 fn drain(stream: &mut Stream) {
-    let begin = Instant::now();
-    let some_time = Some(PATIENCE);
-    stream.sock.set_read_timeout(some_time).expect("a socket");
-    let mut some = [0; 4096];
-    while matches!(stream.read(&mut some), Ok(count) if count > 0) {
-        assert!(begin.elapsed() < PATIENCE, "the stream goes on");
+    let started = Instant::now();
+    let limit = Some(STREAM_TIMEOUT);
+    stream.sock.set_read_timeout(limit).expect("a socket");
+    let mut buffer = [0; 4096];
+    while matches!(stream.read(&mut buffer), Ok(count) if count > 0) {
+        assert!(
+            started.elapsed() < STREAM_TIMEOUT,
+            "the stream is still open"
+        );
     }
 }
 
-fn post(https: &Https, path: &str, cookie: &str, body: &Value) -> super::Answer {
-    let answer = https.send(("POST", path), "localhost", cookie, &body.to_string());
-    answer.expect("answers")
+fn post(https: &Https, path: &str, cookie: &str, body: &Value) -> super::Response {
+    let response = https.send("POST", path, "localhost", cookie, &body.to_string());
+    response.expect("the server responds")
 }
 
-fn session(answer: &super::Answer) -> String {
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    let cookie = answer.cookie().expect("a session");
+fn session(response: &super::Response) -> String {
+    assert_eq!(response.status, 200, "{}", response.body);
+    let cookie = response.cookie().expect("a session");
     cookie.to_owned()
 }
 
-/// The authority as the console tells it, once the administrator's certificate is on its list.
+/// Returns the console's CA status once it lists the admin certificate.
 fn authority(https: &Https, cookie: &str) -> Value {
     until(|| {
-        let told = https.send(("GET", "/admin/v1/authority"), "localhost", cookie, "");
-        let told = told.expect("answers").body;
-        let rows = told["own"]["certificates"].as_array().cloned();
+        let body = https.send("GET", "/admin/v1/authority", "localhost", cookie, "");
+        let body = body.expect("the server responds").body;
+        let rows = body["own"]["certificates"].as_array().cloned();
         let rows = rows.unwrap_or_default();
         let kinds = ["member", "admin"];
         let has_both = kinds
             .iter()
             .all(|kind| rows.iter().any(|row| row["kind"] == **kind));
-        has_both.then(|| told["own"].clone()).ok_or(told)
+        has_both.then(|| body["own"].clone()).ok_or(body)
     })
 }
 
 #[test]
-fn an_administrators_certificate_opens_the_console_until_it_is_revoked() {
+fn admin_certificate_logs_in_until_revoked() {
     let dir = TestDir::new("console-certificate");
     let member = start(&dir);
     let plain = member.browser(false);
     let certified = member.browser(true);
-    let setup = json!({"code": invitation(&member.server), "password": PASSWORD});
-    let ada = session(&post(&plain, "/admin/v1/setup", "", &setup));
+    let setup = json!({"code": setup_code(&member.server), "password": PASSWORD});
+    let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
 
-    // Who shows none is asked for a password; who shows the administrator's is let in by it.
-    let refused = post(&plain, "/admin/v1/login/certificate", "", &json!({}));
-    assert_eq!(refused.status, 401, "{}", refused.body);
+    // Certificate login requires the admin certificate.
+    let rejected = post(&plain, "/admin/v1/login/certificate", "", &json!({}));
+    assert_eq!(rejected.status, 401, "{}", rejected.body);
 
-    let told = certified.send(("GET", "/admin/v1/session"), "localhost", "", "");
-    let told = told.expect("answers").body;
-    assert_eq!(told["signed_out"]["certificate"], "root", "{told}");
+    let body = certified.send("GET", "/admin/v1/session", "localhost", "", "");
+    let body = body.expect("the server responds").body;
+    assert_eq!(body["signed_out"]["certificate"], "root", "{body}");
 
     let root = session(&post(
         &certified,
@@ -135,69 +142,72 @@ fn an_administrators_certificate_opens_the_console_until_it_is_revoked() {
         &json!({}),
     ));
     let reads = |https: &Https| {
-        let read = https.send(("GET", "/admin/v1/overview"), "localhost", &root, "");
+        let read = https.send("GET", "/admin/v1/overview", "localhost", &root, "");
         read.map(|read| read.status)
     };
-    assert_eq!(reads(&certified).expect("answers"), 200);
+    assert_eq!(reads(&certified).expect("the server responds"), 200);
 
-    // The session alone is worth nothing on another connection.
-    assert_eq!(reads(&plain).expect("answers"), 401);
+    // The session is invalid on a connection without the certificate.
+    assert_eq!(reads(&plain).expect("the server responds"), 401);
 
     let mut stream = member.follow(&certified, &root);
 
-    let own = authority(&plain, &ada);
-    let rows = own["certificates"].as_array().expect("rows");
+    let ca = authority(&plain, &cookie);
+    let rows = ca["certificates"].as_array().expect("rows");
     let admin = rows.iter().find(|row| row["kind"] == "admin");
-    let serial = admin.expect("is listed")["serial"].clone();
-    let begin = Instant::now();
+    let serial = admin.expect("listed")["serial"].clone();
+    let started = Instant::now();
     let body = json!({"serial": serial});
     assert_eq!(
-        post(&plain, "/admin/v1/authority/revoke", &ada, &body).status,
+        post(&plain, "/admin/v1/authority/revoke", &cookie, &body).status,
         200
     );
 
     drain(&mut stream);
-    println!("the open stream ended after {:?}", begin.elapsed());
+    println!("the open stream ended after {:?}", started.elapsed());
 
-    // No new connection, resumed or not, is let in with it; who needs none goes on.
+    // The certificate is rejected on new and resumed connections. Password sessions are unaffected.
     assert!(reads(&certified).is_err());
-    println!("new connections were refused after {:?}", begin.elapsed());
-    let read = plain.send(("GET", "/admin/v1/overview"), "localhost", &ada, "");
-    assert_eq!(read.expect("answers").status, 200);
+    println!(
+        "new connections were rejected after {:?}",
+        started.elapsed()
+    );
+    let read = plain.send("GET", "/admin/v1/overview", "localhost", &cookie, "");
+    assert_eq!(read.expect("the server responds").status, 200);
 
-    let denied = &authority(&plain, &ada)["denied"];
+    let denied = &authority(&plain, &cookie)["denied"];
     assert_eq!(denied[0]["target"]["serial"], serial, "{denied}");
     assert_eq!(denied[0]["denied_by"], "root (console)", "{denied}");
 
-    let events = plain.send(("GET", "/admin/v1/audit"), "localhost", &ada, "");
-    let events = events.expect("answers").body.to_string();
-    for told in ["certificate revoked", "sign in", "root"] {
-        assert!(events.contains(told), "{told:?} is not in {events}");
+    let events = plain.send("GET", "/admin/v1/audit", "localhost", &cookie, "");
+    let events = events.expect("the server responds").body.to_string();
+    for body in ["certificate revoked", "sign in", "root"] {
+        assert!(events.contains(body), "{body:?} is not in {events}");
     }
 
-    // Taken back, it is what it was.
+    // Unrevoking restores access.
     assert_eq!(
-        post(&plain, "/admin/v1/authority/allow", &ada, &body).status,
+        post(&plain, "/admin/v1/authority/allow", &cookie, &body).status,
         200
     );
     until(|| reads(&certified));
 }
 
-fn wait_for_another_root(member: &Member, ada: &str, own: &Value) {
+fn wait_for_new_root(member: &Member, cookie: &str, ca: &Value) {
     let mut forced = false;
     until(|| {
-        // The browser knows the old root only; while roots change it is still shown the way there.
-        let browser = super::https::anybody(&member.console);
-        let now = authority(&browser, ada);
-        if now["rotation"].is_null() && now["roots"] != own["roots"] {
+        // Skip verification, because the root changes while polling.
+        let browser = super::https::insecure_client(&member.console);
+        let now = authority(&browser, cookie);
+        if now["rotation"].is_null() && now["roots"] != ca["roots"] {
             return Ok(());
         }
 
-        // The old root would stay for whoever has a copy of the administrator's certificate.
+        // Otherwise the rotation waits for possible copies of the admin certificate.
         if now["rotation"]["stage"] == "client_grace_period" && !forced {
-            let force = json!({"confirm": own["domain"], "force": true});
-            let answer = post(&browser, "/admin/v1/authority/rotate", ada, &force);
-            assert_eq!(answer.status, 200, "{}", answer.body);
+            let force = json!({"confirm": ca["domain"], "force": true});
+            let response = post(&browser, "/admin/v1/authority/rotate", cookie, &force);
+            assert_eq!(response.status, 200, "{}", response.body);
             forced = true;
         }
 
@@ -206,33 +216,33 @@ fn wait_for_another_root(member: &Member, ada: &str, own: &Value) {
 }
 
 #[test]
-fn tokens_are_made_and_the_root_changes_while_the_console_serves() {
+fn creates_tokens_and_rotates_root() {
     let dir = TestDir::new("console-authority");
     let member = start(&dir);
     let plain = member.browser(false);
-    let setup = json!({"code": invitation(&member.server), "password": PASSWORD});
-    let ada = session(&post(&plain, "/admin/v1/setup", "", &setup));
-    let made = post(
+    let setup = json!({"code": setup_code(&member.server), "password": PASSWORD});
+    let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
+    let created = post(
         &plain,
         "/admin/v1/authority/tokens",
-        &ada,
+        &cookie,
         &json!({"role": "voter", "name": "two"}),
     );
-    let token = made.body["token"].as_str().expect("a token").to_owned();
-    assert!(token.starts_with("kv1."), "{}", made.body);
+    let token = created.body["token"].as_str().expect("a token").to_owned();
+    assert!(token.starts_with("kv1."), "{}", created.body);
 
-    let own = authority(&plain, &ada);
-    assert_eq!(own["tokens"][0]["id"], made.body["id"]);
+    let ca = authority(&plain, &cookie);
+    assert_eq!(ca["tokens"][0]["id"], created.body["id"]);
     assert!(
-        !own.to_string().contains(&token),
-        "the list gives tokens away"
+        !ca.to_string().contains(&token),
+        "the list contains the token"
     );
 
-    let revoke = json!({"id": made.body["id"]});
+    let revoke = json!({"id": created.body["id"]});
     let path = "/admin/v1/authority/tokens/revoke";
-    assert_eq!(post(&plain, path, &ada, &revoke).status, 200);
+    assert_eq!(post(&plain, path, &cookie, &revoke).status, 200);
 
-    let again = post(&plain, path, &ada, &revoke);
+    let again = post(&plain, path, &cookie, &revoke);
     assert_eq!(again.status, 422);
     assert!(
         again.body["message"].to_string().contains("unknown token"),
@@ -240,53 +250,53 @@ fn tokens_are_made_and_the_root_changes_while_the_console_serves() {
         again.body
     );
 
-    let before = shown(&member.console, "localhost").expect("answers");
+    let before = presented_certificate(&member.console, "localhost").expect("the server responds");
     assert_eq!(before, certificates(&member.pki("console.pem")).remove(0));
     let wrong = post(
         &plain,
         "/admin/v1/authority/rotate",
-        &ada,
+        &cookie,
         &json!({"confirm": "yes"}),
     );
     assert_eq!(wrong.status, 422, "{}", wrong.body);
 
-    let confirm = json!({"confirm": own["domain"]});
+    let confirm = json!({"confirm": ca["domain"]});
     assert_eq!(
-        post(&plain, "/admin/v1/authority/rotate", &ada, &confirm).status,
+        post(&plain, "/admin/v1/authority/rotate", &cookie, &confirm).status,
         200
     );
 
-    wait_for_another_root(&member, &ada, &own);
-    let after = shown(&member.console, "localhost").expect("answers");
+    wait_for_new_root(&member, &cookie, &ca);
+    let after = presented_certificate(&member.console, "localhost").expect("the server responds");
     assert_ne!(
         after, before,
         "the console has a certificate of the new root"
     );
 
-    // Whoever trusts the new root is served.
+    // A browser that trusts the new root can connect.
     let read = member
         .browser(false)
-        .send(("GET", "/admin/v1/session"), "localhost", &ada, "");
-    assert_eq!(read.expect("answers").status, 200);
+        .send("GET", "/admin/v1/session", "localhost", &cookie, "");
+    assert_eq!(read.expect("the server responds").status, 200);
 }
 
-/// As `kvorum token create` makes them: what the console gives out opens the same doors.
+/// Tokens from the console work like those from `kvorum token create`.
 #[test]
-fn users_get_tokens_of_the_console_and_certificates_for_them() {
+fn console_tokens_enroll_clients() {
     let dir = TestDir::new("console-users");
     let member = start(&dir);
     let plain = member.browser(false);
-    let setup = json!({"code": invitation(&member.server), "password": PASSWORD});
-    let ada = session(&post(&plain, "/admin/v1/setup", "", &setup));
+    let setup = json!({"code": setup_code(&member.server), "password": PASSWORD});
+    let cookie = session(&post(&plain, "/admin/v1/setup", "", &setup));
     let path = "/admin/v1/authority/tokens";
     for (role, user, kind) in [("client", "app", "client"), ("admin", "eve", "admin")] {
-        let nameless = post(&plain, path, &ada, &json!({"role": role, "name": ""}));
+        let nameless = post(&plain, path, &cookie, &json!({"role": role, "name": ""}));
         assert_eq!(nameless.status, 422, "{}", nameless.body);
-        let told = nameless.body["message"].to_string();
-        assert!(told.contains("must not be empty"), "{told}");
+        let body = nameless.body["message"].to_string();
+        assert!(body.contains("must not be empty"), "{body}");
 
-        let made = post(&plain, path, &ada, &json!({"role": role, "name": user}));
-        let token = made.body["token"].as_str().expect("a token");
+        let created = post(&plain, path, &cookie, &json!({"role": role, "name": user}));
+        let token = created.body["token"].as_str().expect("a token");
         let out = dir.path().join(user);
         let joined = Command::new(kvorum_bin())
             .args(["join", token, "--out-dir"])
@@ -297,10 +307,10 @@ fn users_get_tokens_of_the_console_and_certificates_for_them() {
 
         let chain = certificates(&out.join(format!("{user}.crt")));
         assert!(!chain.is_empty());
-        let own = authority(&plain, &ada);
-        let listed = own["certificates"].as_array().expect("a list");
+        let ca = authority(&plain, &cookie);
+        let listed = ca["certificates"].as_array().expect("a list");
         let row = listed.iter().find(|row| row["subject"] == user);
-        let row = row.unwrap_or_else(|| panic!("{user} is not listed: {own}"));
+        let row = row.unwrap_or_else(|| panic!("{user} is not listed: {ca}"));
         assert_eq!(row["kind"], kind, "{row}");
     }
 
@@ -308,12 +318,12 @@ fn users_get_tokens_of_the_console_and_certificates_for_them() {
     let eve = (&*files[0], &*files[1]);
     let browser = Https::new(&member.console, &member.pki("ca.pem"), Some(eve));
 
-    // Whose certificate it is must be a user of the store.
+    // The certificate's subject must be an existing user.
     let path = "/admin/v1/login/certificate";
     assert_eq!(post(&browser, path, "", &json!({})).status, 401);
 
     let add = json!({"add_user": {"name": "eve", "password": null}});
-    let added = post(&plain, "/admin/v1/users/change", &ada, &add);
+    let added = post(&plain, "/admin/v1/users/change", &cookie, &add);
     assert_eq!(added.status, 200, "{}", added.body);
     assert_eq!(post(&browser, path, "", &json!({})).status, 200);
 }

@@ -4,9 +4,9 @@ use kvorum_tests::process::{Server, ServerOptions, TestDir};
 use serde_json::json;
 
 use super::https::{Files, Https};
-use super::{PASSWORD, invitation};
+use super::{PASSWORD, setup_code};
 
-/// A member whose console shows these files.
+/// Options for a member whose console uses these certificate files.
 pub(super) fn options(dir: &TestDir, files: &Files) -> ServerOptions {
     let mut options = ServerOptions::new(dir)
         .flag("--console-login=required")
@@ -18,12 +18,16 @@ pub(super) fn options(dir: &TestDir, files: &Files) -> ServerOptions {
 
 /// Returns the address of a member's console.
 pub(super) fn address(server: &Server) -> String {
-    let url = server.ready["console_url"].as_str().expect("has a console");
-    url.strip_prefix("https://").expect("by TLS").to_owned()
+    let url = server.ready["console_url"]
+        .as_str()
+        .expect("the console is enabled");
+    url.strip_prefix("https://")
+        .expect("an HTTPS URL")
+        .to_owned()
 }
 
 #[test]
-fn a_browser_signs_in_by_tls_and_only_under_the_names_of_the_certificate() {
+fn accepts_only_hosts_in_certificate() {
     let dir = TestDir::new("console-tls");
     let files = Files::new(
         &dir,
@@ -32,15 +36,15 @@ fn a_browser_signs_in_by_tls_and_only_under_the_names_of_the_certificate() {
     );
     let server = options(&dir, &files).start();
     let https = Https::new(&address(&server), &files.ca, None);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     let setup = setup.to_string();
-    let made = https.send(("POST", "/admin/v1/setup"), "node1.example", "", &setup);
-    let made = made.expect("answers");
-    assert_eq!(made.status, 200, "{}", made.body);
+    let response = https.send("POST", "/admin/v1/setup", "node1.example", "", &setup);
+    let response = response.expect("the server responds");
+    assert_eq!(response.status, 200, "{}", response.body);
 
-    let cookie = made.cookie().expect("a session").to_owned();
+    let cookie = response.cookie().expect("a session").to_owned();
     assert!(cookie.starts_with("__Host-kvorum="), "{cookie}");
-    let set = made
+    let set = response
         .head
         .lines()
         .find(|line| line.starts_with("Set-Cookie: "));
@@ -55,10 +59,10 @@ fn a_browser_signs_in_by_tls_and_only_under_the_names_of_the_certificate() {
         ("localhost", 200),
         ("any.wild.example", 200),
     ] {
-        let read = https.send(("GET", "/admin/v1/overview"), host, &cookie, "");
-        let read = read.expect("answers");
+        let read = https.send("GET", "/admin/v1/overview", host, &cookie, "");
+        let read = read.expect("the server responds");
         assert_eq!(read.status, status, "{host}: {}", read.body);
-        // Nobody outside knows this authority: a browser that was told to insist on it would keep people out.
+        // No HSTS for a private CA: it would lock out browsers that do not trust the CA.
         assert!(
             !read.head.contains("Strict-Transport-Security"),
             "{}",
@@ -66,41 +70,41 @@ fn a_browser_signs_in_by_tls_and_only_under_the_names_of_the_certificate() {
         );
     }
 
-    // Rebinding: the connection is fine, the name is another.
+    // DNS rebinding: the TLS handshake succeeds, but the Host header has another name.
     let port = https.address.rsplit(':').next().expect("a port");
     for host in ["evil.example", "deep.any.wild.example", "10.0.0.1", "[::2]"] {
-        let mut stream = https.connect("localhost").expect("is open");
+        let mut stream = https.connect("localhost").expect("the connection is open");
         let request = format!(
             "GET /admin/v1/overview HTTP/1.1\r\nhost: {host}:{port}\r\ncookie: {cookie}\r\nconnection: close\r\n\r\n"
         );
-        std::io::Write::write_all(&mut stream, request.as_bytes()).expect("is open");
-        let mut answer = Vec::new();
-        let _ = std::io::Read::read_to_end(&mut stream, &mut answer);
-        let answer = String::from_utf8_lossy(&answer);
-        assert!(answer.starts_with("HTTP/1.1 421 "), "{host}: {answer}");
+        std::io::Write::write_all(&mut stream, request.as_bytes()).expect("the connection is open");
+        let mut reply = Vec::new();
+        let _ = std::io::Read::read_to_end(&mut stream, &mut reply);
+        let reply = String::from_utf8_lossy(&reply);
+        assert!(reply.starts_with("HTTP/1.1 421 "), "{host}: {reply}");
     }
 }
 
 #[test]
-fn plain_text_gets_no_answer_from_a_console_that_speaks_tls() {
+fn tls_console_ignores_plaintext() {
     let dir = TestDir::new("console-plain");
     let files = Files::new(&dir, "own", &["localhost"]);
     let server = options(&dir, &files).start();
     let mut socket = std::net::TcpStream::connect(address(&server)).expect("listens");
     let request = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
-    std::io::Write::write_all(&mut socket, request).expect("is open");
+    std::io::Write::write_all(&mut socket, request).expect("the connection is open");
 
-    let mut answer = Vec::new();
-    let _ = std::io::Read::read_to_end(&mut socket, &mut answer);
+    let mut response = Vec::new();
+    let _ = std::io::Read::read_to_end(&mut socket, &mut response);
     assert!(
-        !answer.starts_with(b"HTTP"),
+        !response.starts_with(b"HTTP"),
         "{}",
-        String::from_utf8_lossy(&answer)
+        String::from_utf8_lossy(&response)
     );
 }
 
 #[test]
-fn renewed_files_are_used_at_once() {
+fn reloads_renewed_certificate() {
     let dir = TestDir::new("console-reload");
     let [files, renewed] = ["own", "renewed"].map(|name| Files::new(&dir, name, &["localhost"]));
     let server = options(&dir, &files).start();
@@ -108,10 +112,10 @@ fn renewed_files_are_used_at_once() {
     assert!(trusts_renewed.connect("localhost").is_err());
 
     for (new, used) in [(&renewed.cert, &files.cert), (&renewed.key, &files.key)] {
-        std::fs::rename(new, used).expect("are in one directory");
+        std::fs::rename(new, used).expect("the files are in one directory");
     }
     server.wait_log(|line| line.contains("loaded certificate files"));
     trusts_renewed
         .connect("localhost")
-        .expect("shows the new certificate");
+        .expect("the new certificate is served");
 }

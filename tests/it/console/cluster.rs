@@ -7,7 +7,7 @@ use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin};
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, ask_at_the_machine, code_of};
+use super::{Browser, PASSWORD, admin_socket_request, code_of};
 
 struct Member {
     server: Server,
@@ -15,18 +15,18 @@ struct Member {
     console: String,
 }
 
-/// Starts three members, each with a flag of its own unless that is empty.
+/// Starts three members, each with one optional extra flag.
 fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
     let ports = [(); 3].map(|()| free_ports::<3>());
     let named = ports.iter().enumerate();
     let initial: Vec<String> = named
-        .map(|(place, [_, peer, _])| format!("m{place}=http://127.0.0.1:{peer}"))
+        .map(|(index, [_, peer, _])| format!("m{index}=http://127.0.0.1:{peer}"))
         .collect();
     let initial = initial.join(",");
     let members = ports.iter().enumerate();
-    let members = members.map(|(place, [client, peer, console])| {
+    let members = members.map(|(index, [client, peer, console])| {
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
-        let data_dir = dir.path().join(format!("m{place}"));
+        let data_dir = dir.path().join(format!("m{index}"));
         let mut command = Command::new(kvorum_bin());
         command
             .args([
@@ -38,7 +38,7 @@ fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
             ])
             .args([
                 "--name",
-                &format!("m{place}"),
+                &format!("m{index}"),
                 "--initial-cluster",
                 &initial,
             ])
@@ -63,7 +63,7 @@ fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
                 "true",
             ])
             .args(["--listen-metrics-urls", "none"])
-            .args(Some(flags[place]).filter(|flag| !flag.is_empty()));
+            .args(Some(flags[index]).filter(|flag| !flag.is_empty()));
 
         Member {
             server: Server::spawn_on(command, "kvorum", *client),
@@ -91,8 +91,11 @@ impl Member {
     /// Sets the password of root.
     fn sign_up(&self) -> Browser {
         let code = until(|| {
-            let answer = ask_at_the_machine(&self.data_dir, &json!({"do": "login_link"}));
-            answer["link"]["url"].as_str().map(code_of).ok_or(answer)
+            let response = admin_socket_request(&self.data_dir, &json!({"do": "login_link"}));
+            response["link"]["url"]
+                .as_str()
+                .map(code_of)
+                .ok_or(response)
         });
         let mut browser = self.browser("");
         let setup = json!({"code": code, "password": PASSWORD});
@@ -100,53 +103,55 @@ impl Member {
         browser
     }
 
-    /// Waits for the answer that must come soon.
-    fn reads(&self, cookie: &str, status: u16) {
+    /// Waits until a request with this cookie returns `status`.
+    fn wait_for_status(&self, cookie: &str, status: u16) {
         until(|| {
-            let told = self.browser(cookie).get("/admin/v1/overview").status;
-            (told == status).then_some(()).ok_or(told)
+            let actual = self.browser(cookie).get("/admin/v1/overview").status;
+            (actual == status).then_some(()).ok_or(actual)
         });
     }
 }
 
 #[test]
-fn a_session_goes_on_at_the_other_members_when_its_own_dies() {
+fn session_survives_member_crash() {
     let dir = TestDir::new("console-several");
     let mut members = start(&dir, [""; 3]);
     let browser = members[0].sign_up();
     let cookie = browser.cookie.clone();
     for member in &members {
-        member.reads(&cookie, 200);
+        member.wait_for_status(&cookie, 200);
     }
 
     members[0].server.kill();
     for member in &members[1..] {
-        member.reads(&cookie, 200);
+        member.wait_for_status(&cookie, 200);
     }
 
-    // Signing out at one of those that are left is signing out at both.
+    // Logging out on one member ends the session on all.
     until(|| {
-        let answer = members[1]
+        let response = members[1]
             .browser(&cookie)
             .post("/admin/v1/logout", &json!({}));
-        (answer.status == 200).then_some(()).ok_or(answer.body)
+        (response.status == 200).then_some(()).ok_or(response.body)
     });
     for member in &members[1..] {
-        member.reads(&cookie, 401);
+        member.wait_for_status(&cookie, 401);
     }
 }
 
 #[test]
-fn a_follower_s_console_moves_the_leader_and_removes_a_member() {
+fn follower_transfers_leadership_and_removes_member() {
     let dir = TestDir::new("console-members");
     let members = start(&dir, [""; 3]);
     let cookie = members[0].sign_up().cookie;
-    members.iter().for_each(|member| member.reads(&cookie, 200));
+    members
+        .iter()
+        .for_each(|member| member.wait_for_status(&cookie, 200));
 
     let (ids, leader) = until(|| {
-        // It may be a second old, from before the election.
+        // The overview may be a second old, from before the election.
         let overview = members[0].browser(&cookie).get("/admin/v1/overview").body;
-        let ids = [0, 1, 2].map(|place| overview["members"][place]["id"].clone());
+        let ids = [0, 1, 2].map(|index| overview["members"][index]["id"].clone());
         let is_leader = |id: &Value| *id == overview["raft"]["leader_id"];
         let leader = ids.iter().position(is_leader);
         leader.map(|leader| (ids, leader)).ok_or(overview)
@@ -161,15 +166,15 @@ fn a_follower_s_console_moves_the_leader_and_removes_a_member() {
     );
     assert_eq!(moved.status, 200, "{}", moved.body);
 
-    let newest = until(|| {
+    let latest = until(|| {
         let changes = browser.get("/admin/v1/leaders").body;
-        let newest = changes[0].clone();
-        let is_new = newest["leader"] == format!("m{other}");
-        is_new.then_some(newest).ok_or(changes)
+        let latest = changes[0].clone();
+        let is_new = latest["leader"] == format!("m{other}");
+        is_new.then_some(latest).ok_or(changes)
     });
-    assert_eq!(newest["cause"], json!({"requested": {"by": "root"}}));
+    assert_eq!(latest["cause"], json!({"requested": {"by": "root"}}));
 
-    // The cluster refuses it until all members have been connected for five seconds.
+    // The removal is rejected until all members have been connected for five seconds.
     let removal = json!({"member_id": ids[leader]});
     until(|| {
         let removed = browser.post("/admin/v1/members/remove", &removal);
@@ -187,20 +192,20 @@ fn a_follower_s_console_moves_the_leader_and_removes_a_member() {
 }
 
 #[test]
-fn one_console_shows_the_settings_and_logs_of_all_members() {
+fn shows_settings_and_logs_of_all_members() {
     let dir = TestDir::new("console-settings");
     let members = start(&dir, ["", "--max-txn-ops=7", ""]);
     let mut browser = members[0].sign_up();
     let settings = until(|| {
         let settings = browser.get("/admin/v1/settings").body;
-        if (0..3).all(|place| settings[place]["report"].is_array()) {
+        if (0..3).all(|index| settings[index]["report"].is_array()) {
             Ok(settings)
         } else {
             Err(settings)
         }
     });
-    let find = |place: usize, name: &str| {
-        let mut all = settings[place]["report"].as_array().into_iter().flatten();
+    let find = |index: usize, name: &str| {
+        let mut all = settings[index]["report"].as_array().into_iter().flatten();
         let found = all.find(|setting| setting["name"] == name);
         let found = found.unwrap_or_else(|| panic!("{name} is not in {settings}"));
         (found["value"].clone(), found["source"].clone())
@@ -212,25 +217,29 @@ fn one_console_shows_the_settings_and_logs_of_all_members() {
     assert_eq!(find(1, "max-txn-ops"), flag);
     assert_eq!(find(2, "name").0, "m2");
 
-    // What was written before anybody asked is there, too.
+    // Lines logged before the first query are included.
     let logs = browser.get("/admin/v1/log?text=STARTING&level=info").body;
     let mut after = String::new();
-    for place in 0..3 {
-        let page = &logs[place]["report"];
-        let own = format!("name=m{place}");
+    for index in 0..3 {
+        let page = &logs[index]["report"];
+        let own = format!("name=m{index}");
         let mut lines = page["lines"].as_array().into_iter().flatten();
-        let has_own = lines.any(|line| line["text"].as_str().is_some_and(|it| it.contains(&own)));
+        let has_own = lines.any(|line| {
+            line["text"]
+                .as_str()
+                .is_some_and(|text| text.contains(&own))
+        });
         assert!(has_own, "{own}: {logs}");
-        let id = logs[place]["member_id"].as_str().expect("an id");
+        let id = logs[index]["member_id"].as_str().expect("a member ID");
         after += &format!("{id}:{},", page["last"]);
     }
 
     let next = browser.get(&format!("/admin/v1/log?text=STARTING&after={after}"));
-    for place in 0..3 {
-        assert_eq!(next.body[place]["report"]["lines"], json!([]), "{after}");
+    for index in 0..3 {
+        assert_eq!(next.body[index]["report"]["lines"], json!([]), "{after}");
     }
 
-    // The link for the first login is in the log of the process only.
+    // The setup link appears only in the process's own log.
     let hidden = browser.get("/admin/v1/log?text=setup%23").body;
     assert_eq!(hidden[0]["report"]["lines"], json!([]));
 }

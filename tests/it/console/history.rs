@@ -1,4 +1,4 @@
-//! Recorded figures and leader changes: a restart keeps them, and a damaged file costs nothing else.
+//! History of metrics and leader changes: it survives a restart, and a corrupt file loses only the history.
 
 use std::os::unix::fs::FileExt as _;
 
@@ -6,17 +6,17 @@ use kvorum_tests::process::{Server, TestDir};
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::compare::put;
 use crate::support::rpc::Rpc;
 
-/// Returns the recorded points of the only member, once one of them is as wanted.
-fn wait_points(browser: &mut Browser, wanted: impl Fn(&Value) -> bool) -> Vec<Value> {
+/// Returns the member's recorded points once one of them matches.
+fn wait_points(browser: &mut Browser, matches: impl Fn(&Value) -> bool) -> Vec<Value> {
     until(|| {
-        let answer = browser.get("/admin/v1/history?span_s=600").body;
-        let points = answer["members"][0]["report"].as_array().cloned();
-        let points = points.filter(|points| points.iter().any(&wanted));
-        points.ok_or(answer)
+        let response = browser.get("/admin/v1/history?span_s=600").body;
+        let points = response["members"][0]["report"].as_array().cloned();
+        let points = points.filter(|points| points.iter().any(&matches));
+        points.ok_or(response)
     })
 }
 
@@ -29,26 +29,28 @@ fn terms(browser: &mut Browser) -> Vec<Value> {
 fn reopen(server: &Server, before: &Browser) -> Browser {
     Browser {
         cookie: before.cookie.clone(),
-        ..Browser::of(server)
+        ..Browser::new(server)
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_keeps_the_figures_and_a_damaged_file_does_not_stop_the_member() {
+async fn history_survives_restart_and_tolerates_corruption() {
     let dir = TestDir::new("console-history");
     let mut server = options(&dir).start();
-    let mut browser = Browser::of(&server);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
-    // The time of a revision is known if the one before it is recorded.
+    // A revision has a timestamp only if the previous revision was sampled.
     wait_points(&mut browser, |point| point["revision"] == 1);
-    let writer = Rpc::connect(&server.url()).await.expect("accepts");
+    let writer = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     writer.call(put("a", "1")).await.expect("written");
 
     let is_busy = |point: &Value| point["puts_per_s"].as_f64() > Some(0.0);
     let busy = wait_points(&mut browser, is_busy);
-    let busy = busy.into_iter().find(is_busy).expect("it was found");
+    let busy = busy.into_iter().find(is_busy).expect("a matching point");
     let key = browser.get("/admin/v1/key/history?key=a").body;
     assert!(key["versions"][0]["unix_s"].is_u64(), "{key}");
 
@@ -67,8 +69,8 @@ async fn a_restart_keeps_the_figures_and_a_damaged_file_does_not_stop_the_member
     assert!(server.terminate().success());
     let path = dir.path().join("member/history");
     let file = std::fs::File::options().write(true).open(path);
-    let file = file.expect("it is there");
-    file.write_all_at(b"?", 3).expect("in the file");
+    let file = file.expect("the history file exists");
+    file.write_all_at(b"?", 3).expect("the file is writable");
 
     let server = options(&dir).start();
     server.wait_log(|line| line.contains("they begin anew"));

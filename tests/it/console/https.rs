@@ -17,9 +17,9 @@ use rustls::{
     StreamOwned,
 };
 
-use super::Answer;
+use super::Response;
 
-/// An authority made for a test, and what it has signed.
+/// Files of a test CA and of a server certificate that it issued.
 pub(super) struct Files {
     pub(super) ca: PathBuf,
     pub(super) cert: PathBuf,
@@ -27,7 +27,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// A certificate for these names.
+    /// Generates a CA and a certificate for these names.
     pub(super) fn new(dir: &TestDir, name: &str, names: &[&str]) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -61,8 +61,8 @@ pub(super) struct Https {
 pub(super) type Stream = StreamOwned<ClientConnection, TcpStream>;
 
 impl Https {
-    /// One that trusts an authority, and may have a certificate of its own: chain and key.
-    pub(super) fn new(address: &str, ca: &Path, own: Option<(&Path, &Path)>) -> Self {
+    /// Creates a client that trusts `ca`, optionally with a client certificate and key.
+    pub(super) fn new(address: &str, ca: &Path, identity: Option<(&Path, &Path)>) -> Self {
         let mut roots = RootCertStore::empty();
         for root in certificates(ca) {
             roots.add(root).expect("a root");
@@ -72,17 +72,17 @@ impl Https {
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_root_certificates(roots);
-        let mut config = match own {
+        let mut config = match identity {
             Some((cert, key)) => {
                 let key = PrivateKeyDer::from_pem_file(key).expect("a key");
                 builder
                     .with_client_auth_cert(certificates(cert), key)
-                    .expect("a pair")
+                    .expect("a valid pair")
             }
             None => builder.with_no_client_auth(),
         };
 
-        // As browsers do, whatever the console speaks.
+        // Offer both protocols, as browsers do.
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         Self {
             address: address.to_owned(),
@@ -90,7 +90,7 @@ impl Https {
         }
     }
 
-    /// A connection that asks for this name.
+    /// Connects with this SNI name.
     pub(super) fn connect(&self, name: &str) -> std::io::Result<Stream> {
         let socket = TcpStream::connect(&self.address)?;
         let name = ServerName::try_from(name.to_owned()).expect("a name");
@@ -102,14 +102,15 @@ impl Https {
         Ok(stream)
     }
 
-    /// One request on a connection of its own. `host` is the name that the browser believes to be at.
+    /// Sends one request on a new connection. `host` is used for SNI and the Host header.
     pub(super) fn send(
         &self,
-        (method, path): (&str, &str),
+        method: &str,
+        path: &str,
         host: &str,
         cookie: &str,
         body: &str,
-    ) -> std::io::Result<Answer> {
+    ) -> std::io::Result<Response> {
         let mut stream = self.connect(host)?;
         let port = self.address.rsplit(':').next().expect("a port");
         let length = body.len();
@@ -120,37 +121,43 @@ impl Https {
         );
         stream.write_all(request.as_bytes())?;
 
-        let mut answer = Vec::new();
-        // A peer that ends without a farewell has still answered.
-        let read = stream.read_to_end(&mut answer);
-        match (read, answer.is_empty()) {
+        let mut response = Vec::new();
+        // The response is valid even if the server closes without a TLS close_notify.
+        let read = stream.read_to_end(&mut response);
+        match (read, response.is_empty()) {
             (Err(error), true) => Err(error),
             (_, true) => Err(std::io::ErrorKind::UnexpectedEof.into()),
-            _ => Ok(Answer::read(&String::from_utf8_lossy(&answer))),
+            _ => Ok(Response::read(&String::from_utf8_lossy(&response))),
         }
     }
 }
 
 pub(super) fn certificates(path: &Path) -> Vec<CertificateDer<'static>> {
-    let read = CertificateDer::pem_file_iter(path).expect("the file is there");
+    let read = CertificateDer::pem_file_iter(path).expect("the file exists");
     read.collect::<Result<_, _>>().expect("PEM")
 }
 
-/// The certificate that a listener shows to whoever asks for a name, whoever has signed it.
-pub(super) fn shown(address: &str, name: &str) -> std::io::Result<CertificateDer<'static>> {
-    let stream = anybody(address).connect(name)?;
-    let chain = stream.conn.peer_certificates().expect("servers show one");
+/// Returns the unverified certificate that a listener presents for an SNI name.
+pub(super) fn presented_certificate(
+    address: &str,
+    name: &str,
+) -> std::io::Result<CertificateDer<'static>> {
+    let stream = insecure_client(address).connect(name)?;
+    let chain = stream
+        .conn
+        .peer_certificates()
+        .expect("the server presents a certificate");
     Ok(chain[0].clone())
 }
 
-/// A browser that believes everybody.
-pub(super) fn anybody(address: &str) -> Https {
+/// Returns a client that does not verify server certificates.
+pub(super) fn insecure_client(address: &str) -> Https {
     let provider = Arc::new(default_provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .expect("versions")
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anything(provider)))
+        .with_custom_certificate_verifier(Arc::new(NoVerification(provider)))
         .with_no_client_auth();
 
     Https {
@@ -159,11 +166,11 @@ pub(super) fn anybody(address: &str) -> Https {
     }
 }
 
-/// Believes everybody.
+/// Accepts every server certificate.
 #[derive(Debug)]
-struct Anything(Arc<CryptoProvider>);
+struct NoVerification(Arc<CryptoProvider>);
 
-impl ServerCertVerifier for Anything {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

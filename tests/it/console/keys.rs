@@ -4,12 +4,14 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
 use serde_json::json;
 
-use super::{Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::rpc::Rpc;
 
-/// Writes a key with two versions, and turns authentication on.
+/// Writes two versions of a key and enables authentication.
 async fn with_authentication(server: &Server) {
-    let rpc = Rpc::connect(&server.url()).await.expect("up");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     for value in ["first", "second"] {
         let put = pb::PutRequest {
             key: "secret/a".into(),
@@ -24,11 +26,13 @@ async fn with_authentication(server: &Server) {
         key: "secret/a".into(),
         ..Default::default()
     };
-    rpc.call(get).await.expect_err("nobody may read");
+    rpc.call(get).await.expect_err("anonymous reads are denied");
 }
 
 async fn add_root(server: &Server) {
-    let rpc = Rpc::connect(&server.url()).await.expect("up");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     let root = || "root".to_owned();
     let add = pb::AuthUserAddRequest {
         name: root(),
@@ -56,20 +60,24 @@ const PAGES: [&str; 5] = [
 ];
 
 #[tokio::test]
-async fn an_administrator_who_is_signed_in_sees_keys_also_with_authentication_on() {
+async fn admin_reads_keys_with_auth_enabled() {
     let dir = TestDir::new("console-keys");
     let server = options(&dir).start();
-    let mut browser = Browser::of(&server);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
     with_authentication(&server).await;
-    let mut stranger = Browser::of(&server);
+    let mut anonymous = Browser::new(&server);
     for page in PAGES {
-        let seen = browser.get(page);
-        assert_eq!(seen.status, 200, "{page}: {}", seen.body);
-        assert!(seen.body.to_string().contains("secret/"), "{}", seen.body);
-        assert_eq!(stranger.get(page).status, 401, "{page}");
+        let response = browser.get(page);
+        assert_eq!(response.status, 200, "{page}: {}", response.body);
+        assert!(
+            response.body.to_string().contains("secret/"),
+            "{}",
+            response.body
+        );
+        assert_eq!(anonymous.get(page).status, 401, "{page}");
     }
 
     let changes = browser.get(PAGES[2]).body;
@@ -78,21 +86,21 @@ async fn an_administrator_who_is_signed_in_sees_keys_also_with_authentication_on
     assert_eq!(browser.get(PAGES[1]).status, 401);
 }
 
-/// Without a login there is no administrator, so the console is told no more than anybody.
+/// Without a login, the console has the permissions of an anonymous client.
 #[tokio::test]
-async fn a_console_without_a_login_shows_no_keys_once_authentication_is_on() {
+async fn console_without_login_hides_keys_with_auth_enabled() {
     let dir = TestDir::new("console-nobody");
     let server = ServerOptions::new(&dir).flag("--console-login=off").start();
-    let mut browser = Browser::of(&server);
+    let mut browser = Browser::new(&server);
     assert_eq!(browser.get(PAGES[0]).status, 200);
 
     add_root(&server).await;
     with_authentication(&server).await;
     for page in PAGES {
-        let refused = browser.get(page);
-        assert_eq!(refused.status, 403, "{page}: {}", refused.body);
-        let told = refused.body["message"].as_str().unwrap_or_default();
-        assert!(told.contains("--console-login required"), "{told}");
+        let rejected = browser.get(page);
+        assert_eq!(rejected.status, 403, "{page}: {}", rejected.body);
+        let message = rejected.body["message"].as_str().unwrap_or_default();
+        assert!(message.contains("--console-login required"), "{message}");
     }
 
     assert_eq!(browser.get("/admin/v1/overview").status, 200);

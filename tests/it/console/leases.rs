@@ -1,4 +1,4 @@
-//! Leases and locks in the console: who renews a lease, who holds a lock, and that a release lets the next client in.
+//! Leases and locks in the console: lease renewers, lock holders and waiters, and releasing a lock.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,52 +9,56 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 
-use super::{Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
 
-/// Far above what the slowest machine needs for an answer.
-const SILENCE: Duration = Duration::from_secs(60);
+/// Much longer than a response takes on the slowest host.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const HOLDER: i64 = 0x1a;
 const WAITER: i64 = 0x2b;
 const TTL_S: i64 = 600;
 
-/// Connects from an address of its own, and grants a lease.
+/// Connects from the given source address and grants a lease.
 async fn client(server: &Server, from: &str, lease: i64) -> Rpc {
     let from: SocketAddr = from.parse().expect("an address");
     let to = server.address().parse().expect("an address");
-    let rpc = Rpc::connect_from(from, to).await.expect("accepts");
+    let rpc = Rpc::connect_from(from, to)
+        .await
+        .expect("the server is listening");
     let grant = pb::LeaseGrantRequest {
         id: lease,
         ttl: TTL_S,
     };
-    rpc.call(grant).await.expect("the id is new");
+    rpc.call(grant).await.expect("the lease ID is unused");
     rpc
 }
 
 /// Waits for the lock `deploy`, and returns the key that holds it.
 async fn take_lock(rpc: Rpc, lease: i64) -> String {
-    let wanted = lock::LockRequest {
+    let request = lock::LockRequest {
         name: "deploy".into(),
         lease,
     };
     let path = "/v3lockpb.Lock/Lock";
-    let taken = rpc.call_with(path, wanted, MetadataMap::new());
-    let taken: lock::LockResponse = timeout(SILENCE, taken)
+    let taken = rpc.call_with(path, request, MetadataMap::new());
+    let taken: lock::LockResponse = timeout(RESPONSE_TIMEOUT, taken)
         .await
-        .expect("in time")
-        .expect("its turn comes");
-    String::from_utf8(taken.key.to_vec()).expect("a text")
+        .expect("no timeout")
+        .expect("the lock is acquired");
+    String::from_utf8(taken.key.to_vec()).expect("valid UTF-8")
 }
 
 async fn renew(rpc: &Rpc, id: i64) -> i64 {
     let mut stream = rpc.open::<pb::LeaseKeepAliveRequest>();
     stream.send(pb::LeaseKeepAliveRequest { id }).await;
-    let renewed = timeout(SILENCE, stream.next()).await.expect("in time");
+    let renewed = timeout(RESPONSE_TIMEOUT, stream.next())
+        .await
+        .expect("no timeout");
     renewed.expect("the stream is open").ttl
 }
 
-/// Asks for the locks until two clients are in the queue of the first.
+/// Polls until the first lock has a holder and a waiter.
 async fn wait_for_queue(browser: &mut Browser) -> Value {
     until_async(async || {
         let locks = browser.get("/admin/v1/locks").body;
@@ -66,11 +70,11 @@ async fn wait_for_queue(browser: &mut Browser) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_is_released_and_the_next_client_holds_it() {
+async fn revoking_lease_passes_lock_to_waiter() {
     let dir = TestDir::new("console-leases");
     let server = options(&dir).start();
-    let mut browser = Browser::of(&server);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
     let holder = client(&server, "127.0.0.2:0", HOLDER).await;
@@ -98,15 +102,15 @@ async fn a_lock_is_released_and_the_next_client_holds_it() {
     assert_eq!(lease["keys"][0]["text"], "deploy/1a");
     assert_eq!(lease["is_late"], false);
 
-    let wish = json!({"id": "1a"});
-    let revoked = browser.post("/admin/v1/leases/revoke", &wish);
+    let request = json!({"id": "1a"});
+    let revoked = browser.post("/admin/v1/leases/revoke", &request);
     assert_eq!(revoked.status, 200, "{}", revoked.body);
     assert_eq!(waiting.await.expect("no panic"), "deploy/2b");
-    assert_eq!(renew(&holder, HOLDER).await, 0, "the lease has ended");
+    assert_eq!(renew(&holder, HOLDER).await, 0, "the lease is revoked");
     assert_eq!(
-        browser.post("/admin/v1/leases/revoke", &wish).status,
+        browser.post("/admin/v1/leases/revoke", &request).status,
         404,
-        "it was revoked before"
+        "the lease is already revoked"
     );
 
     let granted = browser.post("/admin/v1/leases/grant", &json!({"ttl_s": TTL_S}));
@@ -114,13 +118,17 @@ async fn a_lock_is_released_and_the_next_client_holds_it() {
     let renewed = browser.post("/admin/v1/leases/renew", &granted.body);
     assert_eq!(renewed.status, 200, "{}", renewed.body);
 
-    let id = granted.body["id"].as_str().expect("an id");
+    let id = granted.body["id"].as_str().expect("a member ID");
     let lease = browser.get(&format!("/admin/v1/leases?id={id}")).body;
     let client = &lease["leases"][0]["renewal"]["client"];
     assert_eq!(client["user"], "root", "{lease}");
 
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events");
-    let mut revoked = recorded.iter().filter(|it| it["what"] == "lease revoked");
-    assert!(revoked.any(|it| it["detail"] == "000000000000001a, with the keys \"deploy/1a\""));
+    let mut revoked = recorded
+        .iter()
+        .filter(|event| event["what"] == "lease revoked");
+    assert!(
+        revoked.any(|event| event["detail"] == "000000000000001a, with the keys \"deploy/1a\"")
+    );
 }

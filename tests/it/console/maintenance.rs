@@ -1,4 +1,4 @@
-//! Maintenance with the console: a full store is freed by what it offers, and a snapshot is downloaded and checked.
+//! Maintenance in the console: recovering from a full store, and downloading and verifying a snapshot.
 
 use std::fs;
 
@@ -6,7 +6,7 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use serde_json::{Value, json};
 
-use super::{Answer, Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, Response, options, setup_code};
 use crate::snapshot::run_tool;
 use crate::support::compare::put;
 use crate::support::rpc::Rpc;
@@ -20,7 +20,7 @@ fn sign_up(browser: &mut Browser, code: String) {
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 }
 
-/// Returns the raised alarms once there are as many as given.
+/// Waits until `count` alarms are raised, and returns them.
 async fn wait_alarms(browser: &mut Browser, count: usize) -> Value {
     until_async(async || {
         let alarms = browser.get("/admin/v1/overview").body["alarms"].clone();
@@ -34,16 +34,18 @@ async fn wait_alarms(browser: &mut Browser, count: usize) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_store_is_compacted_its_alarm_cleared_and_writes_go_on() {
+async fn compaction_recovers_full_store() {
     let dir = TestDir::new("console-full");
     let server = options(&dir)
         .flag("--quota-backend-bytes=200KiB")
         .flag("--auto-compaction-retention=0")
         .start();
-    let mut browser = Browser::of(&server);
-    sign_up(&mut browser, invitation(&server));
+    let mut browser = Browser::new(&server);
+    sign_up(&mut browser, setup_code(&server));
 
-    let rpc = Rpc::connect(&server.url()).await.expect("accepts");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     let value = "x".repeat(1000);
     while rpc.call(put("k", &value)).await.is_ok() {}
 
@@ -53,18 +55,18 @@ async fn a_full_store_is_compacted_its_alarm_cleared_and_writes_go_on() {
     assert_eq!(early.status, 409, "{}", early.body);
 
     let plans = format!("{COMPACTIONS}?keep=5");
-    assert_eq!(Browser::of(&server).get(&plans).status, 401);
+    assert_eq!(Browser::new(&server).get(&plans).status, 401);
 
     let plans = browser.get(&plans).body;
     let plan = &plans[0];
     assert_eq!(plan["kept"], json!({"revisions": 5}), "{plans}");
     assert!(plan["bytes"].as_u64() > Some(100_000), "{plans}");
 
-    let wish = json!({"revision": plan["revision"], "clear_alarm": true});
-    assert_eq!(browser.post(COMPACTIONS, &wish).status, 200);
+    let request = json!({"revision": plan["revision"], "clear_alarm": true});
+    assert_eq!(browser.post(COMPACTIONS, &request).status, 200);
     wait_alarms(&mut browser, 0).await;
     let written = rpc.call(put("k", &value)).await;
-    written.expect("there is room again");
+    written.expect("space is available again");
 
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events").iter();
@@ -73,13 +75,15 @@ async fn a_full_store_is_compacted_its_alarm_cleared_and_writes_go_on() {
 }
 
 #[tokio::test]
-async fn a_downloaded_snapshot_is_accepted_until_a_bit_is_flipped() {
+async fn snapshot_check_detects_bit_flip() {
     let dir = TestDir::new("console-snapshot");
     let server = options(&dir).start();
-    let mut browser = Browser::of(&server);
-    sign_up(&mut browser, invitation(&server));
+    let mut browser = Browser::new(&server);
+    sign_up(&mut browser, setup_code(&server));
 
-    let rpc = Rpc::connect(&server.url()).await.expect("accepts");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     for number in 0..3000 {
         let key = format!("key/{number}");
         rpc.call(put(&key, &"v".repeat(500)))
@@ -87,9 +91,9 @@ async fn a_downloaded_snapshot_is_accepted_until_a_bit_is_flipped() {
             .expect("written");
     }
 
-    let answer = browser.exchange("GET", "/admin/v1/snapshot", b"");
-    let end = answer.windows(4).position(|bytes| bytes == b"\r\n\r\n");
-    let (head, file) = answer.split_at(end.expect("a head") + 4);
+    let response = browser.exchange("GET", "/admin/v1/snapshot", b"");
+    let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n");
+    let (head, file) = response.split_at(end.expect("a head") + 4);
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     assert!(head.starts_with("http/1.1 200"), "{head}");
 
@@ -98,20 +102,20 @@ async fn a_downloaded_snapshot_is_accepted_until_a_bit_is_flipped() {
     assert!(head.contains("-revision-3001-"), "{head}");
 
     let check = |browser: &Browser, file: &[u8]| {
-        let answer = browser.exchange("POST", CHECK, file);
-        Answer::read(&String::from_utf8(answer).expect("JSON"))
+        let response = browser.exchange("POST", CHECK, file);
+        Response::read(&String::from_utf8(response).expect("JSON"))
     };
     let intact = check(&browser, file);
     assert_eq!(intact.status, 200, "{}", intact.body);
 
     let summary = [&intact.body["revision"], &intact.body["keys"]];
     assert_eq!(summary, [&json!(3001), &json!(3000)]);
-    let mut damaged = file.to_vec();
-    damaged[file.len() / 2] ^= 1;
+    let mut corrupted = file.to_vec();
+    corrupted[file.len() / 2] ^= 1;
 
-    let refused = check(&browser, &damaged);
-    assert_eq!(refused.status, 422, "{}", refused.body);
-    let message = refused.body["message"].as_str().expect("a message");
+    let rejected = check(&browser, &corrupted);
+    assert_eq!(rejected.status, 422, "{}", rejected.body);
+    let message = rejected.body["message"].as_str().expect("a message");
     assert!(message.contains("expected sha256"), "{message}");
 
     let Some(tool) = reference::etcdutl() else {

@@ -4,9 +4,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kvorum_tests::process::TestDir;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, options, setup_code};
 
-/// Waits for the end of the newest change of many keys.
+/// Waits for the latest bulk operation to finish.
 fn finished(browser: &mut Browser) -> Value {
     loop {
         let change = browser.get("/admin/v1/keys/bulk").body;
@@ -17,14 +17,14 @@ fn finished(browser: &mut Browser) -> Value {
     }
 }
 
-/// With few operations per transaction, each key has its own.
+/// With a low `--max-txn-ops`, each key needs its own transaction.
 #[test]
-fn a_deleted_prefix_is_restored_as_it_was() {
+fn restores_deleted_prefix() {
     for (flag, keys) in [("--max-txn-ops=128", 1500), ("--max-txn-ops=7", 120)] {
         let dir = TestDir::new("console-prefixes");
         let server = options(&dir).flag(flag).start();
-        let mut browser = Browser::of(&server);
-        let setup = json!({"code": invitation(&server), "password": PASSWORD});
+        let mut browser = Browser::new(&server);
+        let setup = json!({"code": setup_code(&server), "password": PASSWORD});
         assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
         let line = |number: usize| {
@@ -52,21 +52,21 @@ fn a_deleted_prefix_is_restored_as_it_was() {
         let outline = browser.get("/admin/v1/keys/outline?prefix=app/").body;
         assert_eq!(outline["lines"], keys);
 
-        let wish = json!({"prefix": {"base64": "YXBwLw=="}, "revision": outline["revision"]});
-        assert_eq!(browser.post("/admin/v1/keys/delete", &wish).status, 200);
+        let request = json!({"prefix": {"base64": "YXBwLw=="}, "revision": outline["revision"]});
+        assert_eq!(browser.post("/admin/v1/keys/delete", &request).status, 200);
         assert_eq!(finished(&mut browser)["deleted"], keys);
         assert_eq!(compare(&mut browser), [json!(keys), json!(0)]);
 
-        // The comparison was another change, and the member starts anew: the deletion can be undone all the same.
+        // The deletion can still be undone after another bulk operation and a restart.
         drop(server);
         let server = options(&dir).flag(flag).start();
-        let mut browser = Browser::of(&server);
+        let mut browser = Browser::new(&server);
         let login = json!({"user": "root", "password": PASSWORD});
         assert_eq!(browser.post("/admin/v1/login", &login).status, 200);
 
         let deletion = &browser.get("/admin/v1/keys/deletions").body[0];
-        let wish = json!({"prefix": deletion["prefix"], "revision": deletion["revision"]});
-        assert_eq!(browser.post("/admin/v1/keys/restore", &wish).status, 200);
+        let request = json!({"prefix": deletion["prefix"], "revision": deletion["revision"]});
+        assert_eq!(browser.post("/admin/v1/keys/restore", &request).status, 200);
         assert_eq!(finished(&mut browser)["created"], keys);
         assert_eq!(compare(&mut browser), [json!(0), json!(keys)]);
     }

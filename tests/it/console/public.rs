@@ -1,4 +1,4 @@
-//! Public certificate for the console, from pebble, a CA for tests. Skipped if pebble is not installed.
+//! Public console certificates through ACME, tested against the pebble CA. Skipped if pebble is not installed.
 
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
@@ -10,12 +10,12 @@ use rustls::pki_types::CertificateDer;
 use serde_json::json;
 
 use super::certificate_files::{address, options};
-use super::https::{Files, Https, certificates, shown};
-use super::{PASSWORD, invitation};
+use super::https::{Files, Https, certificates, presented_certificate};
+use super::{PASSWORD, setup_code};
 
 const NAME: &str = "console.kvorum.test";
 
-/// A CA and its name server, ended when dropped.
+/// The pebble CA and its DNS server. Both are killed on drop.
 struct Pebble {
     children: Vec<Child>,
     directory_url: String,
@@ -31,21 +31,21 @@ impl Drop for Pebble {
     }
 }
 
-fn quiet(command: &mut Command) -> Child {
+fn spawn_quietly(command: &mut Command) -> Child {
     command
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .expect("it is installed")
+        .expect("the tool is installed")
 }
 
-fn listens(port: u16) {
+fn wait_for_port(port: u16) {
     until(|| TcpStream::connect(("127.0.0.1", port)));
 }
 
 impl Pebble {
-    /// One that looks for the console on this port.
+    /// Starts a CA that validates challenges on this console port.
     fn start(dir: &TestDir, console_port: u16) -> Option<Self> {
         if program_or_skip("pebble").is_none() || program_or_skip("pebble-challtestsrv").is_none() {
             return None;
@@ -62,9 +62,9 @@ impl Pebble {
         }});
 
         let file = dir.path().join("pebble.json");
-        std::fs::write(&file, config.to_string()).expect("the folder is ours");
+        std::fs::write(&file, config.to_string()).expect("the test directory is writable");
         let dns = format!("127.0.0.1:{dns}");
-        let names = quiet(Command::new("pebble-challtestsrv").args([
+        let names = spawn_quietly(Command::new("pebble-challtestsrv").args([
             "-defaultIPv4",
             "127.0.0.1",
             "-defaultIPv6",
@@ -81,7 +81,7 @@ impl Pebble {
             &format!("127.0.0.1:{dns_manage}"),
         ]));
 
-        let ca = quiet(
+        let ca = spawn_quietly(
             Command::new("pebble")
                 .arg("-config")
                 .arg(&file)
@@ -94,20 +94,20 @@ impl Pebble {
             directory_url: format!("https://127.0.0.1:{listen}/dir"),
             files,
         };
-        listens(dns_manage);
-        listens(listen);
+        wait_for_port(dns_manage);
+        wait_for_port(listen);
         Some(pebble)
     }
 }
 
 fn public_options(
     dir: &TestDir,
-    own: &Files,
+    local: &Files,
     port: u16,
     directory_url: &str,
     ca: &Files,
 ) -> ServerOptions {
-    let mut options = options(dir, own)
+    let mut options = options(dir, local)
         .flag(format!("--console-acme-names={NAME}"))
         .flag(format!("--console-acme-directory={directory_url}"))
         .flag(format!("--console-acme-ca-file={}", ca.ca.display()))
@@ -116,112 +116,130 @@ fn public_options(
     options
 }
 
-fn wait_for_public(address: &str, own: &CertificateDer<'_>) -> CertificateDer<'static> {
-    until(|| match shown(address, NAME) {
-        Ok(leaf) if leaf != *own => Ok(leaf),
+fn wait_for_public(address: &str, local: &CertificateDer<'_>) -> CertificateDer<'static> {
+    until(|| match presented_certificate(address, NAME) {
+        Ok(leaf) if leaf != *local => Ok(leaf),
         _ => Err("no public certificate"),
     })
 }
 
 #[test]
-fn the_console_gets_a_public_certificate_for_that_name_only() {
+fn serves_public_certificate_for_its_name_only() {
     let dir = TestDir::new("console-acme");
     let [port] = free_ports();
     let Some(pebble) = Pebble::start(&dir, port) else {
         return;
     };
 
-    let own = Files::new(&dir, "own", &["localhost", "127.0.0.1"]);
-    let options = public_options(&dir, &own, port, &pebble.directory_url, &pebble.files);
+    let local = Files::new(&dir, "own", &["localhost", "127.0.0.1"]);
+    let options = public_options(&dir, &local, port, &pebble.directory_url, &pebble.files);
     let server = options.start();
-    let own_leaf = certificates(&own.cert).remove(0);
+    let local_leaf = certificates(&local.cert).remove(0);
     let console = address(&server);
-    let public = wait_for_public(&console, &own_leaf);
+    let public = wait_for_public(&console, &local_leaf);
 
-    // For the name it was made for, and for nothing else.
-    assert_eq!(shown(&console, "localhost").expect("answers"), own_leaf);
-    assert_eq!(shown(&console, NAME).expect("answers"), public);
+    // The public certificate is served only for its own name.
+    assert_eq!(
+        presented_certificate(&console, "localhost").expect("the server responds"),
+        local_leaf
+    );
+    assert_eq!(
+        presented_certificate(&console, NAME).expect("the server responds"),
+        public
+    );
 
     let line = server.wait_log(|line| line.contains("obtained public console certificate"));
     assert!(!line.contains("PRIVATE KEY"), "{line}");
 
-    let https = Https::new(&console, &own.ca, None);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
-    let made = https.send(
-        ("POST", "/admin/v1/setup"),
+    let https = Https::new(&console, &local.ca, None);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
+    let response = https.send(
+        "POST",
+        "/admin/v1/setup",
         "localhost",
         "",
         &setup.to_string(),
     );
-    let made = made.expect("answers");
-    let cookie = made.cookie().expect("a session").to_owned();
+    let response = response.expect("the server responds");
+    let cookie = response.cookie().expect("a session").to_owned();
 
-    // Only there a browser is told to insist on TLS.
+    // HSTS is sent only for the public name.
     assert!(
-        !made.head.contains("Strict-Transport-Security"),
+        !response.head.contains("Strict-Transport-Security"),
         "{}",
-        made.head
+        response.head
     );
 
-    let told = https.send(("GET", "/admin/v1/authority"), "localhost", &cookie, "");
-    let told = told.expect("answers").body;
-    assert_eq!(told["public"]["names"], json!([NAME]), "{told}");
-    assert_eq!(told["public"]["failures"], 0, "{told}");
-    assert!(told["public"]["not_after_unix_s"].is_i64(), "{told}");
+    let status = https.send("GET", "/admin/v1/authority", "localhost", &cookie, "");
+    let status = status.expect("the server responds").body;
+    assert_eq!(status["public"]["names"], json!([NAME]), "{status}");
+    assert_eq!(status["public"]["failures"], 0, "{status}");
+    assert!(status["public"]["not_after_unix_s"].is_i64(), "{status}");
 
-    let strict = strict_transport(&console);
+    let response_text = response_for_public_name(&console);
     assert!(
-        strict.contains("strict-transport-security: max-age="),
-        "{strict}"
+        response_text.contains("strict-transport-security: max-age="),
+        "{response_text}"
     );
 
-    // Without the CA a start shows what was stored.
+    // After a restart without the CA, the stored certificate is served.
     drop(server);
     drop(pebble);
-    let again = options.start();
-    assert_eq!(shown(&address(&again), NAME).expect("answers"), public);
+    let restarted = options.start();
+    assert_eq!(
+        presented_certificate(&address(&restarted), NAME).expect("the server responds"),
+        public
+    );
 
-    let report = options.command("doctor").output().expect("it runs");
+    let report = options
+        .command("doctor")
+        .output()
+        .expect("the command runs");
     let report = String::from_utf8_lossy(&report.stdout);
     let public = report.lines().filter(|l| l.contains("/acme/certificate-"));
     let verdicts: Vec<_> = public.map(|line| line.split(' ').next()).collect();
     assert_eq!(verdicts, [Some("PASS")], "{report}");
 }
 
-/// The head of an answer to a browser that believes the public name.
-fn strict_transport(console: &str) -> String {
+/// Requests a page under the public name and returns the raw response in lowercase.
+fn response_for_public_name(console: &str) -> String {
     use std::io::{Read as _, Write as _};
 
     let port = console.rsplit(':').next().expect("a port");
-    let mut stream = super::https::anybody(console)
+    let mut stream = super::https::insecure_client(console)
         .connect(NAME)
-        .expect("answers");
+        .expect("the server responds");
     let request = format!(
         "GET /admin/v1/session HTTP/1.1\r\nhost: {NAME}:{port}\r\nconnection: close\r\n\r\n"
     );
-    stream.write_all(request.as_bytes()).expect("is open");
+    stream
+        .write_all(request.as_bytes())
+        .expect("the connection is open");
 
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer);
-    String::from_utf8_lossy(&answer).to_ascii_lowercase()
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response);
+    String::from_utf8_lossy(&response).to_ascii_lowercase()
 }
 
 #[test]
-fn a_ca_that_is_not_there_keeps_nothing_from_starting() {
+fn starts_with_unreachable_acme_ca() {
     let dir = TestDir::new("console-no-acme");
-    let [port, nobody] = free_ports();
-    let own = Files::new(&dir, "own", &["localhost"]);
-    let directory_url = format!("https://127.0.0.1:{nobody}/dir");
-    let server = public_options(&dir, &own, port, &directory_url, &own).start();
-    let own_leaf = certificates(&own.cert).remove(0);
-    assert_eq!(shown(&address(&server), NAME).expect("answers"), own_leaf);
+    let [port, closed_port] = free_ports();
+    let local = Files::new(&dir, "own", &["localhost"]);
+    let directory_url = format!("https://127.0.0.1:{closed_port}/dir");
+    let server = public_options(&dir, &local, port, &directory_url, &local).start();
+    let local_leaf = certificates(&local.cert).remove(0);
+    assert_eq!(
+        presented_certificate(&address(&server), NAME).expect("the server responds"),
+        local_leaf
+    );
 
     let line = server.wait_log(|line| line.contains("failed to order public console certificate"));
-    assert!(line.contains(&format!("127.0.0.1:{nobody}")), "{line}");
+    assert!(line.contains(&format!("127.0.0.1:{closed_port}")), "{line}");
     server.wait_log(|line| line.contains("no valid public console certificate"));
 
-    // What nobody outside vouches for is not insisted on.
-    let head = strict_transport(&address(&server));
+    // No HSTS without a public certificate.
+    let head = response_for_public_name(&address(&server));
     assert!(head.starts_with("http/1.1 200"), "{head}");
     assert!(!head.contains("strict-transport-security"), "{head}");
 }

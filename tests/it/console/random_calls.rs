@@ -1,6 +1,7 @@
-//! Random calls to every route that the OpenAPI document names, by each kind of user, at two members that differ only in
-//! what these users may not read: an answer that differs tells something that etcdctl as the same user would not. And
-//! what they may not write stays as it is.
+//! Searches for information leaks with random calls to every route in the OpenAPI document.
+//!
+//! Each kind of user calls two members that differ only in data that the user may not read, so any difference between
+//! the responses is a leak. Data that the user may not write must not change.
 //!
 //! `KVORUM_RANDOM_CALLS` sets the number of calls for each user.
 
@@ -10,16 +11,16 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
 use serde_json::{Map, Value, json};
 
-use super::{Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::compare::put;
 use crate::support::rpc::{Duplex, Rpc};
 
 const CALLS: u32 = 1000;
 /// Names and values that differ between the members.
 const HIDDEN: [&str; 2] = ["north", "south"];
-/// Lease of the hidden key, hexadecimal, and the key, which has the form of a lock.
+/// The hidden key's lease ID in hexadecimal. It is also the key's suffix, as in a lock.
 const LEASE: &str = "5ec";
-/// Texts for parameters and bodies. The users know the hidden names, so that they could find out which one exists.
+/// Strings for parameters and bodies. They include the hidden names, so that users can probe which one exists.
 const TEXTS: [&str; 11] = [
     "",
     "/",
@@ -35,15 +36,15 @@ const TEXTS: [&str; 11] = [
 ];
 const IDS: [&str; 4] = [LEASE, "1", "8e9e05c52164694d", "0"];
 const NUMBERS: [i64; 9] = [-1, 0, 1, 2, 3, 4, 5, 6, 99_999];
-/// A signed-out user or a refused password would end the test; their routes have tests of their own.
-const LEFT_OUT: [&str; 4] = ["/login", "/logout", "/password", "/setup"];
-/// Figures of the whole cluster, which depend on the time and the machine, and are open to all users.
-const FIGURES: [&str; 6] = ["overview", "history", "leaders", "slow", "disk", "members"];
+/// These routes could end the session or lock the user out. They have their own tests.
+const EXCLUDED_ROUTES: [&str; 4] = ["/login", "/logout", "/password", "/setup"];
+/// Cluster-wide metrics. They are open to all users and vary with time and host.
+const METRIC_ROUTES: [&str; 6] = ["overview", "history", "leaders", "slow", "disk", "members"];
 
 /// Seeded random numbers.
-struct Draw(u64);
+struct Rng(u64);
 
-impl Draw {
+impl Rng {
     fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -51,72 +52,72 @@ impl Draw {
         (self.0 % bound as u64) as usize
     }
 
-    fn of<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
+    fn choose<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
         &choices[self.below(choices.len())]
     }
 }
 
-/// Returns a value after a schema, and now and then any other.
-fn invent(document: &Value, schema: &Value, draw: &mut Draw) -> Value {
+/// Generates a value that matches a schema, or occasionally null.
+fn generate_value(document: &Value, schema: &Value, rng: &mut Rng) -> Value {
     if let Some(reference) = schema["$ref"].as_str() {
         let schema = document.pointer(reference.trim_start_matches('#'));
-        return invent(document, schema.expect("it is there"), draw);
+        return generate_value(document, schema.expect("the reference resolves"), rng);
     }
     if let Some(choices) = schema["oneOf"].as_array() {
-        return invent(document, draw.of(choices), draw);
+        return generate_value(document, rng.choose(choices), rng);
     }
     if let Some(choices) = schema["enum"].as_array() {
-        return draw.of(choices).clone();
+        return rng.choose(choices).clone();
     }
 
     let kind = match &schema["type"] {
-        Value::Array(kinds) => draw.of(kinds).as_str(),
+        Value::Array(kinds) => rng.choose(kinds).as_str(),
         kind => kind.as_str(),
     };
     match kind {
-        _ if draw.below(40) == 0 => Value::Null,
+        _ if rng.below(40) == 0 => Value::Null,
         Some("object") => {
             let fields = schema["properties"].as_object().into_iter().flatten();
             let fields = fields.map(|(name, schema)| match &**name {
-                // A lease that ends during the test would not end at both members at once.
+                // A lease must not expire during the test, since the two members would see that at different times.
                 "ttl_s" => (name.clone(), json!(99_999)),
-                _ => (name.clone(), invent(document, schema, draw)),
+                _ => (name.clone(), generate_value(document, schema, rng)),
             });
             fields.collect::<Map<_, _>>().into()
         }
-        Some("array") => (0..draw.below(3))
-            .map(|_| invent(document, &schema["items"], draw))
+        Some("array") => (0..rng.below(3))
+            .map(|_| generate_value(document, &schema["items"], rng))
             .collect(),
-        Some("integer") => json!(draw.of(&NUMBERS)),
-        Some("boolean") => json!(draw.below(2) == 0),
+        Some("integer") => json!(rng.choose(&NUMBERS)),
+        Some("boolean") => json!(rng.below(2) == 0),
         Some("null") => Value::Null,
-        _ if schema["pattern"].is_string() => json!(draw.of(&IDS)),
-        _ if schema["format"] == "byte" => json!(URL_SAFE_NO_PAD.encode(draw.of(&TEXTS))),
-        _ => json!(draw.of(&TEXTS)),
+        _ if schema["pattern"].is_string() => json!(rng.choose(&IDS)),
+        _ if schema["format"] == "byte" => json!(URL_SAFE_NO_PAD.encode(rng.choose(&TEXTS))),
+        _ => json!(rng.choose(&TEXTS)),
     }
 }
 
 /// Returns method, target and body of a request to any route.
-fn invent_call(document: &Value, draw: &mut Draw) -> [String; 3] {
+fn generate_call(document: &Value, rng: &mut Rng) -> [String; 3] {
     let paths = document["paths"].as_object().expect("there are paths");
     let routes = paths.iter().flat_map(|(path, methods)| {
         let methods = methods.as_object().expect("methods").iter();
         methods.map(move |(method, operation)| (path, method, operation))
     });
-    let is_meant = |path: &str| !LEFT_OUT.iter().any(|part| path.contains(part));
-    let routes: Vec<_> = routes.filter(|(path, ..)| is_meant(path)).collect();
-    let (path, method, operation) = *draw.of(&routes);
+    let is_included = |path: &str| !EXCLUDED_ROUTES.iter().any(|part| path.contains(part));
+    let routes: Vec<_> = routes.filter(|(path, ..)| is_included(path)).collect();
+    let (path, method, operation) = *rng.choose(&routes);
 
-    // These refuse others whatever is sent.
-    if operation["description"] == "Needs the role root." && draw.below(8) > 0 {
-        return invent_call(document, draw);
+    // Root-only routes deny other users regardless of the input, so call them less often.
+    if operation["description"] == "Needs the role root." && rng.below(8) > 0 {
+        return generate_call(document, rng);
     }
 
     let mut target = format!("{path}?");
     for parameter in operation["parameters"].as_array().into_iter().flatten() {
-        let is_sent = parameter["required"] == true || draw.below(4) == 0;
+        let is_sent = parameter["required"] == true || rng.below(4) == 0;
         if parameter["in"] == "query" && is_sent {
-            let value = invent(document, &parameter["schema"], draw);
+            let value = generate_value(document, &parameter["schema"], rng);
             let text = value.as_str().map_or(value.to_string(), str::to_owned);
             let name = parameter["name"].as_str().expect("a name");
             target += &format!("{name}={text}&");
@@ -126,16 +127,16 @@ fn invent_call(document: &Value, draw: &mut Draw) -> [String; 3] {
     let content = &operation["requestBody"]["content"]["application/json"];
     let body = match content.get("schema") {
         _ if method == "get" => String::new(),
-        Some(schema) => invent(document, schema, draw).to_string(),
-        // A file to import, whose comparison could tell what is stored.
+        Some(schema) => generate_value(document, schema, rng).to_string(),
+        // An import file, whose dry-run comparison could reveal stored data.
         None => {
-            let [key, value] = [(); 2].map(|()| URL_SAFE_NO_PAD.encode(draw.of(&TEXTS)));
+            let [key, value] = [(); 2].map(|()| URL_SAFE_NO_PAD.encode(rng.choose(&TEXTS)));
             json!({"key": key, "value": value}).to_string()
         }
     };
 
     let is_stream = operation["responses"]["200"]["content"]["text/event-stream"].is_object();
-    // The head of a stream says whether it would be open to the user.
+    // A HEAD request shows whether the user may open the stream.
     let method = if is_stream { "head" } else { method };
     [
         method.to_uppercase(),
@@ -144,33 +145,36 @@ fn invent_call(document: &Value, draw: &mut Draw) -> [String; 3] {
     ]
 }
 
-/// Sends a request, and returns what must be the same at both members. A user who writes hidden keys may see by the revision
-/// what that did: etcd's API tells it with every answer.
+/// Sends a request and returns the part of the response that must match on both members. The revision is ignored for a
+/// user who writes hidden keys, because etcd's API reveals it in every response anyway.
 fn send(browser: &mut Browser, [method, target, body]: &[String; 3], writes: bool) -> String {
-    let answer = browser.send(method, target, body);
-    assert_ne!(answer.status, 500, "{target} {body}: {}", answer.text);
-    let mut told = answer.body;
-    remove_times(&mut told);
-    if let Some(fields) = told.as_object_mut().filter(|_| writes) {
+    let response = browser.send(method, target, body);
+    assert_ne!(response.status, 500, "{target} {body}: {}", response.text);
+    let mut body_json = response.body;
+    remove_times(&mut body_json);
+    if let Some(fields) = body_json.as_object_mut().filter(|_| writes) {
         fields.remove("revision");
     }
 
-    // What this call has begun must be over before the next one.
+    // A bulk operation must finish before the next call.
     let is_bulk = method == "POST" && target.starts_with("/admin/v1/keys/");
     while is_bulk && browser.get("/admin/v1/keys/bulk").body["state"] == "running" {}
-    let is_of = |it: &&str| target.split('?').next() == Some(&format!("/admin/v1/{it}"));
-    if FIGURES.iter().any(is_of) {
-        told = HIDDEN.iter().any(|it| answer.text.contains(it)).into();
+    let is_route = |name: &&str| target.split('?').next() == Some(&format!("/admin/v1/{name}"));
+    if METRIC_ROUTES.iter().any(is_route) {
+        body_json = HIDDEN
+            .iter()
+            .any(|name| response.text.contains(name))
+            .into();
     }
 
-    if told.is_null() {
-        format!("{} {}", answer.status, answer.text)
+    if body_json.is_null() {
+        format!("{} {}", response.status, response.text)
     } else {
-        format!("{} {told}", answer.status)
+        format!("{} {body_json}", response.status)
     }
 }
 
-/// Removes times, durations and the ids of requests.
+/// Removes times, durations and request IDs.
 fn remove_times(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -221,16 +225,18 @@ impl Member {
     /// Starts a member with a key, a value, a lock, a watch, a comparison and a user that have the hidden name.
     async fn start(dir: &TestDir, hidden: &str) -> Self {
         let server = options(dir).start();
-        let mut root = Browser::of(&server);
-        let setup = json!({"code": invitation(&server), "password": PASSWORD});
+        let mut root = Browser::new(&server);
+        let setup = json!({"code": setup_code(&server), "password": PASSWORD});
         assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
 
         for change in &users(hidden) {
-            let answer = root.post("/admin/v1/users/change", change);
-            assert_eq!(answer.status, 200, "{change}: {}", answer.body);
+            let response = root.post("/admin/v1/users/change", change);
+            assert_eq!(response.status, 200, "{change}: {}", response.body);
         }
 
-        let rpc = Rpc::connect(&server.url()).await.expect("up");
+        let rpc = Rpc::connect(&server.url())
+            .await
+            .expect("the server is listening");
         let id = i64::from_str_radix(LEASE, 16).expect("a number");
         let lease = pb::LeaseGrantRequest { ttl: 99_999, id };
         rpc.call(lease).await.expect("granted");
@@ -267,14 +273,14 @@ impl Member {
     }
 
     fn sign_in(&self, user: &str) -> Browser {
-        let mut browser = Browser::of(&self.server);
+        let mut browser = Browser::new(&self.server);
         let login = json!({"user": user, "password": PASSWORD});
-        let answer = browser.post("/admin/v1/login", &login);
-        assert_eq!(answer.status == 200, !user.is_empty(), "{user}");
+        let response = browser.post("/admin/v1/login", &login);
+        assert_eq!(response.status == 200, !user.is_empty(), "{user}");
         browser
     }
 
-    /// Returns what nobody but root may change: all but the keys under `app/` and the leases.
+    /// Returns the state that only root may change: everything except leases and the keys under `app/`.
     fn state(&mut self) -> [Value; 3] {
         let keys = self.root.get("/admin/v1/keys/export").text;
         let keys = keys.lines().filter(|line| line.starts_with("{\"key\""));
@@ -291,26 +297,26 @@ impl Member {
     }
 }
 
-/// Makes the same random calls at both members, until an answer differs. Returns the call with the answers then.
+/// Makes the same random calls on both members. Returns the first call with differing responses, and the responses.
 fn find_difference(
     document: &Value,
-    [here, there]: &mut [Browser; 2],
-    draw: &mut Draw,
+    [first_browser, second_browser]: &mut [Browser; 2],
+    rng: &mut Rng,
     writes: bool,
 ) -> Option<String> {
     let calls = std::env::var("KVORUM_RANDOM_CALLS").ok();
     let calls = calls.and_then(|calls| calls.parse().ok()).unwrap_or(CALLS);
     (0..calls).find_map(|_| {
-        let call = invent_call(document, draw);
-        let first = send(here, &call, writes);
-        let second = send(there, &call, writes);
+        let call = generate_call(document, rng);
+        let first = send(first_browser, &call, writes);
+        let second = send(second_browser, &call, writes);
         (first != second).then(|| format!("{call:?}\n{first}\n{second}"))
     })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier"]
-async fn nobody_learns_or_changes_what_the_roles_forbid() {
+async fn random_calls_respect_roles() {
     let dirs = HIDDEN.map(|_| TestDir::new("console-random"));
     let mut members = [
         Member::start(&dirs[0], HIDDEN[0]).await,
@@ -318,30 +324,30 @@ async fn nobody_learns_or_changes_what_the_roles_forbid() {
     ];
     let document = members[0].root.get("/admin/v1/openapi.json").body;
     let before = members.each_mut().map(Member::state);
-    let mut draw = Draw(0x9E37_79B9_7F4A_7C15);
+    let mut rng = Rng(0x9E37_79B9_7F4A_7C15);
 
     // The last one may write the hidden keys, but not read them.
     for user in ["", "nil", "eve", "bob", "writer"] {
         let mut browsers = members.each_ref().map(|member| member.sign_in(user));
-        let found = find_difference(&document, &mut browsers, &mut draw, user == "writer");
-        assert_eq!(found, None, "{user:?} learns something");
+        let found = find_difference(&document, &mut browsers, &mut rng, user == "writer");
+        assert_eq!(found, None, "data leaked to {user:?}");
         let after = members.each_mut().map(Member::state);
         assert!(
             user == "writer" || after == before,
-            "{user:?} changes something: {before:#?} {after:#?}"
+            "{user:?} changed protected state: {before:#?} {after:#?}"
         );
     }
 
-    // Root finds what there is by reading keys.
+    // Sanity check: root must find a difference by reading keys.
     let mut reads = document.clone();
     let paths = reads["paths"].as_object_mut().expect("there are paths");
     paths.retain(|path, _| path.starts_with("/admin/v1/key/h") || path.ends_with("/keys"));
 
     let mut roots = members.each_ref().map(|member| member.sign_in("root"));
-    let found = find_difference(&reads, &mut roots, &mut draw, false);
+    let found = find_difference(&reads, &mut roots, &mut rng, false);
     assert!(found.is_some(), "the calls would not find a leak");
 
-    // With authentication on, a console without a login is nobody for the store.
+    // With auth enabled, a console without a login is an anonymous client.
     for member in &mut members {
         let on = json!({"set_authentication": {"enabled": true}});
         assert_eq!(member.root.post("/admin/v1/users/change", &on).status, 200);
@@ -352,7 +358,7 @@ async fn nobody_learns_or_changes_what_the_roles_forbid() {
         let options = ServerOptions::new(dir);
         options.flag("--console-login=off").start()
     });
-    let mut browsers = open.each_ref().map(Browser::of);
-    let found = find_difference(&document, &mut browsers, &mut draw, false);
-    assert_eq!(found, None, "a console without a login tells something");
+    let mut browsers = open.each_ref().map(Browser::new);
+    let found = find_difference(&document, &mut browsers, &mut rng, false);
+    assert_eq!(found, None, "data leaked without a login");
 }

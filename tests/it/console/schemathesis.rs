@@ -1,27 +1,27 @@
-//! The API keeps to its OpenAPI document: schemathesis sends requests that fit the document and others that do not, and
-//! checks statuses, types and schemas of the answers, and that no route forgets to ask for a login.
+//! Checks the API against its OpenAPI document. schemathesis sends valid and invalid requests, and checks the status,
+//! content type and schema of the responses, and that routes require a login.
 
 use std::process::Command;
 
 use kvorum_tests::process::TestDir;
 use serde_json::json;
 
-use super::{Browser, PASSWORD, add_bob, invitation, options};
+use super::{Browser, PASSWORD, add_bob, options, setup_code};
 use crate::client_libraries::{clients, python_with};
 
 #[test]
 #[ignore = "slow tier"]
-fn the_api_does_what_its_document_says() {
+fn api_matches_openapi_document() {
     let Some(python) = python_with("schemathesis") else {
         return;
     };
 
     let dir = TestDir::new("console-schemathesis");
     let server = options(&dir).start();
-    let nobody = Browser::of(&server);
-    let mut root = Browser::of(&server);
-    let mut bob = Browser::of(&server);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let anonymous = Browser::new(&server);
+    let mut root = Browser::new(&server);
+    let mut bob = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(root.post("/admin/v1/setup", &setup).status, 200);
 
     add_bob(&server);
@@ -34,11 +34,11 @@ fn the_api_does_what_its_document_says() {
 
     let document = dir.path().join("openapi.json");
     let text = root.get("/admin/v1/openapi.json").text;
-    std::fs::write(&document, text).expect("the folder is writable");
+    std::fs::write(&document, text).expect("the test directory is writable");
 
     // Root is last, as it may delete the others.
     for (browser, routes) in [
-        (&nobody, r#"/description == "Needs no login.""#),
+        (&anonymous, r#"/description == "Needs no login.""#),
         (&bob, r#"/description != "Needs the role root.""#),
         (&root, r#"/description != """#),
     ] {
@@ -56,7 +56,7 @@ fn the_api_does_what_its_document_says() {
             .args(["--phases", "coverage,fuzzing", "--max-examples", "5"])
             .args(["--no-color", "--warnings", "off"])
             .output()
-            .expect("it is installed");
+            .expect("the tool is installed");
         let printed = String::from_utf8_lossy(&checked.stdout);
         assert!(checked.status.success(), "{routes}: {printed}");
     }

@@ -1,5 +1,5 @@
-//! Users and roles made in the console: with authentication on, a client may do exactly what its role permits, and the
-//! console says the same.
+//! Users and roles created in the console: a client has exactly its role's permissions, and the console reports the
+//! same.
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::TestDir;
@@ -7,14 +7,14 @@ use serde_json::{Value, json};
 use tonic::Code;
 use tonic::metadata::MetadataMap;
 
-use super::{Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, options, setup_code};
 use crate::auth::with_token;
 use crate::support::compare::{get, put};
 use crate::support::rpc::Rpc;
 
-fn make(browser: &mut Browser, change: &Value) {
-    let answer = browser.post("/admin/v1/users/change", change);
-    assert_eq!(answer.status, 200, "{change}: {}", answer.body);
+fn apply_change(browser: &mut Browser, change: &Value) {
+    let response = browser.post("/admin/v1/users/change", change);
+    assert_eq!(response.status, 200, "{change}: {}", response.body);
 }
 
 fn grant(access: &str) -> Value {
@@ -25,10 +25,10 @@ fn grant(access: &str) -> Value {
 }
 
 /// Returns whether a client may read and write a key.
-async fn may(rpc: &Rpc, token: &MetadataMap, key: &str) -> [bool; 2] {
+async fn access_of(rpc: &Rpc, token: &MetadataMap, key: &str) -> [bool; 2] {
     let read = rpc.with(token, get(key)).await.map(drop);
     let write = rpc.with(token, put(key, "1")).await.map(drop);
-    [read, write].map(|answer| match answer {
+    [read, write].map(|response| match response {
         Ok(()) => true,
         Err(status) => {
             assert_eq!(status.code(), Code::PermissionDenied, "{status}");
@@ -38,11 +38,11 @@ async fn may(rpc: &Rpc, token: &MetadataMap, key: &str) -> [bool; 2] {
 }
 
 #[tokio::test]
-async fn a_client_may_do_what_the_console_has_granted_and_nothing_else() {
+async fn granted_permissions_match_client_access() {
     let dir = TestDir::new("console-users");
     let server = options(&dir).start();
-    let mut browser = Browser::of(&server);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
     for change in [
@@ -51,49 +51,59 @@ async fn a_client_may_do_what_the_console_has_granted_and_nothing_else() {
         json!({"grant_role": {"user": "web", "role": "app"}}),
         json!({"set_authentication": {"enabled": true}}),
     ] {
-        make(&mut browser, &change);
+        apply_change(&mut browser, &change);
     }
 
-    let rpc = Rpc::connect(&server.url()).await.expect("accepts");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     let login = pb::AuthenticateRequest {
         name: "web".to_owned(),
         password: PASSWORD.to_owned(),
     };
-    let token = rpc.call(login).await.expect("the password is right").token;
+    let token = rpc
+        .call(login)
+        .await
+        .expect("the password is correct")
+        .token;
     let web = with_token(&token);
-    let mut console = Browser::of(&server);
+    let mut console = Browser::new(&server);
     let login = json!({"user": "web", "password": PASSWORD});
     assert_eq!(console.post("/admin/v1/login", &login).status, 200);
 
-    // `app/x` as a new key. Who may not read cannot know that it exists.
+    // Creates `app/x`. A user without read permission must not learn that it exists.
     let write = json!({"key": {"base64": "YXBwL3g="}, "value": {"base64": ""}, "seen_revision": 0});
-    for (access, wanted, written) in [
+    for (access, expected, write_status) in [
         ("read", [true, false], 403),
         ("write", [false, true], 200),
         ("read_write", [true, true], 409),
     ] {
-        make(&mut browser, &grant(access));
-        assert_eq!(may(&rpc, &web, "app/x").await, wanted, "{access}");
-        assert_eq!(may(&rpc, &web, "other").await, [false, false], "{access}");
-        let said = browser.get("/admin/v1/users/access?user=web&key=app/x");
-        let allowed = ["read", "write"].map(|kind| said.body[kind]["allowed"].is_array());
-        assert_eq!(allowed, wanted, "{}", said.body);
-        let answer = console.post("/admin/v1/key", &write);
-        assert_eq!(answer.status, written, "{access}: {}", answer.body);
+        apply_change(&mut browser, &grant(access));
+        assert_eq!(access_of(&rpc, &web, "app/x").await, expected, "{access}");
+        assert_eq!(
+            access_of(&rpc, &web, "other").await,
+            [false, false],
+            "{access}"
+        );
+        let report = browser.get("/admin/v1/users/access?user=web&key=app/x");
+        let allowed = ["read", "write"].map(|kind| report.body[kind]["allowed"].is_array());
+        assert_eq!(allowed, expected, "{}", report.body);
+        let response = console.post("/admin/v1/key", &write);
+        assert_eq!(response.status, write_status, "{access}: {}", response.body);
     }
 
-    make(
+    apply_change(
         &mut browser,
         &json!({"revoke_role": {"user": "web", "role": "app"}}),
     );
-    assert_eq!(may(&rpc, &web, "app/x").await, [false, false]);
+    assert_eq!(access_of(&rpc, &web, "app/x").await, [false, false]);
 
     let anonymous = rpc.call(put("app/x", "1")).await;
-    anonymous.expect_err("a client must be a user");
-    make(
+    anonymous.expect_err("anonymous writes are denied");
+    apply_change(
         &mut browser,
         &json!({"set_authentication": {"enabled": false}}),
     );
-    rpc.call(put("app/x", "1")).await.expect("anybody may");
+    rpc.call(put("app/x", "1")).await.expect("auth is disabled");
     assert!(!server.log().contains(PASSWORD));
 }

@@ -1,4 +1,4 @@
-//! Watches in the console: the client that does not read stands first, and an administrator can end its watch.
+//! Watches in the console: the slowest client is listed first, and an administrator can cancel its watch.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,22 +8,24 @@ use kvorum_tests::process::{Server, TestDir};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::{Browser, PASSWORD, invitation, options};
+use super::{Browser, PASSWORD, options, setup_code};
 use crate::support::compare::put;
 use crate::support::rpc::{Duplex, Rpc};
 use crate::support::until::until_async;
 
-/// Number and size of the values: more than a client that does not read takes into its buffers.
+/// Enough data to fill the buffers of a client that does not read.
 const PUTS: usize = 200;
 const VALUE_BYTES: usize = 64 << 10;
-/// Far above what the slowest machine needs for an answer.
-const SILENCE: Duration = Duration::from_secs(60);
+/// Much longer than a response takes on the slowest host.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Watches `app/` from an address of its own, so that it is a client of its own.
+/// Watches `app/` from the given source address, so that it counts as a separate client.
 async fn watch(server: &Server, from: &str) -> Duplex<pb::WatchRequest> {
     let from: SocketAddr = from.parse().expect("an address");
     let to = server.address().parse().expect("an address");
-    let rpc = Rpc::connect_from(from, to).await.expect("accepts");
+    let rpc = Rpc::connect_from(from, to)
+        .await
+        .expect("the server is listening");
     let mut stream = rpc.open::<pb::WatchRequest>();
     let create = pb::WatchCreateRequest {
         key: "app/".into(),
@@ -38,11 +40,11 @@ async fn watch(server: &Server, from: &str) -> Duplex<pb::WatchRequest> {
 }
 
 async fn next(stream: &mut Duplex<pb::WatchRequest>) -> pb::WatchResponse {
-    let answer = timeout(SILENCE, stream.next()).await;
-    answer.expect("in time").expect("the stream is open")
+    let response = timeout(RESPONSE_TIMEOUT, stream.next()).await;
+    response.expect("no timeout").expect("the stream is open")
 }
 
-/// Asks for the watches until the first client is late; returns the member's answer.
+/// Polls until the first client is reported as lagging, and returns the member's report.
 async fn wait_until_late(browser: &mut Browser) -> Value {
     until_async(async || {
         let member = browser.get("/admin/v1/watches").body[0].clone();
@@ -56,16 +58,18 @@ async fn wait_until_late(browser: &mut Browser) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended() {
+async fn lists_slow_watcher_first_and_cancels_it() {
     let dir = TestDir::new("console-watches");
     let server = options(&dir).start();
-    let mut browser = Browser::of(&server);
-    let setup = json!({"code": invitation(&server), "password": PASSWORD});
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
     assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
 
     let mut reader = watch(&server, "127.0.0.2:0").await;
-    let mut sleeper = watch(&server, "127.0.0.3:0").await;
-    let writer = Rpc::connect(&server.url()).await.expect("accepts");
+    let mut stalled = watch(&server, "127.0.0.3:0").await;
+    let writer = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     let value = "x".repeat(VALUE_BYTES);
     for number in 0..PUTS {
         let written = writer.call(put(&format!("app/{number}"), &value)).await;
@@ -77,7 +81,7 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
     let clients = &member["report"]["clients"];
     let slow = &member["report"]["watches"][0];
     let addresses: Vec<_> = [0, 1]
-        .map(|place| &clients[place]["client"]["address"])
+        .map(|index| &clients[index]["client"]["address"])
         .into();
     assert_eq!(addresses, ["127.0.0.3", "127.0.0.2"]);
     assert_eq!(clients[1]["late"], 0, "{clients}");
@@ -95,19 +99,19 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
     );
     assert!(slow["waiting_bytes"].as_u64() > Some(0), "{slow}");
 
-    let wish = json!({"member_id": member["member_id"], "id": slow["id"]});
-    let ended = browser.post("/admin/v1/watches/cancel", &wish);
+    let request = json!({"member_id": member["member_id"], "id": slow["id"]});
+    let ended = browser.post("/admin/v1/watches/cancel", &request);
     assert_eq!(ended.status, 200, "{}", ended.body);
 
-    let again = browser.post("/admin/v1/watches/cancel", &wish);
+    let again = browser.post("/admin/v1/watches/cancel", &request);
     assert_eq!(again.status, 404, "{}", again.body);
     let mut events = 0;
     let last = loop {
-        let answer = next(&mut sleeper).await;
-        if answer.canceled {
-            break answer;
+        let response = next(&mut stalled).await;
+        if response.canceled {
+            break response;
         }
-        events += answer.events.len();
+        events += response.events.len();
     };
     assert!(last.cancel_reason.contains("administrator"), "{last:?}");
     assert!(
@@ -115,12 +119,14 @@ async fn the_client_that_does_not_read_stands_first_and_its_watch_can_be_ended()
         "{events} events before the end"
     );
 
-    // Nobody else is concerned.
+    // Other watchers are unaffected.
     writer.call(put("app/more", "1")).await.expect("written");
     assert_eq!(next(&mut reader).await.events.len(), 1);
 
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events");
-    let mut canceled = recorded.iter().filter(|it| it["what"] == "watch canceled");
-    assert!(canceled.any(|it| it["result"] == "ok"), "{audit}");
+    let mut canceled = recorded
+        .iter()
+        .filter(|event| event["what"] == "watch canceled");
+    assert!(canceled.any(|event| event["result"] == "ok"), "{audit}");
 }

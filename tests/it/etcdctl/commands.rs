@@ -2,12 +2,13 @@
 
 use super::script::Step::{self, Input, Run, Watch};
 
-/// Commands that end with the same exit code and other text, and why. `assets/manual/clients.md` lists the same.
+/// Commands with the same exit code but different output, and how etcdctl differs. Also listed in
+/// `assets/manual/clients.md`.
 pub(super) const DIFFERENT_TEXT: &[(Step, &str)] = &[
-    (Run("get a --hex=maybe"), "names the parser of Go"),
-    (Run("get a --limit=many"), "names the parser of Go"),
+    (Run("get a --hex=maybe"), "mentions Go's parser"),
+    (Run("get a --limit=many"), "mentions Go's parser"),
     (Run("version"), "is 3.7, and kvorum ctl follows 3.6"),
-    (Run("no-such-command"), "our advice is the parser's"),
+    (Run("no-such-command"), "has different usage advice"),
     (
         Input("txn", "\n\nget a -w json\n\n"),
         "prints the options of get",
@@ -15,16 +16,13 @@ pub(super) const DIFFERENT_TEXT: &[(Step, &str)] = &[
     (Run("member list --consistency=x"), "says that l is unknown"),
     (
         Run("member add x --peer-urls=x"),
-        "checks the URL itself; here the member does",
+        "validates the URL on the client",
     ),
     (
         Run("snapshot save /no/such/directory/x"),
-        "describes errors of the system in Go's words",
+        "uses Go's OS error messages",
     ),
-    (
-        Run("lock l no-such-program"),
-        "describes errors of the system in Go's words",
-    ),
+    (Run("lock l no-such-program"), "uses Go's OS error messages"),
 ];
 
 pub(super) const COMMANDS: &[Step] = &[

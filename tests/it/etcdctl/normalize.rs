@@ -1,20 +1,20 @@
-//! Replaces output that necessarily differs between two servers: ids, addresses, times.
+//! Replaces output that necessarily differs between two servers: IDs, addresses, times.
 
-/// Ids in the order in which they were first seen.
+/// Normalizes output. IDs are numbered in order of first appearance.
 #[derive(Debug, Default)]
-pub(super) struct Normal {
+pub(super) struct Normalizer {
     ids: Vec<String>,
     lease: String,
 }
 
-impl Normal {
-    /// Puts the last lease's id in place of `LEASE`.
+impl Normalizer {
+    /// Replaces `LEASE` with the ID of the last granted lease.
     pub(super) fn fill_in(&self, word: &str) -> String {
         word.replace("LEASE", &self.lease)
     }
 
-    /// The text with every id, address, time and raft number replaced by what it stands for.
-    pub(super) fn normalise(&mut self, text: &str) -> String {
+    /// Replaces every ID, address, time and Raft term with a placeholder.
+    pub(super) fn normalize(&mut self, text: &str) -> String {
         let granted = text
             .split_once("lease ")
             .filter(|_| text.contains(" granted with TTL("));
@@ -44,21 +44,21 @@ impl Normal {
         self.name_ids(&text)
     }
 
-    /// Replaces words that are ids: hexadecimal or decimal, and far too long to be anything else.
+    /// Replaces IDs: hexadecimal or decimal words that are too long to be anything else.
     fn name_ids(&mut self, text: &str) -> String {
         let mut named = String::new();
         let mut word = String::new();
-        for letter in text.chars().chain([' ']) {
-            if letter.is_ascii_alphanumeric() {
-                word.push(letter);
+        for character in text.chars().chain([' ']) {
+            if character.is_ascii_alphanumeric() {
+                word.push(character);
                 continue;
             }
 
-            if word.len() > 10 && word.chars().all(|letter| letter.is_ascii_hexdigit()) {
+            if word.len() > 10 && word.chars().all(|character| character.is_ascii_hexdigit()) {
                 word = self.name(&word);
             }
             named.push_str(&word);
-            named.push(letter);
+            named.push(character);
             word.clear();
         }
 
@@ -80,15 +80,15 @@ impl Normal {
 
 /// Replaces what follows each `mark`, up to one of the `ends`.
 fn cut_after(text: &str, mark: &str, ends: &str) -> String {
-    let mut pieces = text.split(mark);
-    let mut cut = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        let end = piece
-            .find(|letter| ends.contains(letter))
-            .unwrap_or(piece.len());
+    let mut chunks = text.split(mark);
+    let mut cut = chunks.next().unwrap_or_default().to_owned();
+    for chunk in chunks {
+        let end = chunk
+            .find(|character| ends.contains(character))
+            .unwrap_or(chunk.len());
         cut.push_str(mark);
         cut.push('…');
-        cut.push_str(&piece[end..]);
+        cut.push_str(&chunk[end..]);
     }
 
     cut
@@ -99,29 +99,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_named_in_the_order_of_their_appearance() {
-        let mut normal = Normal::default();
+    fn numbers_ids_in_order_of_appearance() {
+        let mut normalizer = Normalizer::default();
         let text = "{\"cluster_id\":14841639068965178418,\"member_id\":10276657743932975437,\"revision\":2}";
         assert_eq!(
-            normal.normalise(text),
+            normalizer.normalize(text),
             "{\"cluster_id\":ID0,\"member_id\":ID1,\"revision\":2}"
         );
-        assert_eq!(normal.normalise("10276657743932975437"), "ID1");
+        assert_eq!(normalizer.normalize("10276657743932975437"), "ID1");
     }
 
     #[test]
-    fn a_granted_lease_can_be_referred_to() {
-        let mut normal = Normal::default();
-        let printed = normal.normalise("0 lease 694d8e9d2a3b4c0f granted with TTL(100s)\n");
+    fn substitutes_granted_lease() {
+        let mut normalizer = Normalizer::default();
+        let printed = normalizer.normalize("0 lease 694d8e9d2a3b4c0f granted with TTL(100s)\n");
         assert_eq!(printed, "0 lease ID0 granted with TTL(100s)");
-        assert_eq!(normal.fill_in("--lease=LEASE"), "--lease=694d8e9d2a3b4c0f");
+        assert_eq!(
+            normalizer.fill_in("--lease=LEASE"),
+            "--lease=694d8e9d2a3b4c0f"
+        );
     }
 
     #[test]
-    fn addresses_and_times_are_cut() {
-        let mut normal = Normal::default();
-        let printed = normal.normalise("127.0.0.1:2379 is healthy: took = 1.5ms\n");
+    fn masks_addresses_and_times() {
+        let mut normalizer = Normalizer::default();
+        let printed = normalizer.normalize("127.0.0.1:2379 is healthy: took = 1.5ms\n");
         assert_eq!(printed, "127.0.0.1:… is healthy: took = …");
-        assert_eq!(normal.normalise("remaining(99s), x"), "remaining(…s), x");
+        assert_eq!(
+            normalizer.normalize("remaining(99s), x"),
+            "remaining(…s), x"
+        );
     }
 }

@@ -1,13 +1,13 @@
 //! Commands of the script. The output contains revisions, so the steps depend on each other.
 
-/// One call of etcdctl; words are separated by single spaces.
+/// One etcdctl invocation. Arguments are separated by single spaces.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
     /// Compares the whole output.
     Run(&'static str),
     /// Compares the whole output of a command with the given standard input.
     Input(&'static str, &'static str),
-    /// `endpoint status`, of which only the member id and the flags are compared.
+    /// `endpoint status`, of which only the member ID and the flags are compared.
     EndpointStatus,
     /// A watch, the changes to make while it runs, and how many lines it must print.
     Watch(&'static str, &'static [&'static str], usize),
@@ -46,7 +46,7 @@ pub(super) const SCRIPT: &[Step] = &[
     Run("get b/3 --from-key"),
     Run("get a b/3 -w json"),
     Run("get z a"),
-    // Refusals of reads and writes.
+    // Rejected reads and writes.
     Run("get a --rev=1000"),
     Run("put --ignore-value nothing"),
     Run("put --lease=123 a 4"),
@@ -75,7 +75,7 @@ pub(super) const SCRIPT: &[Step] = &[
     ),
     Input("txn", "\n\nput e 1\nput e 2\n\n\n"),
     Run("get c d -w json"),
-    // Watches of the history and of what comes.
+    // Watches of past and future events.
     Watch("watch a --rev=2", &[], 12),
     Watch("watch b/ --prefix --rev=5 --prev-kv", &[], 27),
     Watch("watch w --rev=1", &["put w 1", "put w 2", "del w"], 9),

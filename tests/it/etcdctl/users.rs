@@ -1,10 +1,10 @@
-//! Script for users. It enables authentication in the middle and disables it at the end. It contains nothing that 3.4
-//! accepted and later versions reject.
+//! Script for users and roles. It enables authentication midway and disables it at the end. It avoids commands that 3.4
+//! accepts and later versions reject.
 
 use super::script::Step::{self, Input, Run};
 
 pub(super) const USERS: &[Step] = &[
-    // Nobody logs in while authentication is off, and nobody switches it on without root.
+    // Logging in fails while auth is disabled.
     Run("--user root:pw get a"),
     Run("user add root:pw"),
     Run("user add root:pw"),
@@ -36,7 +36,7 @@ pub(super) const USERS: &[Step] = &[
     Run("user get alice"),
     Run("user get alice --detail"),
     Run("user revoke-role alice root"),
-    // etcdctl makes the role root by itself.
+    // etcdctl creates the root role automatically.
     Run("auth enable"),
     Run("auth enable"),
     Run("--user root:pw auth enable"),

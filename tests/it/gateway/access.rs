@@ -1,41 +1,44 @@
 //! Allowed origins and hosts, and a disabled gateway.
 
-use super::Asked;
+use super::TestServer;
 use super::curl::Curl;
 use crate::support::compare::ServerKind;
 
 const RANGE: &str = "/v3/kv/range";
 const BODY: &[&str] = &["--data-binary", r#"{"key":"Zm9v"}"#];
-const ALLOWED: &str = "access-control-allow-origin";
+const ALLOW_ORIGIN: &str = "access-control-allow-origin";
 
-fn with(header: &str) -> Vec<&str> {
+fn with_header(header: &str) -> Vec<&str> {
     [&["-H", header], BODY].concat()
 }
 
 #[test]
-fn any_page_may_read_unless_origins_are_named() {
-    for asked in Asked::both("gateway-cors", &[]) {
+fn cors_allows_all_or_listed_origins() {
+    for target in TestServer::both("gateway-cors", &[]) {
         for path in [RANGE, "/health", "/version"] {
-            let answer = Curl::ask(&asked.server, path, &[]);
-            assert_eq!(answer.header(ALLOWED), Some("*"), "{path}");
+            let response = Curl::request(&target.server, path, &[]);
+            assert_eq!(response.header(ALLOW_ORIGIN), Some("*"), "{path}");
         }
     }
-    for asked in Asked::both(
+    for target in TestServer::both(
         "gateway-cors-named",
         &["--cors=https://a.example:8443,https://b.example:8443"],
     ) {
-        let answer = Curl::ask(
-            &asked.server,
+        let response = Curl::request(
+            &target.server,
             RANGE,
-            &with("Origin: https://b.example:8443"),
+            &with_header("Origin: https://b.example:8443"),
         );
-        assert_eq!(answer.header(ALLOWED), Some("https://b.example:8443"));
-        assert_eq!(answer.status, 200);
+        assert_eq!(
+            response.header(ALLOW_ORIGIN),
+            Some("https://b.example:8443")
+        );
+        assert_eq!(response.status, 200);
 
         for header in ["Origin: https://evil.example", "X: y"] {
-            let answer = Curl::ask(&asked.server, RANGE, &with(header));
+            let response = Curl::request(&target.server, RANGE, &with_header(header));
             assert_eq!(
-                (answer.status, answer.header(ALLOWED)),
+                (response.status, response.header(ALLOW_ORIGIN)),
                 (200, None),
                 "{header}"
             );
@@ -44,12 +47,12 @@ fn any_page_may_read_unless_origins_are_named() {
 }
 
 #[test]
-fn a_browser_that_asks_first_is_answered() {
-    for asked in Asked::both("gateway-options", &[]) {
-        let answer = Curl::ask(&asked.server, RANGE, &["-X", "OPTIONS"]);
-        assert_eq!((answer.status, answer.body.as_str()), (200, ""));
+fn responds_to_cors_preflight() {
+    for target in TestServer::both("gateway-options", &[]) {
+        let response = Curl::request(&target.server, RANGE, &["-X", "OPTIONS"]);
+        assert_eq!((response.status, response.body.as_str()), (200, ""));
         assert_eq!(
-            answer.headers,
+            response.headers,
             [
                 "Access-Control-Allow-Headers: accept, content-type, authorization",
                 "Access-Control-Allow-Methods: POST, GET, OPTIONS, PUT, DELETE",
@@ -60,18 +63,18 @@ fn a_browser_that_asks_first_is_answered() {
 }
 
 #[test]
-fn a_name_that_is_not_listed_is_misdirected() {
-    for asked in Asked::both("gateway-hosts", &["--host-whitelist=127.0.0.1,localhost"]) {
-        assert_eq!(Curl::ask(&asked.server, RANGE, BODY).status, 200);
+fn rejects_host_outside_whitelist() {
+    for target in TestServer::both("gateway-hosts", &["--host-whitelist=127.0.0.1,localhost"]) {
+        assert_eq!(Curl::request(&target.server, RANGE, BODY).status, 200);
         assert_eq!(
-            Curl::ask(&asked.server, RANGE, &with("Host: localhost:1")).status,
+            Curl::request(&target.server, RANGE, &with_header("Host: localhost:1")).status,
             200
         );
 
         for path in [RANGE, "/health"] {
-            let answer = Curl::ask(&asked.server, path, &with("Host: evil.example"));
-            assert_eq!(answer.status, 421, "{answer:?}");
-            let ours = answer
+            let response = Curl::request(&target.server, path, &with_header("Host: evil.example"));
+            assert_eq!(response.status, 421, "{response:?}");
+            let ours = response
                 .body
                 .replace("etcd received", "kvorum received")
                 .replace("etcd --host", "kvorum --host");
@@ -85,26 +88,29 @@ fn a_name_that_is_not_listed_is_misdirected() {
                  This requirement has been added to help prevent \"DNS Rebinding\" attacks \
                  (CVE-2018-5702).\n\n",
                 "{:?}",
-                asked.side
+                target.server_kind
             );
         }
     }
 }
 
 #[test]
-fn a_gateway_that_is_off_is_not_there() {
-    for asked in Asked::both("gateway-off", &["--enable-grpc-gateway=false"]) {
+fn disabled_gateway_returns_404() {
+    for target in TestServer::both("gateway-off", &["--enable-grpc-gateway=false"]) {
         for path in [RANGE, "/v3/watch", "/v3", "/v3beta/kv/range"] {
-            let answer = asked.post(path, "{}");
+            let response = target.post(path, "{}");
             assert_eq!(
-                (answer.status, answer.body.as_str()),
+                (response.status, response.body.as_str()),
                 (404, "404 page not found\n"),
                 "{:?} {path}",
-                asked.side
+                target.server_kind
             );
         }
 
-        assert_eq!(Curl::get(&asked.server, "/health").status, 200);
-        assert!(matches!(asked.side, ServerKind::Kvorum | ServerKind::Etcd));
+        assert_eq!(Curl::get(&target.server, "/health").status, 200);
+        assert!(matches!(
+            target.server_kind,
+            ServerKind::Kvorum | ServerKind::Etcd
+        ));
     }
 }

@@ -1,34 +1,34 @@
 //! Invalid requests to the gateway: the error texts must be those of etcd 3.6.
 
-use super::Asked;
+use super::TestServer;
 use super::curl::Curl;
 use crate::support::compare::ServerKind;
 
 const RANGE: &str = "/v3/kv/range";
 
-/// Each body must be refused with this status and text by both.
-fn refused(name: &str, path: &str, cases: &[(&str, u16, &str)]) {
-    for asked in Asked::both(name, &[]) {
+/// Asserts that both servers reject each body with the given status and response.
+fn assert_errors(name: &str, path: &str, cases: &[(&str, u16, &str)]) {
+    for target in TestServer::both(name, &[]) {
         for (body, status, text) in cases {
-            let answer = Curl::post_large(&asked.server, path, body.as_bytes());
-            // Go chooses between two kinds of blank.
-            let told = answer.body.replace('\u{a0}', " ").replace(", \"", ",\"");
+            let response = Curl::post_large(&target.server, path, body.as_bytes());
+            // Go's protojson randomly uses regular and non-breaking spaces.
+            let normalized = response.body.replace('\u{a0}', " ").replace(", \"", ",\"");
             assert_eq!(
-                (answer.status, told.as_str()),
+                (response.status, normalized.as_str()),
                 (*status, *text),
                 "{:?} {body}",
-                asked.side
+                target.server_kind
             );
         }
 
-        let alive = asked.post("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
+        let alive = target.post("/v3/kv/put", r#"{"key":"YQ==","value":"YQ=="}"#);
         assert_eq!(alive.status, 200, "{alive:?}");
     }
 }
 
 #[test]
-fn text_that_is_not_json_is_refused() {
-    refused(
+fn rejects_invalid_json() {
+    assert_errors(
         "gateway-json",
         RANGE,
         &[
@@ -53,8 +53,8 @@ fn text_that_is_not_json_is_refused() {
 }
 
 #[test]
-fn a_key_given_twice_is_refused() {
-    refused(
+fn rejects_duplicate_field() {
+    assert_errors(
         "gateway-twice",
         RANGE,
         &[
@@ -73,8 +73,8 @@ fn a_key_given_twice_is_refused() {
 }
 
 #[test]
-fn bad_base64_is_refused() {
-    refused(
+fn rejects_invalid_base64() {
+    assert_errors(
         "gateway-base64",
         RANGE,
         &[
@@ -93,8 +93,8 @@ fn bad_base64_is_refused() {
 }
 
 #[test]
-fn numbers_that_do_not_fit_are_refused() {
-    refused(
+fn rejects_out_of_range_numbers() {
+    assert_errors(
         "gateway-numbers",
         RANGE,
         &[
@@ -118,23 +118,23 @@ fn numbers_that_do_not_fit_are_refused() {
 }
 
 #[test]
-fn numbers_beyond_2_to_the_53_keep_their_last_digit() {
-    for asked in Asked::both("gateway-big-numbers", &[]) {
+fn preserves_64_bit_integer_precision() {
+    for target in TestServer::both("gateway-big-numbers", &[]) {
         for (sent, id) in [
             ("9007199254740993", "9007199254740993"),
             ("\"9223372036854775807\"", "9223372036854775807"),
         ] {
-            let answer = asked.post("/v3/lease/grant", &format!(r#"{{"ID":{sent},"TTL":60}}"#));
-            let body = answer.body.replace(", \"", ",\"");
-            assert!(body.contains(&format!(r#""ID":"{id}""#)), "{answer:?}");
+            let response = target.post("/v3/lease/grant", &format!(r#"{{"ID":{sent},"TTL":60}}"#));
+            let body = response.body.replace(", \"", ",\"");
+            assert!(body.contains(&format!(r#""ID":"{id}""#)), "{response:?}");
         }
     }
 }
 
 #[test]
-fn depth_without_end_is_refused() {
+fn rejects_excessive_nesting() {
     let deep = format!(r#"{{"x":{}"#, "[".repeat(20_000));
-    refused(
+    assert_errors(
         "gateway-depth",
         RANGE,
         &[(
@@ -144,15 +144,15 @@ fn depth_without_end_is_refused() {
         )],
     );
 
-    // Transactions within transactions stop where prost, which reads them, stops; etcd goes on to 10,000.
-    let asked = Asked::kvorum("gateway-nested", &[]);
+    // Nested transactions are limited by prost's recursion limit. etcd allows 10,000 levels.
+    let target = TestServer::kvorum("gateway-nested", &[]);
     let nested = |levels: usize| {
         let open = r#"{"success":[{"request_txn":"#.repeat(levels);
         format!("{open}{{}}{}", "}]}".repeat(levels))
     };
-    let answer = asked.post("/v3/kv/txn", &nested(65));
+    let response = target.post("/v3/kv/txn", &nested(65));
     assert_eq!(
-        (answer.status, answer.body.as_str()),
+        (response.status, response.body.as_str()),
         (
             400,
             r#"{"code":3,"message":"proto: exceeded max recursion depth"}"#
@@ -161,8 +161,8 @@ fn depth_without_end_is_refused() {
 }
 
 #[test]
-fn any_content_type_is_taken_for_json() {
-    for asked in Asked::both("gateway-content-type", &[]) {
+fn ignores_content_type() {
+    for target in TestServer::both("gateway-content-type", &[]) {
         for kind in [
             "text/plain",
             "application/xml",
@@ -171,97 +171,104 @@ fn any_content_type_is_taken_for_json() {
         ] {
             let kind = format!("Content-Type: {kind}");
             let options = ["-H", &kind, "--data-binary", r#"{"key":"Zm9v"}"#];
-            let answer = Curl::ask(&asked.server, RANGE, &options);
-            assert_eq!(answer.status, 200, "{kind} {answer:?}");
-            assert_eq!(answer.header("content-type"), Some("application/json"));
+            let response = Curl::request(&target.server, RANGE, &options);
+            assert_eq!(response.status, 200, "{kind} {response:?}");
+            assert_eq!(response.header("content-type"), Some("application/json"));
         }
     }
 }
 
 #[test]
-fn a_path_nobody_knows_is_not_found() {
-    refused(
+fn unknown_path_returns_404() {
+    assert_errors(
         "gateway-paths",
         "/v3/kv/steal",
         &[("{}", 404, r#"{"code":5,"message":"Not Found"}"#)],
     );
-    for asked in Asked::both("gateway-no-paths", &[]) {
+    for target in TestServer::both("gateway-no-paths", &[]) {
         for path in ["/v2/keys", "/v3alpha/kv/range", "/"] {
-            let answer = asked.post(path, "{}");
+            let response = target.post(path, "{}");
             assert_eq!(
-                (answer.status, answer.body.as_str()),
+                (response.status, response.body.as_str()),
                 (404, "404 page not found\n"),
                 "{path}"
             );
         }
 
-        let answer = asked.post("/v3", "{}");
+        let response = target.post("/v3", "{}");
         assert_eq!(
-            (answer.status, answer.header("location")),
+            (response.status, response.header("location")),
             (307, Some("/v3/"))
         );
     }
 }
 
 #[test]
-fn a_wrong_method_is_not_implemented() {
-    for asked in Asked::both("gateway-methods", &[]) {
+fn wrong_method_returns_501() {
+    for target in TestServer::both("gateway-methods", &[]) {
         for method in ["GET", "PUT", "DELETE", "PATCH"] {
-            let answer = Curl::ask(&asked.server, RANGE, &["-X", method]);
-            let body = answer.body.replace(", \"", ",\"");
+            let response = Curl::request(&target.server, RANGE, &["-X", method]);
+            let body = response.body.replace(", \"", ",\"");
             assert_eq!(
-                (answer.status, body.as_str()),
+                (response.status, body.as_str()),
                 (501, r#"{"code":12,"message":"Method Not Allowed"}"#),
                 "{method}"
             );
         }
 
-        let answer = Curl::ask(&asked.server, RANGE, &["-I"]);
-        assert_eq!((answer.status, answer.body.as_str()), (501, ""));
+        let response = Curl::request(&target.server, RANGE, &["-I"]);
+        assert_eq!((response.status, response.body.as_str()), (501, ""));
     }
 }
 
 #[test]
-fn ranges_and_compression_change_nothing() {
-    for asked in Asked::both("gateway-tricks", &[]) {
-        asked.post("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
+fn ignores_range_and_encoding_headers() {
+    for target in TestServer::both("gateway-tricks", &[]) {
+        target.post("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
         let body = ["--data-binary", r#"{"key":"Zm9v"}"#];
-        let plain = Curl::ask(&asked.server, RANGE, &body);
+        let plain = Curl::request(&target.server, RANGE, &body);
         assert!(plain.body.contains(r#""value":"YmFy""#), "{plain:?}");
 
-        for trick in [
+        for header in [
             "Range: bytes=0-1",
             "Accept-Encoding: gzip, br",
             "If-None-Match: *",
             "Content-Encoding: gzip",
         ] {
-            let options = [&["-H", trick], &body[..]].concat();
-            assert_eq!(Curl::ask(&asked.server, RANGE, &options), plain, "{trick}");
+            let options = [&["-H", header], &body[..]].concat();
+            assert_eq!(
+                Curl::request(&target.server, RANGE, &options),
+                plain,
+                "{header}"
+            );
         }
 
-        // What is really compressed is no JSON.
-        let answer = Curl::post_large(&asked.server, RANGE, b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xab");
-        assert_eq!(answer.status, 400, "{answer:?}");
+        // A body that really is compressed is invalid JSON.
+        let response = Curl::post_large(&target.server, RANGE, b"\x1f\x8b\x08\0\0\0\0\0\0\x03\xab");
+        assert_eq!(response.status, 400, "{response:?}");
         assert!(
-            answer.body.contains("looking for beginning of value"),
-            "{answer:?}"
+            response.body.contains("looking for beginning of value"),
+            "{response:?}"
         );
     }
 }
 
 #[test]
-fn a_deadline_that_is_none_is_refused() {
-    for asked in Asked::both("gateway-timeout", &[]) {
+fn rejects_invalid_grpc_timeout() {
+    for target in TestServer::both("gateway-timeout", &[]) {
         let options = ["-H", "Grpc-Timeout: soon", "--data-binary", "{}"];
-        let answer = Curl::ask(&asked.server, RANGE, &options);
-        let body = answer.body.replace(", \"", ",\"");
+        let response = Curl::request(&target.server, RANGE, &options);
+        let body = response.body.replace(", \"", ",\"");
         let text = r#"{"code":3,"message":"invalid grpc-timeout: soon"}"#;
         assert_eq!(
-            (answer.status, body.as_str()),
+            (response.status, body.as_str()),
             (400, text),
             "{:?}",
-            asked.side
+            target.server_kind
         );
-        assert!(matches!(asked.side, ServerKind::Kvorum | ServerKind::Etcd));
+        assert!(matches!(
+            target.server_kind,
+            ServerKind::Kvorum | ServerKind::Etcd
+        ));
     }
 }

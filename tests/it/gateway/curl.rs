@@ -1,4 +1,4 @@
-//! `curl` as a client: whole responses, and streams read by line.
+//! `curl` as an HTTP client, for complete responses and line-by-line streams.
 
 use std::{
     io::{BufRead, BufReader, Write as _},
@@ -7,19 +7,19 @@ use std::{
 
 use kvorum_tests::process::Server;
 
-/// Far above what anything here takes: who gets here has found a hang.
-const SECONDS_MAX: &str = "30";
+/// Much longer than any request takes, so reaching it indicates a hang.
+const TIMEOUT_S: &str = "30";
 
-/// An answer in HTTP.
+/// An HTTP response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Answer {
+pub(super) struct Response {
     pub(super) status: u16,
-    /// Sorted; without dates and lengths.
+    /// Sorted, without Date and Content-Length.
     pub(super) headers: Vec<String>,
     pub(super) body: String,
 }
 
-impl Answer {
+impl Response {
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         let lines = self.headers.iter();
         lines
@@ -28,20 +28,20 @@ impl Answer {
     }
 }
 
-/// Ways to ask.
+/// Sends requests by running `curl`.
 pub(super) struct Curl;
 
 impl Curl {
-    pub(super) fn post(server: &Server, path: &str, body: &str) -> Answer {
-        Self::ask(server, path, &["--data-binary", body])
+    pub(super) fn post(server: &Server, path: &str, body: &str) -> Response {
+        Self::request(server, path, &["--data-binary", body])
     }
 
-    pub(super) fn get(server: &Server, path: &str) -> Answer {
-        Self::ask(server, path, &[])
+    pub(super) fn get(server: &Server, path: &str) -> Response {
+        Self::request(server, path, &[])
     }
 
-    /// With further options.
-    pub(super) fn ask(server: &Server, path: &str, options: &[&str]) -> Answer {
+    /// Sends a request with additional curl options.
+    pub(super) fn request(server: &Server, path: &str, options: &[&str]) -> Response {
         let output = command(server, path)
             .args(options)
             .output()
@@ -49,8 +49,8 @@ impl Curl {
         parse(&String::from_utf8_lossy(&output.stdout))
     }
 
-    /// With a body that does not fit into an argument.
-    pub(super) fn post_large(server: &Server, path: &str, body: &[u8]) -> Answer {
+    /// Posts a body that is too large for a command-line argument.
+    pub(super) fn post_large(server: &Server, path: &str, body: &[u8]) -> Response {
         let mut child = command(server, path)
             .args(["--data-binary", "@-"])
             .stdin(Stdio::piped())
@@ -59,14 +59,14 @@ impl Curl {
             .expect("curl is installed");
         let mut input = child.stdin.take().expect("piped");
 
-        // The server may refuse before it has read everything.
+        // The server may reject the request before it has read the whole body.
         let _ = input.write_all(body);
         drop(input);
-        let output = child.wait_with_output().expect("curl ends");
+        let output = child.wait_with_output().expect("curl exits");
         parse(&String::from_utf8_lossy(&output.stdout))
     }
 
-    /// Opens a stream whose request has no more than `body`.
+    /// Opens a stream with `body` as the complete request.
     pub(super) fn stream(server: &Server, path: &str, body: &str) -> Stream {
         Self::stream_with(server, path, &["--data-binary", body])
     }
@@ -86,13 +86,13 @@ impl Curl {
 fn command(server: &Server, path: &str) -> Command {
     let mut command = Command::new("curl");
     command
-        .args(["-s", "-i", "--max-time", SECONDS_MAX])
+        .args(["-s", "-i", "--max-time", TIMEOUT_S])
         .arg(format!("{}{path}", server.url()));
     command
 }
 
-/// Splits what `curl -i` prints.
-fn parse(printed: &str) -> Answer {
+/// Parses the output of `curl -i`.
+fn parse(printed: &str) -> Response {
     let mut rest = printed;
     loop {
         let (head, body) = rest.split_once("\r\n\r\n").unwrap_or((rest, ""));
@@ -104,7 +104,7 @@ fn parse(printed: &str) -> Answer {
             continue;
         }
 
-        return Answer {
+        return Response {
             status,
             headers: headers(lines),
             body: body.to_owned(),
@@ -128,8 +128,8 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// Status and headers, which come with the first line of the body.
-    pub(super) fn head(&mut self) -> Answer {
+    /// Reads the status and headers, which arrive with the first line of the body.
+    pub(super) fn head(&mut self) -> Response {
         let mut head = String::new();
         while let Some(line) = self.line() {
             if line.is_empty() {
@@ -141,14 +141,14 @@ impl Stream {
         parse(&(head + "\r\n"))
     }
 
-    /// The next line, or nothing at the end.
+    /// Returns the next line, or `None` at the end of the stream.
     pub(super) fn line(&mut self) -> Option<String> {
         let mut line = String::new();
         let count = self.lines.read_line(&mut line).expect("curl writes text");
         (count > 0).then(|| line.trim_end().to_owned())
     }
 
-    /// Returns the remaining lines. curl has ended after that.
+    /// Returns the remaining lines, up to curl's exit.
     pub(super) fn rest(&mut self) -> Vec<String> {
         std::iter::from_fn(|| self.line()).collect()
     }
@@ -156,8 +156,8 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // Already gone is as good.
+        // The process may have exited already.
         let _ = self.child.kill();
-        self.child.wait().expect("an own child can be waited for");
+        self.child.wait().expect("the child can be reaped");
     }
 }

@@ -1,11 +1,11 @@
-//! Script for every route, run on kvorum and a real etcd. Responses are compared byte for byte except for ids, sizes
-//! and hashes, and may differ only where a list gives the reason.
+//! A script that covers every route, run against kvorum and etcd. Responses must match byte for byte, except for
+//! volatile fields such as IDs, sizes and hashes.
 
 use std::collections::BTreeSet;
 
 use super::{
-    Asked,
-    curl::{Answer, Curl},
+    TestServer,
+    curl::{Curl, Response},
 };
 
 /// Number of paths of the gateway in etcd 3.6.
@@ -15,7 +15,7 @@ const PATHS: usize = 51;
 struct Step {
     path: &'static str,
     body: &'static str,
-    /// Lines to read of a stream; all others are read to their end.
+    /// Number of lines to read from a stream. Other responses are read completely.
     lines: Option<usize>,
 }
 
@@ -112,7 +112,7 @@ const SCRIPT: &[Step] = &[
     step("/v3/auth/disable", "{}"),
 ];
 
-/// Values that are nobody's contract.
+/// Fields whose values may differ between servers.
 const VOLATILE: &[&str] = &[
     "cluster_id",
     "member_id",
@@ -130,86 +130,90 @@ const VOLATILE: &[&str] = &[
     "clientURLs",
 ];
 
-/// Without the blanks that Go puts in at random, and without what differs from run to run.
-fn normal(text: &str) -> String {
+/// Removes the spaces that Go inserts at random, and masks volatile values.
+fn normalize(text: &str) -> String {
     let mut plain = String::new();
-    let mut inside = false;
+    let mut in_string = false;
     let mut escaped = false;
-    for letter in text.chars() {
-        inside ^= letter == '"' && !escaped;
-        escaped = letter == '\\' && !escaped;
-        if inside || letter != ' ' {
-            // Which of the two blanks protojson uses is random as well.
-            plain.push(if letter == '\u{a0}' { ' ' } else { letter });
+    for character in text.chars() {
+        in_string ^= character == '"' && !escaped;
+        escaped = character == '\\' && !escaped;
+        if in_string || character != ' ' {
+            // protojson also picks between regular and non-breaking spaces at random.
+            plain.push(if character == '\u{a0}' {
+                ' '
+            } else {
+                character
+            });
         }
     }
 
     for name in VOLATILE {
         let key = format!("\"{name}\":");
-        let pieces: Vec<&str> = plain.split(&key).collect();
-        let mut joined = pieces.first().copied().unwrap_or_default().to_owned();
-        for piece in pieces.iter().skip(1) {
-            let ends: &[char] = if piece.starts_with('[') {
+        let chunks: Vec<&str> = plain.split(&key).collect();
+        let mut joined = chunks.first().copied().unwrap_or_default().to_owned();
+        for chunk in chunks.iter().skip(1) {
+            let ends: &[char] = if chunk.starts_with('[') {
                 &[']']
             } else {
                 &[',', '}']
             };
-            let value = piece.find(ends).unwrap_or(piece.len());
-            joined += &format!("{key}_{}", &piece[value..]);
+            let value = chunk.find(ends).unwrap_or(chunk.len());
+            joined += &format!("{key}_{}", &chunk[value..]);
         }
 
         plain = joined;
     }
 
-    // A member's own id; those that a test has chosen are short.
-    let long_id = |piece: &str| {
-        let digits = piece.bytes().take_while(u8::is_ascii_digit).count();
+    // Mask member IDs. The lease IDs chosen by the script are short.
+    let long_id = |chunk: &str| {
+        let digits = chunk.bytes().take_while(u8::is_ascii_digit).count();
         if digits > 9 {
-            format!("_{}", &piece[digits..])
+            format!("_{}", &chunk[digits..])
         } else {
-            piece.to_owned()
+            chunk.to_owned()
         }
     };
-    let pieces: Vec<String> = plain.split("\"ID\":\"").map(long_id).collect();
-    pieces.join("\"ID\":\"")
+    let chunks: Vec<String> = plain.split("\"ID\":\"").map(long_id).collect();
+    chunks.join("\"ID\":\"")
 }
 
-fn play(asked: &Asked, step: &Step) -> Answer {
-    let mut answer = match step.lines {
-        None => Curl::post(&asked.server, step.path, step.body),
+fn run_step(target: &TestServer, step: &Step) -> Response {
+    let mut response = match step.lines {
+        None => Curl::post(&target.server, step.path, step.body),
         Some(lines) => {
-            let mut stream = Curl::stream(&asked.server, step.path, step.body);
-            let mut answer = stream.head();
+            let mut stream = Curl::stream(&target.server, step.path, step.body);
+            let mut response = stream.head();
             for _ in 0..lines {
-                answer.body += &stream.line().unwrap_or_default();
-                answer.body += "\n";
+                response.body += &stream.line().unwrap_or_default();
+                response.body += "\n";
             }
-            answer
+            response
         }
     };
-    if step.path.ends_with("/snapshot") && answer.status == 200 {
+    if step.path.ends_with("/snapshot") && response.status == 200 {
         // The file itself is compared elsewhere.
-        assert!(answer.body.contains(r#""result":{"#), "{}", step.path);
-        answer.body.clear();
+        assert!(response.body.contains(r#""result":{"#), "{}", step.path);
+        response.body.clear();
     }
 
-    answer.body = normal(&answer.body);
-    answer
+    response.body = normalize(&response.body);
+    response
 }
 
 #[test]
-fn every_route_answers_as_a_real_etcd_does() {
-    let Some(etcd) = Asked::etcd("gateway-script", &[]) else {
+fn responses_match_etcd() {
+    let Some(etcd) = TestServer::etcd("gateway-script", &[]) else {
         return;
     };
 
-    let kvorum = Asked::kvorum("gateway-script", &[]);
+    let kvorum = TestServer::kvorum("gateway-script", &[]);
 
-    let mut findings = Vec::new();
+    let mut differences = Vec::new();
     for step in SCRIPT {
         let Step { path, body, .. } = step;
-        let ours = play(&kvorum, step);
-        let theirs = play(&etcd, step);
+        let ours = run_step(&kvorum, step);
+        let theirs = run_step(&etcd, step);
 
         assert!(
             !ours.body.contains(r#""message":"Not Found""#),
@@ -217,17 +221,17 @@ fn every_route_answers_as_a_real_etcd_does() {
         );
 
         if ours != theirs {
-            findings.push(format!(
+            differences.push(format!(
                 "{path} {body}\n  kvorum {ours:?}\n  etcd   {theirs:?}"
             ));
         }
     }
 
-    assert!(findings.is_empty(), "{}", findings.join("\n"));
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[test]
-fn the_script_knows_every_route() {
+fn script_covers_all_routes() {
     let paths: BTreeSet<_> = SCRIPT
         .iter()
         .map(|step| step.path)

@@ -23,16 +23,16 @@ use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
 
 const VALUE_BYTES: usize = 128;
-/// Between two rounds of the other client's requests.
+/// Delay between the small requests of the other client.
 const PACE: Duration = Duration::from_millis(2);
 
-/// A range's answer of which only the number of pairs is kept.
+/// A range response that only counts its key-value pairs.
 #[derive(Clone, Debug, Default)]
-struct Counted {
+struct KvCount {
     pairs: usize,
 }
 
-impl Message for Counted {
+impl Message for KvCount {
     fn encode_raw(&self, _: &mut impl BufMut) {}
 
     fn merge_field(
@@ -57,7 +57,8 @@ impl Message for Counted {
 
 fn start(dir: &TestDir, mib: u64) -> Server {
     let mut options = ServerOptions::new(dir);
-    // glibc reserves 64 MiB of addresses for each thread that calls its allocator. The packaged binary has no glibc.
+    // glibc reserves 64 MiB of address space for each thread that calls its allocator. The packaged binary has no
+    // glibc.
     let limit = format!("--as={}", mib << 20);
     let wrapper = ["env", "MALLOC_ARENA_MAX=1", "prlimit", &limit];
     options.wrapper = wrapper.map(str::to_owned).into();
@@ -73,25 +74,25 @@ async fn connect(server: &Server) -> Rpc {
 async fn fill(rpc: &Rpc, keys: usize) {
     let value = "v".repeat(VALUE_BYTES);
     let numbers: Vec<usize> = (0..keys).collect();
-    for some in numbers.chunks(128) {
-        let puts = some
+    for chunk in numbers.chunks(128) {
+        let puts = chunk
             .iter()
             .map(|n| op(put(&format!("list/{n:07}"), &value)));
         rpc.call(txn(puts.collect())).await.expect("writes succeed");
     }
 }
 
-async fn list(rpc: &Rpc, request: pb::RangeRequest) -> Result<Counted, Status> {
+async fn list(rpc: &Rpc, request: pb::RangeRequest) -> Result<KvCount, Status> {
     rpc.call_with("/etcdserverpb.KV/Range", request, MetadataMap::new())
         .await
 }
 
-/// Lists until it is answered, as etcd's clients do; returns the pairs and how often it was refused.
-async fn list_stubbornly(rpc: Rpc, request: pb::RangeRequest) -> (usize, usize) {
-    let mut refused = 0;
+/// Retries a range until it succeeds, as etcd's clients do. Returns the number of pairs and of rejections.
+async fn list_with_retries(rpc: Rpc, request: pb::RangeRequest) -> (usize, usize) {
+    let mut rejected = 0;
     loop {
         match list(&rpc, request.clone()).await {
-            Ok(counted) => return (counted.pairs, refused),
+            Ok(counted) => return (counted.pairs, rejected),
             Err(status) => {
                 assert_eq!(status.code(), Code::Unavailable, "{status:?}");
                 assert!(
@@ -100,31 +101,33 @@ async fn list_stubbornly(rpc: Rpc, request: pb::RangeRequest) -> (usize, usize) 
                         .contains("too many concurrent large requests"),
                     "{status:?}"
                 );
-                refused += 1;
+                rejected += 1;
             }
         }
     }
 }
 
-/// Small requests of another client, one after the other, until told to stop: how long each took.
-async fn others(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
-    let mut took = Vec::new();
+/// Sends small requests in a loop until stopped, and returns their sorted latencies.
+async fn small_requests(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
+    let mut latencies = Vec::new();
     while !stop.load(Ordering::Relaxed) {
-        let begun = Instant::now();
-        rpc.call(put("other", "v")).await.expect("others may write");
+        let started = Instant::now();
+        rpc.call(put("other", "v"))
+            .await
+            .expect("small writes succeed");
         rpc.call(get("list/0000000"))
             .await
-            .expect("others may read");
-        took.push(begun.elapsed());
+            .expect("small reads succeed");
+        latencies.push(started.elapsed());
         tokio::time::sleep(PACE).await;
     }
 
-    took.sort_unstable();
-    took
+    latencies.sort_unstable();
+    latencies
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_all_list_everything_at_once_are_all_served_in_little_memory() {
+async fn concurrent_full_ranges_use_bounded_memory() {
     let keys = number_from_env("KVORUM_TEST_LIST_KEYS", 50_000) as usize;
     let clients = number_from_env("KVORUM_TEST_LIST_CLIENTS", 64) as usize;
     let mib = number_from_env("KVORUM_TEST_LIST_MIB", 256);
@@ -135,48 +138,48 @@ async fn clients_that_all_list_everything_at_once_are_all_served_in_little_memor
 
     let before = status_bytes(server.pid(), "VmRSS");
     let stop = Arc::new(AtomicBool::new(false));
-    let others = tokio::spawn(others(rpc.clone(), stop.clone()));
-    let refused = AtomicUsize::new(0);
-    let begun = Instant::now();
+    let small_requests = tokio::spawn(small_requests(rpc.clone(), stop.clone()));
+    let rejected = AtomicUsize::new(0);
+    let started = Instant::now();
     let mut lists = Vec::new();
 
     for number in 0..clients {
         let mut request = range("list/", "list0");
-        // Some want it sorted, which takes more memory than to pass it on.
+        // Sorted ranges need more memory than those returned in key order.
         if number % 8 == 7 {
             request.sort_order = pb::range_request::SortOrder::Descend.into();
         }
-        lists.push(tokio::spawn(list_stubbornly(
+        lists.push(tokio::spawn(list_with_retries(
             connect(&server).await,
             request,
         )));
     }
 
     for listed in lists {
-        let (pairs, often) = listed.await.expect("no panic");
+        let (pairs, rejections) = listed.await.expect("no panic");
         assert_eq!(pairs, keys);
-        refused.fetch_add(often, Ordering::Relaxed);
+        rejected.fetch_add(rejections, Ordering::Relaxed);
     }
 
-    let elapsed = begun.elapsed();
+    let elapsed = started.elapsed();
     stop.store(true, Ordering::Relaxed);
-    let took = others.await.expect("others are served");
-    let most = status_bytes(server.pid(), "VmHWM");
+    let latencies = small_requests.await.expect("others are served");
+    let peak = status_bytes(server.pid(), "VmHWM");
     println!(
-        "lists: {clients} clients, {keys} keys each, in {elapsed:.1?}, refused {refused:?}; resident {} MiB before, \
-         {} MiB at most, {} MiB of addresses; others: {} put and get, p50 {:?}, p99 {:?}",
+        "lists: {clients} clients, {keys} keys each, in {elapsed:.1?}, {rejected:?} rejections; resident {} MiB before, \
+         peak {} MiB, address space {} MiB; other client: {} put and get pairs, p50 {:?}, p99 {:?}",
         before >> 20,
-        most >> 20,
+        peak >> 20,
         status_bytes(server.pid(), "VmPeak") >> 20,
-        took.len(),
-        took[took.len() / 2],
-        took[took.len() * 99 / 100],
+        latencies.len(),
+        latencies[latencies.len() / 2],
+        latencies[latencies.len() * 99 / 100],
     );
-    assert!(most < mib << 20, "{most} bytes were resident");
+    assert!(peak < mib << 20, "peak resident memory: {peak} bytes");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_memory_of_large_responses_returns_to_the_system() {
+async fn releases_memory_after_large_responses() {
     const KEYS: usize = 80_000;
     const MARGIN: u64 = 24 << 20;
 
@@ -186,11 +189,11 @@ async fn the_memory_of_large_responses_returns_to_the_system() {
     let resident = || status_bytes(server.pid(), "RssAnon");
     let before = resident();
 
-    // How many responses overlap is up to the scheduler, so the burst is repeated until it has left a mark.
+    // How many responses overlap depends on scheduling, so repeat the burst until memory has grown.
     until_async(async || {
         let mut lists = JoinSet::new();
         for _ in 0..16 {
-            lists.spawn(list_stubbornly(
+            lists.spawn(list_with_retries(
                 connect(&server).await,
                 range("list/", "list0"),
             ));
@@ -199,7 +202,7 @@ async fn the_memory_of_large_responses_returns_to_the_system() {
         lists.join_all().await;
         (resident() > before + 2 * MARGIN)
             .then_some(())
-            .ok_or("the responses took no memory")
+            .ok_or("memory did not grow")
     })
     .await;
 

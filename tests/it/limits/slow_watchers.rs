@@ -19,18 +19,18 @@ use crate::support::compare::put;
 use crate::support::rpc::{Duplex, Rpc};
 
 const READERS: usize = 900;
-const SLEEPERS: usize = 100;
+const STALLED: usize = 100;
 const STREAMS_PER_CONNECTION: usize = 50;
 const PUTS_PER_SECOND: u64 = 5000;
 const WRITERS: u64 = 50;
-/// Each reader watches one of so many prefixes, a sleeper a quarter of them.
+/// Each reader watches one of this many prefixes, and each stalled stream a quarter of them.
 const GROUPS: u64 = 100;
-/// Far above what the slowest machine needs between two answers.
-const SILENCE: Duration = Duration::from_secs(60);
+/// Much longer than the gap between two responses on the slowest host.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Sixteen digits of the time in µs, and some weight.
-fn value(begun: Instant) -> String {
-    format!("{:016}{:0240}", begun.elapsed().as_micros(), 0)
+/// Returns a 16-digit timestamp in microseconds, followed by padding.
+fn value(epoch: Instant) -> String {
+    format!("{:016}{:0240}", epoch.elapsed().as_micros(), 0)
 }
 
 fn key(group: u64, number: u64) -> String {
@@ -52,8 +52,8 @@ async fn watch(rpc: &Rpc, from: &str, to: &str) -> Duplex<pb::WatchRequest> {
     duplex
 }
 
-/// Puts at a steady rate from many writers for so long; returns what each group got.
-async fn write(rpc: &Rpc, begun: Instant, seconds: u64, last: &Arc<AtomicI64>) -> Vec<u64> {
+/// Puts at a steady rate from many writers, and returns the number of writes per group.
+async fn write(rpc: &Rpc, epoch: Instant, seconds: u64, last: &Arc<AtomicI64>) -> Vec<u64> {
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         let rpc = rpc.clone();
@@ -65,9 +65,9 @@ async fn write(rpc: &Rpc, begun: Instant, seconds: u64, last: &Arc<AtomicI64>) -
             for number in 0..seconds * PUTS_PER_SECOND / WRITERS {
                 pace.tick().await;
                 let group = (number + writer * 2) % GROUPS;
-                let request = put(&key(group, writer), &value(begun));
-                let answer = rpc.call(request).await.expect("every write succeeds");
-                let revision = answer.header.expect("header").revision;
+                let request = put(&key(group, writer), &value(epoch));
+                let response = rpc.call(request).await.expect("every write succeeds");
+                let revision = response.header.expect("header").revision;
                 last.fetch_max(revision, Ordering::Relaxed);
                 written[group as usize] += 1;
             }
@@ -81,26 +81,29 @@ async fn write(rpc: &Rpc, begun: Instant, seconds: u64, last: &Arc<AtomicI64>) -
         let written = writer.await.expect("writers do not panic");
         all.iter_mut()
             .zip(written)
-            .for_each(|(sum, one)| *sum += one);
+            .for_each(|(sum, count)| *sum += count);
     }
 
     all
 }
 
-/// Events on one stream: how many, and how late each was; revisions must rise.
+/// Count and delays of the events on one stream. Revisions must increase.
 #[derive(Default)]
-struct Seen {
+struct Received {
     count: u64,
     revision: i64,
     delays_us: Vec<u64>,
 }
 
-impl Seen {
-    fn take(&mut self, answer: pb::WatchResponse, now_us: u128) {
-        assert!(!answer.canceled, "{answer:?}");
-        for event in answer.events {
-            let kv = event.kv.expect("an event has a pair");
-            assert!(kv.mod_revision > self.revision, "out of order, or twice");
+impl Received {
+    fn record(&mut self, response: pb::WatchResponse, now_us: u128) {
+        assert!(!response.canceled, "{response:?}");
+        for event in response.events {
+            let kv = event.kv.expect("an event has a key-value pair");
+            assert!(
+                kv.mod_revision > self.revision,
+                "reordered or duplicate event"
+            );
             self.revision = kv.mod_revision;
             self.count += 1;
             let sent_us: u64 = std::str::from_utf8(&kv.value[..16])
@@ -114,61 +117,62 @@ impl Seen {
 
 async fn read(
     mut stream: Duplex<pb::WatchRequest>,
-    begun: Instant,
-    mut wanted: tokio::sync::watch::Receiver<Option<Arc<Vec<u64>>>>,
+    epoch: Instant,
+    mut counts_rx: tokio::sync::watch::Receiver<Option<Arc<Vec<u64>>>>,
     groups: std::ops::Range<usize>,
-) -> Seen {
-    let mut seen = Seen::default();
+) -> Received {
+    let mut received = Received::default();
     loop {
-        let enough = wanted
+        let expected = counts_rx
             .borrow_and_update()
             .as_ref()
             .map(|all| all[groups.clone()].iter().sum::<u64>());
-        if enough.is_some_and(|enough| seen.count >= enough) {
-            return seen;
+        if expected.is_some_and(|expected| received.count >= expected) {
+            return received;
         }
 
         tokio::select! {
-            told = wanted.changed(), if enough.is_none() => told.expect("told before the end"),
-            answer = timeout(SILENCE, stream.next()) => {
-                let answer = answer.unwrap_or_else(|_| panic!(
-                    "nothing for a minute; {} of {enough:?} in {groups:?}, up to revision {}",
-                    seen.count, seen.revision,
+            changed = counts_rx.changed(), if expected.is_none() => changed.expect("the counts are sent"),
+            response = timeout(RESPONSE_TIMEOUT, stream.next()) => {
+                let response = response.unwrap_or_else(|_| panic!(
+                    "no event for a minute; {} of {expected:?} in {groups:?}, up to revision {}",
+                    received.count, received.revision,
                 ));
-                seen.take(answer.expect("the stream is open"), begun.elapsed().as_micros());
+                received.record(response.expect("the stream is open"), epoch.elapsed().as_micros());
             }
         }
     }
 }
 
-struct Figures {
+struct RunStats {
     p50: Duration,
     p99: Duration,
     events: usize,
     puts_per_second: f64,
 }
 
-/// One run: the readers' delays. `sleepers` are streams that nobody reads until the writing is over.
-async fn run(url: &str, seconds: u64, sleepers: usize, pid: u32) -> (Figures, Duration) {
-    let begun = Instant::now();
-    let (tell, wanted) = tokio::sync::watch::channel(None);
-    let mut readers: Vec<JoinHandle<Seen>> = Vec::new();
-    let mut rpc = Rpc::connect(url).await.expect("accepts");
+/// Measures the readers' delays while `stalled_count` other streams are not read until all writes are done.
+async fn run(url: &str, seconds: u64, stalled_count: usize, pid: u32) -> (RunStats, Duration) {
+    let epoch = Instant::now();
+    let (counts_tx, counts_rx) = tokio::sync::watch::channel(None);
+    let mut readers: Vec<JoinHandle<Received>> = Vec::new();
+    let mut rpc = Rpc::connect(url).await.expect("the server is listening");
     for number in 0..READERS {
         if number % STREAMS_PER_CONNECTION == 0 {
-            rpc = Rpc::connect(url).await.expect("accepts");
+            rpc = Rpc::connect(url).await.expect("the server is listening");
         }
         let group = number as u64 % GROUPS;
         let stream = watch(&rpc, &format!("{group:02}/"), &format!("{group:02}0")).await;
         let groups = group as usize..group as usize + 1;
-        readers.push(tokio::spawn(read(stream, begun, wanted.clone(), groups)));
+        readers.push(tokio::spawn(read(stream, epoch, counts_rx.clone(), groups)));
     }
 
-    let mut asleep = Vec::new();
-    for number in 0..sleepers {
-        // Connections of their own: what is not read fills the window that all streams of a connection share.
+    let mut stalled_streams = Vec::new();
+    for number in 0..stalled_count {
+        // Use separate connections, because unread data fills the flow-control window that a connection's streams
+        // share.
         if number % 10 == 0 {
-            rpc = Rpc::connect(url).await.expect("accepts");
+            rpc = Rpc::connect(url).await.expect("the server is listening");
         }
 
         let first = number % 4 * 25;
@@ -178,61 +182,62 @@ async fn run(url: &str, seconds: u64, sleepers: usize, pid: u32) -> (Figures, Du
             &format!("{:02}0", first + 24),
         )
         .await;
-        asleep.push((stream, first..first + 25));
+        stalled_streams.push((stream, first..first + 25));
     }
 
-    let writer = Rpc::connect(url).await.expect("accepts");
+    let writer = Rpc::connect(url).await.expect("the server is listening");
     let last = Arc::new(AtomicI64::new(0));
     let started = Instant::now();
-    let written = Arc::new(write(&writer, begun, seconds, &last).await);
+    let written = Arc::new(write(&writer, epoch, seconds, &last).await);
     let puts_per_second = written.iter().sum::<u64>() as f64 / started.elapsed().as_secs_f64();
-    tell.send_replace(Some(written.clone()));
+    counts_tx.send_replace(Some(written.clone()));
 
     let mut delays = Vec::new();
     for reader in readers {
         delays.extend(reader.await.expect("every event once, in order").delays_us);
     }
 
-    let grown = status_bytes(pid, "VmRSS") >> 20;
-    println!("slow watchers: {sleepers} asleep, resident {grown} MiB at the end of the writing");
-    let woken = Instant::now();
-    let waking: Vec<_> = asleep
+    let resident = status_bytes(pid, "VmRSS") >> 20;
+    println!("slow watchers: {stalled_count} stalled, {resident} MiB resident after the writes");
+    let resumed_at = Instant::now();
+    let resumed: Vec<_> = stalled_streams
         .into_iter()
-        .map(|(stream, groups)| tokio::spawn(read(stream, begun, wanted.clone(), groups)))
+        .map(|(stream, groups)| tokio::spawn(read(stream, epoch, counts_rx.clone(), groups)))
         .collect();
-    for sleeper in waking {
-        sleeper.await.expect("every event once, in order");
+    for task in resumed {
+        task.await.expect("every event once, in order");
     }
 
     delays.sort_unstable();
-    let at = |share: usize| Duration::from_micros(delays[(delays.len() - 1) * share / 100]);
-    let figures = Figures {
+    let at =
+        |percentile: usize| Duration::from_micros(delays[(delays.len() - 1) * percentile / 100]);
+    let stats = RunStats {
         p50: at(50),
         p99: at(99),
         events: delays.len(),
         puts_per_second,
     };
-    (figures, woken.elapsed())
+    (stats, resumed_at.elapsed())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams_that_are_not_read_harm_nobody_and_lose_nothing() {
+async fn stalled_watchers_lose_no_events_and_delay_no_others() {
     let seconds = number_from_env("KVORUM_TEST_SLOW_SECONDS", 4);
     let dir = TestDir::new("slow-watchers");
     let server = ServerOptions::new(&dir).start();
-    for sleepers in [0, SLEEPERS] {
-        let (figures, catching_up) = run(&server.url(), seconds, sleepers, server.pid()).await;
+    for stalled_count in [0, STALLED] {
+        let (stats, catching_up) = run(&server.url(), seconds, stalled_count, server.pid()).await;
         println!(
-            "slow watchers: {READERS} read, {sleepers} do not: {:.0} puts/s, {} events, delay p50 {:?} p99 {:?}; \
-             the sleepers had everything {catching_up:.1?} after they woke; resident {} MiB at most",
-            figures.puts_per_second,
-            figures.events,
-            figures.p50,
-            figures.p99,
+            "slow watchers: {READERS} reading, {stalled_count} stalled: {:.0} puts/s, {} events, delay p50 {:?} p99 {:?}; \
+             stalled streams caught up in {catching_up:.1?}; peak resident {} MiB",
+            stats.puts_per_second,
+            stats.events,
+            stats.p50,
+            stats.p99,
             status_bytes(server.pid(), "VmHWM") >> 20,
         );
     }
 
-    let most = status_bytes(server.pid(), "VmHWM");
-    assert!(most < 512 << 20, "{most} bytes were resident");
+    let peak = status_bytes(server.pid(), "VmHWM");
+    assert!(peak < 512 << 20, "peak resident memory: {peak} bytes");
 }

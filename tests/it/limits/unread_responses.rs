@@ -1,4 +1,4 @@
-//! A client that asks for large values and reads nothing, with windows as large as HTTP/2 allows.
+//! A client that requests large values and never reads the responses, with maximum HTTP/2 windows.
 
 use h2::client::Builder;
 use http::Request;
@@ -19,21 +19,23 @@ const VALUE_BYTES: usize = 200_000;
 const CALLS: usize = 2_000;
 /// A quarter of what the responses would take.
 const GROWTH_MAX: u64 = 100 << 20;
-/// Reads of another client meanwhile.
+/// Number of concurrent reads by another client.
 const READS: usize = 50;
 
 /// Sends the calls and never reads from the socket, for as long as the returned value lives.
 async fn call_and_never_read(server: &Server, method: &str) -> impl Sized + use<> {
-    let socket = TcpStream::connect(server.address()).await.expect("up");
+    let socket = TcpStream::connect(server.address())
+        .await
+        .expect("the server is listening");
     let (unread, write) = socket.into_split();
-    let (silence, kept) = tokio::io::duplex(1);
+    let (empty_input, kept) = tokio::io::duplex(1);
     let (sender, connection) = Builder::new()
         .initial_window_size(i32::MAX.cast_unsigned())
         .initial_connection_window_size(i32::MAX.cast_unsigned())
         .initial_max_send_streams(CALLS)
-        .handshake::<_, Bytes>(tokio::io::join(silence, write))
+        .handshake::<_, Bytes>(tokio::io::join(empty_input, write))
         .await
-        .expect("nothing is awaited");
+        .expect("the handshake needs no response");
     let connection = tokio::spawn(connection);
     let message = get(KEY).encode_to_vec();
 
@@ -43,7 +45,7 @@ async fn call_and_never_read(server: &Server, method: &str) -> impl Sized + use<
     framed.put_slice(&message);
 
     let framed = framed.freeze();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..CALLS {
         let request = Request::post(format!("http://localhost/etcdserverpb.KV/{method}"))
             .header("content-type", "application/grpc")
@@ -51,16 +53,16 @@ async fn call_and_never_read(server: &Server, method: &str) -> impl Sized + use<
             .body(())
             .expect("a request");
         let mut sender = sender.clone().ready().await.expect("open");
-        let (answer, mut sending) = sender.send_request(request, false).expect("open");
+        let (response, mut sending) = sender.send_request(request, false).expect("open");
         sending.send_data(framed.clone(), true).expect("open");
-        answers.push(answer);
+        responses.push(response);
     }
 
-    (unread, kept, connection, answers)
+    (unread, kept, connection, responses)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn responses_that_nobody_reads_take_little_memory_and_others_are_served() {
+async fn unread_responses_use_bounded_memory() {
     flood("Range", "unary").await;
     flood("RangeStream", "server_stream").await;
 }
@@ -69,18 +71,23 @@ async fn flood(method: &str, kind: &str) {
     let dir = TestDir::new(method);
     let options = ServerOptions::new(&dir).flag("--large-request-memory=32MiB");
     let server = options.start();
-    let rpc = Rpc::connect(&server.url()).await.expect("up");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     let stored = rpc.call(put(KEY, &"v".repeat(VALUE_BYTES))).await;
     stored.expect("stored");
 
     let before = status_bytes(server.pid(), "VmRSS");
     let unread = call_and_never_read(&server, method).await;
-    let begun = format!(
+    let started_series = format!(
         "grpc_server_started_total{{grpc_method=\"{method}\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"{kind}\"}} {CALLS}"
     );
     until_async(async || {
         let metrics = fetch(&server.address(), "/metrics");
-        metrics.contains(&begun).then_some(()).ok_or(metrics)
+        metrics
+            .contains(&started_series)
+            .then_some(())
+            .ok_or(metrics)
     })
     .await;
     for _ in 0..READS {
@@ -95,19 +102,23 @@ async fn flood(method: &str, kind: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_keep_alive_stream_that_is_not_read_holds_no_call_permit() {
+async fn unread_keep_alive_holds_no_call_permit() {
     const RENEWALS: usize = 50_000;
 
     let dir = TestDir::new("unread-renewals");
     let server = ServerOptions::new(&dir)
         .flag("--max-client-calls=4")
         .start();
-    let rpc = Rpc::connect(&server.url()).await.expect("up");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is listening");
     let granted = rpc.call(pb::LeaseGrantRequest { ttl: 600, id: 1 }).await;
     granted.expect("granted");
 
     // With a window of zero, no response can be sent.
-    let socket = TcpStream::connect(server.address()).await.expect("up");
+    let socket = TcpStream::connect(server.address())
+        .await
+        .expect("the server is listening");
     let handshake = Builder::new()
         .initial_window_size(0)
         .handshake::<_, Bytes>(socket);

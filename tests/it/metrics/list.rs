@@ -3,7 +3,7 @@
 
 use super::text::{Family, Kind};
 
-/// `name type labels buckets marks`; buckets are the first and how many, each twice the one before.
+/// Columns: `name type labels buckets marks`. `a*2^n` means `n` exponential buckets, starting at `a`.
 const TABLE: &str = "\
 etcd_cluster_version gauge cluster_version - E
 etcd_debugging_auth_revision gauge - - -
@@ -126,7 +126,7 @@ pub(super) struct Listed {
     pub(super) marks: &'static str,
 }
 
-/// The buckets that Prometheus' library takes if it is told none.
+/// The default buckets of the Prometheus client library.
 const DEFAULT_BUCKETS: &str = "0.005,0.01,0.025,0.05,0.1,0.25,0.5,1,2.5,5,10";
 
 /// All lines of the table.
@@ -137,7 +137,7 @@ pub(super) fn listed() -> Vec<Listed> {
 fn line(line: &'static str) -> Listed {
     let columns: Vec<_> = line.split(' ').collect();
     let [name, kind, labels, buckets, marks] = columns[..] else {
-        panic!("{line:?} has not five columns");
+        panic!("{line:?} does not have five columns");
     };
 
     let labels = labels.split(',').filter(|label| *label != "-");

@@ -6,21 +6,21 @@ use std::{
     net::TcpStream,
 };
 
-/// The body of one GET; the server must answer 200.
+/// Sends a GET request, asserts status 200, and returns the body.
 pub(crate) fn fetch(address: &str, path: &str) -> String {
-    let (status, body) = ask(address, path);
+    let (status, body) = http_get(address, path);
     assert_eq!(status, "200", "{path}: {body}");
     body
 }
 
-/// Status and body of one GET.
-pub(super) fn ask(address: &str, path: &str) -> (String, String) {
+/// Sends a GET request and returns the status and body.
+pub(super) fn http_get(address: &str, path: &str) -> (String, String) {
     let mut socket = TcpStream::connect(address).expect("the server accepts connections");
-    // HTTP/1.0, so that the body comes in one piece.
+    // HTTP/1.0 avoids chunked encoding.
     write!(socket, "GET {path} HTTP/1.0\r\nhost: {address}\r\n\r\n").expect("open");
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).expect("text");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+    let mut response = String::new();
+    socket.read_to_string(&mut response).expect("text");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.split(' ').nth(1).expect("a status line");
     (status.to_owned(), body.to_owned())
 }
@@ -46,33 +46,33 @@ impl Kind {
     }
 }
 
-/// The shape of all series of one name.
+/// Type, labels and buckets of a metric family.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Family {
     pub(super) kind: Kind,
     /// Names of labels, without `le`.
     pub(super) labels: BTreeSet<String>,
-    /// Upper ends of the buckets, the last of them infinite; empty if it is no histogram.
+    /// Upper bounds of the buckets, including +Inf. Empty unless this is a histogram.
     pub(super) bounds: Vec<f64>,
 }
 
-/// A scrape.
+/// A parsed `/metrics` response.
 #[derive(Debug, Default)]
 pub(super) struct Scrape {
     pub(super) families: BTreeMap<String, Family>,
     pub(super) samples: BTreeMap<String, f64>,
-    helped: BTreeSet<String>,
+    with_help: BTreeSet<String>,
 }
 
 impl Scrape {
-    pub(super) fn of(address: &str) -> Self {
+    pub(super) fn fetch(address: &str) -> Self {
         let text = fetch(address, "/metrics");
         let mut scrape = Self::default();
         for line in text.lines() {
             scrape.line(line);
         }
         for name in scrape.families.keys() {
-            assert!(scrape.helped.contains(name), "{name} has no help");
+            assert!(scrape.with_help.contains(name), "{name} has no help");
         }
         scrape
     }
@@ -86,10 +86,10 @@ impl Scrape {
                 bounds: Vec::new(),
             };
             let before = self.families.insert(name.to_owned(), family);
-            assert!(before.is_none(), "{name} comes twice");
+            assert!(before.is_none(), "{name} is declared twice");
         } else if let Some(help) = line.strip_prefix("# HELP ") {
-            let (name, _) = help.split_once(' ').expect("a name and a help");
-            self.helped.insert(name.to_owned());
+            let (name, _) = help.split_once(' ').expect("a name and a help text");
+            self.with_help.insert(name.to_owned());
         } else {
             self.sample(line);
         }
@@ -116,10 +116,7 @@ impl Scrape {
             }
         }
 
-        assert!(
-            names.is_sorted(),
-            "labels are in alphabetical order: {line}"
-        );
+        assert!(names.is_sorted(), "labels are not sorted: {line}");
 
         if family.kind != Kind::Summary {
             family.labels.extend(names);
@@ -137,7 +134,7 @@ impl Scrape {
             .unwrap_or_else(|| panic!("{name} has no type"))
     }
 
-    /// The value of a series, written as the server writes it; 0 if there is none.
+    /// Returns the value of a series, given exactly as exported, or 0 if it is missing.
     pub(super) fn value(&self, series: &str) -> f64 {
         self.samples.get(series).copied().unwrap_or(0.0)
     }

@@ -1,5 +1,4 @@
-//! Cluster of three members, two of which are lost: the survivor with the longest log can continue, the others are
-//! rejected.
+//! Recovery from the loss of a quorum: only the survivor with the most recent log may continue as a single member.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,19 +10,19 @@ use kvorum_storage::{Disk, RaftLog, RaftLogOptions, RealDisk};
 use kvorum_tests::process::{ServerOptions, TestDir};
 use prost::Message;
 
-use super::{connect, done, not_done, path};
-use crate::snapshot::content::everything;
+use super::{connect, path, run_failing, run_ok};
+use crate::snapshot::content::range_all;
 use crate::support::compare::{get, put};
 
 const CLUSTER: &str = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
 
-/// Files of the three members of a new cluster.
-async fn three(dir: &TestDir) -> Vec<PathBuf> {
+/// Creates the data directories of a new three-member cluster.
+async fn restore_three_members(dir: &TestDir) -> Vec<PathBuf> {
     let member = ServerOptions::new(dir).start();
     let rpc = connect(&member).await;
     rpc.call(put("first", "1")).await.expect("put");
     let file = dir.path().join("saved.db");
-    done(&[
+    run_ok(&[
         "snapshot",
         "save",
         path(&file),
@@ -35,7 +34,7 @@ async fn three(dir: &TestDir) -> Vec<PathBuf> {
     let restore = |(name, port): (&str, &str)| {
         let data = dir.path().join(name);
         let url = format!("http://127.0.0.1:{port}");
-        done(&[
+        run_ok(&[
             "snapshot",
             "restore",
             path(&file),
@@ -56,12 +55,12 @@ async fn three(dir: &TestDir) -> Vec<PathBuf> {
 /// Appends puts to a log as a leader of term 3 would: entries 2 to `last`, known to be committed up to `commit`.
 fn append(data: &Path, last: u64, commit: u64) {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(data.join("log")));
-    let behind_first_state = RaftLogOptions {
+    let after_snapshot = RaftLogOptions {
         applied: Some(1),
         base: Some((1, 1)),
         ..RaftLogOptions::default()
     };
-    let (mut log, _) = RaftLog::open(disk, behind_first_state).expect("opens");
+    let (mut log, _) = RaftLog::open(disk, after_snapshot).expect("opens");
 
     let entries = (2..=last).map(|index| {
         let command = Command {
@@ -87,31 +86,31 @@ fn append(data: &Path, last: u64, commit: u64) {
         vote: 0,
         commit,
     };
-    let group = LogBatch {
+    let log_batch = LogBatch {
         number: 1,
         entries: entries.collect(),
         hard_state: Some(hard_state),
     };
-    log.append(&[group]).expect("appends");
-    log.write_sync_marker().expect("settles");
+    log.append(&[log_batch]).expect("appends");
+    log.write_sync_marker().expect("the marker is written");
 }
 
 /// Arguments of the command that continues with a single member.
-fn force<'a>(data: &'a Path, more: &[&'a str]) -> Vec<&'a str> {
-    let words = ["recover", "--force-single", "--data-dir", path(data)];
-    words.iter().chain(more).copied().collect()
+fn force_single_args<'a>(data: &'a Path, extra_args: &[&'a str]) -> Vec<&'a str> {
+    let args = ["recover", "--force-single", "--data-dir", path(data)];
+    args.iter().chain(extra_args).copied().collect()
 }
 
 #[tokio::test]
-async fn the_longest_log_goes_on_alone_and_loses_nothing() {
+async fn force_single_requires_most_recent_log() {
     let dir = TestDir::new("recover");
-    let data = three(&dir).await;
+    let data = restore_three_members(&dir).await;
     append(&data[0], 12, 9);
     append(&data[1], 20, 9);
 
     let lines: Vec<String> = data[..2]
         .iter()
-        .map(|data| done(&["recover", "inspect", "--data-dir", path(data)]))
+        .map(|data| run_ok(&["recover", "inspect", "--data-dir", path(data)]))
         .collect();
     assert!(
         lines[0].contains("last=12.3 commit=9 applied=1"),
@@ -122,25 +121,28 @@ async fn the_longest_log_goes_on_alone_and_loses_nothing() {
         "{lines:?}"
     );
 
-    // By its line, by its directory, and by its bare figures.
+    // The other survivor can be given as its `inspect` line, its directory, or an index and term.
     for known in [lines[1].trim(), path(&data[1]), "20.3", "2.4"] {
-        let said = not_done(&force(&data[0], &["--known-last", known]));
+        let output = run_failing(&force_single_args(&data[0], &["--known-last", known]));
         assert!(
-            said.contains("another survivor has a more recent log"),
-            "{said}"
+            output.contains("another survivor has a more recent log"),
+            "{output}"
         );
     }
 
-    let said = not_done(&force(&data[1], &[]));
-    assert!(said.contains("--sole-survivor"), "{said}");
+    let output = run_failing(&force_single_args(&data[1], &[]));
+    assert!(output.contains("--sole-survivor"), "{output}");
 
-    let printed = done(&force(&data[1], &["--known-last", lines[0].trim()]));
+    let printed = run_ok(&force_single_args(
+        &data[1],
+        &["--known-last", lines[0].trim()],
+    ));
     assert!(
         printed.contains("11 entries of it not known to be committed"),
         "{printed}"
     );
 
-    let line = done(&["recover", "inspect", "--data-dir", path(&data[1])]);
+    let line = run_ok(&["recover", "inspect", "--data-dir", path(&data[1])]);
     assert!(line.contains("applied=20"), "{line}");
 
     let options = ServerOptions {
@@ -149,7 +151,7 @@ async fn the_longest_log_goes_on_alone_and_loses_nothing() {
     };
     let mut member = options.start();
     let rpc = connect(&member).await;
-    let (revision, pairs) = everything(&rpc, 0).await;
+    let (revision, pairs) = range_all(&rpc, 0).await;
     assert_eq!(pairs.len(), 20);
     assert_eq!(revision, 21 + 1_000_000_000);
 
@@ -163,25 +165,28 @@ async fn the_longest_log_goes_on_alone_and_loses_nothing() {
     assert_eq!(written.header.expect("header").revision, revision + 1);
     assert!(member.terminate().success());
 
-    let said = not_done(&force(&data[1], &["--sole-survivor"]));
-    assert!(said.contains("only voter"), "{said}");
+    let output = run_failing(&force_single_args(&data[1], &["--sole-survivor"]));
+    assert!(output.contains("only voter"), "{output}");
     let member = options.start();
     let rpc = connect(&member).await;
     assert_eq!(rpc.call(get("after")).await.expect("range").count, 1);
 }
 
 #[tokio::test]
-async fn a_member_that_runs_and_a_directory_without_one_are_refused() {
+async fn rejects_running_member_and_missing_data_dir() {
     let dir = TestDir::new("recover-refused");
     let options = ServerOptions::new(&dir);
     let member = options.start();
-    let said = not_done(&["recover", "inspect", "--data-dir", path(&options.data_dir)]);
-    assert!(said.contains(&format!("pid {}", member.pid())), "{said}");
-
-    let nothing = dir.path().join("nothing");
-    let said = not_done(&["recover", "inspect", "--data-dir", path(&nothing)]);
+    let output = run_failing(&["recover", "inspect", "--data-dir", path(&options.data_dir)]);
     assert!(
-        said.contains("holds no member") && !nothing.exists(),
-        "{said}"
+        output.contains(&format!("pid {}", member.pid())),
+        "{output}"
+    );
+
+    let missing = dir.path().join("nothing");
+    let output = run_failing(&["recover", "inspect", "--data-dir", path(&missing)]);
+    assert!(
+        output.contains("holds no member") && !missing.exists(),
+        "{output}"
     );
 }

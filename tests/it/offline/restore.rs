@@ -8,12 +8,12 @@ use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
 use kvorum_tests::reference;
 use tonic::Code;
 
-use super::{connect, done, not_done, path};
-use crate::snapshot::content::{everything, hash_kv, leases, many, mixed};
-use crate::support::compare::{get, put, refused};
+use super::{connect, path, run_failing, run_ok};
+use crate::snapshot::content::{hash_kv, leases, range_all, write_many, write_mixed};
+use crate::support::compare::{assert_rejected, get, put};
 use crate::support::rpc::Rpc;
 
-/// Options of a member whose files lie elsewhere than usual.
+/// Returns options with a custom data directory.
 fn member_in(dir: &TestDir, data_dir: &Path) -> ServerOptions {
     ServerOptions {
         data_dir: data_dir.to_path_buf(),
@@ -27,14 +27,14 @@ async fn ids(rpc: &Rpc) -> (u64, u64) {
     (header.cluster_id, header.member_id)
 }
 
-/// Saves from `server`, restores, starts what came out and compares.
-async fn comes_back(dir: &TestDir, server: &Server) {
+/// Saves a snapshot of `server`, restores and starts it, and compares the content.
+async fn assert_round_trip(dir: &TestDir, server: &Server) {
     let saved = connect(server).await;
-    mixed(&saved).await;
-    many(&saved, 3000, 50).await;
+    write_mixed(&saved).await;
+    write_many(&saved, 3000, 50).await;
     let file = dir.path().join("saved.db");
     let data = dir.path().join("restored");
-    let printed = done(&[
+    let printed = run_ok(&[
         "snapshot",
         "save",
         path(&file),
@@ -43,7 +43,7 @@ async fn comes_back(dir: &TestDir, server: &Server) {
     ]);
     assert!(printed.contains("Snapshot saved at"), "{printed}");
 
-    let printed = done(&[
+    let printed = run_ok(&[
         "snapshot",
         "restore",
         path(&file),
@@ -55,14 +55,14 @@ async fn comes_back(dir: &TestDir, server: &Server) {
     let mut options = member_in(dir, &data);
     let mut member = options.start();
     let restored = connect(&member).await;
-    let before = everything(&saved, 0).await;
-    let after = everything(&restored, 0).await;
+    let before = range_all(&saved, 0).await;
+    let after = range_all(&restored, 0).await;
     assert!(before == after, "the pairs or their revisions differ");
 
     let status = restored.call(pb::StatusRequest {}).await.expect("status");
     assert_eq!(status.leader, ids(&restored).await.1);
-    for back in 0..30 {
-        let at = before.0 - back;
+    for age in 0..30 {
+        let at = before.0 - age;
         assert_eq!(
             hash_kv(&restored, at).await,
             hash_kv(&saved, at).await,
@@ -75,44 +75,44 @@ async fn comes_back(dir: &TestDir, server: &Server) {
     let header = restored.call(put("new", "1")).await.expect("put").header;
     assert_eq!(header.expect("header").revision, before.0 + 1);
 
-    // What was restored is as durable as anything else.
-    let own = ids(&restored).await;
+    // The restored data survives a crash.
+    let restored_ids = ids(&restored).await;
     member.kill();
     options.client_port = 0;
 
     let member = options.start();
     let restored = connect(&member).await;
-    assert_eq!(ids(&restored).await, own);
-    assert_eq!(everything(&restored, before.0).await.1, before.1);
+    assert_eq!(ids(&restored).await, restored_ids);
+    assert_eq!(range_all(&restored, before.0).await.1, before.1);
 
     let found = restored.call(get("new")).await.expect("range");
     assert_eq!(found.kvs.len(), 1);
 }
 
 #[tokio::test]
-async fn a_snapshot_of_kvorum_comes_back() {
+async fn restores_kvorum_snapshot() {
     let dir = TestDir::new("restore-own");
     let member = ServerOptions::new(&dir).start();
-    comes_back(&dir, &member).await;
+    assert_round_trip(&dir, &member).await;
 }
 
 #[tokio::test]
-async fn a_snapshot_of_a_real_etcd_comes_back() {
+async fn restores_etcd_snapshot() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
     let dir = TestDir::new("restore-etcd");
     let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
-    comes_back(&dir, &server).await;
+    assert_round_trip(&dir, &server).await;
 }
 
-/// A small snapshot, saved.
+/// Saves a small snapshot and returns its path.
 async fn saved(dir: &TestDir) -> PathBuf {
     let member = ServerOptions::new(dir).start();
     let rpc = connect(&member).await;
-    mixed(&rpc).await;
+    write_mixed(&rpc).await;
     let file = dir.path().join("saved.db");
-    done(&[
+    run_ok(&[
         "snapshot",
         "save",
         path(&file),
@@ -123,22 +123,22 @@ async fn saved(dir: &TestDir) -> PathBuf {
 }
 
 #[tokio::test]
-async fn the_figures_are_those_that_etcds_tool_shows() {
+async fn snapshot_status_matches_etcdutl() {
     let dir = TestDir::new("snapshot-status");
     let file = saved(&dir).await;
-    let ours = done(&["snapshot", "status", path(&file)]);
+    let ours = run_ok(&["snapshot", "status", path(&file)]);
     let ours: Vec<&str> = ours.trim().split(", ").collect();
     assert_eq!(ours.len(), 5, "{ours:?}");
 
-    // 170 of mixed() are left of 256, and beside them leased, large and 99 of several.
+    // `write_mixed` leaves 170 of its 256 keys, plus `leased`, `large` and 99 keys from a transaction.
     assert_eq!((ours[2], ours[4]), ("271", "3.6.0"));
-    let table = done(&["snapshot", "status", path(&file), "-w", "table"]);
+    let table = run_ok(&["snapshot", "status", path(&file), "-w", "table"]);
     assert!(
         table.contains("TOTAL KEYS") && table.contains(ours[0]),
         "{table}"
     );
 
-    let json = done(&["snapshot", "status", path(&file), "--write-out=json"]);
+    let json = run_ok(&["snapshot", "status", path(&file), "--write-out=json"]);
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!(json["totalKey"], 271);
     assert_eq!(
@@ -154,42 +154,42 @@ async fn the_figures_are_those_that_etcds_tool_shows() {
 }
 
 #[tokio::test]
-async fn a_damaged_snapshot_is_refused_and_leaves_nothing() {
+async fn rejects_corrupt_snapshot_without_side_effects() {
     let dir = TestDir::new("restore-damaged");
     let file = saved(&dir).await;
-    let sound = fs::read(&file).expect("the snapshot");
+    let intact = fs::read(&file).expect("the snapshot");
     let data = dir.path().join("restored");
     let bad = dir.path().join("bad.db");
-    let places = [
+    let offsets = [
         0,
         17,
         4096 + 8,
-        sound.len() / 2,
-        sound.len() - 40,
-        sound.len() - 1,
+        intact.len() / 2,
+        intact.len() - 40,
+        intact.len() - 1,
     ];
-    for place in places {
-        let mut bytes = sound.clone();
-        bytes[place] ^= 4;
+    for offset in offsets {
+        let mut bytes = intact.clone();
+        bytes[offset] ^= 4;
         fs::write(&bad, &bytes).expect("a file");
-        let said = not_done(&["snapshot", "restore", path(&bad), "--data-dir", path(&data)]);
+        let output = run_failing(&["snapshot", "restore", path(&bad), "--data-dir", path(&data)]);
         assert!(
-            said.contains("expected sha256") && said.contains("bad.db"),
-            "{place}: {said}"
+            output.contains("expected sha256") && output.contains("bad.db"),
+            "{offset}: {output}"
         );
-        assert!(!data.exists(), "{place}");
-        not_done(&["snapshot", "status", path(&bad)]);
+        assert!(!data.exists(), "{offset}");
+        run_failing(&["snapshot", "status", path(&bad)]);
     }
 
-    for length in [0, 31, 512, sound.len() - 32, sound.len() - 4096] {
-        fs::write(&bad, &sound[..length]).expect("a file");
-        not_done(&["snapshot", "restore", path(&bad), "--data-dir", path(&data)]);
-        assert!(!data.exists(), "cut to {length}");
+    for length in [0, 31, 512, intact.len() - 32, intact.len() - 4096] {
+        fs::write(&bad, &intact[..length]).expect("a file");
+        run_failing(&["snapshot", "restore", path(&bad), "--data-dir", path(&data)]);
+        assert!(!data.exists(), "truncated to {length}");
     }
 
-    // Without its digest it is the file of a data directory, which is taken if one says so.
-    fs::write(&bad, &sound[..sound.len() - 32]).expect("a file");
-    done(&[
+    // Without the digest, it is a plain database file, which `--skip-hash-check` accepts.
+    fs::write(&bad, &intact[..intact.len() - 32]).expect("a file");
+    run_ok(&[
         "snapshot",
         "restore",
         path(&bad),
@@ -200,34 +200,34 @@ async fn a_damaged_snapshot_is_refused_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_directory_that_holds_something_is_not_restored_into() {
+async fn rejects_nonempty_data_dir() {
     let dir = TestDir::new("restore-full");
     let file = saved(&dir).await;
     let data = dir.path().join("restored");
     let file = path(&file);
     let directory = path(&data);
     let restore = ["snapshot", "restore", file, "--data-dir", directory];
-    done(&restore);
+    run_ok(&restore);
 
     let identity = data.join("member.json");
     let before = fs::read(&identity).expect("the identity");
-    let said = not_done(&restore);
-    assert!(said.contains("not empty"), "{said}");
+    let output = run_failing(&restore);
+    assert!(output.contains("not empty"), "{output}");
     assert_eq!(fs::read(&identity).expect("the identity"), before);
 
-    // Unless that is left from a restore that was interrupted.
+    // The leftovers of an interrupted restore may be overwritten.
     fs::remove_file(&identity).expect("exists");
     fs::write(data.join("restoring"), "").expect("a file");
-    done(&restore);
+    run_ok(&restore);
     assert!(identity.exists() && !data.join("restoring").exists());
 }
 
 #[tokio::test]
-async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
+async fn bump_revision_compacts_old_revisions() {
     let dir = TestDir::new("restore-bump");
     let file = saved(&dir).await;
     let data = dir.path().join("restored");
-    let said = not_done_usage(&[
+    let output = run_with_usage_error(&[
         "snapshot",
         "restore",
         path(&file),
@@ -235,10 +235,10 @@ async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
         path(&data),
         "--bump-revision=5",
     ]);
-    assert!(said.contains("mark-compacted"), "{said}");
+    assert!(output.contains("mark-compacted"), "{output}");
 
     let bump = ["--bump-revision=1000000", "--mark-compacted"];
-    let words = [
+    let args = [
         "snapshot",
         "restore",
         path(&file),
@@ -247,9 +247,9 @@ async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
         bump[0],
         bump[1],
     ];
-    done(&words);
+    run_ok(&args);
 
-    let ours = done(&["snapshot", "status", path(&file)]);
+    let ours = run_ok(&["snapshot", "status", path(&file)]);
     let saved: i64 = ours
         .split(", ")
         .nth(1)
@@ -259,14 +259,14 @@ async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
 
     let member = member_in(&dir, &data).start();
     let rpc = connect(&member).await;
-    let (revision, pairs) = everything(&rpc, 0).await;
+    let (revision, pairs) = range_all(&rpc, 0).await;
     assert_eq!((revision, pairs.len()), (saved + 1_000_000, 271));
 
     let old = pb::RangeRequest {
         revision: saved,
         ..get("leased")
     };
-    refused(
+    assert_rejected(
         rpc.call(old).await,
         Code::OutOfRange,
         "etcdserver: mvcc: required revision has been compacted",
@@ -275,15 +275,15 @@ async fn a_raised_revision_is_never_issued_again_and_ends_old_watches() {
     assert_eq!(header.expect("header").revision, saved + 1_000_001);
 }
 
-/// Usage errors are clap's, and its exit code.
-fn not_done_usage(words: &[&str]) -> String {
-    let (code, printed) = super::tool(words);
+/// Runs a command that must fail with clap's exit code for usage errors.
+fn run_with_usage_error(args: &[&str]) -> String {
+    let (code, printed) = super::run_cli(args);
     assert_eq!(code, 2, "{printed}");
     printed
 }
 
 #[tokio::test]
-async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
+async fn restored_members_agree_on_ids() {
     let dir = TestDir::new("restore-three");
     let file = saved(&dir).await;
     let cluster = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
@@ -294,7 +294,7 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
         ("c", "http://127.0.0.1:3"),
     ] {
         let data = dir.path().join(name);
-        done(&[
+        run_ok(&[
             "snapshot",
             "restore",
             path(&file),
@@ -308,7 +308,7 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
             url,
         ]);
 
-        let line = done(&["recover", "inspect", "--data-dir", path(&data)]);
+        let line = run_ok(&["recover", "inspect", "--data-dir", path(&data)]);
         assert!(line.contains("last=1.1 commit=1 applied=1"), "{line}");
         let word = |name: &str| {
             let word = line.split(' ').find_map(|word| word.strip_prefix(name));
@@ -324,11 +324,11 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
 
     let voters: Vec<&str> = seen[0].2.split(',').collect();
     let mut members: Vec<&str> = seen.iter().map(|s| s.0.as_str()).collect();
-    members.sort_by_key(|id| u64::from_str_radix(id, 16).expect("an id"));
+    members.sort_by_key(|id| u64::from_str_radix(id, 16).expect("a member ID"));
     assert_eq!(members, voters);
 
     let data = dir.path().join("d");
-    let said = not_done(&[
+    let output = run_failing(&[
         "snapshot",
         "restore",
         path(&file),
@@ -339,9 +339,9 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
         "--initial-cluster",
         cluster,
     ]);
-    assert!(said.contains("no member called \"d\""), "{said}");
+    assert!(output.contains("no member called \"d\""), "{output}");
 
-    let said = not_done(&[
+    let output = run_failing(&[
         "snapshot",
         "restore",
         path(&file),
@@ -354,6 +354,6 @@ async fn members_of_one_cluster_are_restored_with_ids_that_agree() {
         "--initial-advertise-peer-urls",
         "http://127.0.0.1:9",
     ]);
-    assert!(said.contains("must be the same"), "{said}");
+    assert!(output.contains("must be the same"), "{output}");
     assert!(!data.exists());
 }

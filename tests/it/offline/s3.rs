@@ -1,4 +1,4 @@
-//! Backups on an S3 server with TLS, whose certificate a private authority has signed.
+//! Backups on an S3 server whose TLS certificate is from a private CA.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
@@ -15,7 +15,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 const EMPTY_BUCKET: &str = "<ListBucketResult><Name>b</Name><KeyCount>0</KeyCount>\
                             <IsTruncated>false</IsTruncated></ListBucketResult>";
 
-/// Starts a server with an empty bucket, and returns its port. It ends with the process.
+/// Starts a server with an empty bucket and returns its port. It runs until the process exits.
 fn serve(authority: &CertifiedIssuer<'_, KeyPair>, name: &str) -> u16 {
     let key = KeyPair::generate().expect("a key");
     let certificate = CertificateParams::new([name.to_owned()]).expect("a name");
@@ -27,30 +27,30 @@ fn serve(authority: &CertifiedIssuer<'_, KeyPair>, name: &str) -> u16 {
             .expect("versions")
             .with_no_client_auth()
             .with_single_cert(vec![certificate.der().clone()], key)
-            .expect("belong together");
+            .expect("the key matches the certificate");
     let config = Arc::new(config);
 
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-    let port = listener.local_addr().expect("is bound").port();
+    let port = listener.local_addr().expect("bound").port();
     thread::spawn(move || {
         for socket in listener.incoming().flatten() {
-            let session = ServerConnection::new(Arc::clone(&config)).expect("is valid");
+            let session = ServerConnection::new(Arc::clone(&config)).expect("valid");
             let mut stream = StreamOwned::new(session, socket);
             let mut request = [0; 4096];
 
-            // A client that refuses the certificate sends no request.
+            // A client that rejects the certificate sends no request.
             if stream.read(&mut request).is_ok_and(|length| length > 0) {
                 let length = EMPTY_BUCKET.len();
                 let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n");
                 let sent = stream.write_all((head + EMPTY_BUCKET).as_bytes());
-                sent.expect("the client reads the answer");
+                sent.expect("the client reads the response");
             }
         }
     });
     port
 }
 
-/// Looks for backups on the server, and returns the error.
+/// Tries to restore from the server and returns the error.
 fn restore(dir: &Path, port: u16, ca_file: Option<&Path>) -> String {
     let mut command = Command::new(kvorum_bin());
     command
@@ -66,7 +66,7 @@ fn restore(dir: &Path, port: u16, ca_file: Option<&Path>) -> String {
 }
 
 #[test]
-fn a_private_authority_is_trusted_if_it_is_named() {
+fn trusts_private_ca_from_aws_ca_bundle() {
     let dir = TestDir::new("s3");
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -83,7 +83,7 @@ fn a_private_authority_is_trusted_if_it_is_named() {
         (other, Some(&ca_file), "no valid certificate"),
         (port, Some(&ca_file), "there are no backups"),
     ] {
-        let error = restore(dir.path(), port, ca_file.map(|it| &**it));
+        let error = restore(dir.path(), port, ca_file.map(|path| &**path));
         assert!(error.contains(expected), "{expected}: {error}");
     }
 }

@@ -1,65 +1,65 @@
-//! `kvorum verify` must find damage, change nothing, and refuse to run next to a running member.
+//! `kvorum verify` must detect corruption, never write, and fail if the member is running.
 
 use std::fs;
 use std::path::Path;
 
 use kvorum_tests::process::{ServerOptions, TestDir};
 
-use super::{connect, done, not_done, path, tool};
-use crate::snapshot::content::{many, mixed};
+use super::{connect, path, run_cli, run_failing, run_ok};
+use crate::snapshot::content::{write_many, write_mixed};
 
-/// The exit code of a directory that cannot be looked at.
+/// Exit code for a locked or missing data directory.
 const BAD_DATA_DIR: i32 = 3;
 
-/// The largest file below a directory whose name ends so.
-fn largest(dir: &Path, end: &str) -> std::path::PathBuf {
+/// Returns the largest file in `dir` with this suffix.
+fn largest(dir: &Path, suffix: &str) -> std::path::PathBuf {
     let entries = fs::read_dir(dir).expect("a directory").flatten();
     let mut files: Vec<_> = entries
         .map(|entry| entry.path())
-        .filter(|path| path.to_string_lossy().ends_with(end))
+        .filter(|path| path.to_string_lossy().ends_with(suffix))
         .collect();
     files.sort_by_key(|path| fs::metadata(path).expect("a file").len());
-    files.pop().expect("there is one")
+    files.pop().expect("a matching file")
 }
 
 #[tokio::test]
-async fn damage_is_found_and_named_and_a_whole_directory_is_told_so() {
+async fn detects_corruption_without_writing() {
     let dir = TestDir::new("verify");
     let options = ServerOptions::new(&dir);
     let mut member = options.start();
     let rpc = connect(&member).await;
-    mixed(&rpc).await;
-    many(&rpc, 2000, 100).await;
+    write_mixed(&rpc).await;
+    write_many(&rpc, 2000, 100).await;
 
-    let (code, said) = tool(&["verify", "--data-dir", path(&options.data_dir)]);
-    assert_eq!(code, BAD_DATA_DIR, "{said}");
-    assert!(said.contains(&member.pid().to_string()), "{said}");
+    let (code, output) = run_cli(&["verify", "--data-dir", path(&options.data_dir)]);
+    assert_eq!(code, BAD_DATA_DIR, "{output}");
+    assert!(output.contains(&member.pid().to_string()), "{output}");
     assert!(member.terminate().success());
 
-    let said = done(&["verify", "--data-dir", path(&options.data_dir)]);
-    assert!(said.contains("no corruption found"), "{said}");
+    let output = run_ok(&["verify", "--data-dir", path(&options.data_dir)]);
+    assert!(output.contains("no corruption found"), "{output}");
     let state = largest(&options.data_dir, ".redb");
-    let sound = fs::read(&state).expect("the state");
+    let intact = fs::read(&state).expect("the state");
 
-    // A page that holds keys of ours, and thus something that a checksum covers.
-    let at = sound.windows(5).position(|bytes| bytes == b"many/");
-    let mut bytes = sound.clone();
-    bytes[at.expect("the keys are there") + 2] ^= 1;
+    // Corrupt a page with keys, which is covered by a checksum.
+    let at = intact.windows(5).position(|bytes| bytes == b"many/");
+    let mut bytes = intact.clone();
+    bytes[at.expect("the keys are in the file") + 2] ^= 1;
     fs::write(&state, &bytes).expect("the state");
 
-    let said = not_done(&["verify", "--data-dir", path(&options.data_dir)]);
+    let output = run_failing(&["verify", "--data-dir", path(&options.data_dir)]);
     assert!(
-        said.contains("DAMAGED") && said.contains("state.redb"),
-        "{said}"
+        output.contains("DAMAGED") && output.contains("state.redb"),
+        "{output}"
     );
     assert!(
         fs::read(&state).expect("the state") == bytes,
-        "verify wrote"
+        "verify modified the file"
     );
 
-    fs::write(&state, &sound).expect("the state");
-    done(&["verify", "--data-dir", path(&options.data_dir)]);
+    fs::write(&state, &intact).expect("the state");
+    run_ok(&["verify", "--data-dir", path(&options.data_dir)]);
 
-    let (code, said) = tool(&["verify", "--data-dir", path(&dir.path().join("nowhere"))]);
-    assert_eq!(code, BAD_DATA_DIR, "{said}");
+    let (code, output) = run_cli(&["verify", "--data-dir", path(&dir.path().join("nowhere"))]);
+    assert_eq!(code, BAD_DATA_DIR, "{output}");
 }

@@ -1,4 +1,4 @@
-//! The files that installers of etcd write start this program unchanged.
+//! kvorum must start with the unmodified configuration files of common etcd installers.
 
 use std::fs::create_dir_all;
 use std::path::Path;
@@ -9,17 +9,17 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
 };
 
-use super::{run, under_the_name_etcd};
+use super::{link_as_etcd, run};
 use crate::metrics::fetch;
 
-/// What an installer writes, and where it expects its files.
+/// An installer's configuration, and the paths that it uses.
 struct Installation {
     text: &'static str,
     /// Directory of the data.
     data: &'static str,
     /// Directory of certificates or keys.
     keys: &'static str,
-    /// Pages that it asks for, by port.
+    /// HTTP endpoints that the installer probes, by port.
     probes: &'static [(u16, &'static str)],
 }
 
@@ -85,7 +85,7 @@ fn write_keys(dir: &Path) {
     write("jwt-token.pem", token_key);
 }
 
-/// Returns the command that the text stands for: arguments of a manifest, variables, or a file of settings.
+/// Builds the command for a configuration: a pod manifest, an environment file, or a YAML file.
 fn command(program: &Path, text: &str, dir: &Path) -> Command {
     let mut command = Command::new(program);
     let lines = || text.lines().map(str::trim);
@@ -107,24 +107,24 @@ fn command(program: &Path, text: &str, dir: &Path) -> Command {
 }
 
 #[test]
-fn files_of_installers_start_this_program_unchanged() {
+fn starts_with_installer_configs() {
     for installation in INSTALLATIONS {
         let dir = TestDir::new("installer");
         let keys = dir.path().join("keys");
         write_keys(&keys);
 
-        // Only places differ, so that tests can run side by side.
+        // Replace only ports and paths, so that tests can run in parallel.
         let ports: [u16; 4] = free_ports();
-        let port = |usual: u16| ports[usize::from(usual - 2379)];
-        let mut text = (2379..=2382).fold(installation.text.to_owned(), |text, usual| {
-            text.replace(&format!(":{usual}"), &format!(":{}", port(usual)))
+        let port = |original: u16| ports[usize::from(original - 2379)];
+        let mut text = (2379..=2382).fold(installation.text.to_owned(), |text, original| {
+            text.replace(&format!(":{original}"), &format!(":{}", port(original)))
         });
         let data = dir.path().join("data");
-        for (usual, own) in [(installation.keys, &keys), (installation.data, &data)] {
-            text = text.replace(usual, &own.display().to_string());
+        for (original, replacement) in [(installation.keys, &keys), (installation.data, &data)] {
+            text = text.replace(original, &replacement.display().to_string());
         }
 
-        let program = under_the_name_etcd(&dir);
+        let program = link_as_etcd(&dir);
         let server = Server::spawn_on(command(&program, &text, dir.path()), "etcd", port(2379));
         assert!(server.wait_ready_or_end(), "{text}{}", server.log());
 
@@ -134,8 +134,8 @@ fn files_of_installers_start_this_program_unchanged() {
             |line: &str| line.contains("no effect") && !line.contains("unknown variable");
         assert!(!log.lines().any(is_ignored), "{text}{log}");
 
-        for (usual, path) in installation.probes {
-            fetch(&format!("127.0.0.1:{}", port(*usual)), path);
+        for (original, path) in installation.probes {
+            fetch(&format!("127.0.0.1:{}", port(*original)), path);
         }
 
         let file = |name: &str| keys.join(name).display().to_string();
@@ -150,7 +150,7 @@ fn files_of_installers_start_this_program_unchanged() {
             ("http", &[][..])
         };
         let url = format!("{scheme}://{}", server.address());
-        let ctl = |words: &[&str]| run(&[&["ctl", "--endpoints", &url], flags, words].concat());
+        let ctl = |args: &[&str]| run(&[&["ctl", "--endpoints", &url], flags, args].concat());
         ctl(&["endpoint", "health"]);
         ctl(&["put", "greeting", "hello"]);
         assert_eq!(ctl(&["get", "greeting"]), "greeting\nhello\n");
@@ -166,7 +166,10 @@ fn files_of_installers_start_this_program_unchanged() {
                 "greeting",
             ])
             .output();
-        let served = without_certificate.expect("it starts").status.success();
+        let served = without_certificate
+            .expect("the binary starts")
+            .status
+            .success();
         assert_eq!(served, !is_tls, "{text}");
     }
 }

@@ -7,16 +7,18 @@ use std::process::Command;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, free_port, start_etcd};
 use kvorum_tests::reference;
 
-use super::{content, run, under_the_name_etcd};
-use crate::snapshot::content::mixed;
+use super::{content, link_as_etcd, run};
+use crate::snapshot::content::write_mixed;
 use crate::snapshot::run_tool;
 use crate::support::compare::{get, put};
 use crate::support::rpc::Rpc;
 
-/// Starts a program, puts `k` unless the value is empty, and stops it. Returns the value of `k`.
-async fn visit(program: &Path, dir: &TestDir, value: &str) -> String {
+/// Starts a server, puts `k` unless the value is empty, and stops it. Returns the value of `k`.
+async fn run_once(program: &Path, dir: &TestDir, value: &str) -> String {
     let mut server = start_etcd(program, dir, &[]);
-    let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is ready");
     if !value.is_empty() {
         rpc.call(put("k", value)).await.expect("put");
     }
@@ -43,28 +45,28 @@ fn fail_to_start(program: &Path, data: &Path) -> String {
 }
 
 #[tokio::test]
-async fn etcd_fails_on_the_directory_until_it_is_converted() {
+async fn etcd_rejects_data_dir_until_converted() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
 
     let dir = TestDir::new("both-ways");
-    let kvorum = under_the_name_etcd(&dir);
+    let kvorum = link_as_etcd(&dir);
     let data = dir.path().join("etcd");
     let mut old = start_etcd(&etcd, &dir, &[]);
-    mixed(&Rpc::connect(&old.url()).await.expect("it is ready")).await;
+    write_mixed(&Rpc::connect(&old.url()).await.expect("the server is ready")).await;
 
     let original = content(&old).await;
     old.terminate();
 
     assert_eq!(content(&start_etcd(&kvorum, &dir, &[])).await, original);
-    visit(&kvorum, &dir, "by kvorum").await;
+    run_once(&kvorum, &dir, "by kvorum").await;
     fail_to_start(&etcd, &data);
     let mut status = Command::new(etcdutl);
     let status = status
         .args(["snapshot", "status"])
         .arg(data.join("member/snap/db"));
-    assert!(!status.output().expect("it starts").status.success());
+    assert!(!status.output().expect("the binary starts").status.success());
 
     let current = content(&start_etcd(&kvorum, &dir, &[])).await;
 
@@ -73,21 +75,22 @@ async fn etcd_fails_on_the_directory_until_it_is_converted() {
     }
     assert_eq!(content(&start_etcd(&etcd, &dir, &[])).await, current);
 
-    visit(&etcd, &dir, "by etcd").await;
-    assert_eq!(visit(&kvorum, &dir, "").await, "by etcd");
+    run_once(&etcd, &dir, "by etcd").await;
+    assert_eq!(run_once(&kvorum, &dir, "").await, "by etcd");
 }
 
 #[tokio::test]
-async fn a_restore_or_wipe_of_only_etcds_files_is_rejected() {
-    let (Some(etcd), other) = (reference::etcd(), TestDir::new("other-etcd")) else {
+async fn rejects_partial_restore_or_wipe() {
+    let Some(etcd) = reference::etcd() else {
         return;
     };
 
+    let other = TestDir::new("other-etcd");
     let dir = TestDir::new("partial");
-    let kvorum = under_the_name_etcd(&dir);
+    let kvorum = link_as_etcd(&dir);
     let member = dir.path().join("etcd/member");
-    visit(&etcd, &other, "restored").await;
-    visit(&kvorum, &dir, "own").await;
+    run_once(&etcd, &other, "restored").await;
+    run_once(&kvorum, &dir, "own").await;
 
     fs::copy(
         other.path().join("etcd/member/snap/db"),
@@ -107,17 +110,17 @@ async fn a_restore_or_wipe_of_only_etcds_files_is_rejected() {
     assert!(log.contains("To wipe the member"), "{log}");
 
     fs::create_dir(member.join("snap/keep")).expect("creates");
-    assert_eq!(visit(&kvorum, &dir, "").await, "own");
+    assert_eq!(run_once(&kvorum, &dir, "").await, "own");
 }
 
 #[tokio::test]
-async fn a_restored_member_that_is_mixed_with_another_is_rejected() {
+async fn rejects_mix_of_restored_and_old_files() {
     for replace in [
         "rm -r $0/snap $0/wal; mv $1/snap $1/wal $0",
         "cp -a $1/. $0",
     ] {
         let dir = TestDir::new("mixed-restore");
-        let kvorum = under_the_name_etcd(&dir);
+        let kvorum = link_as_etcd(&dir);
         let path = |name: &str| dir.path().join(name).display().to_string();
         let server = start_etcd(&kvorum, &dir, &[]);
         run(&[
@@ -129,7 +132,7 @@ async fn a_restored_member_that_is_mixed_with_another_is_rejected() {
             &path("saved"),
         ]);
         drop(server);
-        visit(&kvorum, &dir, "later").await;
+        run_once(&kvorum, &dir, "later").await;
 
         let etcdutl = kvorum.with_file_name("etcdutl");
         std::os::unix::fs::symlink(&kvorum, &etcdutl).expect("links");
@@ -162,16 +165,16 @@ async fn a_restored_member_that_is_mixed_with_another_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_takeover_that_was_interrupted_between_its_renames_is_completed() {
+async fn completes_interrupted_takeover() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
 
     let dir = TestDir::new("interrupted");
-    let kvorum = under_the_name_etcd(&dir);
+    let kvorum = link_as_etcd(&dir);
     let member = dir.path().join("etcd/member");
-    visit(&etcd, &dir, "value").await;
-    visit(&kvorum, &dir, "").await;
+    run_once(&etcd, &dir, "value").await;
+    run_once(&kvorum, &dir, "").await;
 
     // The state after the first rename: the database is gone, and the WAL is still there.
     fs::rename(member.join("kvorum"), member.join("kvorum.new")).expect("renames");
@@ -181,30 +184,30 @@ async fn a_takeover_that_was_interrupted_between_its_renames_is_completed() {
 
     fs::rename(member.join("etcd.old/wal"), member.join("wal")).expect("renames");
 
-    assert_eq!(visit(&kvorum, &dir, "").await, "value");
+    assert_eq!(run_once(&kvorum, &dir, "").await, "value");
     fail_to_start(&etcd, &dir.path().join("etcd"));
 }
 
 #[tokio::test]
-async fn a_directory_in_kvorums_own_layout_migrates_also_after_etcd_has_started_in_it() {
+async fn migrates_native_layout_after_etcd_started_in_it() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
 
     let dir = TestDir::new("flat");
-    let kvorum = under_the_name_etcd(&dir);
+    let kvorum = link_as_etcd(&dir);
     let data = dir.path().join("etcd");
     let mut options = ServerOptions::new(&dir);
     options.data_dir.clone_from(&data);
 
     let mut own = options.start();
-    let rpc = Rpc::connect(&own.url()).await.expect("it is ready");
+    let rpc = Rpc::connect(&own.url()).await.expect("the server is ready");
     rpc.call(put("k", "own")).await.expect("put");
     own.terminate();
     fs::write(data.join("name"), "of an installer").expect("writes");
 
-    assert_eq!(visit(&etcd, &dir, "").await, "");
-    assert_eq!(visit(&kvorum, &dir, "").await, "own");
+    assert_eq!(run_once(&etcd, &dir, "").await, "");
+    assert_eq!(run_once(&kvorum, &dir, "").await, "own");
 
     let left = fs::read_dir(&data)
         .expect("exists")
@@ -220,16 +223,16 @@ async fn a_directory_in_kvorums_own_layout_migrates_also_after_etcd_has_started_
 }
 
 #[tokio::test]
-async fn an_earlier_takeover_migrates_unless_etcd_has_written_since() {
+async fn migrates_legacy_takeover_unless_etcd_wrote() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
 
     let dir = TestDir::new("nested");
-    let kvorum = under_the_name_etcd(&dir);
+    let kvorum = link_as_etcd(&dir);
     let data = dir.path().join("etcd");
-    visit(&etcd, &dir, "old").await;
-    visit(&kvorum, &dir, "new").await;
+    run_once(&etcd, &dir, "old").await;
+    run_once(&kvorum, &dir, "new").await;
 
     for (from, to) in [
         ("member/kvorum", "kvorum"),
@@ -245,5 +248,5 @@ async fn an_earlier_takeover_migrates_unless_etcd_has_written_since() {
     assert!(log.contains("data of both etcd and kvorum"), "{log}");
 
     fs::write(data.join("kvorum/taken-over"), "5 2 1\nfiles").expect("writes");
-    assert_eq!(visit(&kvorum, &dir, "").await, "new");
+    assert_eq!(run_once(&kvorum, &dir, "").await, "new");
 }

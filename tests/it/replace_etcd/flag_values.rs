@@ -1,4 +1,4 @@
-//! Property: what etcd starts with, `kvorum etcd` starts with.
+//! Property: `kvorum etcd` starts with every flag value that etcd starts with.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,9 +6,9 @@ use std::process::Command;
 use kvorum_tests::process::{Server, TestDir, free_ports};
 use kvorum_tests::reference;
 
-use super::{flags, under_the_name_etcd};
+use super::{flags, link_as_etcd};
 
-/// Values of all kinds, each tried for flags of all kinds.
+/// Values of all types. Each is tried with every flag.
 const VALUES: [&str; 19] = [
     "",
     "0",
@@ -60,7 +60,7 @@ fn check(step: usize) {
     };
 
     let dir = TestDir::new("flag-values");
-    let kvorum = under_the_name_etcd(&dir);
+    let kvorum = link_as_etcd(&dir);
 
     // Without a log, readiness cannot be seen. Discovery is rejected by design.
     let is_tried = |name: &String| !name.starts_with("log") && !name.starts_with("discovery");
@@ -76,7 +76,7 @@ fn check(step: usize) {
 }
 
 #[test]
-fn kvorum_starts_with_a_sample_of_the_values_that_etcd_starts_with() {
+fn accepts_sampled_etcd_flag_values() {
     let step = std::env::var("KVORUM_TEST_FLAG_VALUE_STEP").ok();
     check(step.map_or(23, |step| step.parse().expect("a number")));
 }

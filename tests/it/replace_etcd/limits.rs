@@ -5,15 +5,17 @@ use kvorum_tests::process::{TestDir, start_etcd};
 use tokio::task::JoinSet;
 use tonic::Code;
 
-use super::under_the_name_etcd;
+use super::link_as_etcd;
 use crate::support::compare::put;
 use crate::support::rpc::Rpc;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn twenty_thousand_concurrent_puts_are_all_served() {
+async fn serves_20k_concurrent_puts() {
     let dir = TestDir::new("burst");
-    let server = start_etcd(&under_the_name_etcd(&dir), &dir, &[]);
-    let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
+    let server = start_etcd(&link_as_etcd(&dir), &dir, &[]);
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is ready");
 
     // The calls pile up in the socket and in the client.
     server.signal("STOP");
@@ -35,10 +37,12 @@ async fn twenty_thousand_concurrent_puts_are_all_served() {
 }
 
 #[tokio::test]
-async fn a_client_with_an_old_password_does_not_block_the_right_one() {
+async fn wrong_password_does_not_throttle_correct_one() {
     let dir = TestDir::new("old-password");
-    let server = start_etcd(&under_the_name_etcd(&dir), &dir, &["--bcrypt-cost=4"]);
-    let rpc = Rpc::connect(&server.url()).await.expect("it is ready");
+    let server = start_etcd(&link_as_etcd(&dir), &dir, &["--bcrypt-cost=4"]);
+    let rpc = Rpc::connect(&server.url())
+        .await
+        .expect("the server is ready");
     let name = "root".to_owned();
     let password = "right".to_owned();
     let user = pb::AuthUserAddRequest {

@@ -1,4 +1,4 @@
-//! Copies in a cluster of several members.
+//! `kvorum shadow` and restores with multi-member clusters.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,13 +6,13 @@ use std::process::Command;
 use kvorum_tests::process::{Server, TestDir, free_ports, kvorum_bin, start_etcd};
 use kvorum_tests::reference;
 
-use super::{content, run, under_the_name_etcd};
+use super::{content, link_as_etcd, run};
 use crate::snapshot::run_tool;
 use crate::support::compare::{get, put};
 use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
 
-/// Starts a new etcd of three members.
+/// Starts a new three-member cluster.
 fn start_three(etcd: &Path, dir: &TestDir) -> [Server; 3] {
     start_three_with(etcd, dir, |_, _| {})
 }
@@ -52,15 +52,17 @@ fn start_three_with(etcd: &Path, dir: &TestDir, prepare: impl Fn(usize, &[&str])
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_members_of_an_etcd_have_the_same_copy() {
+async fn shadow_copies_to_all_etcd_members() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
 
     let first = TestDir::new("copy-of-one");
     let second = TestDir::new("copy-in-three");
-    let source = start_etcd(&under_the_name_etcd(&first), &first, &[]);
-    let rpc = Rpc::connect(&source.url()).await.expect("it is ready");
+    let source = start_etcd(&link_as_etcd(&first), &first, &[]);
+    let rpc = Rpc::connect(&source.url())
+        .await
+        .expect("the server is ready");
     for number in 0..1000 {
         let changed = put(&format!("key{}", number % 100), &number.to_string());
         rpc.call(changed).await.expect("put");
@@ -88,8 +90,10 @@ async fn all_members_of_an_etcd_have_the_same_copy() {
 
 /// Starts a kvorum, puts these values, and saves a snapshot. Returns the member and the snapshot's path.
 async fn start_with_snapshot(dir: &TestDir, values: [&str; 2]) -> (Server, String) {
-    let member = start_etcd(&under_the_name_etcd(dir), dir, &[]);
-    let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
+    let member = start_etcd(&link_as_etcd(dir), dir, &[]);
+    let rpc = Rpc::connect(&member.url())
+        .await
+        .expect("the server is ready");
     for value in values {
         rpc.call(put("x", value)).await.expect("put");
     }
@@ -106,20 +110,20 @@ async fn start_with_snapshot(dir: &TestDir, values: [&str; 2]) -> (Server, Strin
     (member, path)
 }
 
-/// Tries to move the clients of one cluster to another. Returns the errors.
-fn fail_to_move(source: &str, target: &str, command: &str) -> String {
+/// Attempts a cut-over that must fail, and returns its stderr.
+fn failing_cut_over(source: &str, target: &str, command: &str) -> String {
     let output = Command::new(kvorum_bin())
         .args(["shadow", "--from", source, "--endpoints", target])
         .args(["--cut-over", "--", "sh", "-c", command])
         .output()
-        .expect("it starts");
+        .expect("the binary starts");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success(), "{errors}");
     errors
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_do_not_move_while_a_member_of_the_copy_is_different_or_gone() {
+async fn rejects_cut_over_with_diverged_or_down_target_member() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
     };
@@ -139,31 +143,39 @@ async fn clients_do_not_move_while_a_member_of_the_copy_is_different_or_gone() {
         );
     });
 
-    let rpc = Rpc::connect(&source.url()).await.expect("it is ready");
+    let rpc = Rpc::connect(&source.url())
+        .await
+        .expect("the server is ready");
     let marker = second.path().join("moved");
     let command = format!("touch {}", marker.display());
-    let errors = fail_to_move(&source.url(), &members[0].url(), &command);
-    let names = |member: &Server| errors.contains(&format!("({}) of the target", member.url()));
-    assert!(names(&members[1]) || names(&members[2]), "{errors}");
+    let errors = failing_cut_over(&source.url(), &members[0].url(), &command);
+    let mentions = |member: &Server| errors.contains(&format!("({}) of the target", member.url()));
+    assert!(mentions(&members[1]) || mentions(&members[2]), "{errors}");
     assert!(errors.contains("differ at revision 3"), "{errors}");
 
-    rpc.call(put("x", "4")).await.expect("writes go on");
+    rpc.call(put("x", "4"))
+        .await
+        .expect("the source accepts writes");
 
     members[2].kill();
-    let left = Rpc::connect(&members[0].url()).await.expect("it is ready");
+    let survivor = Rpc::connect(&members[0].url())
+        .await
+        .expect("the server is ready");
 
-    // It may have been the leader.
-    until_async(async || left.call(get("x")).await).await;
-    let errors = fail_to_move(&source.url(), &members[0].url(), &command);
+    // Retry, because the killed member may have been the leader.
+    until_async(async || survivor.call(get("x")).await).await;
+    let errors = failing_cut_over(&source.url(), &members[0].url(), &command);
     let expected = format!("({}) of the target does not answer", members[2].url());
     assert!(errors.contains(&expected), "{errors}");
 
-    rpc.call(put("x", "5")).await.expect("writes go on");
-    assert!(!marker.exists(), "the command has run");
+    rpc.call(put("x", "5"))
+        .await
+        .expect("the source accepts writes");
+    assert!(!marker.exists(), "the cut-over command was run");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stopped_move_is_undone_though_the_member_that_refused_writes_is_gone() {
+async fn rolls_back_cut_over_after_source_member_crash() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
@@ -171,10 +183,10 @@ async fn a_stopped_move_is_undone_though_the_member_that_refused_writes_is_gone(
     let first = TestDir::new("undo-three");
     let second = TestDir::new("undo-one");
     let members = start_three(&etcd, &first);
-    let target = start_etcd(&under_the_name_etcd(&second), &second, &[]);
+    let target = start_etcd(&link_as_etcd(&second), &second, &[]);
     let undone = second.path().join("undone");
 
-    // It stops the program that has started it.
+    // The command kills a source member, then terminates its parent `shadow` process.
     let command = format!(
         "trap 'touch {}; exit 1' TERM; kill -KILL {}; kill -TERM $PPID; while :; do :; done",
         undone.display(),
@@ -182,23 +194,26 @@ async fn a_stopped_move_is_undone_though_the_member_that_refused_writes_is_gone(
     );
 
     let source = members.each_ref().map(Server::url).join(",");
-    let errors = fail_to_move(&source, &target.url(), &command);
+    let errors = failing_cut_over(&source, &target.url(), &command);
     assert!(
         errors.contains("moved: the source takes writes again"),
         "{errors}"
     );
     assert!(undone.exists(), "{errors}");
 
-    let rpc = Rpc::connect(&members[1].url()).await.expect("it is ready");
+    let rpc = Rpc::connect(&members[1].url())
+        .await
+        .expect("the server is ready");
     rpc.call(put("x", "1")).await.expect("put");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_members_that_etcds_own_tool_has_restored_start() {
-    let (Some(etcdutl), dir) = (reference::etcdutl(), TestDir::new("restored-three")) else {
+async fn starts_cluster_restored_by_etcdutl() {
+    let Some(etcdutl) = reference::etcdutl() else {
         return;
     };
 
+    let dir = TestDir::new("restored-three");
     let (source, snapshot) = start_with_snapshot(&dir, ["1", "2"]).await;
 
     let program = dir.path().join("bin-etcd/etcd");

@@ -53,23 +53,23 @@ fn compare(name: &str) {
     let (theirs, ours) = std::thread::scope(|scope| {
         let theirs = scope.spawn(|| run_script(name, [&etcd, &etcdutl, &etcdctl]));
         let ours = run_script(name, [&kvorum, &kvorum, &etcdctl]);
-        (theirs.join().expect("it passes with etcd"), ours)
+        (theirs.join().expect("the script passes with etcd"), ours)
     });
     assert!(ours == theirs, "etcd:\n{theirs}\nkvorum:\n{ours}");
 }
 
 #[test]
-fn etcds_documented_procedures_have_the_same_results() {
+fn runbooks_match_etcd() {
     compare("runbooks");
 }
 
 #[test]
-fn what_installers_do_has_the_same_results() {
+fn installer_procedures_match_etcd() {
     compare("installers");
 }
 
 #[test]
-fn tls_settings_and_certificates_have_the_same_results() {
+fn tls_settings_match_etcd() {
     if program_or_skip("openssl").is_some() {
         compare("certificates");
     }

@@ -1,4 +1,4 @@
-//! Whole clusters change between etcd and kvorum in place, after crashes under load.
+//! In-place takeover: clusters switch between etcd and kvorum on the same data directories, after crashes under load.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,8 +10,8 @@ use kvorum_tests::process::{Server, TestDir, free_ports};
 use kvorum_tests::reference;
 use tokio::task::JoinSet;
 
-use super::{content, run, under_the_name_etcd};
-use crate::snapshot::content::{everything, mixed};
+use super::{content, link_as_etcd, run};
+use crate::snapshot::content::{range_all, write_mixed};
 use crate::support::compare::{get, put};
 use crate::support::rpc::Rpc;
 use crate::support::until::until_async;
@@ -59,15 +59,17 @@ impl Cluster {
         Server::spawn_on(command, "etcd", self.ports[member])
     }
 
-    /// Starts the members that were killed first. They must form a quorum that has every acknowledged write, and the
-    /// third must follow them, whatever else its log holds.
+    /// Starts the two members that were killed first. They must form a quorum with every acknowledged write, and the
+    /// third must follow them even if its log has further entries.
     async fn start(&self, program: &Path, acknowledged: &[(String, i64)]) -> [Server; 3] {
         let [first, second] = [0, 1].map(|member| self.spawn(program, member));
         assert!(first.wait_ready_or_end(), "{}", first.log());
-        let rpc = Rpc::connect(&first.url()).await.expect("it is ready");
+        let rpc = Rpc::connect(&first.url())
+            .await
+            .expect("the server is ready");
         until_async(async || rpc.call(put("started", "")).await).await;
 
-        let (_, pairs) = everything(&rpc, 0).await;
+        let (_, pairs) = range_all(&rpc, 0).await;
         for (key, revision) in acknowledged {
             let found = pairs.iter().find(|kv| kv.key == key.as_bytes());
             assert_eq!(found.map(|kv| kv.mod_revision), Some(*revision), "{key}");
@@ -76,7 +78,9 @@ impl Cluster {
         let members = [first, second, self.spawn(program, 2)];
         for member in &members {
             assert!(member.wait_ready_or_end(), "{}", member.log());
-            let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
+            let rpc = Rpc::connect(&member.url())
+                .await
+                .expect("the server is ready");
             until_async(async || rpc.call(get("started")).await).await;
             assert_eq!(content(member).await, content(&members[0]).await);
         }
@@ -90,7 +94,9 @@ async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
     let count = Arc::new(AtomicUsize::new(0));
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        let rpc = Rpc::connect(&members[2].url()).await.expect("it is ready");
+        let rpc = Rpc::connect(&members[2].url())
+            .await
+            .expect("the server is ready");
         let count = Arc::clone(&count);
         writers.spawn(async move {
             let mut acknowledged = Vec::new();
@@ -110,8 +116,10 @@ async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
         });
     }
 
-    // With the last member as the leader, the others end behind it, and it ends with entries that are not committed.
-    let last = Rpc::connect(&members[2].url()).await.expect("it is ready");
+    // Make the last member the leader, so that the others die with shorter logs and it dies with uncommitted entries.
+    let last = Rpc::connect(&members[2].url())
+        .await
+        .expect("the server is ready");
     let target_id = last
         .call(pb::StatusRequest {})
         .await
@@ -120,15 +128,17 @@ async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
         .expect("a header")
         .member_id;
     for member in &members[..2] {
-        let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
+        let rpc = Rpc::connect(&member.url())
+            .await
+            .expect("the server is ready");
         // Only the leader accepts it.
         let _ = rpc.call(pb::MoveLeaderRequest { target_id }).await;
     }
 
     for member in &mut members[..2] {
-        let wanted = count.load(Ordering::SeqCst) + 300;
+        let target_count = count.load(Ordering::SeqCst) + 300;
         until_async(async || {
-            (count.load(Ordering::SeqCst) >= wanted)
+            (count.load(Ordering::SeqCst) >= target_count)
                 .then_some(())
                 .ok_or("no progress")
         })
@@ -142,7 +152,9 @@ async fn crash(mut members: [Server; 3], round: usize) -> Vec<(String, i64)> {
 }
 
 async fn ids(member: &Server) -> (u64, Vec<u64>) {
-    let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
+    let rpc = Rpc::connect(&member.url())
+        .await
+        .expect("the server is ready");
     let list = rpc
         .call(pb::MemberListRequest::default())
         .await
@@ -152,7 +164,7 @@ async fn ids(member: &Server) -> (u64, Vec<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_crashed_under_load_changes_its_program_twice_and_loses_nothing() {
+async fn takeover_and_rollback_after_crash_lose_no_writes() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
@@ -161,9 +173,14 @@ async fn a_cluster_that_crashed_under_load_changes_its_program_twice_and_loses_n
         dir: TestDir::new("takeover"),
         ports: free_ports(),
     };
-    let kvorum = under_the_name_etcd(&cluster.dir);
+    let kvorum = link_as_etcd(&cluster.dir);
     let members = cluster.start(&etcd, &[]).await;
-    mixed(&Rpc::connect(&members[0].url()).await.expect("it is ready")).await;
+    write_mixed(
+        &Rpc::connect(&members[0].url())
+            .await
+            .expect("the server is ready"),
+    )
+    .await;
 
     let original_ids = ids(&members[0]).await;
     let mut acknowledged = crash(members, 0).await;
@@ -181,7 +198,7 @@ async fn a_cluster_that_crashed_under_load_changes_its_program_twice_and_loses_n
 
 /// As after a trial on one host, or an upgrade that proceeds host by host.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_changed_its_program_alone_returns_without_rolling_back_the_others() {
+async fn converted_member_rejoins_without_rolling_back_others() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
@@ -190,9 +207,9 @@ async fn a_member_that_changed_its_program_alone_returns_without_rolling_back_th
             dir: TestDir::new("canary"),
             ports: free_ports(),
         };
-        let kvorum = under_the_name_etcd(&cluster.dir);
-        let usual = if runs_etcd { &etcd } else { &kvorum };
-        let [first, second, mut canary] = cluster.start(usual, &[]).await;
+        let kvorum = link_as_etcd(&cluster.dir);
+        let original = if runs_etcd { &etcd } else { &kvorum };
+        let [first, second, mut canary] = cluster.start(original, &[]).await;
         canary.terminate();
 
         if runs_etcd {
@@ -201,14 +218,18 @@ async fn a_member_that_changed_its_program_alone_returns_without_rolling_back_th
         }
 
         run(&["convert-to-etcd", "--data-dir", &cluster.data_dir(2)]);
-        let rpc = Rpc::connect(&first.url()).await.expect("it is ready");
+        let rpc = Rpc::connect(&first.url())
+            .await
+            .expect("the server is ready");
         until_async(async || rpc.call(put("meanwhile", "")).await).await;
 
-        let canary = cluster.spawn(usual, 2);
+        let canary = cluster.spawn(original, 2);
 
         for member in [&canary, &first, &second] {
             assert!(member.wait_ready_or_end(), "{}", member.log());
-            let rpc = Rpc::connect(&member.url()).await.expect("it is ready");
+            let rpc = Rpc::connect(&member.url())
+                .await
+                .expect("the server is ready");
             let found = until_async(async || rpc.call(get("meanwhile")).await).await;
             assert_eq!(found.count, 1, "runs etcd: {runs_etcd}");
         }

@@ -5,9 +5,9 @@ use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use crate::support::compare::{delete, op, put, txn};
 use crate::support::rpc::Rpc;
 
-/// Keys in one transaction, the most that a server takes by default.
+/// Keys per transaction: the default `--max-txn-ops`.
 const KEYS_PER_TXN: usize = 128;
-/// Pairs in one page of a listing.
+/// Keys per range request.
 const PAGE: i64 = 10_000;
 
 pub(crate) fn put_bytes(key: &[u8], value: Vec<u8>) -> pb::PutRequest {
@@ -18,21 +18,21 @@ pub(crate) fn put_bytes(key: &[u8], value: Vec<u8>) -> pb::PutRequest {
     }
 }
 
-/// Writes `count` keys, many at a time.
-pub(crate) async fn many(rpc: &Rpc, count: usize, value_bytes: usize) {
+/// Writes `count` keys in batches.
+pub(crate) async fn write_many(rpc: &Rpc, count: usize, value_bytes: usize) {
     let numbers: Vec<usize> = (0..count).collect();
     for chunk in numbers.chunks(KEYS_PER_TXN) {
         let puts = chunk.iter().map(|n| {
-            let value = vec![u8::try_from(n % 251).expect("small"); value_bytes];
+            let value = vec![u8::try_from(n % 251).expect("the value fits"); value_bytes];
             op(put_bytes(format!("many/{n:08}").as_bytes(), value))
         });
         rpc.call(txn(puts.collect())).await.expect("txn");
     }
 }
 
-/// A bit of everything: any bytes in keys, values larger than a page and larger than a mebibyte, leases, deletions,
-/// several changes in one revision, and a compaction in the middle.
-pub(crate) async fn mixed(rpc: &Rpc) {
+/// Writes varied data: binary keys, values larger than a page and than 1 MiB, leases, deletes, multi-key revisions, and
+/// a compaction in the middle.
+pub(crate) async fn write_mixed(rpc: &Rpc) {
     for id in [77, i64::MAX] {
         let grant = pb::LeaseGrantRequest { id, ttl: 5000 };
         rpc.call(grant).await.expect("grant");
@@ -46,11 +46,11 @@ pub(crate) async fn mixed(rpc: &Rpc) {
     }
 
     for byte in (0..=255u8).step_by(3) {
-        let gone = pb::DeleteRangeRequest {
+        let request = pb::DeleteRangeRequest {
             key: vec![byte, 0, 255, byte].into(),
             ..Default::default()
         };
-        rpc.call(gone).await.expect("delete");
+        rpc.call(request).await.expect("delete");
     }
 
     let leased = pb::PutRequest {
@@ -83,11 +83,11 @@ pub(crate) async fn mixed(rpc: &Rpc) {
     rpc.call(delete("several/8")).await.expect("delete");
 }
 
-/// Every pair at a revision, 0 for the newest, and the revision of the store.
-pub(crate) async fn everything(rpc: &Rpc, revision: i64) -> (i64, Vec<KeyValue>) {
+/// Returns the store's current revision and all pairs at `revision` (0 for the latest).
+pub(crate) async fn range_all(rpc: &Rpc, revision: i64) -> (i64, Vec<KeyValue>) {
     let mut all: Vec<KeyValue> = Vec::new();
     loop {
-        // The key behind the last one.
+        // Continue after the last key.
         let from = all
             .last()
             .map_or(vec![0], |kv| [&kv.key[..], &[0]].concat());
@@ -111,8 +111,8 @@ pub(crate) async fn leases(rpc: &Rpc) -> Vec<(i64, i64, usize)> {
     let list = rpc.call(pb::LeaseLeasesRequest {}).await.expect("leases");
     let mut all = Vec::new();
     for id in list.leases.iter().map(|lease| lease.id) {
-        let ask = pb::LeaseTimeToLiveRequest { id, keys: true };
-        let left = rpc.call(ask).await.expect("time to live");
+        let request = pb::LeaseTimeToLiveRequest { id, keys: true };
+        let left = rpc.call(request).await.expect("time to live");
         all.push((id, left.granted_ttl, left.keys.len()));
     }
     all.sort_unstable();

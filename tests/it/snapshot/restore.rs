@@ -8,7 +8,7 @@ use kvorum_proto::mvccpb::KeyValue;
 use kvorum_tests::process::{Server, ServerOptions, TestDir, start_etcd};
 use kvorum_tests::reference;
 
-use super::content::{everything, hash_kv, leases, many, mixed, put_bytes};
+use super::content::{hash_kv, leases, put_bytes, range_all, write_many, write_mixed};
 use super::{etcdctl, read, run_tool, save};
 use crate::support::rpc::Rpc;
 
@@ -19,8 +19,8 @@ async fn connect(server: &Server) -> Rpc {
 }
 
 /// Saves a snapshot and restores it with etcd's tools. An etcd that starts from it must have all of kvorum's data.
-async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
-    let (Some(tool), Some(etcdutl), Some(etcd)) = (
+async fn assert_etcd_restores(name: &str, fill: impl AsyncFn(&Rpc)) {
+    let (Some(etcdctl_bin), Some(etcdutl), Some(etcd)) = (
         reference::etcdctl(),
         reference::etcdutl(),
         reference::etcd(),
@@ -37,7 +37,7 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
     let data = dir.path().join("etcd");
     let path = |path: &Path| path.to_str().expect("UTF-8").to_owned();
     etcdctl(
-        &tool,
+        &etcdctl_bin,
         &[
             "--endpoints",
             &member.address(),
@@ -62,21 +62,25 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
     let restored = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
     let etcd = connect(&restored).await;
 
-    let ours = everything(&kvorum, 0).await;
+    let ours = range_all(&kvorum, 0).await;
     assert!(
-        everything(&etcd, 0).await == ours,
+        range_all(&etcd, 0).await == ours,
         "{name}: the pairs or their revisions differ"
     );
 
-    let shown: Vec<&str> = status.trim().split(", ").collect();
+    let columns: Vec<&str> = status.trim().split(", ").collect();
     let file = std::fs::read(&file).expect("the snapshot can be read");
     let (summary, _) = read(&file);
-    assert_eq!(shown[0], format!("{:x}", summary.hash), "{name}: {status}");
+    assert_eq!(
+        columns[0],
+        format!("{:x}", summary.hash),
+        "{name}: {status}"
+    );
     assert_eq!(summary.revision, ours.0);
 
     let compacted = summary.tables.finished_compact.unwrap_or(0);
-    for back in 0..30 {
-        let at = ours.0 - back;
+    for age in 0..30 {
+        let at = ours.0 - age;
         if at > compacted.max(1) {
             assert_eq!(
                 hash_kv(&etcd, at).await,
@@ -85,38 +89,41 @@ async fn restores(name: &str, fill: impl AsyncFn(&Rpc)) {
             );
         }
 
-        if at > compacted.max(1) && back % 10 == 3 {
-            let ours = everything(&kvorum, at).await;
-            let theirs = everything(&etcd, at).await;
+        if at > compacted.max(1) && age % 10 == 3 {
+            let ours = range_all(&kvorum, at).await;
+            let theirs = range_all(&etcd, at).await;
             assert!(ours == theirs, "{name}: history differs at {at}");
         }
     }
 
     assert_eq!(leases(&etcd).await, leases(&kvorum).await, "{name}");
-    // A store that can be read only would be half a store: etcd writes into these pages too.
-    many(&etcd, 300, 700).await;
-    let after = everything(&etcd, 0).await.1;
+    // The file must also be writable, which exercises its page structure.
+    write_many(&etcd, 300, 700).await;
+    let after = range_all(&etcd, 0).await.1;
     assert!(after.iter().any(|kv| kv.key == "many/00000299"));
 }
 
 #[tokio::test]
-async fn an_empty_store_is_restored_into_etcd() {
-    restores("restore-empty", async |_| {}).await;
+async fn etcd_restores_empty_store() {
+    assert_etcd_restores("restore-empty", async |_| {}).await;
 }
 
 #[tokio::test]
-async fn a_bit_of_everything_is_restored_into_etcd() {
-    restores("restore-mixed", mixed).await;
+async fn etcd_restores_mixed_data() {
+    assert_etcd_restores("restore-mixed", write_mixed).await;
 }
 
 #[tokio::test]
-async fn a_hundred_thousand_keys_are_restored_into_etcd() {
-    restores("restore-many", async |rpc| many(rpc, 110_000, 20).await).await;
+async fn etcd_restores_110k_keys() {
+    assert_etcd_restores("restore-many", async |rpc| {
+        write_many(rpc, 110_000, 20).await
+    })
+    .await;
 }
 
 #[tokio::test]
-async fn values_of_whole_pages_are_restored_into_etcd() {
-    restores("restore-pages", async |rpc| {
+async fn etcd_restores_page_sized_values() {
+    assert_etcd_restores("restore-pages", async |rpc| {
         for n in 0..400 {
             let key = format!("page/{n:03}");
             rpc.call(put_bytes(key.as_bytes(), vec![b'p'; 3900 + n]))
@@ -128,7 +135,7 @@ async fn values_of_whole_pages_are_restored_into_etcd() {
 }
 
 /// Returns the live keys after all records of a snapshot.
-fn newest(items: &[SnapshotItem]) -> BTreeMap<Vec<u8>, KeyValue> {
+fn live_keys(items: &[SnapshotItem]) -> BTreeMap<Vec<u8>, KeyValue> {
     let mut alive = BTreeMap::new();
     for item in items {
         if let SnapshotItem::Record { tombstone, kv, .. } = item {
@@ -144,29 +151,29 @@ fn newest(items: &[SnapshotItem]) -> BTreeMap<Vec<u8>, KeyValue> {
 }
 
 #[tokio::test]
-async fn a_snapshot_of_a_real_etcd_is_read_as_that_etcd_shows_itself() {
-    let (Some(tool), Some(etcd)) = (reference::etcdctl(), reference::etcd()) else {
+async fn etcd_snapshot_matches_served_data() {
+    let (Some(etcdctl_bin), Some(etcd)) = (reference::etcdctl(), reference::etcd()) else {
         return;
     };
 
     let dir = TestDir::new("read-etcd");
     let server = start_etcd(&etcd, &dir, &["--unsafe-no-fsync"]);
     let rpc = connect(&server).await;
-    mixed(&rpc).await;
-    many(&rpc, 3000, 50).await;
+    write_mixed(&rpc).await;
+    write_many(&rpc, 3000, 50).await;
 
     let path = dir.path().join("etcd.db");
     let path = path.to_str().expect("UTF-8");
     etcdctl(
-        &tool,
+        &etcdctl_bin,
         &["--endpoints", &server.address(), "snapshot", "save", path],
     );
 
     let (summary, items) = read(&std::fs::read(path).expect("the snapshot can be read"));
-    let (revision, pairs) = everything(&rpc, 0).await;
+    let (revision, pairs) = range_all(&rpc, 0).await;
     assert_eq!(summary.revision, revision);
 
-    let alive: Vec<KeyValue> = newest(&items).into_values().collect();
+    let alive: Vec<KeyValue> = live_keys(&items).into_values().collect();
     assert!(alive == pairs, "the pairs differ");
     let read_leases = items.iter().filter_map(|item| match item {
         SnapshotItem::Lease(lease) => Some((lease.id, lease.ttl)),
@@ -185,17 +192,17 @@ async fn a_snapshot_of_a_real_etcd_is_read_as_that_etcd_shows_itself() {
 }
 
 #[tokio::test]
-async fn kvorums_snapshot_is_read_as_kvorum_shows_itself() {
+async fn kvorum_snapshot_matches_served_data() {
     let dir = TestDir::new("read-own");
     let member = ServerOptions::new(&dir).start();
     let rpc = connect(&member).await;
-    mixed(&rpc).await;
+    write_mixed(&rpc).await;
 
     let (summary, items) = read(&save(&rpc).await.expect("a snapshot"));
-    let (revision, pairs) = everything(&rpc, 0).await;
+    let (revision, pairs) = range_all(&rpc, 0).await;
     assert_eq!(summary.revision, revision);
 
-    let alive: Vec<KeyValue> = newest(&items).into_values().collect();
+    let alive: Vec<KeyValue> = live_keys(&items).into_values().collect();
     assert!(alive == pairs, "the pairs differ");
     let tables = &summary.tables;
     assert_eq!(tables.members.len(), 1);

@@ -9,16 +9,16 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
 use tonic::Code;
 
-use super::content::many;
+use super::content::write_many;
 use super::{read, save};
-use crate::support::compare::{op, put, refused, txn};
+use crate::support::compare::{assert_rejected, op, put, txn};
 use crate::support::rpc::Rpc;
 
-/// Values of the two keys that are always written together, newest first.
+/// Returns the latest values of the two keys that are always written together.
 fn pair_in(items: &[SnapshotItem]) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
-    let value = |wanted: &str| {
+    let value = |key: &str| {
         items.iter().rev().find_map(|item| match item {
-            SnapshotItem::Record { kv, .. } if kv.key == wanted => Some(kv.value.to_vec()),
+            SnapshotItem::Record { kv, .. } if kv.key == key => Some(kv.value.to_vec()),
             _ => None,
         })
     };
@@ -26,11 +26,11 @@ fn pair_in(items: &[SnapshotItem]) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
+async fn snapshot_is_consistent_and_up_to_date() {
     let dir = TestDir::new("snapshot-moment");
     let member = ServerOptions::new(&dir).start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
-    many(&rpc, 5000, 500).await;
+    write_many(&rpc, 5000, 500).await;
 
     let done = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn({
@@ -64,7 +64,7 @@ async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
         );
 
         let (left, right) = pair_in(&items);
-        assert_eq!(left, right, "half a transaction");
+        assert_eq!(left, right, "the snapshot has a partial transaction");
         let marks = items.iter().filter(
             |item| matches!(item, SnapshotItem::Record { kv, .. } if kv.key.starts_with(b"mark/")),
         );
@@ -72,20 +72,20 @@ async fn a_snapshot_is_of_one_moment_and_holds_what_was_acknowledged_before() {
     }
 
     done.store(true, Ordering::SeqCst);
-    assert!(writer.await.expect("the writer ends") > 0);
+    assert!(writer.await.expect("the writer finishes") > 0);
 }
 
 #[tokio::test]
-async fn clients_that_go_away_leave_nothing_behind() {
+async fn canceled_downloads_release_resources() {
     let dir = TestDir::new("snapshot-cancel");
     let options = ServerOptions::new(&dir);
     let member = options.start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
 
-    // More than the windows of a connection hold, so that the work stands still until the client reads.
-    many(&rpc, 20_000, 1000).await;
+    // More than the flow-control windows hold, so that the snapshot blocks until the client reads.
+    write_many(&rpc, 20_000, 1000).await;
 
-    // More than there may be at once: each must give its place back.
+    // Exceed the concurrency limit, so that each download must release its slot.
     for _ in 0..12 {
         let other = Rpc::connect(&member.url()).await.expect("connects");
         let mut stream = other.open::<pb::SnapshotRequest>();
@@ -93,7 +93,7 @@ async fn clients_that_go_away_leave_nothing_behind() {
         let first = loop {
             match stream.next().await {
                 Ok(first) => break first,
-                // The one before has not been missed yet.
+                // The server has not noticed the previous disconnect yet.
                 Err(busy) if busy.code() == Code::ResourceExhausted => {
                     stream = other.open::<pb::SnapshotRequest>();
                     stream.send(pb::SnapshotRequest {}).await;
@@ -124,43 +124,48 @@ async fn clients_that_go_away_leave_nothing_behind() {
 }
 
 #[tokio::test]
-async fn more_snapshots_than_the_disk_should_bear_are_refused() {
+async fn limits_concurrent_snapshots() {
     let dir = TestDir::new("snapshot-many");
     let member = ServerOptions::new(&dir).start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
-    many(&rpc, 20_000, 1000).await;
+    write_many(&rpc, 20_000, 1000).await;
 
     let mut waiting = Vec::new();
-    let mut begin = async |client: Rpc| {
+    let mut start_download = async |client: Rpc| {
         let mut stream = client.open::<pb::SnapshotRequest>();
         stream.send(pb::SnapshotRequest {}).await;
         stream.next().await.expect("the first part");
         waiting.push((client, stream));
     };
     for _ in 0..3 {
-        begin(Rpc::connect(&member.url()).await.expect("connects")).await;
+        start_download(Rpc::connect(&member.url()).await.expect("connects")).await;
     }
 
-    // One client leaves one for others.
-    let own = "kvorum: too many snapshot downloads by this client (3): wait for one to finish";
-    refused(save(&rpc).await.map(|_| ()), Code::ResourceExhausted, own);
-    let somebody_else = || async {
+    // The per-client limit leaves one slot for other clients.
+    let per_client_limit =
+        "kvorum: too many snapshot downloads by this client (3): wait for one to finish";
+    assert_rejected(
+        save(&rpc).await.map(|_| ()),
+        Code::ResourceExhausted,
+        per_client_limit,
+    );
+    let other_client = || async {
         let to = member.address().parse().expect("an address");
         let from = SocketAddr::from(([127, 0, 0, 2], 0));
         Rpc::connect_from(from, to).await.expect("connects")
     };
-    begin(somebody_else().await).await;
+    start_download(other_client().await).await;
 
     let text = "kvorum: 4 snapshots are in progress already, and each needs space on the disk; wait for one to finish";
-    let fifth = save(&somebody_else().await).await;
-    refused(fifth.map(|_| ()), Code::ResourceExhausted, text);
+    let fifth = save(&other_client().await).await;
+    assert_rejected(fifth.map(|_| ()), Code::ResourceExhausted, text);
 
-    // Writes do not wait for those who do not read.
+    // Stalled downloads do not block writes.
     rpc.call(put("meanwhile", "1")).await.expect("put");
 }
 
 #[tokio::test]
-async fn what_a_crash_left_of_a_snapshot_is_removed_at_the_next_start() {
+async fn removes_stale_spool_file_at_startup() {
     let dir = TestDir::new("snapshot-left");
     let options = ServerOptions::new(&dir);
     options.start().kill();

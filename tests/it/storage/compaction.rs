@@ -10,7 +10,7 @@ use crate::support::until::until_async;
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 #[tokio::test]
-async fn history_older_than_the_period_goes_by_itself_and_newer_one_stays() {
+async fn periodic_compaction_keeps_recent_history() {
     let dir = TestDir::new("auto-compaction");
     let member = ServerOptions::new(&dir)
         .flag("--auto-compaction-retention=2s")
@@ -18,12 +18,12 @@ async fn history_older_than_the_period_goes_by_itself_and_newer_one_stays() {
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
     let old = rpc.call(put("k", "old")).await.expect("put").header;
     let old = old.expect("header").revision;
-    let mut newest = old;
+    let mut latest = old;
 
-    // The clock decides, and it is only waited for.
+    // Keep writing until the old revision is compacted.
     until_async(async || {
         let header = rpc.call(put("k", "new")).await.expect("put").header;
-        newest = newest.max(header.expect("header").revision);
+        latest = latest.max(header.expect("header").revision);
         let at_old = pb::RangeRequest {
             revision: old,
             ..get("k")
@@ -36,9 +36,15 @@ async fn history_older_than_the_period_goes_by_itself_and_newer_one_stays() {
     .await;
 
     let recent = pb::RangeRequest {
-        revision: newest - 1,
+        revision: latest - 1,
         ..get("k")
     };
-    assert_eq!(rpc.call(recent).await.expect("is kept").count, 1);
+    assert_eq!(
+        rpc.call(recent)
+            .await
+            .expect("recent history is kept")
+            .count,
+        1
+    );
     member.wait_log(|line| line.contains("finished scheduled compaction"));
 }

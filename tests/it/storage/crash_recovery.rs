@@ -2,8 +2,7 @@
 //!
 //! Several clients write, each to its own keys, and record the acknowledged writes. The server is killed at a seeded
 //! time and restarted with the same data. Then a watch reads the new history. It must contain every acknowledged write
-//! at its revision, no other writes than requested, and no gap. At the end the whole history is read once more and
-//! must be unchanged.
+//! at its revision, only requested writes, and no gap. Finally the entire history is read again and must be unchanged.
 //!
 //! `KVORUM_TEST_KILL_CYCLES` (25) and `KVORUM_TEST_KILL_SEED` (1) set the number and the times of the kills.
 
@@ -17,47 +16,47 @@ use kvorum_tests::process::{Server, ServerOptions, TestDir};
 
 use crate::support::compare::{op, put, txn};
 use crate::support::rpc::Rpc;
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 use history::AckHistory;
 
 const CLIENTS: usize = 8;
-const FIRST_KEYS: usize = 100_000;
+const INITIAL_KEYS: usize = 100_000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_acknowledged_write_is_lost_and_no_revision_issued_twice() {
+async fn kills_lose_no_writes_and_reuse_no_revisions() {
     let cycles = crate::number_from_env("KVORUM_TEST_KILL_CYCLES", 25);
     let seed = crate::number_from_env("KVORUM_TEST_KILL_SEED", 1);
-    let mut random = Seed::new(seed);
+    let mut random = Rng::new(seed);
     let dir = TestDir::new("kill-nine");
     let options = ServerOptions::new(&dir).flag("--quota-backend-bytes=8589934592");
-    let mut ledger = AckHistory::default();
+    let mut history = AckHistory::default();
     let mut server = options.start();
-    fill(&server, &mut ledger).await;
+    fill(&server, &mut history).await;
 
     let mut recoveries = Vec::new();
     for cycle in 0..cycles {
-        let moment = Duration::from_micros(5_000 + random.below(400_000));
-        let outcome = client::load_until_killed(&mut server, cycle, seed, moment, &ledger).await;
+        let delay = Duration::from_micros(5_000 + random.below(400_000));
+        let outcome = client::load_until_killed(&mut server, cycle, seed, delay, &history).await;
         let started = Instant::now();
         server = options.start();
         recoveries.push(started.elapsed());
 
         let rpc = connect(&server).await;
-        ledger
+        history
             .check(&rpc, outcome)
             .await
-            .unwrap_or_else(|wrong| panic!("seed {seed}, cycle {cycle}: {wrong}"));
+            .unwrap_or_else(|error| panic!("seed {seed}, cycle {cycle}: {error}"));
     }
 
     let rpc = connect(&server).await;
-    ledger
+    history
         .check_from_the_start(&rpc)
         .await
-        .unwrap_or_else(|wrong| panic!("seed {seed}, at the end: {wrong}"));
-    report(cycles, &ledger, recoveries);
+        .unwrap_or_else(|error| panic!("seed {seed}, at the end: {error}"));
+    report(cycles, &history, recoveries);
 }
 
-fn report(cycles: u64, ledger: &AckHistory, mut recoveries: Vec<Duration>) {
+fn report(cycles: u64, history: &AckHistory, mut recoveries: Vec<Duration>) {
     recoveries.sort();
     let median = recoveries
         .get(recoveries.len() / 2)
@@ -66,10 +65,10 @@ fn report(cycles: u64, ledger: &AckHistory, mut recoveries: Vec<Duration>) {
     let slowest = recoveries.last().copied().unwrap_or_default();
 
     println!(
-        "kill -9: {cycles} cycles, {} writes acknowledged, {} changes in the history, {FIRST_KEYS} keys and more; \
-         from start to serving: median {} ms, slowest {} ms",
-        ledger.acknowledged(),
-        ledger.changes(),
+        "kill -9: {cycles} cycles, {} writes acknowledged, {} changes in the history, over {INITIAL_KEYS} keys; \
+         recovery time: median {} ms, max {} ms",
+        history.acknowledged(),
+        history.changes(),
         median.as_millis(),
         slowest.as_millis(),
     );
@@ -82,9 +81,9 @@ async fn connect(server: &Server) -> Rpc {
 }
 
 /// Puts the keys that every later start has to recover.
-async fn fill(server: &Server, ledger: &mut AckHistory) {
+async fn fill(server: &Server, history: &mut AckHistory) {
     let rpc = connect(server).await;
-    let keys: Vec<String> = (0..FIRST_KEYS)
+    let keys: Vec<String> = (0..INITIAL_KEYS)
         .map(|number| format!("first/{number:06}"))
         .collect();
     for chunk in keys.chunks(128) {
@@ -92,7 +91,7 @@ async fn fill(server: &Server, ledger: &mut AckHistory) {
             .iter()
             .map(|key| op(put(key, &"x".repeat(100))))
             .collect();
-        let answer: pb::TxnResponse = rpc.call(txn(ops)).await.expect("nobody kills yet");
-        ledger.first_keys(answer.header.expect("header").revision, chunk);
+        let response: pb::TxnResponse = rpc.call(txn(ops)).await.expect("the server is running");
+        history.record_initial_keys(response.header.expect("header").revision, chunk);
     }
 }

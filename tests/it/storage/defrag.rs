@@ -17,20 +17,20 @@ use crate::support::until::within_async;
 const KEYS: u64 = 20;
 const VALUE_BYTES: usize = 1_000_000;
 const MIB: u64 = 1 << 20;
-/// Far above what the copy takes.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Much longer than a defragmentation takes.
+const DEFRAG_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The state file, wherever the data directory lies under the test's folder.
+/// Finds the state file below the test directory.
 fn state_file(dir: &Path) -> PathBuf {
-    let mut folders = vec![dir.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a folder") {
+    let mut dirs = vec![dir.to_path_buf()];
+    while let Some(data_dir) = dirs.pop() {
+        for entry in fs::read_dir(data_dir).expect("a directory") {
             let path = entry.expect("an entry").path();
             if path.ends_with("state.redb") {
                 return path;
             }
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             }
         }
     }
@@ -39,7 +39,7 @@ fn state_file(dir: &Path) -> PathBuf {
 }
 
 fn mib(path: &Path) -> u64 {
-    fs::metadata(path).expect("the file is there").len() / MIB
+    fs::metadata(path).expect("the file exists").len() / MIB
 }
 
 async fn current(rpc: &Rpc) -> i64 {
@@ -47,7 +47,7 @@ async fn current(rpc: &Rpc) -> i64 {
     status.header.expect("header").revision
 }
 
-/// Writes `total_mib` in large values, and compacts all but the newest.
+/// Writes `total_mib` of large values and compacts all but the latest revision.
 async fn fill_and_compact(rpc: &Rpc, total_mib: u64) {
     for n in 0..total_mib {
         let value = format!("{n:08}").repeat(VALUE_BYTES / 8);
@@ -64,7 +64,7 @@ async fn fill_and_compact(rpc: &Rpc, total_mib: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_compaction_makes_the_file_smaller_without_a_command() {
+async fn state_file_shrinks_after_compaction() {
     let total_mib = number_from_env("KVORUM_TEST_SMALLER_MIB", 300);
     let dir = TestDir::new("smaller-file");
     let options = ServerOptions::new(&dir).flag("--quota-backend-bytes=8589934592");
@@ -76,26 +76,26 @@ async fn a_compaction_makes_the_file_smaller_without_a_command() {
     let full = mib(&file);
     assert!(full * 10 > total_mib * 9, "{full} MiB of {total_mib}");
 
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut written = 0_u64;
     let mut slowest = Duration::ZERO;
-    let shrunk = within_async(PATIENCE, async || {
-        let asked = Instant::now();
+    let shrunk = within_async(DEFRAG_TIMEOUT, async || {
+        let put_started = Instant::now();
         let text = written.to_string();
         rpc.call(put("counter", &text)).await.expect("put");
-        slowest = slowest.max(asked.elapsed());
+        slowest = slowest.max(put_started.elapsed());
         written += 1;
         let now = mib(&file);
         (now <= full / 3).then_some(now).ok_or(now)
     });
-    let shrunk = shrunk.await.expect("it becomes smaller");
+    let shrunk = shrunk.await.expect("the file shrinks");
     println!(
         "{full} MiB became {shrunk} MiB {:?} after the compaction; slowest of {written} puts {slowest:?}",
-        begun.elapsed()
+        started.elapsed()
     );
     member.wait_log(|log| log.contains("defragmented the state file"));
 
-    // No stop: what is on disk must do.
+    // Kill instead of stopping, so that only durable data counts.
     member.kill();
     let member = options.start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
@@ -104,14 +104,14 @@ async fn a_compaction_makes_the_file_smaller_without_a_command() {
 
     for key in 0..KEYS {
         let found = rpc.call(get(&format!("big/{key:02}"))).await.expect("get");
-        let newest = (0..total_mib).rev().find(|n| n % KEYS == key);
-        let wanted = format!("{:08}", newest.expect("each was written"));
-        assert_eq!(&found.kvs[0].value[..8], wanted.as_bytes(), "key {key}");
+        let latest = (0..total_mib).rev().find(|n| n % KEYS == key);
+        let expected = format!("{:08}", latest.expect("every key was written"));
+        assert_eq!(&found.kvs[0].value[..8], expected.as_bytes(), "key {key}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_killed_while_the_file_is_copied_has_everything() {
+async fn defrag_survives_kills() {
     let kills = number_from_env("KVORUM_TEST_SMALLER_KILLS", 4);
     let dir = TestDir::new("smaller-killed");
     let options = ServerOptions::new(&dir).flag("--quota-backend-bytes=8589934592");
@@ -121,7 +121,7 @@ async fn a_member_killed_while_the_file_is_copied_has_everything() {
 
     for kill in 0..kills {
         member.wait_log(|log| log.contains("defragmenting it"));
-        // The moment of the kill, each time another one.
+        // Vary the time of the kill.
         tokio::time::sleep(Duration::from_millis(40 * (kill + 1))).await;
         let rpc = Rpc::connect(&member.url()).await.expect("connects");
         let text = kill.to_string();
@@ -133,18 +133,18 @@ async fn a_member_killed_while_the_file_is_copied_has_everything() {
         let found = rpc.call(get("kill")).await.expect("get").kvs;
         assert_eq!(found[0].value, text.into_bytes());
 
-        let files = fs::read_dir(state_file(dir.path()).parent().expect("a folder"));
+        let files = fs::read_dir(state_file(dir.path()).parent().expect("a directory"));
         let names = files
-            .expect("a folder")
+            .expect("a directory")
             .map(|entry| entry.expect("entry").file_name());
         let names: Vec<String> = names.map(|n| n.to_string_lossy().into_owned()).collect();
         let incoming = names.iter().filter(|n| n.contains("incoming"));
 
-        // A new copy may have begun already.
+        // A new defragmentation may have started already.
         assert!(incoming.count() <= 1, "{names:?}");
-        let grown = mib(&state_file(dir.path()));
-        if grown < 64 {
-            println!("the copy was done before kill {kill}: {grown} MiB");
+        let size_mib = mib(&state_file(dir.path()));
+        if size_mib < 64 {
+            println!("defragmentation finished before kill {kill}: {size_mib} MiB");
             break;
         }
     }

@@ -1,4 +1,6 @@
-//! A put must not be acknowledged before its data is synced. Checked by the system calls of the server.
+//! A put must not be acknowledged before its data is synced.
+//!
+//! The test traces the server's system calls. `strace` parses the trace, and `order` checks it.
 
 mod order;
 mod strace;
@@ -14,12 +16,12 @@ use crate::support::rpc::Rpc;
 const CLIENTS: usize = 8;
 const PUTS: usize = 40;
 
-/// Calls that move bytes or make them durable; the trace holds these in full.
+/// The system calls that transfer or sync data. The trace includes their full buffers.
 const CALLS: &str = "trace=read,readv,recvfrom,recvmsg,write,writev,sendto,sendmsg,pwrite64,pwritev,pwritev2,\
                      fsync,fdatasync,open,openat,openat2";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_reply_leaves_before_the_sync_that_covers_it() {
+async fn syncs_before_responding() {
     let Some(program) = program_or_skip("strace") else {
         return;
     };
@@ -27,7 +29,7 @@ async fn no_reply_leaves_before_the_sync_that_covers_it() {
     let dir = TestDir::new("sync-trace");
     let trace = dir.path().join("trace");
     let mut options = ServerOptions::new(&dir);
-    let words = [
+    let args = [
         "-f",
         "-yy",
         "-xx",
@@ -40,7 +42,7 @@ async fn no_reply_leaves_before_the_sync_that_covers_it() {
         "-o",
     ];
     options.wrapper.push(program.display().to_string());
-    options.wrapper.extend(words.map(str::to_owned));
+    options.wrapper.extend(args.map(str::to_owned));
     options.wrapper.push(trace.display().to_string());
 
     let mut server = options.start();
@@ -68,14 +70,14 @@ async fn no_reply_leaves_before_the_sync_that_covers_it() {
     let names: Vec<String> = (0..CLIENTS)
         .flat_map(|client| (0..PUTS).map(move |number| name(client, number)))
         .collect();
-    let folder = options.data_dir.display().to_string();
-    match order::check(&calls, &folder, &names) {
+    let data_dir = options.data_dir.display().to_string();
+    match order::check(&calls, &data_dir, &names) {
         Ok(()) => println!(
             "{} replies, each after its sync; {} calls",
             names.len(),
             calls.len()
         ),
-        Err(wrong) => panic!("{wrong}"),
+        Err(error) => panic!("{error}"),
     }
 }
 

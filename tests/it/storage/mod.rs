@@ -1,4 +1,4 @@
-//! A member's files under crashes, corruption, a full disk and a full quota.
+//! A member's files under crashes, corruption, a full disk and an exhausted quota. Start with `crash_recovery`.
 
 pub(crate) mod compaction;
 pub(crate) mod corrupt_state_file;

@@ -3,7 +3,7 @@
 use kvorum_proto::etcdserverpb as pb;
 use tonic::{Code, Status};
 
-use crate::support::compare::{delete, get, on_both_with, op, put, refused, txn};
+use crate::support::compare::{assert_rejected, delete, get, on_both_with, op, put, txn};
 use crate::support::rpc::Rpc;
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
@@ -18,11 +18,11 @@ async fn alarm(rpc: &Rpc, action: pb::alarm_request::AlarmAction) -> Vec<i32> {
         member_id: status.header.expect("header").member_id,
         alarm: pb::AlarmType::Nospace.into(),
     };
-    let answer = rpc.call(request).await.expect("alarms are answered");
-    answer.alarms.iter().map(|member| member.alarm).collect()
+    let response = rpc.call(request).await.expect("the alarm request succeeds");
+    response.alarms.iter().map(|member| member.alarm).collect()
 }
 
-/// Overwrites one key until the store is full, and returns how it was refused.
+/// Overwrites one key until the quota is exceeded, and returns the error.
 async fn fill(rpc: &Rpc) -> Status {
     let value = "x".repeat(1000);
     for _ in 0..2000 {
@@ -30,16 +30,16 @@ async fn fill(rpc: &Rpc) -> Status {
             return status;
         }
     }
-    panic!("two megabytes fit into 52 KiB");
+    panic!("2 MB of writes did not exceed the 52 KiB quota");
 }
 
 #[tokio::test]
-async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
+async fn rejects_writes_until_alarm_is_disarmed() {
     use pb::alarm_request::AlarmAction::{Deactivate, Get};
     on_both_with(
         &[QUOTA, "--auto-compaction-retention=0"],
         "quota",
-        async |rpc, side| {
+        async |rpc, server_kind| {
             rpc.call(put("first", "v"))
                 .await
                 .expect("a fresh store is below its quota");
@@ -51,7 +51,7 @@ async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
             assert_eq!(
                 alarm(rpc, Get).await,
                 [pb::AlarmType::Nospace as i32],
-                "{side:?}"
+                "{server_kind:?}"
             );
 
             let status = rpc.call(pb::StatusRequest {}).await.expect("status");
@@ -61,32 +61,32 @@ async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
             );
 
             // Every request that needs space is rejected, whatever its size; all others succeed.
-            refused(
+            assert_rejected(
                 rpc.call(put("a", "")).await,
                 Code::ResourceExhausted,
                 NO_SPACE,
             );
 
             let writes = txn(vec![op(put("a", ""))]);
-            refused(rpc.call(writes).await, Code::ResourceExhausted, NO_SPACE);
+            assert_rejected(rpc.call(writes).await, Code::ResourceExhausted, NO_SPACE);
             let grant = pb::LeaseGrantRequest { ttl: 60, id: 0 };
-            refused(rpc.call(grant).await, Code::ResourceExhausted, NO_SPACE);
+            assert_rejected(rpc.call(grant).await, Code::ResourceExhausted, NO_SPACE);
             rpc.call(txn(vec![op(get("k"))]))
                 .await
                 .expect("reads continue");
 
-            let deleted = rpc.call(delete("k")).await.expect("deletes go on");
+            let deleted = rpc.call(delete("k")).await.expect("deletes continue");
             let revision = deleted.header.expect("header").revision;
 
             let compact = pb::CompactionRequest {
                 revision,
                 physical: true,
             };
-            rpc.call(compact).await.expect("compaction goes on");
+            rpc.call(compact).await.expect("compactions continue");
             rpc.call(pb::DefragmentRequest {})
                 .await
                 .expect("defragmentation succeeds");
-            refused(
+            assert_rejected(
                 rpc.call(put("a", "")).await,
                 Code::ResourceExhausted,
                 NO_SPACE,
@@ -96,7 +96,9 @@ async fn a_full_store_refuses_writes_until_it_was_cleaned_and_disarmed() {
                 [pb::AlarmType::Nospace as i32]
             );
 
-            rpc.call(put("a", "v")).await.expect("there is room again");
+            rpc.call(put("a", "v"))
+                .await
+                .expect("space is available again");
             assert_eq!(alarm(rpc, Get).await, [] as [i32; 0]);
         },
     )

@@ -1,4 +1,4 @@
-//! Runs the same check on kvorum and a real etcd.
+//! Runs the same check against kvorum and etcd, and builds common requests.
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::{
@@ -38,7 +38,7 @@ pub(crate) async fn on_both_with(
         .await
         .expect("kvorum accepts connections");
     check(&rpc, ServerKind::Kvorum).await;
-    alive(&rpc).await;
+    assert_serving(&rpc).await;
     drop(member);
 
     let Some(etcd) = reference::etcd() else {
@@ -51,22 +51,26 @@ pub(crate) async fn on_both_with(
     check(&rpc, ServerKind::Etcd).await;
 }
 
-/// The server still answers, and its store still takes writes.
-async fn alive(rpc: &Rpc) {
+/// Asserts that the server still serves writes and reads.
+async fn assert_serving(rpc: &Rpc) {
     rpc.call(put("alive", "yes"))
         .await
-        .expect("the server survived and takes a write");
+        .expect("the server still accepts writes");
     let kvs = rpc
         .call(get("alive"))
         .await
-        .expect("the server survived and reads")
+        .expect("the server still serves reads")
         .kvs;
     assert_eq!(kvs.len(), 1);
 }
 
-/// The call must have failed with this code and exactly this text.
-pub(crate) fn refused<A: std::fmt::Debug>(answer: Result<A, Status>, code: Code, text: &str) {
-    let status = answer.expect_err("the request must be refused");
+/// Asserts that the call failed with this code and exactly this message.
+pub(crate) fn assert_rejected<A: std::fmt::Debug>(
+    response: Result<A, Status>,
+    code: Code,
+    text: &str,
+) {
+    let status = response.expect_err("the request is rejected");
     assert_eq!((status.code(), status.message()), (code, text));
 }
 
@@ -85,7 +89,7 @@ pub(crate) fn get(key: &str) -> pb::RangeRequest {
     }
 }
 
-/// From `key` up to `end`, which is outside.
+/// A range request for `[key, end)`.
 pub(crate) fn range(key: &str, end: &str) -> pb::RangeRequest {
     pb::RangeRequest {
         range_end: end.to_owned().into(),

@@ -1,4 +1,5 @@
-//! Helpers of these tests: a gRPC client, waits, network namespaces, and the comparison with etcd.
+//! Shared helpers: a gRPC client (`rpc`, start there), comparison with etcd, polling, random numbers and network
+//! namespaces.
 
 pub(crate) mod compare;
 pub(crate) mod network;

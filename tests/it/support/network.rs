@@ -13,17 +13,17 @@ pub(crate) struct Network {
     tag: String,
 }
 
-/// Returns the address that a host has at first.
+/// Returns a host's initial address.
 pub(crate) fn address(host: usize) -> String {
     format!("10.77.0.{host}")
 }
 
-fn ip(words: &str) -> bool {
-    let done = Command::new("ip")
-        .args(words.split(' '))
+fn ip(args: &str) -> bool {
+    let status = Command::new("ip")
+        .args(args.split(' '))
         .stderr(Stdio::null())
         .status();
-    done.is_ok_and(|status| status.success())
+    status.is_ok_and(|status| status.success())
 }
 
 impl Network {
@@ -64,7 +64,7 @@ impl Network {
         Some(network)
     }
 
-    /// Returns the words that run the following program on a host.
+    /// Returns the command prefix that runs a program on a host.
     pub(crate) fn prefix(&self, host: usize) -> Vec<String> {
         ["ip", "netns", "exec", &format!("{}-{host}", self.tag)]
             .map(str::to_owned)
@@ -79,8 +79,8 @@ impl Network {
     }
 
     /// Runs `ip` on a host.
-    pub(crate) fn configure(&self, host: usize, words: &str) {
-        assert!(ip(&format!("-n {}-{host} {words}", self.tag)), "ip {words}");
+    pub(crate) fn configure(&self, host: usize, args: &str) {
+        assert!(ip(&format!("-n {}-{host} {args}", self.tag)), "ip {args}");
     }
 
     /// Replaces the IPv4 address of a host, as a DHCP client does.

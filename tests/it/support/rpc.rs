@@ -19,16 +19,16 @@ use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 
-/// A request and what belongs to it.
+/// A request type, with its RPC path and response type.
 pub(crate) trait Call: Message + Send + Sync + 'static {
-    type Answer: Message + Default + Send + Sync + 'static;
+    type Response: Message + Default + Send + Sync + 'static;
     const PATH: &'static str;
 }
 
 macro_rules! calls {
-    ($($path:literal: $request:ident => $answer:ident,)*) => {
+    ($($path:literal: $request:ident => $response:ident,)*) => {
         $(impl Call for pb::$request {
-            type Answer = pb::$answer;
+            type Response = pb::$response;
             const PATH: &'static str = concat!("/etcdserverpb.", $path);
         })*
     };
@@ -85,14 +85,13 @@ pub(crate) struct Rpc {
 
 impl Rpc {
     pub(crate) async fn connect(url: &str) -> Result<Self, tonic::transport::Error> {
-        // A dead server must not hold a test: the connection notices it by itself.
         let endpoint = Endpoint::from_shared(url.to_owned())?.tcp_nodelay(true);
         Ok(Self {
             channel: endpoint.connect().await?,
         })
     }
 
-    /// Connects from an address of one's own, so as to be another client than others on this machine.
+    /// Connects from the given source address, so that the server sees a separate client.
     pub(crate) async fn connect_from(
         from: SocketAddr,
         to: SocketAddr,
@@ -111,7 +110,7 @@ impl Rpc {
         })
     }
 
-    /// Connects by TLS, whatever name the server has.
+    /// Connects over TLS and verifies the server by its IP address.
     pub(crate) async fn connect_tls(
         address: SocketAddr,
         config: Arc<ClientConfig>,
@@ -131,17 +130,16 @@ impl Rpc {
         })
     }
 
-    /// As `call`, with headers.
+    /// Like `call`, with metadata.
     pub(crate) async fn with<Q: Call>(
         &self,
         metadata: &MetadataMap,
         request: Q,
-    ) -> Result<Q::Answer, Status> {
+    ) -> Result<Q::Response, Status> {
         self.call_with(Q::PATH, request, metadata.clone()).await
     }
 
-    /// Sends one message to any method and gives the first answer. A server that streams looks no different from one
-    /// that does not.
+    /// Sends one message to any method, unary or streaming, and returns the first response.
     pub(crate) async fn first<Q, A>(
         &self,
         method: &kvorum_proto::Method,
@@ -160,13 +158,15 @@ impl Rpc {
         let mut request = Request::new(message);
         *request.metadata_mut() = metadata;
         let path = PathAndQuery::try_from(method.path()).expect("a path");
-        let answers = grpc.server_streaming(request, path, Wire::new()).await?;
-        let first = answers.into_inner().message().await?;
+        let responses = grpc
+            .server_streaming(request, path, ProstCodec::new())
+            .await?;
+        let first = responses.into_inner().message().await?;
         first.ok_or_else(|| Status::aborted("the server ended the stream"))
     }
 
-    /// Sends one request, returns its answer.
-    pub(crate) async fn call<Q: Call>(&self, request: Q) -> Result<Q::Answer, Status> {
+    /// Makes a unary call.
+    pub(crate) async fn call<Q: Call>(&self, request: Q) -> Result<Q::Response, Status> {
         self.call_with(Q::PATH, request, MetadataMap::new()).await
     }
 
@@ -188,10 +188,13 @@ impl Rpc {
         let mut request = Request::new(request);
         *request.metadata_mut() = metadata;
         let path = PathAndQuery::from_static(path);
-        Ok(grpc.unary(request, path, Wire::new()).await?.into_inner())
+        Ok(grpc
+            .unary(request, path, ProstCodec::new())
+            .await?
+            .into_inner())
     }
 
-    /// Opens a stream in both directions.
+    /// Opens a bidirectional stream.
     pub(crate) fn open<Q: Call>(&self) -> Duplex<Q> {
         self.open_with(MetadataMap::new())
     }
@@ -199,23 +202,23 @@ impl Rpc {
     /// Opens a stream with the given headers.
     pub(crate) fn open_with<Q: Call>(&self, metadata: MetadataMap) -> Duplex<Q> {
         let mut grpc = self.grpc();
-        let (requests, waiting) = mpsc::channel(1024);
+        let (requests, receiver) = mpsc::channel(1024);
 
-        // A server may send its headers with the first answer only, which needs a request first.
+        // Open in a task: the server may delay its headers until the first response, which requires a request.
         let opening = tokio::spawn(async move {
             grpc.ready()
                 .await
                 .map_err(|error| Status::unavailable(error.to_string()))?;
-            let mut request = Request::new(ReceiverStream::new(waiting));
+            let mut request = Request::new(ReceiverStream::new(receiver));
             *request.metadata_mut() = metadata;
             let path = PathAndQuery::from_static(Q::PATH);
-            let answers = grpc.streaming(request, path, Wire::new()).await?;
-            Ok(answers.into_inner())
+            let responses = grpc.streaming(request, path, ProstCodec::new()).await?;
+            Ok(responses.into_inner())
         });
 
         Duplex {
             requests,
-            answers: Answers::Opening(opening),
+            responses: Responses::Opening(opening),
         }
     }
 
@@ -226,13 +229,13 @@ impl Rpc {
     }
 }
 
-/// A stream in both directions.
+/// A bidirectional stream.
 pub(crate) struct Duplex<Q: Call> {
     pub(crate) requests: mpsc::Sender<Q>,
-    answers: Answers<Q::Answer>,
+    responses: Responses<Q::Response>,
 }
 
-enum Answers<A> {
+enum Responses<A> {
     Opening(JoinHandle<Result<Streaming<A>, Status>>),
     Open(Box<Streaming<A>>),
 }
@@ -250,20 +253,20 @@ impl<Q: Call> Duplex<Q> {
         self.requests = mpsc::channel(1).0;
     }
 
-    /// The next answer; an error if the server ended the stream.
-    pub(crate) async fn next(&mut self) -> Result<Q::Answer, Status> {
-        if let Answers::Opening(opening) = &mut self.answers {
+    /// Returns the next response, or an error if the server ended the stream.
+    pub(crate) async fn next(&mut self) -> Result<Q::Response, Status> {
+        if let Responses::Opening(opening) = &mut self.responses {
             let opened = opening
                 .await
                 .map_err(|error| Status::internal(error.to_string()))?;
-            self.answers = Answers::Open(Box::new(opened?));
+            self.responses = Responses::Open(Box::new(opened?));
         }
 
-        let Answers::Open(answers) = &mut self.answers else {
+        let Responses::Open(responses) = &mut self.responses else {
             unreachable!("opened above")
         };
-        let answer = answers.message().await?;
-        answer.ok_or_else(|| Status::aborted("the server ended the stream"))
+        let response = responses.message().await?;
+        response.ok_or_else(|| Status::aborted("the server ended the stream"))
     }
 }
 
@@ -293,7 +296,7 @@ impl Duplex<pb::WatchRequest> {
     }
 }
 
-/// Bytes sent as they are, to say what no proper client says.
+/// A message of raw bytes, for sending malformed requests.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Raw(pub(crate) Bytes);
 
@@ -322,15 +325,15 @@ impl Message for Raw {
 }
 
 /// Encodes one message type, decodes another.
-struct Wire<Q, A>(PhantomData<fn(Q) -> A>);
+struct ProstCodec<Q, A>(PhantomData<fn(Q) -> A>);
 
-impl<Q, A> Wire<Q, A> {
+impl<Q, A> ProstCodec<Q, A> {
     const fn new() -> Self {
         Self(PhantomData)
     }
 }
 
-impl<Q, A> Codec for Wire<Q, A>
+impl<Q, A> Codec for ProstCodec<Q, A>
 where
     Q: Message + Send + Sync + 'static,
     A: Message + Default + Send + Sync + 'static,
@@ -349,7 +352,7 @@ where
     }
 }
 
-impl<Q: Message, A> Encoder for Wire<Q, A> {
+impl<Q: Message, A> Encoder for ProstCodec<Q, A> {
     type Item = Q;
     type Error = Status;
 
@@ -359,7 +362,7 @@ impl<Q: Message, A> Encoder for Wire<Q, A> {
     }
 }
 
-impl<Q, A: Message + Default> Decoder for Wire<Q, A> {
+impl<Q, A: Message + Default> Decoder for ProstCodec<Q, A> {
     type Item = A;
     type Error = Status;
 

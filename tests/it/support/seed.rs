@@ -1,17 +1,17 @@
-//! Repeatable random numbers.
+//! Reproducible random numbers.
 
-/// A generator whose whole sequence follows from one number (SplitMix64).
+/// A seeded SplitMix64 generator.
 #[derive(Clone, Debug)]
-pub(crate) struct Seed(u64);
+pub(crate) struct Rng(u64);
 
-impl Seed {
+impl Rng {
     pub(crate) const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// Another generator, for somebody who draws at their own pace.
-    pub(crate) fn split(&self, name: u64) -> Self {
-        let mut other = Self(self.0 ^ name.wrapping_mul(0xA076_1D64_78BD_642F));
+    /// Derives an independent generator, for example for another task.
+    pub(crate) fn split(&self, stream: u64) -> Self {
+        let mut other = Self(self.0 ^ stream.wrapping_mul(0xA076_1D64_78BD_642F));
         other.next();
         other
     }

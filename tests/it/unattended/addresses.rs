@@ -1,4 +1,4 @@
-//! Members that get other IP addresses.
+//! Members whose IP addresses change.
 
 use std::fs;
 use std::process::Command;
@@ -36,7 +36,7 @@ fn move_all(site: &Site) -> [String; 3] {
 }
 
 #[test]
-fn a_member_follows_its_address_across_a_restart_and_while_it_runs() {
+fn member_follows_address_change() {
     let Some(mut site) = Site::new("new-address") else {
         return;
     };
@@ -58,7 +58,7 @@ fn a_member_follows_its_address_across_a_restart_and_while_it_runs() {
 }
 
 #[test]
-fn members_that_exchange_their_addresses_find_each_other() {
+fn members_swap_addresses() {
     let Some(mut site) = Site::with_members("swap", 3) else {
         return;
     };
@@ -74,7 +74,7 @@ fn members_that_exchange_their_addresses_find_each_other() {
 }
 
 #[test]
-fn a_member_that_stays_reunites_two_that_have_moved() {
+fn unmoved_member_reconnects_moved_peers() {
     let Some(mut site) = Site::with_members("two-move", 3) else {
         return;
     };
@@ -94,7 +94,7 @@ fn a_member_that_stays_reunites_two_that_have_moved() {
 }
 
 #[test]
-fn one_command_reunites_a_cluster_in_another_subnet() {
+fn relocate_recovers_cluster_in_new_subnet() {
     let Some(mut site) = Site::with_members("subnet", 3) else {
         return;
     };
@@ -115,7 +115,7 @@ fn one_command_reunites_a_cluster_in_another_subnet() {
             ],
         ))
     };
-    let error = relocate("10.88.0.99").expect_err("a typing error");
+    let error = relocate("10.88.0.99").expect_err("the address is wrong");
     assert!(error.contains("failed to reach member m3"), "{error}");
 
     relocate(&third).expect("succeeds");
@@ -124,7 +124,7 @@ fn one_command_reunites_a_cluster_in_another_subnet() {
 }
 
 #[test]
-fn members_with_dns_names_need_no_command() {
+fn dns_names_follow_address_change() {
     let Some(mut site) = Site::new("names") else {
         return;
     };
@@ -137,7 +137,7 @@ fn members_with_dns_names_need_no_command() {
 }
 
 #[test]
-fn a_copy_of_a_running_member_does_not_take_its_place() {
+fn cloned_member_does_not_displace_original() {
     let Some(mut site) = Site::with_members("copy", 3) else {
         return;
     };

@@ -66,7 +66,7 @@ fn query(site: &Site, expression: &str, label: &str) -> Result<BTreeSet<String>,
         .collect())
 }
 
-/// Starts a single member on the host of Prometheus, behind a shell command.
+/// Starts a single member on the Prometheus host, wrapped in a shell script.
 fn start_broken(site: &Site, dir: &TestDir, script: &str, flags: &[String]) -> Server {
     let mut options = ServerOptions::new(dir);
     options.console_url = "https://127.0.0.1:0".to_owned();
@@ -80,7 +80,7 @@ fn start_broken(site: &Site, dir: &TestDir, script: &str, flags: &[String]) -> S
 
 #[test]
 #[ignore = "slow tier"]
-fn no_rule_matches_a_healthy_cluster_and_each_matches_a_broken_one() {
+fn rules_fire_only_on_faults() {
     let tools = program_or_skip("prometheus").and(program_or_skip("strace"));
     let Some(mut site) = tools.and_then(|_| Site::new("alerts")) else {
         return;
@@ -111,14 +111,14 @@ fn no_rule_matches_a_healthy_cluster_and_each_matches_a_broken_one() {
             .ok_or(format!("{scraped:?}"))
     });
 
-    // The disk of a loaded test host may be slow indeed.
+    // The disk of a busy test host may really be slow.
     let active = query(&site, r#"ALERTS{alertname!="KvorumSlowDisk"}"#, "alertname");
     assert_eq!(active, Ok(BTreeSet::new()));
 
     site.issue("short", &["--ttl=1d"]);
     site.put("short", &address(1)).expect("valid");
-    site.must(1, &["put", "large", &"x".repeat(80_000)]);
-    let list = site.must(1, &["member", "list"]);
+    site.run_ok(1, &["put", "large", &"x".repeat(80_000)]);
+    let list = site.run_ok(1, &["member", "list"]);
     let ids = list.lines().filter_map(|line| line.split(',').next());
     for id in ids.cycle().take(7) {
         site.eventually(

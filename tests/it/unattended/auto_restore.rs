@@ -1,4 +1,4 @@
-//! The only member of a cluster finds its files corrupt.
+//! Automatic restore of a single-member cluster whose files are corrupt.
 
 use std::fs;
 use std::path::Path;
@@ -19,12 +19,12 @@ fn stop_after_backup(site: &mut Site) {
     member.wait_log(|line| line.contains("proven to be restorable"));
     let source = site.data_dir(1).join("backup/source");
     site.until(|| {
-        let folder = fs::read_to_string(&source).map_err(|error| error.to_string())?;
+        let dir = fs::read_to_string(&source).map_err(|error| error.to_string())?;
         let identity = fs::read_to_string(site.data_dir(1).join("member.json")).expect("exists");
         identity
-            .contains(folder[..16].trim_start_matches('0'))
+            .contains(dir[..16].trim_start_matches('0'))
             .then_some(())
-            .ok_or(folder)
+            .ok_or(dir)
     });
 
     assert!(
@@ -37,7 +37,7 @@ fn stop_after_backup(site: &mut Site) {
 }
 
 #[test]
-fn a_member_without_its_state_store_does_not_serve_the_rest() {
+fn missing_state_store_fails_startup() {
     let Some(mut site) = Site::with_members("no-state", 1) else {
         return;
     };
@@ -52,7 +52,7 @@ fn a_member_without_its_state_store_does_not_serve_the_rest() {
 }
 
 #[test]
-fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
+fn restores_backup_only_if_enabled() {
     let Some(mut site) = Site::new("auto-restore") else {
         return;
     };
@@ -75,7 +75,7 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
     for (round, (file, intact_bytes)) in
         (1..).zip([("state.redb", 4096), ("state.redb", 0), ("member.json", 20)])
     {
-        site.must(1, &["put", "k", &format!("round {round}")]);
+        site.run_ok(1, &["put", "k", &format!("round {round}")]);
         stop_after_backup(&mut site);
         let corrupted = corrupt(&data_dir.join(file), intact_bytes);
         assert_eq!(exit_code(&mut site, &[]), Some(3), "off by default");
@@ -94,7 +94,7 @@ fn a_corrupt_member_restores_its_backup_only_if_that_is_enabled() {
         );
 
         site.wait_serving(&[1]);
-        let found = site.must(1, &["get", "k", "--write-out=json"]);
+        let found = site.run_ok(1, &["get", "k", "--write-out=json"]);
         let found: serde_json::Value = serde_json::from_str(&found).expect("JSON");
         assert!(
             found["header"]["revision"].as_i64() > Some(round * 1_000_000_000),

@@ -12,7 +12,7 @@ use crate::ca::text;
 use crate::support::network::address;
 
 #[test]
-fn expired_certificates_are_renewed_after_a_downtime_unless_revoked() {
+fn renews_expired_certificates_unless_revoked() {
     let Some(mut site) = Site::with_members("renewal", 1) else {
         return;
     };
@@ -20,18 +20,18 @@ fn expired_certificates_are_renewed_after_a_downtime_unless_revoked() {
     site.issue("owned", &["--managed", "--owner=65534"]);
     site.issue("revoked", &[]);
     site.issue("guest", &["--no-renewal"]);
-    site.must(1, &["cert", "revoke", "--user=revoked"]);
+    site.run_ok(1, &["cert", "revoke", "--user=revoked"]);
 
     // Only the client port is reachable.
     site.network
         .configure(CLIENT, "rule add dport 2380 prohibit");
-    let line = site.must(1, &["token", "create", "--role=client", "--name=remote"]);
+    let line = site.run_ok(1, &["token", "create", "--role=client", "--name=remote"]);
     let token = line
         .split_whitespace()
         .find(|word| word.starts_with("kv1."))
         .expect("a token");
     let out_dir = |site: &Site, user| format!("--out-dir={}", site.path(user).display());
-    site.must(
+    site.run_ok(
         CLIENT,
         &[
             "cert",
@@ -72,7 +72,7 @@ fn expired_certificates_are_renewed_after_a_downtime_unless_revoked() {
 }
 
 #[test]
-fn a_revocation_covers_what_an_administrator_has_renewed() {
+fn revocation_covers_replaced_certificate() {
     let Some(site) = Site::with_members("replaced", 1) else {
         return;
     };
@@ -88,7 +88,7 @@ fn a_revocation_covers_what_an_administrator_has_renewed() {
         fs::copy(site.path("own").join(from), site.path("copy").join(to)).expect("copies");
     }
 
-    site.must(1, &["cert", "renew", "own", &out_dir("own")]);
+    site.run_ok(1, &["cert", "renew", "own", &out_dir("own")]);
     let endpoints = format!("--endpoints=https://{}:2379", address(1));
     let renewal = site.kvorum(CLIENT, &["cert", "renew", &out_dir("copy"), &endpoints]);
     assert!(succeeded(&renewal).is_err_and(|error| error.contains("replaced")));
@@ -98,12 +98,12 @@ fn a_revocation_covers_what_an_administrator_has_renewed() {
 
     let current = fs::read(site.path("own/own.crt")).expect("exists");
     let serial = CertificateChain::from_pem(&current).expect("valid").serial;
-    site.must(1, &["cert", "revoke", &serial.to_string()]);
+    site.run_ok(1, &["cert", "revoke", &serial.to_string()]);
     site.put("copy", &address(1)).expect_err("revoked");
 }
 
 #[test]
-fn the_status_names_certificates_in_use_that_expire_soon() {
+fn status_reports_expiring_certificates_in_use() {
     let Some(site) = Site::with_members("expiring", 1) else {
         return;
     };
@@ -123,37 +123,37 @@ fn the_status_names_certificates_in_use_that_expire_soon() {
 }
 
 #[test]
-fn local_commands_work_without_a_quorum() {
+fn local_commands_work_without_quorum() {
     let Some(mut site) = Site::with_members("no-quorum", 2) else {
         return;
     };
 
-    site.must(1, &["put", "k", "value"]);
+    site.run_ok(1, &["put", "k", "value"]);
     site.power_off(&[2]);
     site.wait_output(1, &["status"], |status| status.starts_with("No quorum"));
 
     assert!(
-        site.must(1, &["get", "k", "--consistency=s"])
+        site.run_ok(1, &["get", "k", "--consistency=s"])
             .contains("value")
     );
-    assert!(site.must(1, &["member", "list"]).contains("m2"));
-    assert!(site.must(1, &["cert", "list"]).contains("app"));
-    assert!(site.must(1, &["ca", "status"]).contains("trust domain"));
+    assert!(site.run_ok(1, &["member", "list"]).contains("m2"));
+    assert!(site.run_ok(1, &["cert", "list"]).contains("app"));
+    assert!(site.run_ok(1, &["ca", "status"]).contains("trust domain"));
 
-    site.must(1, &["token", "list"]);
-    site.must(
+    site.run_ok(1, &["token", "list"]);
+    site.run_ok(
         1,
         &["snapshot", "save", &site.path("saved.db").to_string_lossy()],
     );
 }
 
 #[test]
-fn an_expired_server_certificate_fails_readiness_but_no_local_command() {
+fn expired_server_certificate_fails_only_readiness() {
     let Some(mut site) = Site::new("expired-server") else {
         return;
     };
 
-    let ca = KnownCa::made_at(now());
+    let ca = KnownCa::created_at(now());
     let subject = CertificateSubject::Console {
         names: vec!["127.0.0.1".into()],
     };
@@ -177,8 +177,8 @@ fn an_expired_server_certificate_fails_readiness_but_no_local_command() {
     site.wait_output(1, &["status"], |status| {
         status.contains("Invalid server certificate")
     });
-    site.must(1, &["put", "k", "value"]);
-    assert!(site.must(1, &["get", "k"]).contains("value"));
+    site.run_ok(1, &["put", "k", "value"]);
+    assert!(site.run_ok(1, &["get", "k"]).contains("value"));
 
     let mut probe = site.on(1, "curl");
     let probe = probe.args([

@@ -20,14 +20,14 @@ fn wait_status(site: &Site, host: usize, part: &str) {
 }
 
 #[test]
-fn a_cluster_serves_after_70_and_400_days_without_power() {
+fn serves_after_long_downtime() {
     let Some(mut site) = Site::with_members("shelf", 3) else {
         return;
     };
 
     site.issue("thief", &["--ttl=3000d"]);
     site.until(|| site.put("thief", &address(1)));
-    site.must(1, &["cert", "revoke", "--user=thief"]);
+    site.run_ok(1, &["cert", "revoke", "--user=thief"]);
 
     for days in [70, 470] {
         site.power_off(&MEMBERS);
@@ -42,12 +42,12 @@ fn a_cluster_serves_after_70_and_400_days_without_power() {
 }
 
 #[test]
-fn a_removed_member_stays_out_at_every_date() {
+fn removed_member_stays_rejected_after_downtime() {
     let Some(mut site) = Site::with_members("removed-shelf", 3) else {
         return;
     };
 
-    let list = site.must(1, &["member", "list"]);
+    let list = site.run_ok(1, &["member", "list"]);
     let id = list
         .lines()
         .find(|line| line.contains("m3"))
@@ -70,14 +70,18 @@ fn a_removed_member_stays_out_at_every_date() {
 }
 
 fn files_below(dir: &Path) -> BTreeSet<PathBuf> {
-    let folders = fs::read_dir(dir).expect("exists").flatten();
-    let files =
-        folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
+    let dirs = fs::read_dir(dir).expect("exists").flatten();
+    let files = dirs.flat_map(|data_dir| {
+        fs::read_dir(data_dir.path())
+            .into_iter()
+            .flatten()
+            .flatten()
+    });
     files.map(|file| file.path()).collect()
 }
 
 #[test]
-fn one_start_in_the_future_locks_no_one_out_and_deletes_no_backup() {
+fn start_in_future_keeps_access_and_backups() {
     let Some(mut site) = Site::new("future") else {
         return;
     };
@@ -129,24 +133,27 @@ fn one_start_in_the_future_locks_no_one_out_and_deletes_no_backup() {
         site.wait_serving(&[1]);
         site.put("held", &address(1))
             .expect("an existing certificate works");
-        site.must(1, &["token", "create"]);
+        site.run_ok(1, &["token", "create"]);
         assert!(before.is_subset(&files_below(&target)), "{before:?}");
     }
 }
 
 #[test]
-fn a_leader_whose_clock_was_a_year_ahead_leaves_no_trace() {
+fn recovers_from_leader_clock_one_year_ahead() {
     let Some(mut site) = Site::with_members("leader-ahead", 3) else {
         return;
     };
 
-    let status = site.must(1, &["status"]).to_lowercase();
-    let leads = |host: &usize| {
+    let status = site.run_ok(1, &["status"]).to_lowercase();
+    let is_leader = |host: &usize| {
         status
             .lines()
             .any(|line| line.contains(&format!("m{host}")) && line.contains("leader"))
     };
-    let leader = MEMBERS.into_iter().find(leads).expect("one leads");
+    let leader = MEMBERS
+        .into_iter()
+        .find(is_leader)
+        .expect("there is a leader");
 
     site.set_clocks(&[leader], 365 * DAY_S);
     wait_status(&site, 2, &format!("The clock of m{leader} is 365"));
@@ -163,7 +170,7 @@ fn a_leader_whose_clock_was_a_year_ahead_leaves_no_trace() {
 }
 
 #[test]
-fn a_cluster_that_was_created_in_1970_works_before_and_after_ntp() {
+fn cluster_created_in_1970_survives_clock_sync() {
     let Some(mut site) = Site::new("created-1970") else {
         return;
     };
@@ -180,7 +187,7 @@ fn a_cluster_that_was_created_in_1970_works_before_and_after_ntp() {
 }
 
 #[test]
-fn members_with_wrong_clocks_serve_clients_with_a_right_one() {
+fn skewed_members_serve_correct_clients() {
     let Some(mut site) = Site::with_members("boot-1970", 3) else {
         return;
     };

@@ -62,7 +62,7 @@ impl Site {
             let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
             if host > 1 {
                 let line = self.eventually(1, &["token", "create"]);
-                self.must(host, &[&["join", token_of(&line)], &flags[..]].concat());
+                self.run_ok(host, &[&["join", token_of(&line)], &flags[..]].concat());
             }
 
             self.start_with(host, &flags);
@@ -89,7 +89,7 @@ impl Site {
         }
     }
 
-    /// Lets the names `m1`, `m2` and so on resolve to these addresses.
+    /// Makes the names `m1`, `m2` and so on resolve to these addresses.
     pub(super) fn set_names(&self, addresses: &[String]) {
         let lines = addresses
             .iter()
@@ -118,10 +118,10 @@ impl Site {
         command
     }
 
-    fn command(&self, host: usize, words: &[&str]) -> Command {
+    fn command(&self, host: usize, args: &[&str]) -> Command {
         let mut command = self.on(host, &kvorum_bin().to_string_lossy());
         command
-            .args(words)
+            .args(args)
             .arg("--data-dir")
             .arg(self.data_dir(host));
         command
@@ -147,30 +147,30 @@ impl Site {
     }
 
     /// Runs a `kvorum` command on a host.
-    pub(super) fn kvorum(&self, host: usize, words: &[&str]) -> Output {
-        self.command(host, words).output().expect("starts")
+    pub(super) fn kvorum(&self, host: usize, args: &[&str]) -> Output {
+        self.command(host, args).output().expect("starts")
     }
 
     /// Runs a `kvorum` command that must succeed, and returns its standard output.
-    pub(super) fn must(&self, host: usize, words: &[&str]) -> String {
-        succeeded(&self.kvorum(host, words))
-            .unwrap_or_else(|error| panic!("{words:?}: {error}\n{}", self.logs()))
+    pub(super) fn run_ok(&self, host: usize, args: &[&str]) -> String {
+        succeeded(&self.kvorum(host, args))
+            .unwrap_or_else(|error| panic!("{args:?}: {error}\n{}", self.logs()))
     }
 
     /// Repeats a `kvorum` command until it succeeds.
-    pub(super) fn eventually(&self, host: usize, words: &[&str]) -> String {
-        self.until(|| succeeded(&self.kvorum(host, words)))
+    pub(super) fn eventually(&self, host: usize, args: &[&str]) -> String {
+        self.until(|| succeeded(&self.kvorum(host, args)))
     }
 
     /// Repeats a `kvorum` command until its output is as expected.
     pub(super) fn wait_output(
         &self,
         host: usize,
-        words: &[&str],
+        args: &[&str],
         is_expected: impl Fn(&str) -> bool,
     ) {
         self.until(|| {
-            let output = text(&self.kvorum(host, words));
+            let output = text(&self.kvorum(host, args));
             is_expected(&output).then_some(()).ok_or(output)
         });
     }

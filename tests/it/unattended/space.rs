@@ -17,7 +17,7 @@ fn options(dir: &TestDir) -> ServerOptions {
 }
 
 #[tokio::test]
-async fn overwrites_of_twenty_times_the_quota_never_fail() {
+async fn overwrites_never_exhaust_quota() {
     let dir = TestDir::new("overwrites");
     let member = options(&dir).start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");
@@ -48,11 +48,11 @@ async fn overwrites_of_twenty_times_the_quota_never_fail() {
         revision: status.header.expect("a header").revision - 20,
         ..get("k0")
     };
-    rpc.call(recent).await.expect("the newest history is kept");
+    rpc.call(recent).await.expect("recent history is kept");
 }
 
 #[tokio::test]
-async fn deleting_keys_is_enough_to_clear_the_alarm() {
+async fn deleting_keys_clears_alarm() {
     let dir = TestDir::new("nospace");
     let member = options(&dir).start();
     let rpc = Rpc::connect(&member.url()).await.expect("connects");

@@ -6,23 +6,23 @@ use kvorum_proto::{etcdserverpb as pb, mvccpb};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::expect::{Seen, key_number};
+use super::expect::{Event, key_number};
 use crate::support::rpc::Duplex;
 
-/// By watch id, what was seen.
-pub(super) type Collected = HashMap<i64, Vec<Seen>>;
+/// Received events by watch ID.
+pub(super) type Collected = HashMap<i64, Vec<Event>>;
 
-/// Far above what the slowest machine needs between two answers.
-const SILENCE: Duration = Duration::from_secs(60);
+/// Much longer than the gap between two responses on the slowest host.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Reads until `finished` tells how many events there are in all and they have come, then asks for progress: no event
-/// may come after the answer, so one more would be found before it.
+/// Reads until the event count sent through `finished` is reached, then requests progress. The progress response
+/// follows all events, so any extra event is detected.
 pub(super) async fn run(
     mut stream: Duplex<pb::WatchRequest>,
-    members: Vec<usize>,
+    watcher_indexes: Vec<usize>,
     mut finished: oneshot::Receiver<(usize, i64)>,
 ) -> Result<Collected, String> {
-    let mut collected: Collected = members
+    let mut collected: Collected = watcher_indexes
         .iter()
         .map(|index| (*index as i64 + 1, Vec::new()))
         .collect();
@@ -30,12 +30,12 @@ pub(super) async fn run(
     let mut end = None;
     while end.is_none_or(|(count, _)| total < count) {
         tokio::select! {
-            told = &mut finished, if end.is_none() => {
-                end = Some(told.map_err(|_| "the test was given up".to_owned())?);
+            totals = &mut finished, if end.is_none() => {
+                end = Some(totals.map_err(|_| "the test was aborted".to_owned())?);
             }
-            answer = timeout(SILENCE, stream.next()) => {
-                let answer = answer.map_err(|_| missing(total, end, &collected))?;
-                total += take(&mut collected, answer.map_err(|status| status.to_string())?)?;
+            response = timeout(RESPONSE_TIMEOUT, stream.next()) => {
+                let response = response.map_err(|_| missing(total, end, &collected))?;
+                total += record(&mut collected, response.map_err(|status| status.to_string())?)?;
             }
         }
     }
@@ -51,10 +51,12 @@ fn missing(total: usize, end: Option<(usize, i64)>, collected: &Collected) -> St
         .map(|(id, seen)| (*id, seen.len(), seen.last().map(|seen| seen.revision)))
         .collect();
     ends.sort_unstable();
-    format!("no event for a minute; {total} came, (count, revision) {end:?}; watchers: {ends:?}")
+    format!(
+        "no event for a minute; {total} received, (count, revision) {end:?}; watchers: {ends:?}"
+    )
 }
 
-/// Asks until the server says that everything was delivered. It may stay silent while watchers catch up.
+/// Requests progress until the server responds. It may ignore the request while watchers catch up.
 async fn progress(
     stream: &mut Duplex<pb::WatchRequest>,
     collected: &mut Collected,
@@ -65,8 +67,8 @@ async fn progress(
         match timeout(Duration::from_millis(300), stream.next()).await {
             Err(_) => {}
             Ok(Err(status)) => return Err(status.to_string()),
-            Ok(Ok(answer)) if answer.watch_id == -1 => {
-                let revision = answer.header.map_or(0, |header| header.revision);
+            Ok(Ok(response)) if response.watch_id == -1 => {
+                let revision = response.header.map_or(0, |header| header.revision);
                 if revision == last {
                     return Ok(());
                 }
@@ -74,72 +76,72 @@ async fn progress(
                     "progress to revision {revision}, the last is {last}"
                 ));
             }
-            Ok(Ok(answer)) => {
-                take(collected, answer)?;
+            Ok(Ok(response)) => {
+                record(collected, response)?;
             }
         }
     }
-    Err("progress is never told".to_owned())
+    Err("no progress response".to_owned())
 }
 
-/// Keeps the events of one answer and returns how many they were.
-fn take(collected: &mut Collected, answer: pb::WatchResponse) -> Result<usize, String> {
-    if answer.canceled {
-        return Err(format!("canceled: {answer:?}"));
+/// Records the events of a response and returns their number.
+fn record(collected: &mut Collected, response: pb::WatchResponse) -> Result<usize, String> {
+    if response.canceled {
+        return Err(format!("canceled: {response:?}"));
     }
 
-    let count = answer.events.len();
+    let count = response.events.len();
     if count == 0 {
         return Ok(0);
     }
 
-    let seen = collected.get_mut(&answer.watch_id).ok_or_else(|| {
+    let seen = collected.get_mut(&response.watch_id).ok_or_else(|| {
         format!(
             "events for watcher {}, which is not on this stream",
-            answer.watch_id
+            response.watch_id
         )
     })?;
     let before = seen.last().map_or(0, |seen| seen.revision);
-    for event in answer.events {
+    for event in response.events {
         seen.push(read(event)?);
     }
 
     let first = seen[seen.len() - count].revision;
     if first <= before {
-        let id = answer.watch_id;
+        let id = response.watch_id;
         return Err(format!(
-            "watcher {id}: revision {first} comes in an answer after revision {before}"
+            "watcher {id}: revision {first} arrived after revision {before}"
         ));
     }
 
     Ok(count)
 }
 
-fn read(event: mvccpb::Event) -> Result<Seen, String> {
+fn read(event: mvccpb::Event) -> Result<Event, String> {
     let deleted = event.r#type() == mvccpb::event::EventType::Delete;
     let kv = event.kv.ok_or("an event without a key")?;
     let previous = match event.prev_kv {
-        Some(previous) => Some((previous.mod_revision, name(&previous.value)?)),
+        Some(previous) => Some((previous.mod_revision, write_id(&previous.value)?)),
         None => None,
     };
 
-    Ok(Seen {
+    Ok(Event {
         revision: kv.mod_revision,
         key: key_number(&kv.key)
             .ok_or_else(|| format!("an event for another key: {:?}", kv.key))?,
-        name: if deleted {
+        write_id: if deleted {
             None
         } else {
-            Some(name(&kv.value)?)
+            Some(write_id(&kv.value)?)
         },
         previous,
     })
 }
 
-fn name(value: &[u8]) -> Result<u64, String> {
+fn write_id(value: &[u8]) -> Result<u64, String> {
     let digits = value
         .get(..16)
         .and_then(|digits| std::str::from_utf8(digits).ok());
-    let name = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-    name.ok_or_else(|| format!("a value that nobody wrote: {value:?}"))
+    let write_id = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
+    write_id.ok_or_else(|| format!("unexpected value: {value:?}"))
 }

@@ -6,20 +6,20 @@ use kvorum_proto::etcdserverpb::{WatchCreateRequest, watch_create_request::Filte
 
 use super::{GROUPS, KEYS_PER_GROUP, write::Acknowledged};
 
-/// One key's change inside a revision; without a name it is a delete.
+/// A change of one key. Without a write ID, it is a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Change {
     pub(super) key: u16,
-    pub(super) name: Option<u64>,
+    pub(super) write_id: Option<u64>,
 }
 
-/// One event, as small as it can be kept.
+/// A compact form of a watch event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct Event {
     pub(super) revision: i64,
     pub(super) key: u16,
-    pub(super) name: Option<u64>,
-    /// Revision and name of what the key held before.
+    pub(super) write_id: Option<u64>,
+    /// Revision and write ID of the key's previous value.
     pub(super) previous: Option<(i64, u64)>,
 }
 
@@ -31,7 +31,8 @@ pub(super) fn key_name(key: u16) -> String {
 
 pub(super) fn key_number(name: &[u8]) -> Option<u16> {
     let (group, number) = std::str::from_utf8(name).ok()?.split_once('/')?;
-    let (group, number): (usize, usize) = (group.parse().ok()?, number.parse().ok()?);
+    let group: usize = group.parse().ok()?;
+    let number: usize = number.parse().ok()?;
     u16::try_from(group * KEYS_PER_GROUP + number).ok()
 }
 
@@ -48,29 +49,29 @@ pub(super) struct Watcher {
     watched: Watched,
     previous: bool,
     fragment: bool,
-    without: Option<FilterType>,
+    filter: Option<FilterType>,
 }
 
 impl Watcher {
-    /// 4 of everything, 4 of each group, the rest of single keys: about eight for every change.
-    pub(super) fn draw(index: usize) -> Self {
+    /// Four watchers cover all keys and four each group. The rest watch single keys, for about eight events per change.
+    pub(super) fn from_index(index: usize) -> Self {
         let watched = match index {
             0..4 => Watched::Everything,
             4..100 => Watched::Group((index - 4) / 4 % GROUPS),
             _ => Watched::Key((index * 31 % (GROUPS * KEYS_PER_GROUP)) as u16),
         };
-        let without = match index % 4 {
+        let filter = match index % 4 {
             2 => Some(FilterType::Nodelete),
             3 => Some(FilterType::Noput),
             _ => None,
         };
-        let without = if index < 100 { without } else { None };
+        let filter = if index < 100 { filter } else { None };
 
         Self {
             watched,
             previous: index % 2 == 1,
             fragment: index.is_multiple_of(5),
-            without,
+            filter,
         }
     }
 
@@ -85,7 +86,7 @@ impl Watcher {
             range_end: range_end.into(),
             prev_kv: self.previous,
             fragment: self.fragment,
-            filters: self.without.into_iter().map(i32::from).collect(),
+            filters: self.filter.into_iter().map(i32::from).collect(),
             ..Default::default()
         }
     }
@@ -96,9 +97,9 @@ impl Watcher {
             Watched::Group(group) => usize::from(change.key) / KEYS_PER_GROUP == group,
             Watched::Key(key) => key == change.key,
         };
-        let filtered = match self.without {
-            Some(FilterType::Noput) => change.name.is_some(),
-            Some(FilterType::Nodelete) => change.name.is_none(),
+        let filtered = match self.filter {
+            Some(FilterType::Noput) => change.write_id.is_some(),
+            Some(FilterType::Nodelete) => change.write_id.is_none(),
             None => false,
         };
         watched && !filtered
@@ -106,27 +107,27 @@ impl Watcher {
 }
 
 /// All changes in the order of their revisions.
-pub(super) struct History(Vec<Seen>);
+pub(super) struct History(Vec<Event>);
 
 impl History {
-    /// Puts the acknowledged writes in order; an error if a revision is missing or was issued twice.
+    /// Sorts the acknowledged writes. Fails if a revision is missing or was issued twice.
     pub(super) fn new(mut acknowledged: Acknowledged) -> Result<Self, String> {
         acknowledged.sort_by_key(|(revision, _)| *revision);
-        let mut held: HashMap<u16, (i64, u64)> = HashMap::new();
+        let mut current: HashMap<u16, (i64, u64)> = HashMap::new();
         let mut history = Vec::new();
         for (expected, (revision, changes)) in (2..).zip(acknowledged) {
             if revision != expected {
                 return Err(format!("expected revision {expected}, found {revision}"));
             }
-            for Change { key, name } in changes {
-                let previous = match name {
-                    Some(name) => held.insert(key, (revision, name)),
-                    None => held.remove(&key),
+            for Change { key, write_id } in changes {
+                let previous = match write_id {
+                    Some(write_id) => current.insert(key, (revision, write_id)),
+                    None => current.remove(&key),
                 };
-                history.push(Seen {
+                history.push(Event {
                     revision,
                     key,
-                    name,
+                    write_id,
                     previous,
                 });
             }
@@ -144,15 +145,15 @@ impl History {
     }
 
     /// Returns the expected events of the watcher, from the first change on.
-    pub(super) fn seen_by(&self, watcher: &Watcher) -> Vec<Seen> {
-        let wanted = self.0.iter().filter(|seen| {
+    pub(super) fn seen_by(&self, watcher: &Watcher) -> Vec<Event> {
+        let matching = self.0.iter().filter(|seen| {
             watcher.wants(&Change {
                 key: seen.key,
-                name: seen.name,
+                write_id: seen.write_id,
             })
         });
-        wanted
-            .map(|seen| Seen {
+        matching
+            .map(|seen| Event {
                 previous: seen.previous.filter(|_| watcher.previous),
                 ..*seen
             })
@@ -161,7 +162,7 @@ impl History {
 }
 
 /// Describes the first difference.
-pub(super) fn difference(seen: &[Seen], expected: &[Seen]) -> Option<String> {
+pub(super) fn difference(seen: &[Event], expected: &[Event]) -> Option<String> {
     let same = seen
         .iter()
         .zip(expected)
@@ -184,8 +185,8 @@ pub(super) fn difference(seen: &[Seen], expected: &[Seen]) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn change(key: u16, name: Option<u64>) -> Vec<Change> {
-        vec![Change { key, name }]
+    fn change(key: u16, write_id: Option<u64>) -> Vec<Change> {
+        vec![Change { key, write_id }]
     }
 
     fn history() -> History {
@@ -199,18 +200,18 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_or_a_repeated_revision_is_found() {
+    fn detects_gap_or_repeated_revision() {
         assert!(History::new(vec![(2, change(1, Some(1))), (4, change(1, Some(2)))]).is_err());
         assert!(History::new(vec![(2, change(1, Some(1))), (2, change(1, Some(2)))]).is_err());
     }
 
     #[test]
-    fn each_watcher_expects_its_keys_with_or_without_what_was_before() {
-        let watcher = |watched, previous, without| Watcher {
+    fn expected_events_respect_range_and_prev_kv() {
+        let watcher = |watched, previous, filter| Watcher {
             watched,
             previous,
             fragment: false,
-            without,
+            filter,
         };
         let all = history().seen_by(&watcher(Watched::Everything, true, None));
         let before: Vec<_> = all.iter().map(|seen| seen.previous).collect();
@@ -228,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_a_repeated_and_a_swapped_event_are_found() {
+    fn detects_lost_repeated_and_swapped_events() {
         let expected = history().0;
         assert_eq!(difference(&expected, &expected), None);
         assert!(difference(&expected[1..], &expected).is_some());
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_have_names_and_back() {
+    fn key_names_round_trip() {
         for key in [0, 99, 100, 2399] {
             assert_eq!(key_number(key_name(key).as_bytes()), Some(key));
         }

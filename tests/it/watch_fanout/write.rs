@@ -9,14 +9,14 @@ use super::expect::{Change, key_name};
 use super::{GROUPS, KEYS_PER_GROUP, PUTS_PER_SECOND};
 use crate::support::compare::{delete, op, put, txn};
 use crate::support::rpc::Rpc;
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 
 const WRITERS: u64 = 64;
 
 /// Revisions with their changes, in the order in which they were acknowledged.
 pub(super) type Acknowledged = Vec<(i64, Vec<Change>)>;
 
-/// Writes for so long, then returns everything that was acknowledged.
+/// Writes for `duration` and returns the acknowledged writes.
 pub(super) async fn load(rpc: Rpc, duration: Duration) -> Result<Acknowledged, Status> {
     let until = Instant::now() + duration;
     let writers: Vec<_> = (0..WRITERS)
@@ -35,18 +35,18 @@ pub(super) async fn load(rpc: Rpc, duration: Duration) -> Result<Acknowledged, S
 }
 
 async fn write(rpc: Rpc, number: u64, until: Instant) -> Result<Acknowledged, Status> {
-    let mut random = Seed::new(7).split(number);
+    let mut random = Rng::new(7).split(number);
     let mut acknowledged = Acknowledged::new();
 
-    // Every writer has its place in the second; who is late catches up.
+    // Each writer has a fixed rate and catches up if it falls behind.
     let mut pace =
         tokio::time::interval(Duration::from_micros(1_000_000 * WRITERS / PUTS_PER_SECOND));
     let mut serial = 0;
     while Instant::now() < until {
         pace.tick().await;
         serial += 1;
-        let name = number << 32 | serial;
-        let mut changes = draw(&mut random, name);
+        let write_id = number << 32 | serial;
+        let mut changes = random_changes(&mut random, write_id);
         if let Some(revision) = send(&rpc, &mut changes).await? {
             acknowledged.push((revision, changes));
         }
@@ -55,7 +55,7 @@ async fn write(rpc: Rpc, number: u64, until: Instant) -> Result<Acknowledged, St
     Ok(acknowledged)
 }
 
-fn draw(random: &mut Seed, name: u64) -> Vec<Change> {
+fn random_changes(random: &mut Rng, write_id: u64) -> Vec<Change> {
     let kind = random.below(100);
     let count = if kind < 5 { 3 } else { 1 };
     let mut changes: Vec<Change> = Vec::with_capacity(count);
@@ -65,7 +65,7 @@ fn draw(random: &mut Seed, name: u64) -> Vec<Change> {
             let deleted = (5..12).contains(&kind);
             changes.push(Change {
                 key,
-                name: (!deleted).then_some(name),
+                write_id: (!deleted).then_some(write_id),
             });
         }
     }
@@ -73,36 +73,45 @@ fn draw(random: &mut Seed, name: u64) -> Vec<Change> {
     changes
 }
 
-/// Sends the changes as one request; no revision if nothing was there to delete.
+/// Sends the changes as one request. Returns no revision if a delete found no key.
 async fn send(rpc: &Rpc, changes: &mut [Change]) -> Result<Option<i64>, Status> {
     let header = match changes {
-        [Change { key, name: None }] => {
-            let answer = rpc.call(delete(&key_name(*key))).await?;
-            if answer.deleted == 0 {
+        [
+            Change {
+                key,
+                write_id: None,
+            },
+        ] => {
+            let response = rpc.call(delete(&key_name(*key))).await?;
+            if response.deleted == 0 {
                 return Ok(None);
             }
-            answer.header
+            response.header
         }
         [
             Change {
                 key,
-                name: Some(name),
+                write_id: Some(write_id),
             },
-        ] => rpc.call(put(&key_name(*key), &value(*name))).await?.header,
+        ] => {
+            rpc.call(put(&key_name(*key), &value(*write_id)))
+                .await?
+                .header
+        }
         several => {
             let ops = several.iter().map(|change| {
                 op(put(
                     &key_name(change.key),
-                    &value(change.name.unwrap_or_default()),
+                    &value(change.write_id.unwrap_or_default()),
                 ))
             });
             rpc.call(txn(ops.collect())).await?.header
         }
     };
-    Ok(Some(header.expect("every answer has a header").revision))
+    Ok(Some(header.expect("the response has a header").revision))
 }
 
-/// Sixteen digits that name the write, and some weight.
-fn value(name: u64) -> String {
-    format!("{name:016x}{:048}", 0)
+/// Returns the write ID as 16 hexadecimal digits, followed by padding.
+fn value(write_id: u64) -> String {
+    format!("{write_id:016x}{:048}", 0)
 }

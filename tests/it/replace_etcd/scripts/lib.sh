@@ -1,4 +1,4 @@
-# Functions of the scripts that run with both programs. Members have the numbers 0 to 3.
+# Helpers for the scripts that run against both etcd and kvorum. Members are numbered 0 to 3.
 set -euo pipefail
 read -ra port <<< "$PORTS"
 declare -A pid

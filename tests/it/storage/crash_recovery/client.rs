@@ -9,7 +9,7 @@ use super::history::AckHistory;
 use super::{CLIENTS, connect};
 use crate::support::compare::{delete, op, put, txn};
 use crate::support::rpc::Rpc;
-use crate::support::seed::Seed;
+use crate::support::seed::Rng;
 
 /// One key's new value, `None` for a delete.
 pub(super) type Change = (String, Option<String>);
@@ -22,32 +22,32 @@ pub(super) type Write = Vec<Change>;
 pub(super) struct Outcome {
     /// Acknowledged writes with their revisions.
     pub(super) acknowledged: Vec<(i64, Write)>,
-    /// Sent, but the answer never came: may have happened or not.
+    /// Writes without a response, which may or may not have been applied.
     pub(super) unknown: Vec<Write>,
     /// Leases whose grant was acknowledged.
     pub(super) leases: Vec<i64>,
 }
 
-/// Lets all clients write, kills the server after `moment`, returns what they were told.
+/// Runs the clients, kills the server after `delay`, and returns the clients' results.
 pub(super) async fn load_until_killed(
     server: &mut Server,
     cycle: u64,
     seed: u64,
-    moment: Duration,
-    ledger: &AckHistory,
+    delay: Duration,
+    history: &AckHistory,
 ) -> Outcome {
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
         let rpc = connect(server).await;
-        let random = Seed::new(seed).split(cycle * 1000 + number as u64 + 1);
-        let existing = ledger.existing_keys(number);
-        clients.push(tokio::spawn(write_until_gone(
+        let random = Rng::new(seed).split(cycle * 1000 + number as u64 + 1);
+        let existing = history.existing_keys(number);
+        clients.push(tokio::spawn(write_until_killed(
             rpc, number, cycle, random, existing,
         )));
     }
 
-    // The moment of the kill is the point of the test; nothing is waited for here.
-    tokio::time::sleep(moment).await;
+    // This sleep sets the time of the kill. It does not wait for a condition.
+    tokio::time::sleep(delay).await;
     server.kill();
     let mut all = Outcome::default();
     for client in clients {
@@ -65,11 +65,11 @@ pub(super) fn prefix(number: usize) -> String {
     format!("client{number}/")
 }
 
-async fn write_until_gone(
+async fn write_until_killed(
     rpc: Rpc,
     number: usize,
     cycle: u64,
-    mut random: Seed,
+    mut random: Rng,
     mut existing: Vec<String>,
 ) -> Outcome {
     let mut outcome = Outcome::default();
@@ -83,16 +83,16 @@ async fn write_until_gone(
     }
 
     for serial in 0.. {
-        // Names every write, so that the history can tell them apart.
+        // A unique value, so that writes can be told apart in the history.
         let name = format!(
             "{cycle}.{number}.{serial}.{}",
             "v".repeat(random.below(200) as usize)
         );
-        let write = draw(&mut random, number, &name, &mut existing);
+        let write = random_write(&mut random, number, &name, &mut existing);
         match send(&rpc, &write).await {
             Ok(revision) => outcome.acknowledged.push((revision, write)),
             Err(status) => {
-                // Only the connection may fail; the server refuses none of these writes.
+                // Only the connection may fail. The server rejects none of these writes.
                 assert!(
                     matches!(
                         status.code(),
@@ -110,14 +110,14 @@ async fn write_until_gone(
     outcome
 }
 
-/// Draws a put, a delete of an existing key, or a transaction of several puts and a delete.
-fn draw(random: &mut Seed, number: usize, name: &str, existing: &mut Vec<String>) -> Write {
-    let key = |random: &mut Seed| format!("{}{:04}", prefix(number), random.below(2000));
+/// Generates a put, a delete of an existing key, or a transaction of several puts and a delete.
+fn random_write(random: &mut Rng, number: usize, name: &str, existing: &mut Vec<String>) -> Write {
+    let key = |random: &mut Rng| format!("{}{:04}", prefix(number), random.below(2000));
     let mut write = Write::new();
     let kind = random.below(10);
     if kind >= 8 && !existing.is_empty() {
-        let gone = random.below(existing.len() as u64) as usize;
-        write.push((existing.swap_remove(gone), None));
+        let index = random.below(existing.len() as u64) as usize;
+        write.push((existing.swap_remove(index), None));
     }
 
     let puts = match kind {
@@ -152,5 +152,5 @@ async fn send(rpc: &Rpc, write: &Write) -> Result<i64, tonic::Status> {
             rpc.call(txn(ops.collect())).await?.header
         }
     };
-    Ok(header.expect("every answer has a header").revision)
+    Ok(header.expect("the response has a header").revision)
 }

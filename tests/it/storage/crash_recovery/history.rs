@@ -8,7 +8,7 @@ use super::client::{Change, Outcome, Write, prefix};
 use crate::support::compare::range;
 use crate::support::rpc::Rpc;
 
-/// The state of one key: who wrote it last, and what.
+/// The mod revision and value of a key.
 #[derive(Clone, Debug, PartialEq)]
 struct KeyState {
     mod_revision: i64,
@@ -35,7 +35,7 @@ impl AckHistory {
         self.history.values().map(Vec::len).sum()
     }
 
-    /// The keys that client `number` would find.
+    /// Returns the live keys of client `number`.
     pub(super) fn existing_keys(&self, number: usize) -> Vec<String> {
         let prefix = prefix(number);
         let keys = self.state.range(prefix.clone()..).map(|(key, _)| key);
@@ -44,8 +44,8 @@ impl AckHistory {
             .collect()
     }
 
-    /// Notes the keys that were put before the first kill.
-    pub(super) fn first_keys(&mut self, revision: i64, keys: &[String]) {
+    /// Records the keys that were written before the first kill.
+    pub(super) fn record_initial_keys(&mut self, revision: i64, keys: &[String]) {
         let value = "x".repeat(100);
         let write = keys
             .iter()
@@ -59,11 +59,11 @@ impl AckHistory {
         for (key, value) in &write {
             match value.clone() {
                 Some(value) => {
-                    let held = KeyState {
+                    let actual = KeyState {
                         mod_revision: revision,
                         value,
                     };
-                    self.state.insert(key.clone(), held);
+                    self.state.insert(key.clone(), actual);
                 }
                 None => {
                     self.state.remove(key);
@@ -83,7 +83,7 @@ impl AckHistory {
     pub(super) async fn check(&mut self, rpc: &Rpc, outcome: Outcome) -> Result<(), String> {
         let before = self.last_revision();
         let added = read_history(rpc, before + 1).await?;
-        added_is_explained(&added, &outcome, before)?;
+        check_new_revisions(&added, &outcome, before)?;
         self.acknowledged += outcome.acknowledged.len();
         self.leases.extend(outcome.leases);
         for (revision, write) in added {
@@ -112,18 +112,18 @@ impl AckHistory {
         ))
     }
 
-    /// All keys with their values and revisions are what the history says.
+    /// Checks that the current keys, values and revisions match the history.
     async fn check_state(&self, rpc: &Rpc) -> Result<(), String> {
-        let answer = rpc
+        let response = rpc
             .call(range("\0", "\0"))
             .await
             .map_err(|status| status.to_string())?;
-        let mut held = BTreeMap::new();
+        let mut actual = BTreeMap::new();
 
-        for kv in answer.kvs {
+        for kv in response.kvs {
             let key = text(&kv.key);
             let value = text(&kv.value);
-            held.insert(
+            actual.insert(
                 key,
                 KeyState {
                     mod_revision: kv.mod_revision,
@@ -132,43 +132,45 @@ impl AckHistory {
             );
         }
 
-        if held == self.state {
+        if actual == self.state {
             return Ok(());
         }
 
-        let wrong = self
+        let lost = self
             .state
             .iter()
-            .find(|(key, state)| held.get(*key) != Some(state));
-        let extra = held.iter().find(|(key, _)| !self.state.contains_key(*key));
+            .find(|(key, state)| actual.get(*key) != Some(state));
+        let extra = actual
+            .iter()
+            .find(|(key, _)| !self.state.contains_key(*key));
         Err(format!(
-            "state and history disagree: lost {wrong:?}, not in the history {extra:?}"
+            "state and history disagree: lost {lost:?}, not in the history {extra:?}"
         ))
     }
 
-    /// Every lease that was granted still lives: their time is far from up.
+    /// Checks that every granted lease still exists. Their TTLs are much longer than the test.
     async fn check_leases(&self, rpc: &Rpc) -> Result<(), String> {
-        let answer = rpc
+        let response = rpc
             .call(pb::LeaseLeasesRequest {})
             .await
             .map_err(|status| status.to_string())?;
-        let held: BTreeSet<i64> = answer.leases.iter().map(|lease| lease.id).collect();
-        match self.leases.iter().find(|id| !held.contains(id)) {
+        let actual: BTreeSet<i64> = response.leases.iter().map(|lease| lease.id).collect();
+        match self.leases.iter().find(|id| !actual.contains(id)) {
             Some(id) => Err(format!("lease {id:x} was granted and is gone")),
             None => Ok(()),
         }
     }
 }
 
-/// Every acknowledged write is there at its revision, the rest was asked for, and there is no gap.
-fn added_is_explained(
+/// Checks that every acknowledged write is at its revision, that all others were requested, and that there is no gap.
+fn check_new_revisions(
     added: &BTreeMap<i64, Write>,
     outcome: &Outcome,
     before: i64,
 ) -> Result<(), String> {
-    let mut answered: HashMap<i64, &Write> = HashMap::new();
+    let mut acknowledged: HashMap<i64, &Write> = HashMap::new();
     for (revision, write) in &outcome.acknowledged {
-        if let Some(other) = answered.insert(*revision, write) {
+        if let Some(other) = acknowledged.insert(*revision, write) {
             return Err(format!(
                 "revision {revision} was issued twice: {other:?} and {write:?}"
             ));
@@ -196,13 +198,13 @@ fn added_is_explained(
             return Err(format!("revision {expected} is missing from the history"));
         }
 
-        let known = answered.contains_key(revision)
+        let known = acknowledged.contains_key(revision)
             || outcome
                 .unknown
                 .iter()
                 .any(|write| sorted(write) == sorted(found));
         if !known {
-            return Err(format!("nobody asked for {found:?} at {revision}"));
+            return Err(format!("unrequested write {found:?} at {revision}"));
         }
     }
 
@@ -229,23 +231,23 @@ async fn read_history(rpc: &Rpc, start: i64) -> Result<BTreeMap<i64, Write>, Str
     }
 
     let mut stream = rpc.open::<pb::WatchRequest>();
-    let whole_store = pb::WatchCreateRequest {
+    let all_keys = pb::WatchCreateRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
         start_revision: start,
         ..Default::default()
     };
-    stream.create(whole_store).await;
+    stream.create(all_keys).await;
 
     while history
         .last_key_value()
         .is_none_or(|(revision, _)| *revision < now)
     {
-        let answer = stream.next().await.map_err(|status| status.to_string())?;
-        if answer.canceled {
-            return Err(format!("the history cannot be watched: {answer:?}"));
+        let response = stream.next().await.map_err(|status| status.to_string())?;
+        if response.canceled {
+            return Err(format!("failed to watch the history: {response:?}"));
         }
-        for event in answer.events {
+        for event in response.events {
             let (revision, change) = change(event);
             history.entry(revision).or_default().push(change);
         }
@@ -288,23 +290,23 @@ mod tests {
             unknown: unknown.iter().map(|value| write(value)).collect(),
             leases: Vec::new(),
         };
-        added_is_explained(&added, &outcome, 4)
+        check_new_revisions(&added, &outcome, 4)
             .err()
             .unwrap_or_default()
     }
 
     #[test]
-    fn what_was_acknowledged_or_may_have_happened_is_explained() {
+    fn accepts_acknowledged_and_indeterminate_writes() {
         assert_eq!(verdict(&[(5, "a"), (6, "b")], &[(5, "a")], &["b", "c"]), "");
     }
 
     #[test]
-    fn losses_repeats_gaps_and_inventions_are_found() {
+    fn detects_lost_repeated_missing_and_unrequested_writes() {
         assert!(verdict(&[], &[(5, "a")], &[]).contains("lost"));
         assert!(verdict(&[(5, "b")], &[(5, "a")], &["b"]).contains("lost"));
         assert!(verdict(&[(5, "a")], &[(5, "a"), (5, "b")], &[]).contains("twice"));
         assert!(verdict(&[], &[(4, "a")], &[]).contains("again"));
         assert!(verdict(&[(6, "a")], &[(6, "a")], &[]).contains("missing"));
-        assert!(verdict(&[(5, "x")], &[], &["a"]).contains("nobody"));
+        assert!(verdict(&[(5, "x")], &[], &["a"]).contains("unrequested"));
     }
 }

@@ -8,14 +8,14 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEADER_BYTES: usize = 9;
 const DATA_FRAME: u8 = 0;
 
-/// Checks that each name's bytes were written below `folder`, then synced, and only then answered.
-pub(super) fn check(calls: &[Call], folder: &str, names: &[String]) -> Result<(), String> {
+/// Checks that each name was written to a file below `data_dir` and synced before its response was sent.
+pub(super) fn check(calls: &[Call], data_dir: &str, names: &[String]) -> Result<(), String> {
     let replies = replies(calls, names)?;
-    // Most of what is written is room for later; only what holds any name is searched for each.
-    let common = common_start(names);
+    // Most written bytes are preallocation, so first select the calls that contain any name.
+    let common = common_prefix(names);
     let named: Vec<&Call> = calls
         .iter()
-        .filter(|call| call.file.starts_with(folder) && contains(&call.bytes, common))
+        .filter(|call| call.file.starts_with(data_dir) && contains(&call.bytes, common))
         .collect();
 
     for name in names {
@@ -25,7 +25,7 @@ pub(super) fn check(calls: &[Call], folder: &str, names: &[String]) -> Result<()
         let holds_name = |call: &&&Call| contains(&call.bytes, name.as_bytes());
         let written: Vec<&Call> = named.iter().filter(holds_name).copied().collect();
         if written.is_empty() {
-            return Err(format!("{name}: never written below {folder}"));
+            return Err(format!("{name}: never written below {data_dir}"));
         }
 
         if !written
@@ -34,7 +34,7 @@ pub(super) fn check(calls: &[Call], folder: &str, names: &[String]) -> Result<()
         {
             let writes: Vec<_> = written
                 .iter()
-                .map(|call| (call.file.as_str(), call.began, call.ended))
+                .map(|call| (call.file.as_str(), call.started, call.ended))
                 .collect();
             return Err(format!(
                 "{name}: replied at line {replied} before a sync had covered it; written at {writes:?}"
@@ -55,7 +55,7 @@ fn synced_before(calls: &[Call], write: &Call, replied: usize) -> bool {
         (call.name == "fdatasync" || call.name == "fsync")
             && call.result == 0
             && call.file == write.file
-            && call.began > write.ended
+            && call.started > write.ended
             && call.ended < replied
     })
 }
@@ -69,23 +69,23 @@ fn replies<'a>(calls: &[Call], names: &'a [String]) -> Result<HashMap<&'a str, u
     {
         let connection = connections.entry(&call.file).or_default();
         match call.name.as_str() {
-            "read" | "readv" | "recvfrom" | "recvmsg" => connection.requests.take(call),
-            _ => connection.replies.take(call),
+            "read" | "readv" | "recvfrom" | "recvmsg" => connection.requests.record(call),
+            _ => connection.replies.record(call),
         }
     }
 
     let mut replies = HashMap::new();
     for connection in connections.values() {
-        let asked = connection.requests.frames();
-        let answered = connection.replies.frames();
-        for (stream, body, _) in &asked {
+        let requests = connection.requests.frames();
+        let responses = connection.replies.frames();
+        for (stream, body, _) in &requests {
             let Some(name) = names.iter().find(|name| contains(body, name.as_bytes())) else {
                 continue;
             };
-            let reply = answered.iter().find(|(other, ..)| other == stream);
-            let (_, _, place) =
+            let reply = responses.iter().find(|(other, ..)| other == stream);
+            let (_, _, position) =
                 reply.ok_or_else(|| format!("{name}: stream {stream} has no reply"))?;
-            replies.insert(name.as_str(), *place);
+            replies.insert(name.as_str(), *position);
         }
     }
 
@@ -99,21 +99,21 @@ struct Connection {
     replies: Direction,
 }
 
-/// The bytes of one direction, and which call moved which of them.
+/// One direction of a connection, with the system call that transferred each byte.
 #[derive(Default)]
 struct Direction {
     bytes: Vec<u8>,
-    /// Number of bytes before a call, and where that call began.
+    /// For each call, its offset in `bytes` and its start position in the trace.
     calls: Vec<(usize, usize)>,
 }
 
 impl Direction {
-    fn take(&mut self, call: &Call) {
-        self.calls.push((self.bytes.len(), call.began));
+    fn record(&mut self, call: &Call) {
+        self.calls.push((self.bytes.len(), call.started));
         self.bytes.extend_from_slice(&call.bytes);
     }
 
-    /// The HTTP/2 frames that carry a body: stream, body, and where the call with their first byte began.
+    /// Returns the nonempty DATA frames: stream ID, body, and the position of the call that sent the first byte.
     fn frames(&self) -> Vec<(u32, &[u8], usize)> {
         let mut frames = Vec::new();
         let mut at = if self.bytes.starts_with(PREFACE) {
@@ -130,7 +130,7 @@ impl Direction {
             };
 
             if header[3] == DATA_FRAME && length > 0 {
-                frames.push((stream, body, self.place_of(at)));
+                frames.push((stream, body, self.position_of(at)));
             }
             at = start + length;
         }
@@ -138,14 +138,14 @@ impl Direction {
         frames
     }
 
-    fn place_of(&self, byte: usize) -> usize {
+    fn position_of(&self, byte: usize) -> usize {
         let before = self.calls.partition_point(|(bytes, _)| *bytes <= byte);
         self.calls[before - 1].1
     }
 }
 
-/// The bytes that all names begin with.
-fn common_start(names: &[String]) -> &[u8] {
+/// Returns the longest common prefix of the names.
+fn common_prefix(names: &[String]) -> &[u8] {
     let first = names.first().map_or(&b""[..], |name| name.as_bytes());
     let common = |length: &usize| {
         names
@@ -175,29 +175,29 @@ mod tests {
         frame
     }
 
-    fn call(name: &str, file: &str, bytes: &[u8], place: usize) -> Call {
+    fn call(name: &str, file: &str, bytes: &[u8], position: usize) -> Call {
         Call {
             name: name.to_owned(),
             file: file.to_owned(),
             bytes: bytes.to_vec(),
-            began: place,
-            ended: place,
+            started: position,
+            ended: position,
             result: bytes.len() as i64,
             synchronous: false,
         }
     }
 
-    /// The story of one put of `k`, each step at its place; `None` leaves it out.
+    /// Checks one put whose steps have these trace positions. `None` omits a step.
     fn verdict(write: Option<usize>, sync: Option<(usize, usize)>, reply: Option<usize>) -> String {
         let mut request = PREFACE.to_vec();
         request.extend(frame(1, b"..k.."));
         let mut calls = vec![call("recvfrom", SOCKET, &request, 0)];
-        calls.extend(write.map(|place| call("pwrite64", LOG, b"..k..", place)));
-        calls.extend(sync.map(|(began, ended)| Call {
+        calls.extend(write.map(|position| call("pwrite64", LOG, b"..k..", position)));
+        calls.extend(sync.map(|(started, ended)| Call {
             ended,
-            ..call("fdatasync", LOG, b"", began)
+            ..call("fdatasync", LOG, b"", started)
         }));
-        calls.extend(reply.map(|place| call("writev", SOCKET, &frame(1, b"reply"), place)));
+        calls.extend(reply.map(|position| call("writev", SOCKET, &frame(1, b"reply"), position)));
         calls.sort_by_key(|call| call.ended);
         check(&calls, "/data", &["k".to_owned()])
             .err()
@@ -205,30 +205,30 @@ mod tests {
     }
 
     #[test]
-    fn write_sync_reply_is_the_order() {
+    fn accepts_write_sync_reply() {
         assert_eq!(verdict(Some(1), Some((2, 3)), Some(4)), "");
     }
 
     #[test]
-    fn a_reply_before_the_sync_ended_is_found() {
+    fn detects_reply_before_sync_completes() {
         assert!(verdict(Some(1), Some((2, 4)), Some(3)).contains("before a sync"));
         assert!(verdict(Some(1), Some((3, 4)), Some(2)).contains("before a sync"));
     }
 
     #[test]
-    fn a_sync_that_began_before_the_write_covers_nothing() {
+    fn ignores_sync_started_before_write() {
         assert!(verdict(Some(2), Some((1, 3)), Some(4)).contains("before a sync"));
     }
 
     #[test]
-    fn a_missing_step_is_found() {
+    fn detects_missing_step() {
         assert!(verdict(Some(1), None, Some(4)).contains("before a sync"));
         assert!(verdict(None, Some((2, 3)), Some(4)).contains("never written"));
         assert!(verdict(Some(1), Some((2, 3)), None).contains("no reply"));
     }
 
     #[test]
-    fn a_sync_of_another_file_or_a_failed_one_covers_nothing() {
+    fn ignores_failed_or_unrelated_sync() {
         let calls = |sync: Call| {
             let mut request = PREFACE.to_vec();
             request.extend(frame(1, b"k"));
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_durable_write_needs_no_sync_but_must_have_ended() {
+    fn synchronous_write_must_complete_before_reply() {
         let verdict = |ended| {
             let mut request = PREFACE.to_vec();
             request.extend(frame(1, b"k"));
@@ -273,18 +273,18 @@ mod tests {
     }
 
     #[test]
-    fn names_share_a_start() {
+    fn finds_common_prefix() {
         let names = ["ab-1", "ab-2", "ab-12"].map(str::to_owned);
-        assert_eq!(common_start(&names), b"ab-");
+        assert_eq!(common_prefix(&names), b"ab-");
         assert!(contains(b"..ab-2..", b"ab-2") && !contains(b"..ab-2..", b"ab-1"));
     }
 
     #[test]
-    fn frames_split_over_calls_are_put_together() {
+    fn reassembles_split_frames() {
         let bytes = [frame(1, b"one"), frame(3, b"two")].concat();
         let mut direction = Direction::default();
-        for (place, piece) in bytes.chunks(5).enumerate() {
-            direction.take(&call("write", SOCKET, piece, place));
+        for (position, chunk) in bytes.chunks(5).enumerate() {
+            direction.record(&call("write", SOCKET, chunk, position));
         }
         assert_eq!(
             direction.frames(),

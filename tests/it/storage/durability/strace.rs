@@ -9,14 +9,14 @@ pub(super) struct Call {
     pub(super) name: String,
     /// Target of the file descriptor: a path, or both ends of a connection.
     pub(super) file: String,
-    /// The bytes that were read or written, as far as the result says that they were.
+    /// The bytes read or written, truncated to the return value.
     pub(super) bytes: Vec<u8>,
-    /// Places in the trace: the call began and had ended.
-    pub(super) began: usize,
+    /// Line numbers in the trace at which the call started and ended.
+    pub(super) started: usize,
     pub(super) ended: usize,
     /// Return value.
     pub(super) result: i64,
-    /// A write that is durable when it returns: the file was opened so, or the call says so.
+    /// A write that is durable on return, through `O_DSYNC`, `RWF_DSYNC` or their `SYNC` variants.
     pub(super) synchronous: bool,
 }
 
@@ -24,9 +24,9 @@ pub(super) struct Call {
 pub(super) fn parse(trace: &str) -> Vec<Call> {
     let mut calls = Vec::new();
     let mut files = OpenFiles::default();
-    for (text, began, ended) in whole_lines(trace) {
+    for (text, started, ended) in join_split_calls(trace) {
         files.opened(&text);
-        let call = call(&text, began, ended);
+        let call = call(&text, started, ended);
         calls.extend(call.map(|call| Call {
             synchronous: files.synchronous(&text),
             ..call
@@ -41,7 +41,7 @@ pub(super) fn parse(trace: &str) -> Vec<Call> {
 struct OpenFiles(HashSet<String>);
 
 impl OpenFiles {
-    /// Notes `openat(…, FLAGS, …) = DESCRIPTOR<path>`; a number is used again after its file was closed.
+    /// Records `openat(…, FLAGS, …) = DESCRIPTOR<path>`. Descriptor numbers are reused after a close.
     fn opened(&mut self, text: &str) {
         if !text.starts_with("open") {
             return;
@@ -62,40 +62,40 @@ impl OpenFiles {
         let descriptor = text
             .split_once('(')
             .and_then(|(_, rest)| rest.split('<').next());
-        let asked = text.contains("RWF_DSYNC") || text.contains("RWF_SYNC");
-        asked || descriptor.is_some_and(|descriptor| self.0.contains(descriptor))
+        let has_sync_flag = text.contains("RWF_DSYNC") || text.contains("RWF_SYNC");
+        has_sync_flag || descriptor.is_some_and(|descriptor| self.0.contains(descriptor))
     }
 }
 
-/// Puts the two halves of interrupted calls together; with each text, where it began and ended.
-fn whole_lines(trace: &str) -> Vec<(String, usize, usize)> {
+/// Joins the two halves of interrupted calls. Returns each call with its start and end line.
+fn join_split_calls(trace: &str) -> Vec<(String, usize, usize)> {
     let mut calls = Vec::new();
-    // A thread has at most one call under way; strace splits it when another thread comes between.
+    // A thread has at most one call in progress. strace splits it when another thread's output intervenes.
     let mut open: HashMap<&str, (usize, String)> = HashMap::new();
-    for (place, line) in trace.lines().enumerate() {
+    for (position, line) in trace.lines().enumerate() {
         let Some((thread, text)) = line.trim_start().split_once(char::is_whitespace) else {
             continue;
         };
 
         let text = text.trim_start();
         if let Some(first) = text.strip_suffix("<unfinished ...>") {
-            open.insert(thread, (place, first.trim_end().to_owned()));
+            open.insert(thread, (position, first.trim_end().to_owned()));
         } else if text.starts_with("<... ") {
-            let Some((began, first)) = open.remove(thread) else {
+            let Some((started, first)) = open.remove(thread) else {
                 continue;
             };
             let rest = text.split_once("resumed>").map_or("", |(_, rest)| rest);
-            calls.push((format!("{first}{rest}"), began, place));
+            calls.push((format!("{first}{rest}"), started, position));
         } else {
-            calls.push((text.to_owned(), place, place));
+            calls.push((text.to_owned(), position, position));
         }
     }
 
     calls
 }
 
-/// Reads `name(descriptor<what it is>, arguments) = result`.
-fn call(text: &str, began: usize, ended: usize) -> Option<Call> {
+/// Parses `name(descriptor<target>, arguments) = result`.
+fn call(text: &str, started: usize, ended: usize) -> Option<Call> {
     let (name, rest) = text.split_once('(')?;
     let (arguments, result) = rest.rsplit_once(" = ")?;
     let arguments = arguments.trim_end();
@@ -110,12 +110,12 @@ fn call(text: &str, began: usize, ended: usize) -> Option<Call> {
         .trim_end_matches([')', '>']);
 
     let mut bytes = Vec::new();
-    // Every other piece between quotes is a string: the first argument has none of its own.
-    for piece in data.split('"').skip(1).step_by(2) {
-        bytes.extend(unescape(piece));
+    // Every second piece between quotes is a string. The descriptor argument has no quotes.
+    for chunk in data.split('"').skip(1).step_by(2) {
+        bytes.extend(unescape(chunk));
     }
 
-    // What was only looked at will be read again.
+    // Peeked bytes will be read again.
     let moved = if data.contains("MSG_PEEK") { 0 } else { result };
     bytes.truncate(usize::try_from(moved).unwrap_or(0));
     let file = String::from_utf8_lossy(&unescape(file)).into_owned();
@@ -124,7 +124,7 @@ fn call(text: &str, began: usize, ended: usize) -> Option<Call> {
         name: name.to_owned(),
         file,
         bytes,
-        began,
+        started,
         ended,
         result,
         synchronous: false,
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_to_a_file_is_read() {
+    fn parses_file_write() {
         let calls = parse(r#"12 pwrite64(7</data/log/1>, "\x6b\x31", 2, 4096) = 2"#);
         assert_eq!(calls.len(), 1);
         assert_eq!(
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vectored_write_to_a_connection_is_read_whole() {
+    fn parses_vectored_socket_write() {
         let line = concat!(
             r#"12    writev(9<TCP:[127.0.0.1:1->127.0.0.1:2]>, "#,
             r#"[{iov_base="\x61\x62", iov_len=2}, {iov_base="\x63", iov_len=1}], 2) = 3"#,
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_was_interrupted_spans_its_lines() {
+    fn joins_interrupted_call() {
         let trace = "12 fdatasync(7</log/1> <unfinished ...>\n\
                      13 write(8</other>, \"\\x61\", 1) = 1\n\
                      12 <... fdatasync resumed>)          = 0\n\
@@ -193,12 +193,12 @@ mod tests {
                      13 <... write resumed>) = 1\n\
                      12 <... read resumed>\"\\x62\", 8) = 1\n";
         let calls = parse(trace);
-        let places: Vec<_> = calls
+        let positions: Vec<_> = calls
             .iter()
-            .map(|call| (call.name.as_str(), call.began, call.ended))
+            .map(|call| (call.name.as_str(), call.started, call.ended))
             .collect();
         assert_eq!(
-            places,
+            positions,
             [("write", 1, 1), ("fdatasync", 0, 2), ("read", 3, 5)]
         );
         assert_eq!(calls[1].file, "/log/1");
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_opened_for_durable_writes_is_known_until_its_number_is_used_again() {
+    fn tracks_dsync_until_descriptor_reuse() {
         let trace = "1 openat(AT_FDCWD</>, \"\\x2f\", O_WRONLY|O_DIRECT|O_DSYNC) = 7</log/1>\n\
                      1 pwrite64(7</log/1>, \"\\x61\", 1, 0) = 1\n\
                      1 pwrite64(8</log/2>, \"\\x61\", 1, 0) = 1\n\
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_beyond_the_result_do_not_count_and_failed_calls_moved_none() {
+    fn counts_only_transferred_bytes() {
         assert_eq!(parse(r#"1 write(7</f>, "\x61\x62", 2) = 1"#)[0].bytes, b"a");
         let failed =
             parse(r#"1 write(7</f>, "\x61", 1) = -1 EAGAIN (Resource temporarily unavailable)"#);
