@@ -8,7 +8,7 @@ mod console;
 mod crl;
 mod enable_tls;
 mod enroll;
-mod files;
+mod file_permissions;
 mod first_start;
 mod invalid_arguments;
 mod invalid_pki_dir;

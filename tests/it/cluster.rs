@@ -50,7 +50,7 @@ mod workload;
 
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::support::seed::Rng;
+use crate::support::rng::Rng;
 
 /// Serializes the tests that run a cluster. Hold the guard for the whole test.
 pub(crate) async fn lock_cluster() -> MutexGuard<'static, ()> {

@@ -2,6 +2,7 @@
 //!
 //! Start with this file: it has the HTTP client and the tests of login, the setup link and password reset.
 
+mod acme;
 mod certificate;
 mod certificate_files;
 mod cluster;
@@ -11,7 +12,6 @@ mod keys;
 mod leases;
 mod maintenance;
 mod prefixes;
-mod public;
 mod random_calls;
 mod schemathesis;
 mod users;

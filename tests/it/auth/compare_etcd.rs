@@ -16,8 +16,8 @@ use tonic::metadata::MetadataMap;
 
 use super::with_token;
 use crate::number_from_env;
+use crate::support::rng::Rng;
 use crate::support::rpc::{Call, Rpc};
-use crate::support::seed::Rng;
 
 const USERS: [&str; 6] = ["root", "alice", "bob", "carol", "nobody", ""];
 const ROLES: [&str; 5] = ["root", "reader", "writer", "ghost", ""];

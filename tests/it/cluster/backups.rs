@@ -15,8 +15,8 @@ use super::load::{Load, LoadOptions};
 use super::members::Cluster;
 use super::{lock_cluster, seed};
 use crate::snapshot::content::range_all;
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 
 /// Number of revisions to restore.
 const SAMPLES: usize = 10;

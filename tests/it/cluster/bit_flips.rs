@@ -15,7 +15,7 @@ use super::members::Cluster;
 use super::proxy::MemberIndex;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::ServerKind;
-use crate::support::seed::Rng;
+use crate::support::rng::Rng;
 use crate::support::until::within_async;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

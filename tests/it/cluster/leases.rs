@@ -8,8 +8,8 @@ use tokio::time::timeout;
 
 use super::load::{self, LoadState};
 use crate::support::compare::put;
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 
 /// The minimum TTL that etcd grants with default timeouts.
 const TTL_S: i64 = 2;

@@ -16,8 +16,8 @@ use tonic::Status;
 use super::leases::{self, LeaseRecord};
 use super::watchers;
 use super::workload::OperationSource;
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 use crate::support::until::until_async;
 
 /// Time after which a client gives up a call and tries another member.

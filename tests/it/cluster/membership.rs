@@ -10,8 +10,8 @@ use super::members::{self, Cluster};
 use super::proxy::MemberIndex;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{ServerKind, get, put};
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 use crate::support::until::until_async;
 
 /// Both kvorum and etcd log this word when a member learns of its removal.

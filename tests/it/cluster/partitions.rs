@@ -11,7 +11,7 @@ use super::members::{self, Cluster};
 use super::proxy::LinkFaults;
 use super::{history_check, lock_cluster, seed};
 use crate::support::compare::{get, put};
-use crate::support::seed::Rng;
+use crate::support::rng::Rng;
 
 /// Longer than any randomized election timeout with default settings.
 const SEVERAL_ELECTIONS: Duration = Duration::from_secs(4);

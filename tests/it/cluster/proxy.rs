@@ -24,7 +24,7 @@ use tokio::{
 };
 
 use super::peer_lookup;
-use crate::support::seed::Rng;
+use crate::support::rng::Rng;
 
 /// A member's index in its cluster.
 pub(crate) type MemberIndex = usize;

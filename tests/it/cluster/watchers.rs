@@ -7,8 +7,8 @@ use kvorum_tests::harness::watch_guarantees::WatcherLog;
 use tokio::time::{Instant, timeout};
 
 use super::load::LoadState;
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 
 /// Maximum time that a watcher stays with one member.
 const STAY_MAX_MS: u64 = 3_000;

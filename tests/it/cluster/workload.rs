@@ -6,7 +6,7 @@ use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use kvorum_tests::harness::history::{Reply, Request};
 
 use crate::support::compare::{delete, get, op, put, range, txn};
-use crate::support::seed::Rng;
+use crate::support::rng::Rng;
 
 /// Few enough keys that clients conflict.
 const KEYS: u64 = 12;

@@ -15,8 +15,8 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
 
 use crate::support::compare::{op, put, txn};
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 use history::AckHistory;
 
 const CLIENTS: usize = 8;

@@ -3,6 +3,6 @@
 
 pub(crate) mod compare;
 pub(crate) mod network;
+pub(crate) mod rng;
 pub(crate) mod rpc;
-pub(crate) mod seed;
 pub(crate) mod until;

@@ -8,8 +8,8 @@ use tonic::Status;
 use super::expect::{Change, key_name};
 use super::{GROUPS, KEYS_PER_GROUP, PUTS_PER_SECOND};
 use crate::support::compare::{delete, op, put, txn};
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 
 const WRITERS: u64 = 64;
 

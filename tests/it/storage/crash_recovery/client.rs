@@ -8,8 +8,8 @@ use kvorum_tests::process::Server;
 use super::history::AckHistory;
 use super::{CLIENTS, connect};
 use crate::support::compare::{delete, op, put, txn};
+use crate::support::rng::Rng;
 use crate::support::rpc::Rpc;
-use crate::support::seed::Rng;
 
 /// One key's new value, `None` for a delete.
 pub(super) type Change = (String, Option<String>);
