@@ -1,11 +1,12 @@
 //! Authentication tokens, sent by clients instead of a password.
 //!
-//! Members know a simple token only by its digest, which is replicated through the log; a JWT is verified by its
-//! signature ([`jwt`]). Tokens never appear in logs or errors: a [`token_fingerprint`] identifies them there.
+//! Members store only the digest of a simple token, replicated through the Raft log. A JWT is verified by its signature
+//! ([`jwt`]). Tokens never appear in logs or errors, which use a [`token_fingerprint`] instead.
 
 pub mod config;
 pub mod jwt;
 mod keys;
+mod ring_provider;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -17,34 +18,33 @@ use sha2::{Digest, Sha256};
 
 use jwt::Jwt;
 
-/// Length of a simple token, letters.
-const LETTERS: usize = 16;
-/// Letters of simple tokens.
+/// Length of the random part of a simple token.
+const TOKEN_LEN: usize = 16;
 const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-/// Expired tokens are removed after this many additions.
+/// Expired tokens are removed after this many insertions.
 const SWEEP_EVERY: usize = 64;
 
-/// SHA-256 of the letters of a simple token.
+/// SHA-256 of the random part of a simple token.
 pub(crate) type TokenDigest = [u8; 32];
 
-/// Kind of token that a member issues and accepts.
+/// Token type that a member issues and accepts.
 #[derive(Clone, Debug, Default)]
 pub enum TokenProvider {
-    /// Random letters, registered with all members.
+    /// Random string that is registered with all members.
     #[default]
     Simple,
     /// Signed JSON web tokens.
     Jwt(Arc<Jwt>),
 }
 
-/// Options of user authentication.
+/// User authentication options.
 #[derive(Clone, Debug)]
 pub struct AuthOptions {
-    /// Kind of token (`--auth-token`).
+    /// Token type (`--auth-token`).
     pub token: TokenProvider,
     /// Lifetime of an unused simple token (`--auth-token-ttl`).
     pub token_ttl: Duration,
-    /// bcrypt cost, the power of two of its rounds, 4 to 31 (`--bcrypt-cost`).
+    /// bcrypt cost, from 4 to 31 (`--bcrypt-cost`).
     pub bcrypt_cost: u32,
     /// Wrong passwords accepted per address and minute in etcd's API, 1 to 60,000 (`--wrong-passwords-per-minute`);
     /// etcd has no limit.
@@ -78,23 +78,23 @@ pub(crate) struct SimpleToken(String);
 
 impl fmt::Debug for SimpleToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Letters(..)")
+        f.write_str("SimpleToken(..)")
     }
 }
 
 impl SimpleToken {
-    /// Creates a token from the system's random numbers.
+    /// Generates a token from the system's random number generator.
     pub(crate) fn random() -> Result<Self, getrandom::Error> {
-        let mut letters = String::with_capacity(LETTERS);
-        while letters.len() < LETTERS {
-            let mut bytes = [0; 2 * LETTERS];
+        let mut letters = String::with_capacity(TOKEN_LEN);
+        while letters.len() < TOKEN_LEN {
+            let mut bytes = [0; 2 * TOKEN_LEN];
             getrandom::fill(&mut bytes)?;
-            // Of 64 values 52 map to letters and the others are dropped, so that all letters are equally likely.
-            let drawn = bytes.iter().filter_map(|byte| {
+            // Rejection sampling: 52 of the 64 values map to letters, so that all letters are equally likely.
+            let candidates = bytes.iter().filter_map(|byte| {
                 let letter = ALPHABET.get(usize::from(byte & 63))?;
                 Some(char::from(*letter))
             });
-            letters.extend(drawn.take(LETTERS - letters.len()));
+            letters.extend(candidates.take(TOKEN_LEN - letters.len()));
         }
 
         Ok(Self(letters))
@@ -105,8 +105,8 @@ impl SimpleToken {
         digest(&self.0)
     }
 
-    /// Returns the text of the token, with the log index that a member must have applied to know it.
-    pub(crate) fn at(&self, index: u64) -> String {
+    /// Formats the token with the log index that a member must have applied to recognize it.
+    pub(crate) fn with_index(&self, index: u64) -> String {
         format!("{}.{index}", self.0)
     }
 }
@@ -115,7 +115,7 @@ fn digest(letters: &str) -> TokenDigest {
     Sha256::digest(letters.as_bytes()).into()
 }
 
-/// Parses a simple token into the digest of its letters and the log index to wait for.
+/// Parses a simple token into its digest and the log index to wait for.
 pub(crate) fn parse(token: &str) -> Option<(TokenDigest, u64)> {
     let (letters, index) = token.split_once('.')?;
     // `parse` would accept a plus sign.
@@ -128,12 +128,12 @@ pub(crate) fn parse(token: &str) -> Option<(TokenDigest, u64)> {
 #[derive(Debug)]
 struct TokenEntry {
     user: Arc<str>,
-    ends_ms: u64,
+    expires_ms: u64,
 }
 
 #[derive(Debug, Default)]
 struct Table {
-    known: HashMap<TokenDigest, TokenEntry>,
+    entries: HashMap<TokenDigest, TokenEntry>,
     added: usize,
 }
 
@@ -152,41 +152,39 @@ impl SimpleTokenStore {
         }
     }
 
-    /// Adds a token of a user.
-    pub(crate) fn issued(&self, token: TokenDigest, user: Arc<str>, now_ms: u64) {
-        let ends_ms = now_ms.saturating_add(self.ttl_ms);
+    pub(crate) fn insert(&self, token: TokenDigest, user: Arc<str>, now_ms: u64) {
+        let expires_ms = now_ms.saturating_add(self.ttl_ms);
         let mut table = self.table.lock();
-        table.known.insert(token, TokenEntry { user, ends_ms });
+        table.entries.insert(token, TokenEntry { user, expires_ms });
         table.added += 1;
         if table.added >= SWEEP_EVERY {
             table.added = 0;
-            table.known.retain(|_, known| known.ends_ms > now_ms);
+            table.entries.retain(|_, entry| entry.expires_ms > now_ms);
         }
     }
 
-    /// Removes all tokens of a user that was deleted or has a new password.
+    /// Revokes all tokens of a user, after the user was deleted or its password changed.
     pub(crate) fn revoke_user(&self, user: &str) {
         self.table
             .lock()
-            .known
-            .retain(|_, known| &*known.user != user);
+            .entries
+            .retain(|_, entry| &*entry.user != user);
     }
 
-    /// Removes all tokens.
-    pub(crate) fn all_dropped(&self) {
-        self.table.lock().known.clear();
+    pub(crate) fn revoke_all(&self) {
+        self.table.lock().entries.clear();
     }
 
-    /// Returns the user of a token and renews the token's lifetime.
+    /// Returns the token's user and resets its TTL.
     pub(crate) fn user(&self, token: &TokenDigest, now_ms: u64) -> Option<Arc<str>> {
         let mut table = self.table.lock();
-        let known = table.known.get_mut(token)?;
-        if known.ends_ms <= now_ms {
-            table.known.remove(token);
+        let entry = table.entries.get_mut(token)?;
+        if entry.expires_ms <= now_ms {
+            table.entries.remove(token);
             return None;
         }
-        known.ends_ms = now_ms.saturating_add(self.ttl_ms);
-        Some(known.user.clone())
+        entry.expires_ms = now_ms.saturating_add(self.ttl_ms);
+        Some(entry.user.clone())
     }
 }
 
@@ -195,20 +193,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_sixteen_letters_and_an_index() {
+    fn token_has_sixteen_letters_and_index() {
         let letters = SimpleToken::random().expect("random numbers");
-        let token = letters.at(77);
+        let token = letters.with_index(77);
         let (random, index) = token.split_once('.').expect("two parts");
         assert_eq!((random.len(), index), (16, "77"));
         assert!(random.bytes().all(|byte| byte.is_ascii_alphabetic()));
         assert_eq!(parse(&token), Some((letters.digest(), 77)));
         let other = SimpleToken::random().expect("random numbers");
         assert_ne!(letters.digest(), other.digest());
-        assert_eq!(format!("{letters:?}"), "Letters(..)");
+        assert_eq!(format!("{letters:?}"), "SimpleToken(..)");
     }
 
     #[test]
-    fn what_is_no_token_is_none() {
+    fn rejects_malformed_tokens() {
         for text in [
             "",
             ".",
@@ -225,10 +223,10 @@ mod tests {
     }
 
     #[test]
-    fn a_token_lives_as_long_as_it_is_used() {
+    fn use_resets_token_ttl() {
         let tokens = SimpleTokenStore::new(Duration::from_millis(10));
         let digest = digest("a");
-        tokens.issued(digest, "alice".into(), 100);
+        tokens.insert(digest, "alice".into(), 100);
         assert_eq!(tokens.user(&digest, 109).as_deref(), Some("alice"));
         assert_eq!(tokens.user(&digest, 118).as_deref(), Some("alice"));
         assert_eq!(tokens.user(&digest, 128), None);
@@ -236,10 +234,10 @@ mod tests {
     }
 
     #[test]
-    fn a_user_who_is_dropped_takes_the_tokens_along() {
+    fn revokes_tokens_of_user() {
         let tokens = SimpleTokenStore::new(Duration::from_secs(1));
         for (token, user) in [("a", "alice"), ("b", "alice"), ("c", "carol")] {
-            tokens.issued(digest(token), user.into(), 0);
+            tokens.insert(digest(token), user.into(), 0);
         }
 
         tokens.revoke_user("alice");
@@ -247,24 +245,24 @@ mod tests {
         assert_eq!(tokens.user(&digest("b"), 1), None);
         assert_eq!(tokens.user(&digest("c"), 1).as_deref(), Some("carol"));
 
-        tokens.all_dropped();
+        tokens.revoke_all();
         assert_eq!(tokens.user(&digest("c"), 1), None);
     }
 
     #[test]
-    fn tokens_whose_time_is_up_are_forgotten() {
+    fn sweeps_expired_tokens() {
         let tokens = SimpleTokenStore::new(Duration::from_millis(1));
         for number in 0..10 * SWEEP_EVERY as u64 {
-            tokens.issued(digest(&number.to_string()), "u".into(), number);
+            tokens.insert(digest(&number.to_string()), "u".into(), number);
         }
-        assert!(tokens.table.lock().known.len() <= SWEEP_EVERY);
+        assert!(tokens.table.lock().entries.len() <= SWEEP_EVERY);
     }
 
     #[test]
-    fn a_fingerprint_shows_nothing_of_the_token() {
-        let shown = token_fingerprint("abcdefghijklmnop.7");
-        assert_eq!(shown.len(), 12);
-        assert!(!"abcdefghijklmnop.7".contains(&shown));
-        assert_ne!(shown, token_fingerprint("abcdefghijklmnop.8"));
+    fn fingerprint_does_not_reveal_token() {
+        let fingerprint = token_fingerprint("abcdefghijklmnop.7");
+        assert_eq!(fingerprint.len(), 12);
+        assert!(!"abcdefghijklmnop.7".contains(&fingerprint));
+        assert_ne!(fingerprint, token_fingerprint("abcdefghijklmnop.8"));
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::TokenProvider;
-use super::jwt::{Jwt, SignMethod};
+use super::jwt::{Jwt, SIGN_METHODS};
 use super::keys::KeyError;
 
 /// Default lifetime of a JWT.
@@ -15,45 +15,37 @@ const JWT_TTL: Duration = Duration::from_secs(300);
 /// Error in `--auth-token`. The text never contains the contents of a file.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenConfigError {
-    /// Unknown kind of token.
+    /// Unknown token type.
     #[error(
-        "{0:?} is not a kind of token: use simple, or jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE"
+        "unknown token type {0:?}: use simple, or jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE"
     )]
     Kind(String),
-    /// Unknown or repeated option, or one that is not `name=value`.
+    /// Unknown, repeated or malformed option.
     #[error(
-        "{0:?} is not a valid option: use sign-method, pub-key, priv-key and ttl, each once, as name=value"
+        "invalid option {0:?}: use sign-method, pub-key, priv-key and ttl, each once, as name=value"
     )]
     Option(String),
     /// Missing or unknown `sign-method`.
-    #[error("sign-method={0:?} is not known: say one of {names}", names = method_names())]
+    #[error("unknown sign-method {0:?}: use one of {SIGN_METHODS}")]
     Method(String),
     /// Invalid `ttl`.
-    #[error("ttl={0:?} is not a positive duration: write it as 10m or 1h30m")]
+    #[error("invalid ttl {0:?}: use a positive duration such as 10m or 1h30m")]
     Ttl(String),
     /// Unreadable key file.
     #[error("{file}: {error}")]
     File {
         /// Path of the file.
         file: String,
-        /// Error of the system.
+        /// Underlying I/O error.
         error: io::Error,
     },
-    /// Unusable keys.
+    /// Invalid keys.
     #[error("{0}")]
     Key(#[from] KeyError),
 }
 
-fn method_names() -> String {
-    SignMethod::ALL.map(|(_, name)| name).join(" ")
-}
-
 impl TokenProvider {
-    /// Parses the setting and reads the key files it names.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the setting or one of the files is invalid.
+    /// Parses the setting and reads the key files that it refers to.
     pub fn from_setting(text: &str) -> Result<Self, TokenConfigError> {
         let mut parts = text.split(',');
         match parts.next().unwrap_or_default() {
@@ -70,23 +62,24 @@ impl TokenProvider {
 fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError> {
     let [mut method, mut public, mut private, mut ttl] = [None; 4];
     for part in parts {
-        let refused = || TokenConfigError::Option(part.to_owned());
-        let (name, value) = part.split_once('=').ok_or_else(refused)?;
-        let place = match name {
+        let invalid = || TokenConfigError::Option(part.to_owned());
+        let (name, value) = part.split_once('=').ok_or_else(invalid)?;
+        let slot = match name {
             "sign-method" => &mut method,
             "pub-key" => &mut public,
             "priv-key" => &mut private,
             "ttl" => &mut ttl,
-            _ => return Err(refused()),
+            _ => return Err(invalid()),
         };
-        if place.replace(value).is_some() {
-            return Err(refused());
+        if slot.replace(value).is_some() {
+            return Err(invalid());
         }
     }
 
-    let named = method.unwrap_or_default();
-    let method =
-        SignMethod::named(named).ok_or_else(|| TokenConfigError::Method(named.to_owned()))?;
+    let method = method.unwrap_or_default();
+    let algorithm = method
+        .parse()
+        .map_err(|_| TokenConfigError::Method(method.to_owned()))?;
     let ttl = match ttl {
         None => JWT_TTL,
         Some(text) => duration(text).ok_or_else(|| TokenConfigError::Ttl(text.to_owned()))?,
@@ -95,7 +88,7 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError
     let private = read(private)?;
 
     Ok(Jwt::new(
-        method,
+        algorithm,
         public.as_deref(),
         private.as_deref(),
         ttl,
@@ -141,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_go_writes_them() {
+    fn parses_go_durations() {
         for (text, seconds) in [("10m", 600), ("1h30m", 5400), ("45s", 45), ("1m0s", 60)] {
             assert_eq!(duration(text), Some(Duration::from_secs(seconds)), "{text}");
         }
@@ -161,38 +154,38 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_what_to_say_instead() {
+    fn errors_suggest_valid_syntax() {
         assert!(matches!(
             TokenProvider::from_setting("simple"),
             Ok(TokenProvider::Simple)
         ));
-        for (text, told) in [
+        for (text, expected) in [
             ("", "use simple"),
             ("none", "use simple"),
-            ("simple,ttl=1m", "not a valid option"),
-            ("jwt", "sign-method=\"\" is not known"),
-            ("jwt,sign-method=ES512", "say one of HS256"),
+            ("simple,ttl=1m", "invalid option"),
+            ("jwt", "unknown sign-method \"\""),
+            ("jwt,sign-method=ES512", "use one of HS256"),
             ("jwt,sign-method=HS256,ttl=never", "10m"),
             ("jwt,sign-method=HS256,ttl=1m,ttl=2m", "each once"),
-            ("jwt,sign-method=HS256,key=x", "not a valid option"),
-            ("jwt,sign-method=HS256,priv-key", "not a valid option"),
-            ("jwt,sign-method=HS256", "name one with priv-key"),
+            ("jwt,sign-method=HS256,key=x", "invalid option"),
+            ("jwt,sign-method=HS256,priv-key", "invalid option"),
+            ("jwt,sign-method=HS256", "set priv-key"),
             (
                 "jwt,sign-method=RS256,priv-key=/nowhere/key",
                 "/nowhere/key",
             ),
         ] {
-            let refused = TokenProvider::from_setting(text)
+            let error = TokenProvider::from_setting(text)
                 .expect_err(text)
                 .to_string();
-            assert!(refused.contains(told), "{text}: {refused}");
+            assert!(error.contains(expected), "{text}: {error}");
         }
     }
 
     #[test]
-    fn keys_are_read_from_their_files() {
-        let here = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/auth/tokens/jwt");
-        let file = |name| here.join(name).display().to_string();
+    fn reads_key_files() {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/auth/tokens/jwt");
+        let file = |name| dir.join(name).display().to_string();
         let text = format!(
             "jwt,pub-key={},priv-key={},sign-method=RS256,ttl=10m",
             file("rsa_test_public.pem"),
