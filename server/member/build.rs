@@ -1,5 +1,5 @@
-//! Generates client and server of the services between members. Their messages are those of `kvorum-proto`, which has
-//! no services, as it must not depend on a network library.
+//! Generates the gRPC clients and servers for peer traffic. The messages come from `kvorum-proto`, which cannot define
+//! the services because it must not depend on a network library.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");

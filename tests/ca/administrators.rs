@@ -378,9 +378,9 @@ async fn root_is_not_revoked_as_a_whole() {
         answer.map(drop)
     };
     let refused = revoke(Subject::User("root".into())).await;
-    let refused = refused.expect_err("no administrator could undo that");
+    let refused = refused.expect_err("no administrator could undo it");
     assert_eq!(refused.code(), Code::InvalidArgument);
-    assert!(refused.message().contains("serial numbers"), "{refused}");
+    assert!(refused.message().contains("serial number"), "{refused}");
 
     // Whoever revokes the own certificate still hears that it was done.
     let own = Subject::Serial(admin.serial.clone().into());

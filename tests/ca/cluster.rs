@@ -84,7 +84,7 @@ impl Cluster {
             tls_policy: kvorum_pki::tls::TlsPolicy::default(),
             pki_dir: pki_dir.clone(),
             member_id: handle.identity().member_id,
-            lives: CertificateLifetimes {
+            lifetimes: CertificateLifetimes {
                 node: Duration::from_secs(3600),
                 client: Duration::from_secs(3600),
                 console: Duration::from_secs(3600),

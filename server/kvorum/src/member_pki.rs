@@ -140,7 +140,7 @@ fn options(settings: &Config, urls: &AdvertisedUrls, member_id: MemberId) -> CaO
         tls_policy: settings.tls_policy.clone(),
         pki_dir: settings.data_dir.join(PKI),
         member_id,
-        lives: settings.trust.lives,
+        lifetimes: settings.trust.lives,
         names: names_of(settings, urls),
         client_cert_auth: settings.trust.client_cert_auth,
         serves_clients: settings.trust.clients

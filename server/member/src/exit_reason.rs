@@ -1,4 +1,4 @@
-//! Reasons for which a member stops by itself. The binary has a log line and an exit code for each.
+//! Reasons for a member to stop on its own. The binary maps each to a log line and an exit code.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -7,7 +7,7 @@ use kvorum_core::backend::{BackendError, BackendErrorKind};
 use kvorum_core::feature_level::Unsupported;
 use kvorum_proto::etcdserverpb as pb;
 
-/// Set while another voter exists. Static for panic hooks, which have no access to the member.
+/// Whether the cluster has another voter. A static, because panic hooks have no access to the member.
 static HAS_OTHER_VOTERS: AtomicBool = AtomicBool::new(false);
 
 /// Returns `true` if the peers can restore the state of the member that runs in this process.
@@ -22,23 +22,23 @@ pub(crate) fn note_members(own: MemberId, members: &[pb::Member]) {
     HAS_OTHER_VOTERS.store(others.any(|m| !m.is_learner), Ordering::SeqCst);
 }
 
-/// Reason for which a member stopped by itself.
+/// Why a member stopped on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExitReason {
-    /// The disk failed or its data is damaged. Nothing more is acknowledged.
+    /// The disk failed or its data is corrupt. Nothing more is acknowledged.
     DiskFailed(String),
     /// The cluster has removed this member. Its data directory is no longer usable.
     Removed,
-    /// The data directory is not the one that the peers know: it was wiped, or is an older copy.
+    /// The data directory does not match what the peers know: it was wiped, or is an older copy.
     DataDirMismatch(String),
     /// The state of this member is unreliable and must be rebuilt from the peers.
     RebuildRequired(String),
-    /// The cluster uses something that this build does not know. The files are intact.
+    /// The cluster uses a feature that this build does not support. The files are intact.
     Unsupported(Unsupported),
 }
 
 impl ExitReason {
-    /// Returns the reason for a failed read or write. Peers can replace damaged data, but not a failing disk.
+    /// Returns the reason for a failed read or write. Peers can replace corrupt data, but not a failing disk.
     pub(crate) fn from_storage_error(error: BackendError, can_rebuild: bool) -> Self {
         match error.kind {
             BackendErrorKind::Corrupt if can_rebuild => Self::RebuildRequired(error.message),
@@ -71,8 +71,8 @@ mod tests {
         opened.expect("the store opens").0
     }
 
-    /// Returns the error of a read whose record was damaged on the disk.
-    fn damaged_record_error() -> BackendError {
+    /// Returns the error from reading a record that was corrupted on disk.
+    fn corrupt_record_error() -> BackendError {
         let disk = MemDisk::new();
         let revision = Revision::first_of(2);
         let record = Record {
@@ -97,8 +97,8 @@ mod tests {
     }
 
     #[test]
-    fn only_damage_that_peers_can_repair_leads_to_a_rebuild() {
-        let damaged = damaged_record_error();
+    fn rebuilds_only_on_corruption_with_peers() {
+        let corrupt = corrupt_record_error();
         let failed = StorageError::Io {
             path: PathBuf::from(STATE_FILE),
             op: "read",
@@ -107,13 +107,13 @@ mod tests {
         let failed = BackendError::from(failed);
         let reason =
             |error: &BackendError, peers| ExitReason::from_storage_error(error.clone(), peers);
-        let damage = damaged.message.clone();
+        let corruption = corrupt.message.clone();
         let failure = failed.message.clone();
         assert_eq!(
-            reason(&damaged, true),
-            ExitReason::RebuildRequired(damage.clone())
+            reason(&corrupt, true),
+            ExitReason::RebuildRequired(corruption.clone())
         );
-        assert_eq!(reason(&damaged, false), ExitReason::DiskFailed(damage));
+        assert_eq!(reason(&corrupt, false), ExitReason::DiskFailed(corruption));
         assert_eq!(reason(&failed, true), ExitReason::DiskFailed(failure));
     }
 }

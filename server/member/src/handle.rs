@@ -28,47 +28,48 @@ use crate::runtime::state::{MemberState, ReplicaInput};
 #[derive(Clone, Debug)]
 pub struct MemberHandle {
     pub(crate) shared: Arc<MemberState>,
-    pub(crate) port: Arc<ReplicaChannel>,
-    pub(crate) watching: Arc<WatchService>,
+    pub(crate) channel: Arc<ReplicaChannel>,
+    pub(crate) watch_service: Arc<WatchService>,
 }
 
-/// Interval at which requests that have timed out are removed.
+/// How often timed-out requests are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
 impl MemberHandle {
-    pub(crate) fn new(shared: Arc<MemberState>, port: Arc<ReplicaChannel>) -> Self {
+    pub(crate) fn new(shared: Arc<MemberState>, channel: Arc<ReplicaChannel>) -> Self {
         let header = WatchResponseHeader {
             cluster_id: shared.identity.cluster_id,
             member_id: shared.identity.member_id,
             term: Term(shared.published.term.load(Ordering::SeqCst)),
         };
 
-        // Two hubs at their limit use as much memory as large reads.
+        // Two hubs at their limit together use as much memory as the budget for large requests.
         let buffered_bytes_max = (shared.options.large_request_bytes / 2).min(32 << 20);
-        let watching = WatchService::new(header, buffered_bytes_max, &shared.auth, port.clone());
-        let watching = Arc::new(watching);
-        shared.hubs.write().push(watching.clone());
+        let watch_service =
+            WatchService::new(header, buffered_bytes_max, &shared.auth, channel.clone());
+        let watch_service = Arc::new(watch_service);
+        shared.hubs.write().push(watch_service.clone());
 
         Self {
             shared,
-            port,
-            watching,
+            channel,
+            watch_service,
         }
     }
 
-    /// Transfers requests, responses and watch events between this thread and the member. Spawn it once per handle
-    /// returned by `Member::handle`. Ends when the member stops.
+    /// Returns the dispatch task, which moves requests, responses and watch events between this thread and the replica.
+    /// Spawn it once per handle returned by `Member::handle`. Completes when the member stops.
     pub fn run(&self) -> impl Future<Output = ()> + Send + 'static {
         let handle = self.clone();
-        async move { handle.carry().await }
+        async move { handle.dispatch_loop().await }
     }
 
-    async fn carry(self) {
+    async fn dispatch_loop(self) {
         let timeout = self.shared.options.request_timeout().as_millis();
         let sweeps = u64::try_from(timeout / SWEEP_INTERVAL.as_millis()).unwrap_or(14);
         let mut sweep = tokio::time::interval(SWEEP_INTERVAL);
 
-        // After a pause of the process, requests still have the time that they had before.
+        // Timeouts are counted in sweeps, so a pause of the process does not expire pending requests.
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut progress = tokio::time::interval(self.shared.options.watch_progress_interval);
         progress.reset();
@@ -76,47 +77,48 @@ impl MemberHandle {
             tokio::select! {
                 biased;
                 _ = sweep.tick() => {
-                    self.port.sweep(sweeps);
-                    self.watching.tick_lag();
+                    self.channel.sweep(sweeps);
+                    self.watch_service.tick_lag();
                 }
-                () = self.port.carrier.notified() => {}
-                _ = progress.tick() => self.watching.tick_progress(),
+                () = self.channel.wakeup.notified() => {}
+                _ = progress.tick() => self.watch_service.tick_progress(),
             }
-            self.carry_once().await;
+            self.dispatch_once().await;
         }
 
-        self.port.close();
-        self.watching.close();
+        self.channel.close();
+        self.watch_service.close();
     }
 
-    async fn carry_once(&self) {
-        let asks = self.port.take_outgoing();
-        if !asks.is_empty() {
+    async fn dispatch_once(&self) {
+        let requests = self.channel.take_outgoing();
+        if !requests.is_empty() {
             self.shared
-                .tell_replica(ReplicaInput::Requests(asks, Instant::now()));
+                .send_to_replica(ReplicaInput::Requests(requests, Instant::now()));
         }
 
-        let batches = self.port.take_incoming();
+        let batches = self.channel.take_incoming();
+        // Cancel watchers that lost their permission before publishing, so that they do not see these events.
         if let Some(watchers) = self
-            .watching
+            .watch_service
             .cancel_unauthorized(&self.shared.auth, &self.shared.store)
         {
-            self.port.watchers.store(watchers, Ordering::SeqCst);
+            self.channel.watchers.store(watchers, Ordering::SeqCst);
         }
 
         let history = StoreHistory(&self.shared);
-        if let Err(e) = self.watching.publish(&batches, &history) {
-            self.shared.fail(e);
+        if let Err(error) = self.watch_service.publish(&batches, &history) {
+            self.shared.fail(error);
         }
 
-        match self.watching.catch_up(&history) {
+        match self.watch_service.catch_up(&history) {
             Ok(true) => {
-                // Give other tasks of this thread a turn before the next page.
-                self.port.carrier.notify_one();
+                // Yield to this thread's other tasks before the next page.
+                self.channel.wakeup.notify_one();
                 tokio::task::yield_now().await;
             }
             Ok(false) => {}
-            Err(e) => self.shared.fail(e),
+            Err(error) => self.shared.fail(error),
         }
     }
 
@@ -138,14 +140,14 @@ impl MemberHandle {
         self.shared.published.leader.load(Ordering::SeqCst)
     }
 
-    /// Returns `true` once the cluster version is known. No requests are served before.
+    /// Returns `true` once the cluster version is known. No requests are served before then.
     #[must_use]
     pub fn is_capable(&self) -> bool {
         self.shared.view.read().cluster_version.is_some()
     }
 
-    /// Returns `true` once this member has caught up with a leader since its start. It serves the client API from then
-    /// on, even if it loses the leader again.
+    /// Returns `true` once this member has caught up with a leader since startup. It then keeps serving the client API,
+    /// even if it loses the leader.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         *self.shared.ready.borrow()
@@ -161,22 +163,22 @@ impl MemberHandle {
     /// Returns the local status.
     #[must_use]
     pub fn status(&self) -> MemberStatus {
-        let p = &self.shared.published;
+        let published = &self.shared.published;
         let view = self.shared.view.read().clone();
         let watchers: usize = self
             .shared
-            .ports
+            .channels
             .read()
             .iter()
-            .map(|p| p.watchers.load(Ordering::Relaxed))
+            .map(|channel| channel.watchers.load(Ordering::Relaxed))
             .sum();
 
-        let applied = p.applied.load(Ordering::SeqCst);
+        let applied = published.applied.load(Ordering::SeqCst);
         let store = self.shared.store.read();
         MemberStatus {
-            leader: p.leader.load(Ordering::SeqCst),
-            term: p.term.load(Ordering::SeqCst),
-            committed: p.committed.load(Ordering::SeqCst),
+            leader: published.leader.load(Ordering::SeqCst),
+            term: published.term.load(Ordering::SeqCst),
+            committed: published.committed.load(Ordering::SeqCst),
             applied,
             revision: store.current(),
             compact_revision: store.compacted(),
@@ -188,19 +190,19 @@ impl MemberHandle {
             capable: view.cluster_version.is_some(),
             cluster_version: view.cluster_version.clone(),
             watchers: watchers as u64,
-            leases: p.leases.load(Ordering::Relaxed),
-            leader_changes: p.leader_changes.load(Ordering::Relaxed),
+            leases: published.leases.load(Ordering::Relaxed),
+            leader_changes: published.leader_changes.load(Ordering::Relaxed),
             uptime_s: self.shared.clock.now_ms() / 1000,
         }
     }
 
-    /// Returns the source of the time of day.
+    /// Returns the member's wall clock.
     #[must_use]
     pub fn wall_clock(&self) -> &WallClock {
         self.shared.wall_clock()
     }
 
-    /// Returns the time of day of the cluster.
+    /// Returns the cluster time.
     #[must_use]
     pub fn time(&self) -> ClusterTime {
         self.wall_clock().time()
@@ -266,16 +268,16 @@ impl MemberHandle {
     /// # Errors
     /// Returns an error if the caller may not read the key or the state store has failed.
     pub fn key_history(&self, caller: &AuthInfo, key: &[u8]) -> Result<Vec<KeyVersion>, Error> {
-        let needs = || vec![RequiredPermission::read(key, &[])];
-        let pass = self.begin_read(caller, needs)?;
+        let required = || vec![RequiredPermission::read(key, &[])];
+        let permit = self.begin_read(caller, required)?;
         let versions = StoreHistory(&self.shared).versions(key);
-        let versions = versions.map_err(|e| self.storage_failed(e))?;
-        self.finish_read(caller, pass, needs)?;
+        let versions = versions.map_err(|error| self.storage_failed(error))?;
+        self.finish_read(caller, permit, required)?;
         Ok(versions)
     }
 
-    /// Returns about `limit` changes from a revision on, ending at a revision boundary. If `complete_to` is less than
-    /// `from`, they cannot be read at the moment.
+    /// Returns about `limit` changes starting at revision `from`, ending at a revision boundary. If `complete_to` is
+    /// less than `from`, the changes are temporarily unavailable.
     ///
     /// # Errors
     /// Returns `Compacted` if a compaction may have removed some of them, and an error if the state store has failed.
@@ -290,7 +292,7 @@ impl MemberHandle {
         }
 
         let page = history.page(from, current, limit);
-        let page = page.map_err(|e| self.storage_failed(e))?;
+        let page = page.map_err(|error| self.storage_failed(error))?;
 
         // Compaction updates this revision before it removes records.
         match self.shared.published.removed_to.load(Ordering::SeqCst) {
@@ -303,21 +305,20 @@ impl MemberHandle {
         }
     }
 
-    /// Returns the newest revision whose changes a compaction may have removed.
+    /// Returns the highest revision whose changes a compaction may have removed.
     #[must_use]
     pub fn removed_to(&self) -> i64 {
         let removed_to = self.shared.published.removed_to.load(Ordering::SeqCst);
         removed_to.min(StoreHistory(&self.shared).compacted())
     }
 
-    /// Makes compactions wait before they remove the changes from revision `from` on, until a later call has a newer
-    /// revision, or 0 for none.
+    /// Prevents compaction from removing changes at or after revision `from`, until the next call. 0 releases the hold.
     pub fn keep_changes(&self, from: i64) {
         let published = &self.shared.published;
         published.needed_from.store(from, Ordering::SeqCst);
     }
 
-    /// Stops the member after an error of the state store, and returns the error for the current request.
+    /// Stops the member after a state store error, and returns the error for the current request.
     pub(crate) fn storage_failed(&self, error: impl Into<BackendError>) -> Error {
         self.shared.fail(error);
         Error::Stopped

@@ -6,7 +6,10 @@
 //!        +---------- responses, events ----------+----> store thread: flush, compact
 //! ```
 //!
-//! Reads do not involve the replica thread: they lock the shared store, one page at a time.
+//! Reads of the store do not involve the replica thread: they lock the shared store one page at a time. Only the read
+//! index of a linearizable read goes through the replica.
+//!
+//! Start reading at [`Member::start`] for startup and recovery, and at [`MemberHandle`] for the request API.
 
 mod auth;
 pub mod ca;

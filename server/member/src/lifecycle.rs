@@ -1,4 +1,4 @@
-//! Start and stop of a member, with recovery from the log and the state store.
+//! Member startup and shutdown, including recovery from the Raft log and the state store.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,7 +30,7 @@ use crate::inspect::notices::Notices;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::instruments::MemberMetrics;
 use crate::metrics::recorder::Recorder;
-use crate::metrics::sampler::{self, FileWriter};
+use crate::metrics::sampler::{self, HistoryWriter};
 use crate::options::MemberOptions;
 use crate::peer::Peers;
 use crate::runtime::batch_queue::BatchQueue;
@@ -54,12 +54,12 @@ pub struct Member {
     shared: Arc<MemberState>,
     /// Closed once the replica has stopped.
     replica: sync_mpsc::Receiver<Infallible>,
-    rest: Vec<JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
     /// Keeps the data directory locked.
     _dir: Arc<Mutex<DataDir>>,
 }
 
-/// Opened files of a member, with the recovered state.
+/// A member's open files and recovered state.
 struct OpenedStorage {
     dir: DataDir,
     identity: MemberIdentity,
@@ -76,7 +76,7 @@ impl Member {
     /// Opens the data directory, recovers its state or bootstraps the member, and starts the threads.
     ///
     /// # Errors
-    /// Returns an error if the data directory is unusable or its data is damaged.
+    /// Returns an error if the data directory is unusable or its data is corrupt.
     pub fn start(options: MemberOptions, peers: Peers) -> Result<Self, StartError> {
         let opened = open(&options, &peers)?;
         peers.clock().load(&options.data_dir);
@@ -88,12 +88,12 @@ impl Member {
         let replica = Replica::new(replica, opened.start, machine).map_err(StartError::Recovery)?;
         let published = published(&opened.restored);
         let recycler = opened.log.recycler();
-        let meters = MemberMetrics::new(peers.registry());
-        let gauges = MetricsCollector::new(&meters.registry, opened.identity.member_id);
+        let metrics = MemberMetrics::new(&peers.registry());
+        let gauges = MetricsCollector::new(&metrics.registry, opened.identity.member_id);
 
-        let patience = MemberOptions::LARGE_REQUEST_TIMEOUT;
-        let receiving = options.large_request_bytes / 4;
-        let replying = options.large_request_bytes - receiving;
+        let timeout = MemberOptions::LARGE_REQUEST_TIMEOUT;
+        let receive_bytes = options.large_request_bytes / 4;
+        let response_bytes = options.large_request_bytes - receive_bytes;
         let authentication = Authenticator::new(&options.auth);
         let (recorder, history) = Recorder::open(&opened.dir.state_disk());
         let (inputs, received) = mpsc::unbounded_channel();
@@ -112,15 +112,15 @@ impl Member {
             published,
             view: RwLock::new(Arc::new(ReplicatedView::default())),
             auth: SharedAuthStore::new(auth),
-            trust: watch::channel(Arc::default()).0,
+            ca_state: watch::channel(Arc::default()).0,
             ca_keys: OnceLock::new(),
             server_certificate: Mutex::default(),
             authentication,
-            budget: MemoryBudget::new(replying, REPLY_FREE_BYTES, patience),
-            receive_budget: MemoryBudget::new(receiving, RECEIVE_FREE_BYTES, patience),
-            ports: RwLock::default(),
+            budget: MemoryBudget::new(response_bytes, REPLY_FREE_BYTES, timeout),
+            receive_budget: MemoryBudget::new(receive_bytes, RECEIVE_FREE_BYTES, timeout),
+            channels: RwLock::default(),
             hubs: RwLock::default(),
-            meters,
+            metrics,
             notices: Notices::default(),
             quota_compaction: Arc::default(),
             gauges: Mutex::new(gauges),
@@ -141,14 +141,14 @@ impl Member {
 
         let flushed = opened.restored.applied;
         let replica = ReplicaThread::new(shared.clone(), replica);
-        peer_bridge::begin(&shared, &opened.members);
+        peer_bridge::start(&shared, &opened.members);
         let dir = Arc::new(Mutex::new(opened.dir));
-        let history = FileWriter::new(history);
+        let history = HistoryWriter::new(history);
         let store = StoreThread::new(shared.clone(), recycler, flushed, dir.clone(), history);
 
         Ok(Self {
             replica: shared.peers.run_replica(replica.run(received)),
-            rest: spawn_rest(&shared, store)?,
+            threads: spawn_threads(&shared, store)?,
             shared,
             _dir: dir,
         })
@@ -157,19 +157,22 @@ impl Member {
     /// Creates a handle for one I/O thread. Spawn its `run` future on that thread's runtime.
     ///
     /// # Errors
-    /// Returns an error if 256 handles exist.
+    /// Fails if the maximum number of handles exists.
     pub fn handle(&self) -> Result<MemberHandle, StartError> {
-        let port = self.shared.open_port().ok_or_else(|| StartError::System {
-            what: "too many I/O threads",
-            source: std::io::Error::other("a member has 256 at most"),
-        })?;
-        Ok(MemberHandle::new(self.shared.clone(), port))
+        let channel = self
+            .shared
+            .open_channel()
+            .ok_or_else(|| StartError::System {
+                what: "too many I/O threads",
+                source: std::io::Error::other("a member supports at most 255"),
+            })?;
+        Ok(MemberHandle::new(self.shared.clone(), channel))
     }
 
     /// Creates a handle that runs on the current runtime.
     ///
     /// # Errors
-    /// Returns an error if 256 handles exist.
+    /// Fails if the maximum number of handles exists.
     pub fn spawn_handle(&self) -> Result<MemberHandle, StartError> {
         let handle = self.handle()?;
         tokio::spawn(handle.run());
@@ -183,23 +186,23 @@ impl Member {
         let _closed = ready.wait_for(|is_ready| *is_ready).await;
     }
 
-    /// Waits until the member stops by itself; the process must then exit.
+    /// Waits until the member stops on its own. The process must then exit.
     pub async fn wait_exit(&self) -> ExitReason {
         let mut ended = self.shared.ended.subscribe();
-        let told = ended.wait_for(Option::is_some).await;
+        let reason = ended.wait_for(Option::is_some).await;
         // Cannot fail, as the sender lives as long as this member.
-        let told = told.ok().and_then(|why| why.clone());
-        told.unwrap_or_else(|| ExitReason::DiskFailed(String::new()))
+        let reason = reason.ok().and_then(|reason| reason.clone());
+        reason.unwrap_or_else(|| ExitReason::DiskFailed(String::new()))
     }
 
     /// Stops the member: rejects new requests, flushes the applied state and closes the files.
     pub fn stop(self) {
-        self.shared.tell_replica(ReplicaInput::Stop);
+        self.shared.send_to_replica(ReplicaInput::Stop);
         let _closed = self.replica.recv();
         self.shared.stopping.store(true, Ordering::SeqCst);
         self.shared.store_thread.push(StoreInput::Wake);
-        self.shared.close_ports();
-        for thread in self.rest {
+        self.shared.close_channels();
+        for thread in self.threads {
             thread.thread().unpark();
             join(thread, "storage");
         }
@@ -250,23 +253,23 @@ fn replica_options(options: &MemberOptions, id: MemberId) -> Result<ReplicaOptio
     })
 }
 
-/// Starts the threads besides that of the replica.
-fn spawn_rest(
+/// Starts all threads except the replica thread.
+fn spawn_threads(
     shared: &Arc<MemberState>,
     store: StoreThread,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
-    let for_log = shared.clone();
-    let for_figures = shared.clone();
+    let log_state = shared.clone();
+    let sampler_state = shared.clone();
     Ok(vec![
-        spawn("log", move || crate::runtime::log_thread::run(&for_log))?,
-        spawn("figures", move || sampler::run(&for_figures))?,
+        spawn("log", move || crate::runtime::log_thread::run(&log_state))?,
+        spawn("metrics", move || sampler::run(&sampler_state))?,
         spawn("store", move || store.run())?,
     ])
 }
 
 fn join(thread: JoinHandle<()>, name: &str) {
     if thread.join().is_err() {
-        tracing::error!(name, "a thread ended in a panic");
+        tracing::error!(name, "thread panicked");
     }
 }
 
@@ -278,12 +281,12 @@ fn spawn(
         .name(name.into())
         .spawn(run)
         .map_err(|source| StartError::System {
-            what: "a thread cannot be started",
+            what: "failed to start a thread",
             source,
         })
 }
 
-/// Opens the data directory. If its damage can be repaired from peers, the member is replaced with a new id and state.
+/// Opens the data directory. If it is corrupt and peers can repair it, the member is replaced with a new ID and state.
 fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
     rejected_data_dir::check_not_rejected(&options.data_dir)?;
     loop {
@@ -296,7 +299,7 @@ fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartEr
         };
         self_replacement::write_rebuild_marker(&options.data_dir, &error).map_err(|source| {
             StartError::System {
-                what: "the data directory cannot be marked as damaged",
+                what: "failed to mark the data directory as corrupt",
                 source,
             }
         })?;
@@ -309,10 +312,10 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
         tracing::warn!("{warning}");
     }
 
-    let known = initial_state::load_or_bootstrap(&mut dir, options, peers)?;
+    let stored = initial_state::load_or_bootstrap(&mut dir, options, peers)?;
     let identity = MemberIdentity {
-        cluster_id: known.cluster_id,
-        member_id: known.member_id,
+        cluster_id: stored.cluster_id,
+        member_id: stored.member_id,
         name: options.name.clone(),
     };
 
@@ -324,7 +327,7 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     let opened = catch_panic(&state_path, move || StateStore::open(disk, cache));
     let (state, mut restored) = opened.map_err(storage)?;
 
-    // Before anything is written, and before the log is read: its format may be unknown, too.
+    // Check before writing anything, and before reading the log, whose format may also be unknown to this build.
     SupportedLevels::THIS_BUILD.check(FeatureLevelState::from_meta(&restored.meta).level)?;
     let conf_state = initial_state::conf_state(&mut dir, &state, &mut restored)?;
     let base = state.base().map_err(storage)?;
@@ -340,8 +343,8 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     if let Some(torn) = &recovered.torn {
         tracing::warn!(
             ?torn,
-            "the log ended in an incomplete write, which was removed: a crash interrupted it before it was \
-             acknowledged, unless the disk has damaged it since"
+            "truncated an incomplete write at the end of the log; it was interrupted by a crash before it was \
+             acknowledged, unless the disk has corrupted it since"
         );
     }
 
@@ -361,11 +364,11 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
     };
 
     let state = Arc::new(state);
-    let rows = state.clone();
+    let state_store = state.clone();
     let tables = restored.clone();
-    let own = options.clone();
+    let store_options = options.clone();
     let store = catch_panic(&state_path, move || {
-        store_recovery::store(&rows, &tables, &own)
+        store_recovery::store(&state_store, &tables, &store_options)
     });
 
     Ok(OpenedStorage {
@@ -376,7 +379,7 @@ fn open_files(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, S
         restored,
         log,
         start,
-        members: known.members,
+        members: stored.members,
     })
 }
 

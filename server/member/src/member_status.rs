@@ -15,19 +15,19 @@ pub struct MemberStatus {
     pub applied: u64,
     /// Current revision.
     pub revision: i64,
-    /// Newest compacted revision, −1 if never compacted.
+    /// Compact revision, or -1 if never compacted.
     pub compact_revision: i64,
     /// Number of existing keys.
     pub keys: u64,
-    /// Logical size, bytes.
+    /// Logical size, in bytes.
     pub db_size: i64,
-    /// Logical size without what compaction has freed, bytes.
+    /// Logical size in bytes, excluding space freed by compaction.
     pub db_size_in_use: i64,
-    /// Effective quota, bytes; `i64::MAX` if there is none.
+    /// Effective quota, in bytes; `i64::MAX` if there is none.
     pub quota: i64,
     /// Raised alarms.
     pub alarms: Vec<pb::AlarmMember>,
-    /// Set once the cluster version is known.
+    /// Whether the cluster version is known.
     pub capable: bool,
     /// Cluster version.
     pub cluster_version: Option<String>,

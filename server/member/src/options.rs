@@ -17,7 +17,7 @@ pub enum ClusterState {
     Existing,
 }
 
-/// Member in the settings for a first start.
+/// Entry of the initial cluster configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InitialMember {
     /// Name of the member.
@@ -33,31 +33,31 @@ pub struct MemberOptions {
     pub data_dir: PathBuf,
     /// Name of the member.
     pub name: String,
-    /// Advertised peer URLs, from which the ids of a new cluster are derived.
+    /// Advertised peer URLs, from which the IDs of a new cluster are derived.
     pub peer_urls: Vec<String>,
     /// Advertised client URLs, as returned by `MemberList`.
     pub client_urls: Vec<String>,
-    /// Makes the ids of clusters with equal URLs differ.
+    /// Distinguishes the IDs of clusters that have the same URLs.
     pub cluster_token: String,
-    /// All members at the first start; empty for this one alone.
+    /// All initial members; empty for a single-member cluster.
     pub initial_cluster: Vec<InitialMember>,
     /// Behavior with an empty data directory.
     pub cluster_state: ClusterState,
-    /// Rejects membership changes that could cost the quorum.
+    /// Rejects membership changes that could cause a loss of quorum.
     pub strict_reconfig_check: bool,
     /// Maximum number of learners in the cluster.
     pub learners_max: usize,
     /// As a learner, this member requests its promotion once it has caught up.
     pub auto_promote: bool,
-    /// Logical size from which puts are rejected, bytes: 0 for 2 GiB, negative for no quota.
+    /// Logical size in bytes at which puts are rejected: 0 for 2 GiB, negative for no quota.
     pub quota_backend_bytes: i64,
-    /// The peer URLs may have been another member's, as DHCP hands out addresses again.
+    /// Whether the peer URLs may have belonged to another member, as happens when DHCP reassigns addresses.
     pub may_move: bool,
     /// Automatic compaction.
     pub compaction: CompactionPolicy,
     /// Maximum number of operations in one transaction.
     pub max_txn_ops: usize,
-    /// Maximum size of an encoded request, bytes.
+    /// Maximum size of an encoded request, in bytes.
     pub max_request_bytes: usize,
     /// Interval between heartbeats; also the length of a Raft tick.
     pub heartbeat_interval: Duration,
@@ -65,27 +65,27 @@ pub struct MemberOptions {
     pub election_timeout: Duration,
     /// Interval between progress notifications of a watcher without events.
     pub watch_progress_interval: Duration,
-    /// Memory for cached values, beside the index, bytes: three quarters for the newest records, the rest for pages of
-    /// the state store.
+    /// Value cache size in bytes, excluding the index: three quarters for recent records, the rest for state store
+    /// pages.
     pub value_cache_bytes: usize,
-    /// Memory for large responses and for partly received requests, bytes.
+    /// Memory for large responses and for partly received requests, in bytes.
     pub large_request_bytes: usize,
-    /// Size of unflushed data beyond the cache from which proposals are delayed, bytes.
+    /// Amount of unflushed data in bytes above which proposals are delayed.
     pub unflushed_bytes_max: usize,
-    /// Size of a log segment, bytes.
+    /// Size of a log segment, in bytes.
     pub log_segment_bytes: u64,
-    /// Interval between checks that read back all stored data; zero for never.
+    /// Interval between scrubs of all stored data; zero disables them.
     pub scrub_interval: Duration,
     /// User authentication.
     pub auth: AuthOptions,
 }
 
-/// Rule by which a member compacts the history without being asked.
+/// Automatic compaction policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompactionPolicy {
     /// Keep everything, as etcd does by default.
     Never,
-    /// Keep a time or a number of revisions.
+    /// Keep a period of time or a number of revisions.
     Retain(Retention),
     /// Keep what the quota and the disk permit.
     BySize,
@@ -126,7 +126,7 @@ impl Default for MemberOptions {
 const QUOTA_BYTES: i64 = 2 << 30;
 
 impl MemberOptions {
-    /// Returns the effective quota, bytes.
+    /// Returns the effective quota, in bytes.
     #[must_use]
     pub fn quota_bytes(&self) -> i64 {
         match self.quota_backend_bytes {
@@ -150,16 +150,16 @@ impl MemberOptions {
         usize::try_from(ticks).unwrap_or(10).max(2)
     }
 
-    /// Returns the shortest TTL of a lease, long enough to survive an election, seconds. (etcd: minLeaseTTL)
+    /// Returns the minimum lease TTL, which is long enough to survive an election. (etcd: minLeaseTTL)
     pub(crate) fn lease_ttl_min_s(&self) -> i64 {
         let ms = self.election_timeout.as_millis() * 3 / 2;
         i64::try_from(ms.div_ceil(1000)).unwrap_or(2)
     }
 
-    /// Time for which a large request waits for memory.
+    /// How long a large request waits for memory.
     pub(crate) const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// Returns the time limit of a proposal: 5 s for disk and network, and two elections.
+    /// Returns the proposal timeout: 5 s for disk and network, plus two election timeouts.
     pub(crate) fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election_timeout
     }

@@ -1,4 +1,4 @@
-//! Reasons for which a member cannot start.
+//! Startup errors.
 
 use kvorum_core::feature_level::Unsupported;
 use kvorum_storage::{DataDirError, StorageError};
@@ -6,13 +6,13 @@ use kvorum_storage::{DataDirError, StorageError};
 use crate::cluster::bootstrap::BootstrapError;
 use crate::runtime::ca_key_store::MemberCertError;
 
-/// Reason for which a member cannot start.
+/// Error that prevents a member from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The data directory is unusable.
     #[error(transparent)]
     Directory(#[from] DataDirError),
-    /// The disk failed or its data is damaged.
+    /// The disk failed or its data is corrupt.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// This build cannot run at the feature level of the data directory.
@@ -24,18 +24,18 @@ pub enum StartError {
     /// The settings or the cluster do not permit this start.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// The certificate for the member's new id is unusable.
+    /// The certificate for the member's new ID is unusable.
     #[error(transparent)]
     Trust(#[from] MemberCertError),
-    /// This member was replaced under a new id with a new certificate, and must be started again to use them.
-    #[error("this member was replaced under a new id: start it again")]
+    /// This member was replaced under a new ID with a new certificate, and must be started again to use them.
+    #[error("this member was replaced under a new ID: restart it")]
     MemberReplaced,
     /// The system denied a required resource.
     #[error("{what}: {source}")]
     System {
         /// Failed operation.
         what: &'static str,
-        /// Error of the system.
+        /// Underlying I/O error.
         source: std::io::Error,
     },
 }

@@ -191,7 +191,7 @@ impl From<Error> for Status {
 impl From<SnapshotError> for Status {
     fn from(error: SnapshotError) -> Self {
         let code = match error {
-            SnapshotError::Refused(error) => return error.into(),
+            SnapshotError::Rejected(error) => return error.into(),
             SnapshotError::TooMany | SnapshotError::DiskFull { .. } => Code::ResourceExhausted,
             SnapshotError::FlushTimeout => Code::Unavailable,
             SnapshotError::Storage(_) => Code::Internal,
@@ -204,7 +204,7 @@ impl From<SnapshotError> for Status {
 impl From<MembershipError> for Status {
     fn from(error: MembershipError) -> Self {
         match error {
-            MembershipError::Refused(error) => error.into(),
+            MembershipError::Rejected(error) => error.into(),
             MembershipError::Url { .. } => {
                 Self::new(Code::InvalidArgument, format!("kvorum: {error}"))
             }

@@ -130,7 +130,7 @@ fn client_limits(
         receiving_bytes: message_bytes.max(receiving_bytes / 8 * 5),
         receiving_timeout: options.body_timeout,
         responding_bytes: responding.usage().total_bytes / 4 * 3,
-        responding_timeout: responding.patience(),
+        responding_timeout: responding.timeout(),
         unread_bytes: message_bytes.max(receiving_bytes / 4),
     }
 }

@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_member::peer::{
-    LocalMember, PeerEvent, PeerIdentity, PeerListener, PeerOptions, Peers, SnapshotIntake, Staged,
+    LocalMember, PeerEvent, PeerIdentity, PeerListener, PeerOptions, Peers, SnapshotSink, Staged,
 };
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
@@ -33,17 +33,17 @@ static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
 /// Snapshot receiver that discards its chunks.
 struct Chunks(u64);
 
-impl SnapshotIntake for Chunks {
-    fn due(&self) -> u64 {
+impl SnapshotSink for Chunks {
+    fn next_chunk_number(&self) -> u64 {
         self.0
     }
 
-    fn take(&mut self, chunk: &[u8]) -> Result<(), String> {
+    fn write(&mut self, chunk: &[u8]) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         self.0 += 1;
         (chunk.len() != 13).then_some(()).ok_or("corrupt".into())
     }
 
-    fn finish(self: Box<Self>) -> Result<Staged, String> {
+    fn finish(self: Box<Self>) -> Result<Staged, Box<dyn std::error::Error + Send + Sync>> {
         Ok(Box::new(()))
     }
 }
@@ -82,10 +82,10 @@ fn address() -> SocketAddr {
                 BYTES_OUT.fetch_add(message.encoded_len(), Ordering::SeqCst);
             }
         });
-        peers.begin(LocalMember {
+        peers.set_local_member(LocalMember {
             events,
             staging: Arc::new(|| Ok(Box::new(Chunks(0)))),
-            ..LocalMember::asking(identity)
+            ..LocalMember::request_only(identity)
         });
 
         let peer = pb::Member {

@@ -152,7 +152,7 @@ fn token_create_requires_advertised_address() {
     assert_eq!(rejected.status.code(), Some(7));
 
     assert!(
-        text(&rejected).contains("start this one with --advertise"),
+        text(&rejected).contains("start this member with --advertise"),
         "{}",
         text(&rejected)
     );

@@ -41,7 +41,7 @@ fn reports_missing_or_truncated_file_with_advice() {
 
         let (code, output) = options.start_failing();
         assert_eq!(code, Some(3), "{output}");
-        for part in [format!("{} is damaged", path.display()), advice.to_owned()] {
+        for part in [format!("{} is corrupt", path.display()), advice.to_owned()] {
             assert!(output.contains(&part), "{part:?} is not in {output}");
         }
 
@@ -132,7 +132,7 @@ fn logs_foreign_seal_key_and_keeps_serving() {
         .expect("the test directory is writable");
 
     let member = options.start();
-    let part = "cannot be decrypted with pki/seal.key: does that file belong to another cluster?";
+    let part = "with pki/seal.key; the file may belong to another cluster";
     member.server.wait_log(|line| line.contains(part));
     fs::copy(pki(&other, "domain"), pki(&options, "domain"))
         .expect("the test directory is writable");
@@ -217,7 +217,7 @@ fn moved_data_dir_gets_certificates_for_new_names() {
     let member = moved.start_with(&["--advertise-client-urls", &url]);
     member
         .server
-        .wait_log(|line| line.contains("renewed certificates of this member"));
+        .wait_log(|line| line.contains("renewed member certificates"));
 
     let list = member.run_ok(&["ca", "status"]);
     assert!(list.contains("trust domain "), "{list}");

@@ -76,7 +76,7 @@ async fn client_certificates_survive_restore() {
     // The CLI works once the member has issued its admin certificate.
     member
         .server
-        .wait_log(|line| line.contains("renewed certificates of this member"));
+        .wait_log(|line| line.contains("renewed member certificates"));
     until(|| {
         let created = run_cli(&member.data_dir, &["token", "create"]);
         created.status.success().then_some(()).ok_or(created)

@@ -73,7 +73,7 @@ async fn history_survives_restart_and_tolerates_corruption() {
     file.write_all_at(b"?", 3).expect("the file is writable");
 
     let server = options(&dir).start();
-    server.wait_log(|line| line.contains("they begin anew"));
+    server.wait_log(|line| line.contains("metrics history is corrupt; resetting it"));
     let mut browser = reopen(&server, &browser);
     assert_eq!(terms(&mut browser).len(), 1);
 }

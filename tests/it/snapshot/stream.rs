@@ -156,7 +156,7 @@ async fn limits_concurrent_snapshots() {
     };
     start_download(other_client().await).await;
 
-    let text = "kvorum: 4 snapshots are in progress already, and each needs space on the disk; wait for one to finish";
+    let text = "kvorum: too many snapshots in progress (limit 4, because each needs disk space); wait for one to finish";
     let fifth = save(&other_client().await).await;
     assert_rejected(fifth.map(|_| ()), Code::ResourceExhausted, text);
 

@@ -120,7 +120,7 @@ async fn defrag_survives_kills() {
     fill_and_compact(&rpc, 120).await;
 
     for kill in 0..kills {
-        member.wait_log(|log| log.contains("defragmenting it"));
+        member.wait_log(|log| log.contains("defragmenting the state file"));
         // Vary the time of the kill.
         tokio::time::sleep(Duration::from_millis(40 * (kill + 1))).await;
         let rpc = Rpc::connect(&member.url()).await.expect("connects");

@@ -322,7 +322,11 @@ async fn delayed_compaction_survives_crash() {
     }
 
     let free_some_space = async {
-        let is_waiting = || member.log().contains("a compaction waits for disk space");
+        let is_waiting = || {
+            member
+                .log()
+                .contains("compaction is waiting for disk space")
+        };
         until_async(async || is_waiting().then_some(()).ok_or("no such line")).await;
         // Enough for a flush, but not for puts: removals are synced at once then.
         free_space(&filler, 30 << 20);

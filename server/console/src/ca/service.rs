@@ -42,8 +42,8 @@ impl CaService for MemberHandle {
 fn refusal(error: CaRequestError) -> StoreError {
     let text = error.to_string();
     match error {
-        CaRequestError::Refused(Error::Ca(_) | Error::MemberNotFound) => StoreError::Invalid(text),
-        CaRequestError::Refused(_) | CaRequestError::Own(_) => StoreError::Unavailable(text),
+        CaRequestError::Rejected(Error::Ca(_) | Error::MemberNotFound) => StoreError::Invalid(text),
+        CaRequestError::Rejected(_) | CaRequestError::Own(_) => StoreError::Unavailable(text),
         _ => StoreError::Invalid(text),
     }
 }

@@ -166,7 +166,7 @@ impl Gate {
             .await
         {
             Ok(hash) => Ok(hash),
-            Err(AuthenticateError::Refused(Error::AuthFailed)) => {
+            Err(AuthenticateError::Rejected(Error::AuthFailed)) => {
                 let fail = LoginFailed {
                     user: self.recorded_name(user),
                     source: peer.rate_limit_key(),

@@ -155,7 +155,7 @@ async fn blocking<T: Send + 'static>(
 impl From<SnapshotUploadError> for ApiError {
     fn from(error: SnapshotUploadError) -> Self {
         let code = match &error {
-            SnapshotUploadError::Refused(_) => ErrorCode::Unavailable,
+            SnapshotUploadError::Rejected(_) => ErrorCode::Unavailable,
             SnapshotUploadError::TooLarge(_) => ErrorCode::TooLarge,
             SnapshotUploadError::Unusable(error) if error.is_corruption() => {
                 ErrorCode::Unprocessable

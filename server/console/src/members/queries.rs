@@ -7,7 +7,7 @@ use kvorum_console_api::{
     LogRequest, MemberAction, MemberAnswer, MemberProcess, MemberReport, base64,
 };
 use kvorum_core::MemberId;
-use kvorum_member::peer::AskError;
+use kvorum_member::peer::PeerRequestError;
 use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -271,10 +271,10 @@ impl ClusterQueries {
         let answer = self.handle.query_console(member, query, timeout).await;
         let answer = answer.map_err(|error| match error {
             // Versions without such questions refuse them all.
-            AskError::Refused(reason) => {
+            PeerRequestError::Rejected(reason) => {
                 format!("it refuses the question ({reason}); it may run an older version")
             }
-            AskError::Unreachable(_) | AskError::Stopping => error.to_string(),
+            PeerRequestError::Unreachable(_) | PeerRequestError::Stopping => error.to_string(),
         })?;
         serde_json::from_slice::<QueryResult>(&answer).map_err(|error| error.to_string())?
     }

@@ -224,7 +224,7 @@ impl RequestGuard {
             .map(|authority| authority.as_str())
             .or_else(|| first?.to_str().ok())
             .unwrap_or_default();
-        if second.is_some() || !self.hosts.allow(authority, peer.reached) {
+        if second.is_some() || !self.hosts.allow(authority, peer.local_address) {
             let host = host_of(authority).unwrap_or(authority);
             return Err(ApiError::new(
                 ErrorCode::HostNotAllowed,
@@ -243,7 +243,7 @@ impl RequestGuard {
         let is_own = |origin: &HeaderValue| {
             let origin = origin.to_str().ok();
             let authority = origin.and_then(|origin| origin.strip_prefix(self.scheme()));
-            authority.is_some_and(|authority| self.hosts.allow(authority, peer.reached))
+            authority.is_some_and(|authority| self.hosts.allow(authority, peer.local_address))
         };
         let mut origins = headers.get_all(header::ORIGIN).iter();
         matches!(site, Some(b"cross-site" | b"same-site")) || origins.any(|origin| !is_own(origin))

@@ -254,7 +254,7 @@ fn options(settings: &Config) -> JoinOptions {
         data_dir: settings.data_dir.clone(),
         name: settings.name.clone(),
         peer_urls: member_pki::peer_urls(settings),
-        patience: PATIENCE,
+        retry_timeout: PATIENCE,
         on_retry: report_retry,
     }
 }

@@ -1,4 +1,4 @@
-//! User authentication: exchanges passwords for tokens, and tokens for the auth info of a request.
+//! User authentication: exchanges a password for a token, and resolves a token to the request's `AuthInfo`.
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -16,30 +16,30 @@ use crate::auth::tokens::jwt::{Claims, JwtSignError};
 use crate::auth::tokens::{self, SimpleToken, TokenProvider, token_fingerprint};
 use crate::handle::MemberHandle;
 
-/// Attempts to compare a password and issue a token; users may change between the two.
+/// Maximum attempts to verify a password and issue a token. The auth store may change between the two steps.
 const ATTEMPTS: usize = 8;
-/// Interval between attempts to pass the rate limiter while logins of the same source are in progress.
-const PLACE_LOOK: Duration = Duration::from_millis(20);
-/// Attempts to pass the rate limiter before the login is rejected.
-const PLACE_LOOKS: usize = 250;
+/// How often a login polls the rate limiter while other logins from the same source are in progress.
+const ADMISSION_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Number of polls after which the login is rejected.
+const ADMISSION_POLLS_MAX: usize = 250;
 
-/// Reason for which a login or the hashing of a password failed.
+/// Error from a login or from hashing a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthenticateError {
     /// Rejected by the cluster.
     #[error(transparent)]
-    Refused(#[from] Error),
+    Rejected(#[from] Error),
     /// The password cannot be hashed or compared.
     #[error(transparent)]
     Password(#[from] PasswordError),
-    /// Too many wrong passwords from this source.
+    /// Too many failed logins from this source.
     #[error("etcdserver: too many requests")]
     TooMany,
     /// This member can only verify tokens. The text is etcd's.
     #[error("auth: token signing attempted with verify-only key")]
     VerifyOnly,
     /// The key cannot sign tokens.
-    #[error("the private key cannot sign tokens")]
+    #[error("failed to sign token with the private key")]
     Key,
 }
 
@@ -57,11 +57,10 @@ impl MemberHandle {
         Ok(hash.into_bytes().into())
     }
 
-    /// Checks a password and returns a token. `from` is the client's address; `None` for calls within this process.
+    /// Verifies a password and returns a token. `from` is the client address, or `None` for in-process calls.
     ///
     /// # Errors
-    /// Returns an error if the password is wrong, too many wrong ones came from this source, or the cluster is not
-    /// available.
+    /// Fails if the password is wrong, the source is rate limited, or the cluster is unavailable.
     pub async fn authenticate(
         &self,
         from: Option<IpAddr>,
@@ -70,15 +69,14 @@ impl MemberHandle {
     ) -> Result<String, AuthenticateError> {
         self.read_barrier().await?;
         let issue = self.compare_and_issue(user, password.clone());
-        self.rate_limited(from, (user, &password), issue).await
+        self.rate_limited(from, user, &password, issue).await
     }
 
-    /// Checks a password for the console, also while authentication is disabled and without a quorum. Returns the hash
-    /// that the password matches.
+    /// Verifies a console login and returns the matching password hash. Works without a quorum and while authentication
+    /// is disabled.
     ///
     /// # Errors
-    /// Returns an error if the password is wrong, or too many wrong ones came from this source. A user without a
-    /// password is answered like an unknown one.
+    /// Fails if the password is wrong or the source is rate limited. A user without a password is treated as unknown.
     pub async fn check_password(
         &self,
         from: IpAddr,
@@ -90,15 +88,15 @@ impl MemberHandle {
             self.compare(&auth, user, password.clone()).await?;
             Ok(auth.password_hash(user)?.clone())
         };
-        self.rate_limited(Some(from), (user, &password), check)
-            .await
+        self.rate_limited(Some(from), user, &password, check).await
     }
 
-    /// Runs the check of a password if the rate limiter admits it, and counts a wrong one.
+    /// Runs a password check once the rate limiter admits it, and records a failure.
     async fn rate_limited<T>(
         &self,
         from: Option<IpAddr>,
-        (user, password): (&str, &str),
+        user: &str,
+        password: &str,
         check: impl Future<Output = Result<T, AuthenticateError>>,
     ) -> Result<T, AuthenticateError> {
         let attempt = self.admission(from, user, password).await?;
@@ -106,14 +104,14 @@ impl MemberHandle {
             tokio::time::sleep(attempt.delay).await;
         }
 
-        let checked = check.await;
-        // etcd's text for a user without a password tells that the user exists.
-        if let Err(AuthenticateError::Refused(Error::AuthFailed | Error::NoPasswordUser)) = checked
+        let result = check.await;
+        // `NoPasswordUser` reveals that the user exists, so it counts as a failed attempt too.
+        if let Err(AuthenticateError::Rejected(Error::AuthFailed | Error::NoPasswordUser)) = result
         {
             attempt.fail(self.shared.clock.now_ms());
         }
 
-        checked
+        result
     }
 
     /// Waits for the rate limiter to admit a login attempt.
@@ -123,15 +121,15 @@ impl MemberHandle {
         user: &str,
         password: &str,
     ) -> Result<LoginAttempt<'_>, AuthenticateError> {
-        for _ in 0..PLACE_LOOKS {
+        for _ in 0..ADMISSION_POLLS_MAX {
             let now_ms = self.shared.clock.now_ms();
             match self
                 .authentication()
-                .guesses
+                .rate_limiter
                 .attempt(from, user, password, now_ms)
             {
                 LoginAdmission::Allowed(attempt) => return Ok(attempt),
-                LoginAdmission::Wait => tokio::time::sleep(PLACE_LOOK).await,
+                LoginAdmission::Wait => tokio::time::sleep(ADMISSION_POLL_INTERVAL).await,
                 LoginAdmission::Rejected => return Err(AuthenticateError::TooMany),
             }
         }
@@ -143,31 +141,31 @@ impl MemberHandle {
         user: &str,
         password: Zeroizing<String>,
     ) -> Result<String, AuthenticateError> {
-        let mut last = Error::AuthOldRevision;
+        let mut last_error = Error::AuthOldRevision;
         for _ in 0..ATTEMPTS {
             let auth = self.auth();
             if !auth.is_enabled() {
                 return Err(Error::AuthNotEnabled.into());
             }
-            if let Err(refused @ Error::NoPasswordUser) = auth.password_hash(user) {
-                return Err(refused.into());
+            if let Err(error @ Error::NoPasswordUser) = auth.password_hash(user) {
+                return Err(error.into());
             }
 
             self.compare(&auth, user, password.clone()).await?;
             match self.issue(&auth, user).await {
-                Err(AuthenticateError::Refused(Error::AuthOldRevision)) => {
-                    // Catch up with the newer tables before the password is compared again.
-                    last = Error::AuthOldRevision;
+                Err(AuthenticateError::Rejected(Error::AuthOldRevision)) => {
+                    // Catch up with the latest auth store before verifying the password again.
+                    last_error = Error::AuthOldRevision;
                     self.read_barrier().await?;
                 }
-                done => return done,
+                result => return result,
             }
         }
 
-        Err(last.into())
+        Err(last_error.into())
     }
 
-    /// Compares the password. A wrong one takes as long for any user as for an unknown one.
+    /// Verifies the password. A failure takes the same time whether or not the user exists.
     async fn compare(
         &self,
         auth: &AuthStore,
@@ -175,24 +173,21 @@ impl MemberHandle {
         password: Zeroizing<String>,
     ) -> Result<(), AuthenticateError> {
         let hash = auth.password_hash(user).ok().map(|hash| hash.to_vec());
-        let known = hash.is_some();
-        let slowest = auth
+        let user_exists = hash.is_some();
+        let max_cost = auth
             .users()
             .filter_map(|user| cost_of(&user.password))
             .max();
         let passwords = &self.authentication().passwords;
-        if passwords.matches(password, hash, slowest).await? {
+        if passwords.matches(password, hash, max_cost).await? {
             Ok(())
         } else {
             // An unknown name may be a password typed into the wrong field.
             let user_fingerprint = token_fingerprint(user);
-            if known {
+            if user_exists {
                 tracing::warn!(user, "wrong password")
             } else {
-                tracing::warn!(
-                    user_fingerprint,
-                    "the user does not exist or has no password"
-                )
+                tracing::warn!(user_fingerprint, "user does not exist or has no password")
             }
 
             Err(Error::AuthFailed.into())
@@ -200,36 +195,36 @@ impl MemberHandle {
     }
 
     async fn issue(&self, auth: &AuthStore, user: &str) -> Result<String, AuthenticateError> {
-        if let TokenProvider::Jwt(jwt) = &self.authentication().kind {
+        if let TokenProvider::Jwt(jwt) = &self.authentication().provider {
             let claims = Claims {
                 user: user.to_owned(),
                 revision: auth.revision(),
             };
             return jwt
                 .sign(&claims, self.time().now_s())
-                .map_err(|unsigned| match unsigned {
+                .map_err(|error| match error {
                     JwtSignError::VerifyOnly => AuthenticateError::VerifyOnly,
                     JwtSignError::Key => AuthenticateError::Key,
                 });
         }
 
-        let letters = SimpleToken::random().map_err(|_| PasswordError::System)?;
-        let issued = self.issue_token(user, letters.digest(), auth.revision());
-        let reply = issued.await?;
-        Ok(letters.at(reply.index))
+        let token = SimpleToken::random().map_err(|_| PasswordError::System)?;
+        let issued = self.issue_token(user, token.digest(), auth.revision());
+        let result = issued.await?;
+        Ok(token.with_index(result.index))
     }
 
     /// Returns the auth info of a token's user.
     ///
     /// # Errors
-    /// Returns `InvalidAuthToken` if the token is unknown or invalid, or an error if the cluster is not available.
+    /// Returns `InvalidAuthToken` if the token is unknown or invalid, or an error if the cluster is unavailable.
     pub async fn auth_info_from_token(&self, token: &str) -> Result<AuthInfo, Error> {
-        let caller = match &self.authentication().kind {
-            TokenProvider::Simple => self.caller_of_letters(token).await?,
+        let caller = match &self.authentication().provider {
+            TokenProvider::Simple => self.simple_token_auth_info(token).await?,
             TokenProvider::Jwt(jwt) => match jwt.verify(token, self.time().now_s()) {
                 Ok(claims) => Some(AuthInfo::user(claims.user, claims.revision)),
-                Err(refused) => {
-                    tracing::debug!(%refused, "rejected a token");
+                Err(error) => {
+                    tracing::debug!(%error, "rejected JWT");
                     None
                 }
             },
@@ -243,7 +238,7 @@ impl MemberHandle {
         })
     }
 
-    async fn caller_of_letters(&self, token: &str) -> Result<Option<AuthInfo>, Error> {
+    async fn simple_token_auth_info(&self, token: &str) -> Result<Option<AuthInfo>, Error> {
         let Some((digest, index)) = tokens::parse(token) else {
             return Ok(None);
         };
@@ -254,8 +249,8 @@ impl MemberHandle {
         };
         let mut user = find();
         if user.is_none() && index > self.shared.published.applied.load(Ordering::SeqCst) {
-            // The token may have been issued by another member. It was acknowledged, so this member knows it after a
-            // read barrier.
+            // Another member may have issued the token. Its entry is committed, so a read barrier ensures that it has
+            // been applied here.
             self.read_barrier().await?;
             user = find();
         }

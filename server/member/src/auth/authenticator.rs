@@ -1,4 +1,4 @@
-//! Token provider, password hasher and rate limiter that authenticate the users of a member.
+//! Per-member authentication state.
 
 use kvorum_core::auth::AuthEvent;
 
@@ -9,32 +9,32 @@ use crate::auth::tokens::{AuthOptions, SimpleTokenStore, TokenProvider};
 /// Token provider, password hasher and rate limiter of a member.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
-    pub(crate) kind: TokenProvider,
+    pub(crate) provider: TokenProvider,
     pub(crate) passwords: PasswordHasher,
-    pub(crate) guesses: LoginRateLimiter,
+    pub(crate) rate_limiter: LoginRateLimiter,
     pub(crate) tokens: SimpleTokenStore,
 }
 
 impl Authenticator {
     pub(crate) fn new(options: &AuthOptions) -> Self {
         Self {
-            kind: options.token.clone(),
+            provider: options.token.clone(),
             passwords: PasswordHasher::new(options.bcrypt_cost),
-            guesses: LoginRateLimiter::new(options.wrong_passwords_per_minute),
+            rate_limiter: LoginRateLimiter::new(options.wrong_passwords_per_minute),
             tokens: SimpleTokenStore::new(options.token_ttl),
         }
     }
 
-    /// Updates the known tokens from the log. Called before the response to the entry is sent.
+    /// Applies a token event from the Raft log. Called before the response to the entry is sent.
     pub(crate) fn on_auth_event(&self, event: &AuthEvent, now_ms: u64) {
         match event {
             AuthEvent::TokenIssued {
                 user, token_sha256, ..
             } => self
                 .tokens
-                .issued(*token_sha256, user.as_str().into(), now_ms),
+                .insert(*token_sha256, user.as_str().into(), now_ms),
             AuthEvent::UserTokensRevoked(user) => self.tokens.revoke_user(user),
-            AuthEvent::AllTokensRevoked => self.tokens.all_dropped(),
+            AuthEvent::AllTokensRevoked => self.tokens.revoke_all(),
         }
     }
 }

@@ -1,17 +1,17 @@
-//! The rate limit for wrong passwords, in etcd's API and in the console. Each member counts for itself, in memory.
+//! Rate limit for failed logins, for both the etcd API and the console. Each member keeps its own counts in memory.
 //!
-//! It must stop guessing without locking anyone out, so it counts guesses only: wrong passwords that the source has not
-//! just tried. A client that repeats an old password is rejected by itself, and affects no other login.
+//! The limit must stop brute-force attacks without locking users out, so it counts only wrong passwords that the source
+//! has not tried recently. A client that keeps retrying an outdated password blocks no other login.
 //!
-//! | Wrong passwords of | Per minute | Then |
+//! | Failed logins | Limit per minute | When exceeded |
 //! |---|---|---|
-//! | one user from one address, the same again | the limit | that password is rejected |
-//! | one user from one address, different ones | the limit | that user is rejected there |
-//! | all users from one IPv4 address or IPv6 /64 | five times the limit | that network is rejected |
-//! | one user from everywhere | five times the limit | each login of that user takes a second longer |
+//! | same user, address and password | 1x | that password is rejected |
+//! | same user and address, different passwords | 1x | the user is rejected from that address |
+//! | any user from one IPv4 address or IPv6 /64 | 5x | the network is rejected |
+//! | one user from any address | 5x | each login of that user is delayed by one second |
 //!
-//! The crate `governor` does not fit: each of its checks uses up an attempt, also one with the right password, and it has no
-//! limit for the number of sources.
+//! The `governor` crate is unsuitable: every check consumes an attempt, even with the correct password, and it does not
+//! bound the number of tracked sources.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash, RandomState};
@@ -21,13 +21,13 @@ use std::time::Duration;
 
 use crate::net::connection_info::address_prefix;
 
-/// Ratio of the limits for a network and for a user to that for one user at one address.
-const WIDER: u64 = 5;
+/// The per-network and per-user limits are this multiple of the limit for one user at one address.
+const WIDE_LIMIT_FACTOR: u64 = 5;
 /// Delay of each login for a user above the limit.
-const SLOWED_BY: Duration = Duration::from_secs(1);
+const THROTTLE_DELAY: Duration = Duration::from_secs(1);
 const MINUTE_MS: u64 = 60_000;
-/// Maximum number of keys in a table; the one with the fewest recent failures is dropped first.
-const REMEMBERED_MAX: usize = 4096;
+/// Maximum number of buckets per table. The bucket with the fewest recent failures is evicted first.
+const BUCKETS_MAX: usize = 4096;
 
 /// Leaky buckets, each stored as the time at which it will be empty.
 #[derive(Debug)]
@@ -44,24 +44,24 @@ impl<K: Clone + Eq + Hash> LeakyBuckets<K> {
         }
     }
 
-    /// Returns the time that one attempt adds.
+    /// Returns the time in which one attempt drains from a bucket.
     const fn step_ms(&self) -> u64 {
         MINUTE_MS / self.size
     }
 
-    /// Returns `true` if `more` attempts fit into the bucket now.
-    fn has_room(&self, key: &K, more: u64, now_ms: u64) -> bool {
+    /// Returns `true` if `count` attempts fit into the bucket now.
+    fn has_capacity(&self, key: &K, count: u64, now_ms: u64) -> bool {
         let empty_ms = self.empty_ms.get(key).copied().unwrap_or(0);
-        empty_ms.saturating_sub(now_ms) + more.saturating_mul(self.step_ms()) <= MINUTE_MS
+        empty_ms.saturating_sub(now_ms) + count.saturating_mul(self.step_ms()) <= MINUTE_MS
     }
 
     fn add(&mut self, key: K, now_ms: u64) {
-        if self.empty_ms.len() >= REMEMBERED_MAX && !self.empty_ms.contains_key(&key) {
+        if self.empty_ms.len() >= BUCKETS_MAX && !self.empty_ms.contains_key(&key) {
             self.empty_ms.retain(|_, empty_ms| *empty_ms > now_ms);
-            let first = self.empty_ms.iter().min_by_key(|(_, empty_ms)| **empty_ms);
-            let first = first.map(|(key, _)| key.clone());
-            if let Some(first) = first.filter(|_| self.empty_ms.len() >= REMEMBERED_MAX) {
-                self.empty_ms.remove(&first);
+            let emptiest = self.empty_ms.iter().min_by_key(|(_, empty_ms)| **empty_ms);
+            let emptiest = emptiest.map(|(key, _)| key.clone());
+            if let Some(emptiest) = emptiest.filter(|_| self.empty_ms.len() >= BUCKETS_MAX) {
+                self.empty_ms.remove(&emptiest);
             }
         }
 
@@ -71,7 +71,7 @@ impl<K: Clone + Eq + Hash> LeakyBuckets<K> {
     }
 }
 
-/// Keyed hashes of what a login counts for. Names may be long, and unknown ones must be treated like known ones.
+/// Keyed hashes that select a login's buckets. Hashing bounds the key size and treats unknown users like known ones.
 #[derive(Clone, Copy, Debug)]
 struct LoginKeys {
     password: u64,
@@ -88,11 +88,11 @@ struct LimiterState {
     users: LeakyBuckets<u64>,
     /// Passwords that were wrong within the last minute.
     known_wrong: LeakyBuckets<u64>,
-    /// Logins in progress, by the key of their client and of their network.
+    /// Number of logins in progress, by client key and by network key.
     pending: HashMap<u64, u64>,
 }
 
-/// Recent wrong passwords.
+/// Tracks recent failed logins.
 #[derive(Debug)]
 pub(crate) struct LoginRateLimiter {
     state: Mutex<LimiterState>,
@@ -126,8 +126,8 @@ impl LoginRateLimiter {
             state: Mutex::new(LimiterState {
                 passwords: buckets(1),
                 clients: buckets(1),
-                networks: buckets(WIDER),
-                users: buckets(WIDER),
+                networks: buckets(WIDE_LIMIT_FACTOR),
+                users: buckets(WIDE_LIMIT_FACTOR),
                 known_wrong: LeakyBuckets::new(1),
                 pending: HashMap::new(),
             }),
@@ -139,8 +139,8 @@ impl LoginRateLimiter {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Decides if a password may be compared now. Parallel attempts count like successive ones. `from` is `None` for
-    /// calls within this process.
+    /// Decides whether a password may be verified now. Concurrent attempts count the same as sequential ones. `from` is
+    /// `None` for in-process calls.
     pub(crate) fn attempt(
         &self,
         from: Option<IpAddr>,
@@ -156,12 +156,14 @@ impl LoginRateLimiter {
         };
 
         let mut state = self.state();
-        let fits = |of_client, of_network| {
-            state.passwords.has_room(&keys.password, 1, now_ms)
-                && state.clients.has_room(&keys.client, of_client + 1, now_ms)
+        let fits = |client_pending, network_pending| {
+            state.passwords.has_capacity(&keys.password, 1, now_ms)
+                && state
+                    .clients
+                    .has_capacity(&keys.client, client_pending + 1, now_ms)
                 && state
                     .networks
-                    .has_room(&keys.network, of_network + 1, now_ms)
+                    .has_capacity(&keys.network, network_pending + 1, now_ms)
         };
 
         let pending = |key| state.pending.get(&key).copied().unwrap_or(0);
@@ -176,10 +178,10 @@ impl LoginRateLimiter {
             *state.pending.entry(key).or_default() += 1;
         }
 
-        let delay = if state.users.has_room(&keys.user, 1, now_ms) {
+        let delay = if state.users.has_capacity(&keys.user, 1, now_ms) {
             Duration::ZERO
         } else {
-            SLOWED_BY
+            THROTTLE_DELAY
         };
 
         LoginAdmission::Allowed(LoginAttempt {
@@ -191,12 +193,12 @@ impl LoginRateLimiter {
 }
 
 impl LoginAttempt<'_> {
-    /// Counts the password as wrong.
+    /// Records a failed login.
     pub(crate) fn fail(self, now_ms: u64) {
         let mut state = self.limiter.state();
         let keys = self.keys;
         state.passwords.add(keys.password, now_ms);
-        if !state.known_wrong.has_room(&keys.password, 1, now_ms) {
+        if !state.known_wrong.has_capacity(&keys.password, 1, now_ms) {
             return;
         }
 
@@ -213,9 +215,9 @@ impl Drop for LoginAttempt<'_> {
     fn drop(&mut self) {
         let mut state = self.limiter.state();
         for key in [self.keys.client, self.keys.network] {
-            let left = state.pending.remove(&key).unwrap_or(0).saturating_sub(1);
-            if left > 0 {
-                state.pending.insert(key, left);
+            let remaining = state.pending.remove(&key).unwrap_or(0).saturating_sub(1);
+            if remaining > 0 {
+                state.pending.insert(key, remaining);
             }
         }
     }
@@ -233,7 +235,7 @@ mod tests {
         Some(Ipv6Addr::from_bits(0x2001_0db8 << 96 | network << 64 | host).into())
     }
 
-    /// Tries a password, of which only "right" is right. Returns the delay, or `None` if it is rejected.
+    /// Attempts a login; the correct password is "right". Returns the delay, or `None` if rate limited.
     fn login(
         limiter: &LoginRateLimiter,
         from: Option<IpAddr>,
@@ -251,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_with_an_old_password_blocks_only_itself() {
+    fn outdated_password_blocks_only_itself() {
         let limiter = LoginRateLimiter::new(LIMIT);
         let mut compared = 0;
         for now_ms in (0..10 * MINUTE_MS).step_by(500) {
@@ -266,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn guessing_blocks_one_user_at_one_address() {
+    fn brute_force_blocks_user_at_address() {
         let limiter = LoginRateLimiter::new(LIMIT);
         let guess =
             |number: u64, now_ms| login(&limiter, host(0, 1), ("ann", &number.to_string()), now_ms);
@@ -282,14 +284,15 @@ mod tests {
     }
 
     #[test]
-    fn abandoned_logins_do_not_count_and_parallel_ones_wait() {
+    fn abandoned_logins_are_not_counted_and_concurrent_logins_wait() {
         let limiter = LoginRateLimiter::new(LIMIT);
         let attempt = |number: u64| limiter.attempt(host(0, 1), "ann", &number.to_string(), 7);
         for _ in 0..10 {
-            let open: Vec<_> = (0..LIMIT).map(attempt).collect();
+            let in_flight: Vec<_> = (0..LIMIT).map(attempt).collect();
             assert!(
-                open.iter()
-                    .all(|it| matches!(it, LoginAdmission::Allowed(_)))
+                in_flight
+                    .iter()
+                    .all(|admission| matches!(admission, LoginAdmission::Allowed(_)))
             );
             assert!(matches!(attempt(LIMIT), LoginAdmission::Wait));
         }
@@ -298,25 +301,28 @@ mod tests {
     }
 
     #[test]
-    fn many_addresses_of_one_network_share_a_limit() {
+    fn addresses_in_one_network_share_limit() {
         let limiter = LoginRateLimiter::new(LIMIT);
         let guesses =
             (0..1000).filter_map(|number| login(&limiter, host(0, number), ("ann", "guess"), 7));
-        assert_eq!(guesses.count() as u64, WIDER * LIMIT);
+        assert_eq!(guesses.count() as u64, WIDE_LIMIT_FACTOR * LIMIT);
     }
 
     #[test]
-    fn guesses_from_everywhere_delay_a_user_and_take_bounded_memory() {
+    fn distributed_attack_delays_user_with_bounded_memory() {
         let limiter = LoginRateLimiter::new(LIMIT);
-        for network in 0..2 * REMEMBERED_MAX as u128 {
+        for network in 0..2 * BUCKETS_MAX as u128 {
             assert!(login(&limiter, host(network, 1), ("ann", "guess"), 7).is_some());
         }
 
-        assert_eq!(login(&limiter, None, ("ann", "right"), 7), Some(SLOWED_BY));
+        assert_eq!(
+            login(&limiter, None, ("ann", "right"), 7),
+            Some(THROTTLE_DELAY)
+        );
         assert_eq!(
             login(&limiter, None, ("bob", "right"), 7),
             Some(Duration::ZERO)
         );
-        assert_eq!(limiter.state().clients.empty_ms.len(), REMEMBERED_MAX);
+        assert_eq!(limiter.state().clients.empty_ms.len(), BUCKETS_MAX);
     }
 }

@@ -1,6 +1,6 @@
 //! Authentication and authorization: passwords, tokens, permissions, users and roles.
 //!
-//! Start reading at [`authentication`] for logins and [`permissions`] for the check of a request.
+//! Start reading at [`authentication`] for logins and at [`permissions`] for request authorization.
 
 pub(crate) mod authentication;
 pub(crate) mod authenticator;

@@ -7,29 +7,29 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-/// Maximum number of parallel hashes, as each occupies a core.
-const AT_ONCE: usize = 2;
-/// Time for which a request waits for a free hasher.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Longest password in bytes; bcrypt ignores the rest.
+/// Maximum number of concurrent hashes. Each one occupies a core.
+const CONCURRENCY_MAX: usize = 2;
+/// How long a request waits for a free hasher.
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum password length in bytes; bcrypt would ignore the rest.
 const PASSWORD_BYTES_MAX: usize = 72;
-/// Range of bcrypt's cost, the power of two of its rounds.
+/// Valid bcrypt costs. The cost is the base-2 logarithm of the number of rounds.
 const COSTS: RangeInclusive<u32> = 4..=31;
-/// Costs above that of new hashes that wrong passwords are made to take. A hash that is more than 16 times as slow as
-/// new ones can be recognized by time; otherwise one such user would block all logins.
-const HIDDEN_COSTS: u32 = 4;
+/// A failed login is padded to at most this much above the configured cost. A user whose hash is more than 16 times
+/// slower can therefore be detected by timing; without the cap, one such user would stall all logins.
+const PADDING_COST_MAX: u32 = 4;
 
-/// Reason for which a password cannot be hashed or compared.
+/// Error from hashing or verifying a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PasswordError {
     /// The password is too long. The text is Go's, as etcd returns it.
     #[error("bcrypt: password length exceeds 72 bytes")]
     TooLong,
-    /// Too many passwords are being compared or changed.
-    #[error("too many passwords are being checked")]
+    /// All hashers are busy.
+    #[error("too many concurrent password checks")]
     Busy,
-    /// The system provides no random numbers or no thread.
-    #[error("the system provides no random numbers or threads")]
+    /// The random number generator or a worker thread failed.
+    #[error("failed to get random numbers or start a thread")]
     System,
 }
 
@@ -37,7 +37,7 @@ pub enum PasswordError {
 #[derive(Debug)]
 pub(crate) struct PasswordHasher {
     cost: u32,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl PasswordHasher {
@@ -46,7 +46,7 @@ impl PasswordHasher {
         let cost = if COSTS.contains(&cost) { cost } else { 10 };
         Self {
             cost,
-            places: Arc::new(Semaphore::new(AT_ONCE)),
+            permits: Arc::new(Semaphore::new(CONCURRENCY_MAX)),
         }
     }
 
@@ -59,15 +59,17 @@ impl PasswordHasher {
         self.work(move || hash(password.as_bytes(), cost)).await?
     }
 
-    /// Compares a password with a hash; without one it returns `false`. A wrong password always takes as long as the
-    /// hash with the cost `slowest`, the highest of all users, so that the time tells nothing about the user.
+    /// Verifies a password against a hash; returns `false` if there is none. A failure always takes as long as a hash
+    /// of `max_cost`, the highest cost among all users, so that timing reveals nothing about the user.
     pub(crate) async fn matches(
         &self,
         password: Zeroizing<String>,
         hash: Option<Vec<u8>>,
-        slowest: Option<u32>,
+        max_cost: Option<u32>,
     ) -> Result<bool, PasswordError> {
-        let slowest = slowest.unwrap_or(self.cost).min(self.cost + HIDDEN_COSTS);
+        let max_cost = max_cost
+            .unwrap_or(self.cost)
+            .min(self.cost + PADDING_COST_MAX);
         self.work(move || {
             let hash = hash.and_then(|hash| String::from_utf8(hash).ok());
             let hash = hash.unwrap_or_default();
@@ -76,9 +78,9 @@ impl PasswordHasher {
                 return true;
             }
 
-            // An invalid hash matches nothing, and takes no time.
+            // An invalid hash fails immediately, so it needs the full padding.
             let cost = compared.ok().and_then(|_| cost_of(hash.as_bytes()));
-            for cost in padding(cost, slowest) {
+            for cost in padding(cost, max_cost) {
                 let _ = std::hint::black_box(bcrypt::hash_with_salt([], cost, [0; 16]));
             }
 
@@ -91,33 +93,33 @@ impl PasswordHasher {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, PasswordError> {
-        let place = tokio::time::timeout(PATIENCE, self.places.clone().acquire_owned());
-        let place = place
+        let permit = tokio::time::timeout(ACQUIRE_TIMEOUT, self.permits.clone().acquire_owned());
+        let permit = permit
             .await
             .map_err(|_| PasswordError::Busy)?
             .map_err(|_| PasswordError::System)?;
 
         // The permit belongs to the computation, which continues if the client disconnects.
-        let working = tokio::task::spawn_blocking(move || {
-            let _place = place;
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
             work()
         });
-        working.await.map_err(|_| PasswordError::System)
+        task.await.map_err(|_| PasswordError::System)
     }
 }
 
-/// Returns the cost of a bcrypt hash such as `$2a$10$...`; `None` if it is no such hash.
+/// Returns the cost of a bcrypt hash such as `$2a$10$...`, or `None` if the hash is invalid.
 pub(crate) fn cost_of(hash: &[u8]) -> Option<u32> {
     let digits = std::str::from_utf8(hash.get(4..6)?).ok()?;
     digits.parse().ok().filter(|cost| COSTS.contains(cost))
 }
 
-/// Returns the costs of the hashes that take, after a comparison, as long as one of cost `slowest` in total: each cost
+/// Returns the costs of the dummy hashes that pad a comparison to the duration of one `max_cost` hash. Each cost step
 /// doubles the time.
-fn padding(compared: Option<u32>, slowest: u32) -> Range<u32> {
+fn padding(compared: Option<u32>, max_cost: u32) -> Range<u32> {
     match compared {
-        Some(cost) => cost..slowest,
-        None => slowest..slowest + 1,
+        Some(cost) => cost..max_cost,
+        None => max_cost..max_cost + 1,
     }
 }
 
@@ -125,7 +127,7 @@ fn hash(password: &[u8], cost: u32) -> Result<String, PasswordError> {
     let mut salt = [0; 16];
     getrandom::fill(&mut salt).map_err(|_| PasswordError::System)?;
     let parts = bcrypt::hash_with_salt(password, cost, salt).map_err(|_| PasswordError::System)?;
-    // Version of etcd's own hashes.
+    // etcd writes `$2a$` hashes.
     Ok(parts.format_for_version(bcrypt::Version::TwoA))
 }
 
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_matches_its_hash_and_no_other() {
+    async fn password_matches_only_its_own_hash() {
         let passwords = PasswordHasher::new(4);
         let hash = passwords.hash(secret("right")).await.expect("short");
         assert!(hash.starts_with("$2a$04$"));
@@ -153,14 +155,14 @@ mod tests {
             ("right", Some(b"right".to_vec()), false),
             ("right", Some(Vec::new()), false),
         ] {
-            let same = passwords.matches(secret(password), hash, None).await;
-            assert_eq!(same, Ok(matches), "{password}");
+            let result = passwords.matches(secret(password), hash, None).await;
+            assert_eq!(result, Ok(matches), "{password}");
         }
     }
 
     /// The hash was created by etcd 3.6.14 for "r".
     #[tokio::test]
-    async fn a_hash_of_etcd_is_understood() {
+    async fn verifies_etcd_hash() {
         let hash = include_str!("password_hasher/etcd_hash.txt").trim();
         let passwords = PasswordHasher::new(4);
         let matches = |text| passwords.matches(secret(text), Some(hash.as_bytes().to_vec()), None);
@@ -169,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_that_is_too_long_is_told() {
+    async fn rejects_too_long_password() {
         let passwords = PasswordHasher::new(4);
         let long = "x".repeat(PASSWORD_BYTES_MAX + 1);
         assert_eq!(
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cost_that_is_none_is_the_usual_one() {
+    fn invalid_cost_falls_back_to_default() {
         assert_eq!(
             [3, 4, 31, 32].map(|cost| PasswordHasher::new(cost).cost),
             [10, 4, 31, 10]
@@ -188,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_password_takes_as_long_for_any_user() {
+    fn wrong_password_takes_constant_time() {
         let rounds = |costs: Range<u32>| costs.map(|cost| 1u64 << cost).sum::<u64>();
         let hashes = [
             "$2a$04$x",

@@ -1,4 +1,4 @@
-//! Permission checks of requests.
+//! Request authorization.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ impl MemberHandle {
     /// Returns `true` if authentication is enabled.
     #[must_use]
     pub fn is_auth_enabled(&self) -> bool {
-        self.shared.auth.is_on()
+        self.shared.auth.is_enabled()
     }
 
     /// Returns the users and roles as applied by this member.
     #[must_use]
     pub fn auth(&self) -> Arc<AuthStore> {
-        self.shared.auth.tables()
+        self.shared.auth.current()
     }
 
-    /// Returns a channel with a number that grows with every change of users and roles.
+    /// Returns a receiver for a counter that increases whenever users or roles change.
     #[must_use]
     pub fn auth_changed(&self) -> watch::Receiver<u64> {
         self.shared.auth.subscribe()
@@ -42,7 +42,7 @@ impl MemberHandle {
         !caller.is_internal() && (self.is_auth_enabled() || caller.is_by_console())
     }
 
-    /// Checks that the caller holds all needed permissions, for requests that no other method here checks.
+    /// Checks that the caller holds all required permissions. For requests that have no dedicated check.
     ///
     /// # Errors
     /// Returns the errors of `AuthStore::authorize`, and `AuthOldRevision` if root's credentials are older than the
@@ -50,25 +50,25 @@ impl MemberHandle {
     pub fn authorize(
         &self,
         caller: &AuthInfo,
-        needs: &[RequiredPermission<'_>],
+        required: &[RequiredPermission<'_>],
     ) -> Result<(), Error> {
         if !self.is_checked(caller) {
             return Ok(());
         }
 
-        let keyless = |need: &RequiredPermission<'_>| {
+        let is_role_check = |permission: &RequiredPermission<'_>| {
             matches!(
-                need,
+                permission,
                 RequiredPermission::RootRole
                     | RequiredPermission::SelfOrRoot(_)
                     | RequiredPermission::RoleHolderOrRoot(_)
             )
         };
-        if needs.iter().any(keyless) {
+        if required.iter().any(is_role_check) {
             self.check_auth_revision(caller)?;
         }
 
-        self.auth().authorize(caller, needs)
+        self.auth().authorize(caller, required)
     }
 
     /// Returns `AuthOldRevision` if the user's credentials are older than the last change applied by this member.
@@ -105,14 +105,14 @@ impl MemberHandle {
     pub(crate) fn begin_read<'n>(
         &self,
         caller: &AuthInfo,
-        needs: impl FnOnce() -> Vec<RequiredPermission<'n>>,
+        required: impl FnOnce() -> Vec<RequiredPermission<'n>>,
     ) -> Result<ReadPermit, Error> {
         if !self.is_checked(caller) {
             return Ok(ReadPermit(None));
         }
-        let tables = self.auth();
-        tables.authorize(caller, &needs())?;
-        Ok(ReadPermit(Some(tables.revision())))
+        let store = self.auth();
+        store.authorize(caller, &required())?;
+        Ok(ReadPermit(Some(store.revision())))
     }
 
     /// Checks after a read that permissions have not changed since `begin_read`, as the result may contain data
@@ -120,14 +120,14 @@ impl MemberHandle {
     pub(crate) fn finish_read<'n>(
         &self,
         caller: &AuthInfo,
-        pass: ReadPermit,
-        needs: impl FnOnce() -> Vec<RequiredPermission<'n>>,
+        permit: ReadPermit,
+        required: impl FnOnce() -> Vec<RequiredPermission<'n>>,
     ) -> Result<(), Error> {
-        match pass.0 {
+        match permit.0 {
             Some(revision) if revision == self.auth().revision() => Ok(()),
             Some(_) => Err(Error::AuthOldRevision),
             // Authentication was enabled during the read.
-            None => self.begin_read(caller, needs).map(drop),
+            None => self.begin_read(caller, required).map(drop),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Requests about users and roles. (etcd: server/etcdserver/v3_server.go)
 //!
-//! Changes go through the log. Unlike in etcd, reads do not: they are answered from the applied state after a read
+//! Changes go through the Raft log. Unlike in etcd, reads do not: they are served from the applied state after a read
 //! barrier.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use kvorum_proto::kvorumpb::{AuthOp, TokenIssued, auth_op, command::Op};
 
 use crate::handle::MemberHandle;
 
-fn text(name: &[u8]) -> String {
+fn to_string_lossy(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 
@@ -21,7 +21,7 @@ impl MemberHandle {
     /// Changes users or roles, or enables or disables authentication.
     ///
     /// # Errors
-    /// Returns an error if the change is invalid, the caller lacks the permission, or the cluster is not available.
+    /// Fails if the change is invalid, permission is denied, or the cluster is unavailable.
     pub async fn auth_change(
         &self,
         caller: &AuthInfo,
@@ -30,18 +30,18 @@ impl MemberHandle {
         self.check_auth_revision(caller)?;
         let op = Op::Auth(AuthOp { op: Some(change) });
         match self.propose(caller, op).await? {
-            CommandResult::Auth(reply) => Ok(reply),
+            CommandResult::Auth(result) => Ok(result),
             // Unreachable: each command has its own type of result.
             _ => Err(Error::Stopped),
         }
     }
 
-    /// Registers a token, by its digest, with all members after its user has logged in. `checked_auth_revision` is the
-    /// revision of the tables that the password was compared with.
+    /// Replicates the digest of a newly issued token to all members. `checked_auth_revision` is the auth revision at
+    /// which the password was verified.
     ///
     /// # Errors
-    /// Returns `AuthOldRevision` if users or roles have changed since: compare the password again. Returns another
-    /// error if authentication is off, the user does not exist, or the cluster is not available.
+    /// Returns `AuthOldRevision` if users or roles have changed since then; the caller must verify the password again.
+    /// Also fails if authentication is disabled, the user does not exist, or the cluster is unavailable.
     pub async fn issue_token(
         &self,
         user: &str,
@@ -58,20 +58,17 @@ impl MemberHandle {
     }
 
     /// Returns the current users and roles if the caller holds the permission.
-    async fn auth_for(
+    async fn authorized_store(
         &self,
         caller: &AuthInfo,
-        need: RequiredPermission<'_>,
+        permission: RequiredPermission<'_>,
     ) -> Result<Arc<AuthStore>, Error> {
         self.read_barrier().await?;
-        self.authorize(caller, &[need])?;
+        self.authorize(caller, &[permission])?;
         Ok(self.auth())
     }
 
-    /// Returns the authentication status.
-    ///
-    /// # Errors
-    /// Returns an error if the read barrier fails. As in etcd 3.7, anyone may ask.
+    /// Returns the authentication status. As in etcd 3.7, this requires no permission.
     pub async fn auth_status(&self) -> Result<pb::AuthStatusResponse, Error> {
         self.read_barrier().await?;
         let auth = self.auth();
@@ -82,18 +79,14 @@ impl MemberHandle {
         })
     }
 
-    /// Returns the roles of a user.
-    ///
-    /// # Errors
-    /// Returns an error if the user does not exist, the caller is another user without the role root, or the read
-    /// barrier fails.
+    /// Returns a user's roles. The caller must be that user or have the root role.
     pub async fn user_get(
         &self,
         caller: &AuthInfo,
         name: &str,
     ) -> Result<pb::AuthUserGetResponse, Error> {
         let auth = self
-            .auth_for(caller, RequiredPermission::SelfOrRoot(name))
+            .authorized_store(caller, RequiredPermission::SelfOrRoot(name))
             .await?;
         let user = auth.user(name).ok_or(Error::UserNotFound)?;
         Ok(pb::AuthUserGetResponse {
@@ -102,30 +95,28 @@ impl MemberHandle {
         })
     }
 
-    /// Returns all users.
-    ///
-    /// # Errors
-    /// Returns an error if the caller lacks the role root or the read barrier fails.
+    /// Lists all users. Requires the root role.
     pub async fn user_list(&self, caller: &AuthInfo) -> Result<pb::AuthUserListResponse, Error> {
-        let auth = self.auth_for(caller, RequiredPermission::RootRole).await?;
+        let auth = self
+            .authorized_store(caller, RequiredPermission::RootRole)
+            .await?;
         Ok(pb::AuthUserListResponse {
             header: Some(self.header(0)),
-            users: auth.users().map(|user| text(&user.name)).collect(),
+            users: auth
+                .users()
+                .map(|user| to_string_lossy(&user.name))
+                .collect(),
         })
     }
 
-    /// Returns the permissions of a role.
-    ///
-    /// # Errors
-    /// Returns an error if the role does not exist, the caller has neither this role nor root, or the read barrier
-    /// fails.
+    /// Returns a role's permissions. The caller must have that role or the root role.
     pub async fn role_get(
         &self,
         caller: &AuthInfo,
         name: &str,
     ) -> Result<pb::AuthRoleGetResponse, Error> {
         let auth = self
-            .auth_for(caller, RequiredPermission::RoleHolderOrRoot(name))
+            .authorized_store(caller, RequiredPermission::RoleHolderOrRoot(name))
             .await?;
         Ok(pb::AuthRoleGetResponse {
             header: Some(self.header(0)),
@@ -133,15 +124,17 @@ impl MemberHandle {
         })
     }
 
-    /// Returns all roles.
-    ///
-    /// # Errors
-    /// Returns an error if the caller lacks the role root or the read barrier fails.
+    /// Lists all roles. Requires the root role.
     pub async fn role_list(&self, caller: &AuthInfo) -> Result<pb::AuthRoleListResponse, Error> {
-        let auth = self.auth_for(caller, RequiredPermission::RootRole).await?;
+        let auth = self
+            .authorized_store(caller, RequiredPermission::RootRole)
+            .await?;
         Ok(pb::AuthRoleListResponse {
             header: Some(self.header(0)),
-            roles: auth.roles().map(|role| text(&role.name)).collect(),
+            roles: auth
+                .roles()
+                .map(|role| to_string_lossy(&role.name))
+                .collect(),
         })
     }
 }

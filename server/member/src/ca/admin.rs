@@ -1,4 +1,4 @@
-//! Administration of the cluster CA. Callers have checked the permissions before.
+//! Cluster CA administration. Callers must check permissions first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,24 +28,24 @@ use crate::handle::MemberHandle;
 use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError, der, to_bytes};
 
 const DAY_S: i64 = 24 * 3600;
-/// Time from the first election of a new cluster to its CA in the log.
-const FOUNDING_TIME: Duration = Duration::from_secs(3);
-/// Time for which a listing waits for the quorum before it reports the last known state.
+/// How long to wait for a new cluster's CA to be committed after the first election.
+const CA_INIT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a listing waits for a quorum before it falls back to the last known state.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
-/// Default lifetime of a join token, and of one for an administrator.
-const TOKEN_LIFE_S: i64 = 30 * 60;
-const ADMIN_TOKEN_LIFE_S: i64 = 10 * 60;
-/// Addresses in a join token.
+/// Default TTLs of a join token and of an administrator token.
+const TOKEN_TTL_S: i64 = 30 * 60;
+const ADMIN_TOKEN_TTL_S: i64 = 10 * 60;
+/// Maximum number of addresses in a join token.
 const ADDRESSES_MAX: usize = 3;
-/// Default time until the next revocation list is due, and the longest one.
-const CRL_LIFE_S: i64 = 7 * DAY_S;
-const CRL_LIFE_MAX_S: i64 = 366 * DAY_S;
+/// Default and maximum time until a CRL's next update.
+const CRL_LIFETIME_S: i64 = 7 * DAY_S;
+const CRL_LIFETIME_MAX_S: i64 = 366 * DAY_S;
 
-/// Change of the cluster CA by an administrator.
+/// Administrative change to the cluster CA.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CaChange {
-    /// Create a join token, whose text is not stored. With a lifetime of 0 s it is valid for half an hour, or ten minutes
-    /// for an administrator.
+    /// Create a join token. Its secret is not stored. A TTL of 0 selects the default: 30 minutes, or 10 minutes for an
+    /// administrator.
     CreateToken(TokenCreateRequest),
     /// Revoke a join token.
     RevokeToken(String),
@@ -53,43 +53,43 @@ pub enum CaChange {
     Revoke(Subject),
     /// Undo a revocation.
     Unrevoke(Subject),
-    /// Start a rotation of the root CA, which the leader then continues.
+    /// Start a root CA rotation, which the leader then drives to completion.
     Rotate {
         /// Grace period for clients; 0 to wait until no valid certificate needs the old root.
         grace_s: i64,
     },
-    /// Continue a waiting rotation.
+    /// Force a blocked rotation to continue.
     ForceRotation {
-        /// Do so without unreachable members, which the leader names.
+        /// Skip the members that the leader cannot reach.
         without_members: bool,
-        /// Do so without the rest of the grace period.
+        /// Skip the rest of the grace period.
         end_grace: bool,
     },
 }
 
 impl CaChange {
-    /// Returns event and detail for the audit log, without secrets.
+    /// Returns the audit event kind and its detail, without secrets. The kinds are persisted and must not change.
     #[must_use]
     pub fn describe(&self) -> (&'static str, String) {
-        let named = |subject: &Subject| match subject {
+        let describe = |subject: &Subject| match subject {
             Subject::Serial(serial) => format!("certificate {serial:x}"),
             Subject::User(user) => format!("user {user}"),
         };
         match self {
             Self::CreateToken(request) => ("join token made", describe_token(request)),
             Self::RevokeToken(id) => ("join token revoked", id.clone()),
-            Self::Revoke(subject) => ("certificate revoked", named(subject)),
-            Self::Unrevoke(subject) => ("revocation taken back", named(subject)),
+            Self::Revoke(subject) => ("certificate revoked", describe(subject)),
+            Self::Unrevoke(subject) => ("revocation taken back", describe(subject)),
             Self::Rotate { .. } => ("change of the root begun", String::new()),
             Self::ForceRotation {
                 without_members,
                 end_grace,
             } => {
                 let without = [
-                    (*without_members, "members that cannot be reached"),
+                    (*without_members, "unreachable members"),
                     (*end_grace, "the rest of the grace period"),
                 ];
-                let without = without.iter().filter(|(is_so, _)| *is_so);
+                let without = without.iter().filter(|(is_skipped, _)| *is_skipped);
                 let without = without.map(|(_, what)| *what).collect::<Vec<_>>();
                 let detail = format!("without {}", without.join(" and "));
                 ("change of the root forced on", detail)
@@ -104,8 +104,8 @@ fn describe_token(request: &TokenCreateRequest) -> String {
         TokenRole::Learner => "learner",
         TokenRole::Client => "client",
         TokenRole::Admin => "administrator",
-        TokenRole::Rejoin => "member that is back",
-        TokenRole::Unspecified => "nobody",
+        TokenRole::Rejoin => "rejoining member",
+        TokenRole::Unspecified => "unspecified role",
     };
     match (request.member_id, &*request.name) {
         (0, "") => format!("for any {role}"),
@@ -115,7 +115,7 @@ fn describe_token(request: &TokenCreateRequest) -> String {
 }
 
 impl MemberHandle {
-    /// Makes a change for the administrator `by`. Returns the join token, if one was created.
+    /// Applies a change on behalf of the administrator `by`. Returns the join token, if one was created.
     pub async fn change_ca(
         &self,
         by: &str,
@@ -133,8 +133,8 @@ impl MemberHandle {
             CaChange::RevokeToken(id) => Op::TokenRevoke(id),
             CaChange::Revoke(Subject::User(user)) if user == ROOT_USER => {
                 return Err(CaRequestError::Field(
-                    "the user root cannot be revoked as a whole, as no administrator could undo that: revoke its \
-                     certificates by their serial numbers"
+                    "the root user cannot be revoked, because no administrator could undo it: revoke its certificates by \
+                     serial number"
                         .into(),
                 ));
             }
@@ -142,12 +142,12 @@ impl MemberHandle {
                 return self.revoke_series(&serial, revocation).await.map(|()| None);
             }
             CaChange::Unrevoke(Subject::Serial(serial)) => {
-                let trust = self.newest_ca_state().await?;
-                let others = trust.series(&serial).into_iter().rev();
+                let ca_state = self.latest_ca_state().await?;
+                let others = ca_state.series(&serial).into_iter().rev();
                 for other in
-                    others.filter(|other| *other != serial && trust.is_serial_revoked(other))
+                    others.filter(|other| *other != serial && ca_state.is_serial_revoked(other))
                 {
-                    self.trust_change(Op::Allow(revocation(Subject::Serial(other))))
+                    self.propose_ca_change(Op::Allow(revocation(Subject::Serial(other))))
                         .await?;
                 }
                 Op::Allow(revocation(Subject::Serial(serial)))
@@ -155,39 +155,41 @@ impl MemberHandle {
             CaChange::Revoke(subject) => Op::Deny(revocation(subject)),
             CaChange::Unrevoke(subject) => Op::Allow(revocation(subject)),
             CaChange::Rotate { grace_s } => {
-                let (keys, trust) = self.ca().await?;
+                let (keys, ca_state) = self.ca().await?;
                 let grace_s = (grace_s != 0).then_some(grace_s);
-                rotation::begin(&keys, &trust, self.feature_level().level, grace_s, by)?
+                rotation::start_op(&keys, &ca_state, self.feature_level().level, grace_s, by)?
             }
             CaChange::ForceRotation {
                 without_members,
                 end_grace,
             } => Op::RotationForce(RotationForce {
-                after: self.newest_ca_state().await?.version(),
+                after: self.latest_ca_state().await?.version(),
                 without_unreached: without_members,
                 end_grace,
                 ..RotationForce::default()
             }),
         };
-        self.trust_change(op).await?;
+        self.propose_ca_change(op).await?;
         Ok(None)
     }
 
-    /// Revokes a certificate with its series, and the series that it has replaced. The first one of a series ends all
-    /// renewals; those that were listed before that are known afterward.
+    /// Revokes a certificate, its renewal series, and any series that it replaced.
+    ///
+    /// Revoking the first certificate of a series stops further renewals, so the state read afterward lists all of
+    /// them.
     async fn revoke_series(
         &self,
         serial: &Bytes,
         revocation: impl Fn(Subject) -> Revocation,
     ) -> Result<(), CaRequestError> {
-        let revoke = |serial| self.trust_change(Op::Deny(revocation(Subject::Serial(serial))));
-        let lineage = self.newest_ca_state().await?.lineage(serial);
+        let revoke = |serial| self.propose_ca_change(Op::Deny(revocation(Subject::Serial(serial))));
+        let lineage = self.latest_ca_state().await?.lineage(serial);
 
         for first in lineage {
             revoke(first.clone()).await?;
-            let trust = self.ca_state();
-            for renewal in trust.series(&first) {
-                if !trust.is_serial_revoked(&renewal) {
+            let ca_state = self.ca_state();
+            for renewal in ca_state.series(&first) {
+                if !ca_state.is_serial_revoked(&renewal) {
                     revoke(renewal).await?;
                 }
             }
@@ -201,26 +203,31 @@ impl MemberHandle {
         by: &str,
         request: TokenCreateRequest,
     ) -> Result<TokenCreateResponse, CaRequestError> {
-        let (keys, trust) = self.ca().await?;
-        let life_s = match (request.ttl_s, request.role()) {
-            (0, TokenRole::Admin) => ADMIN_TOKEN_LIFE_S,
-            (0, _) => TOKEN_LIFE_S,
-            (life_s, _) => life_s,
+        let (keys, ca_state) = self.ca().await?;
+        let lifetime_s = match (request.ttl_s, request.role()) {
+            (0, TokenRole::Admin) => ADMIN_TOKEN_TTL_S,
+            (0, _) => TOKEN_TTL_S,
+            (lifetime_s, _) => lifetime_s,
         };
-        validate::token(&trust, &request, life_s)?;
-        if request.member_id != 0 && !self.members().iter().any(|m| m.id == request.member_id) {
+        validate::token(&ca_state, &request, lifetime_s)?;
+        if request.member_id != 0
+            && !self
+                .members()
+                .iter()
+                .any(|member| member.id == request.member_id)
+        {
             return Err(Error::MemberNotFound.into());
         }
 
-        let root = trust
+        let root = ca_state
             .issuer()
-            .and_then(|issuer| trust.roots.get(&issuer.root));
+            .and_then(|issuer| ca_state.roots.get(&issuer.root));
         let root = root.ok_or(CaError::NotInitialized)?;
         let is_for_client = matches!(request.role(), TokenRole::Client | TokenRole::Admin);
         let addresses = self.join_addresses(is_for_client && keys.serves_clients);
         if addresses.is_empty() {
             return Err(CaRequestError::Precondition(
-                "no member advertises an https:// address that a new machine could join at: start this one with \
+                "no member advertises an https:// address that a new host could join: start this member with \
                  --advertise and its address"
                     .into(),
             ));
@@ -228,7 +235,7 @@ impl MemberHandle {
 
         let token = JoinToken::generate(RootPin::from_certificate(&der(&root.der))?, &addresses)?;
         let now_s = self.time().now_s();
-        let expires_unix_s = now_s + life_s;
+        let expires_unix_s = now_s + lifetime_s;
         let stored = StoredToken {
             id: token.id.clone(),
             secret_sha256: Sha256::digest(*token.secret).to_vec().into(),
@@ -250,19 +257,21 @@ impl MemberHandle {
         })
     }
 
-    /// Returns the addresses for joining machines: this member's first, then those of other voters.
+    /// Returns the addresses to put into a join token: this member's first, then those of the other voters.
     fn join_addresses(&self, on_client_port: bool) -> Vec<String> {
         let own = self.shared.identity.member_id.0;
         let mut members = self.members();
-        members.retain(|m| m.id == own || !m.is_learner);
-        members.sort_by_key(|m| m.id != own);
+        members.retain(|member| member.id == own || !member.is_learner);
+        members.sort_by_key(|member| member.id != own);
 
-        let first_of = |m: &pb::Member| {
-            let urls = match on_client_port {
-                // A member publishes its client URLs a moment after it has started.
-                true if m.id == own => self.shared.options.client_urls.iter(),
-                true => m.client_ur_ls.iter(),
-                false => m.peer_ur_ls.iter(),
+        let first_address = |member: &pb::Member| {
+            let urls = if !on_client_port {
+                member.peer_ur_ls.iter()
+            } else if member.id == own {
+                // A member publishes its client URLs only shortly after startup.
+                self.shared.options.client_urls.iter()
+            } else {
+                member.client_ur_ls.iter()
             };
             let mut urls = urls.filter_map(|url| PeerUrl::parse(url).ok());
             let PeerUrl { host, port, .. } = urls.find(|url| url.is_https)?;
@@ -272,27 +281,28 @@ impl MemberHandle {
                 format!("{host}:{port}")
             })
         };
-        let addresses = members.iter().filter_map(first_of);
+        let addresses = members.iter().filter_map(first_address);
         addresses.take(ADDRESSES_MAX).collect()
     }
 
     /// Returns the CA state as applied by this member.
     #[must_use]
     pub fn ca_state(&self) -> Arc<CaState> {
-        self.shared.trust.borrow().clone()
+        self.shared.ca_state.borrow().clone()
     }
 
-    /// Returns the CA state with all changes that other members have made. Waits shortly for the CA of a new cluster.
-    pub async fn newest_ca_state(&self) -> Result<Arc<CaState>, Error> {
-        // A cluster without a CA has a state, too.
-        let _none = self.ca_keys().await;
+    /// Returns the CA state after a read barrier. In a new cluster, waits briefly for the CA to be created.
+    pub async fn latest_ca_state(&self) -> Result<Arc<CaState>, Error> {
+        // Ignore the error: a cluster without a CA still has a state.
+        let _ = self.ca_keys().await;
         self.read_barrier().await?;
         Ok(self.ca_state())
     }
 
-    /// Returns the newest CA state or, without a quorum, the last known one and `true`.
+    /// Returns the latest CA state, or the last known state if there is no quorum. The flag is `true` if it may be
+    /// stale.
     pub async fn last_known_ca_state(&self) -> (Arc<CaState>, bool) {
-        let _none = self.ca_keys().await;
+        let _ = self.ca_keys().await;
         let is_current = matches!(
             timeout(QUORUM_TIMEOUT, self.read_barrier()).await,
             Ok(Ok(()))
@@ -300,33 +310,33 @@ impl MemberHandle {
         (self.ca_state(), !is_current)
     }
 
-    /// Returns the CA's keys, after waiting shortly for the CA of a new cluster.
+    /// Returns the CA keys. In a new cluster, waits briefly for the CA to be created.
     pub(super) async fn ca_keys(&self) -> Result<Arc<CaKeyStore>, CaError> {
         let keys = self.shared.ca_keys.get().cloned();
         let keys = keys.ok_or(CaError::NotInitialized)?;
-        let mut changes = self.shared.trust.subscribe();
-        let ready = changes.wait_for(|trust| trust.is_initialized());
-        match timeout(FOUNDING_TIME, ready).await {
+        let mut changes = self.shared.ca_state.subscribe();
+        let ready = changes.wait_for(|ca_state| ca_state.is_initialized());
+        match timeout(CA_INIT_TIMEOUT, ready).await {
             Ok(Ok(_)) => Ok(keys),
             _ => Err(CaError::NotInitialized),
         }
     }
 
-    /// Returns the CA's keys and its newest state.
+    /// Returns the CA keys and the latest CA state.
     pub(super) async fn ca(&self) -> Result<(Arc<CaKeyStore>, Arc<CaState>), CaRequestError> {
-        Ok((self.ca_keys().await?, self.newest_ca_state().await?))
+        Ok((self.ca_keys().await?, self.latest_ca_state().await?))
     }
 
-    /// Issues a client certificate. One that it replaces must belong to the same user, and determines the kind.
+    /// Issues a client certificate. A replaced certificate must belong to the same user and determines the kind.
     pub async fn issue_certificate(
         &self,
         by: &str,
         request: &CertificateIssueRequest,
     ) -> Result<CertificateIssueResponse, CaRequestError> {
-        let (keys, trust) = self.ca().await?;
-        validate::user(&trust, &request.user)?;
+        let (keys, ca_state) = self.ca().await?;
+        validate::user(&ca_state, &request.user)?;
         let mut kind = request.kind();
-        let replaced = trust.certificates.get(&request.replaces);
+        let replaced = ca_state.certificates.get(&request.replaces);
         if let Some(old) = replaced {
             let is_same_kind = kind == CertificateKind::Unspecified || kind == old.kind();
             if old.subject != request.user || !is_same_kind {
@@ -335,12 +345,12 @@ impl MemberHandle {
             kind = old.kind();
         }
 
-        let life_s = match request.ttl_s {
+        let lifetime_s = match request.ttl_s {
             ..=0 => replaced.map_or_else(
-                || seconds(keys.lives.client),
+                || seconds(keys.lifetimes.client),
                 |old| old.not_after_unix_s - old.issued_unix_s,
             ),
-            wanted => wanted,
+            requested => requested,
         };
         if request.no_renewal && self.feature_level().level < FeatureLevel::UNATTENDED {
             let text = "--no-renewal requires feature level 3: run `kvorum upgrade --finalize`";
@@ -349,7 +359,7 @@ impl MemberHandle {
 
         let order = ClientCertificateOrder {
             csr_der: request.csr_der.clone(),
-            lifetime_s: life_s,
+            lifetime_s,
             entry: CertificateEntry {
                 kind: kind.into(),
                 subject: request.user.clone(),
@@ -360,24 +370,28 @@ impl MemberHandle {
             },
         };
         let chain = match request.managed_dir.as_str() {
-            "" => self.issue_to_client(&keys, &trust, order).await?,
-            dir => self.issue_managed(&keys, &trust, order, dir).await?,
+            "" => self.issue_to_client(&keys, &ca_state, order).await?,
+            dir => self.issue_managed(&keys, &ca_state, order, dir).await?,
         };
 
         Ok(CertificateIssueResponse {
             header: None,
             chain_der: to_bytes(&chain.certificates),
-            bundle_der: trust.roots.values().map(|root| root.der.clone()).collect(),
+            bundle_der: ca_state
+                .roots
+                .values()
+                .map(|root| root.der.clone())
+                .collect(),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
         })
     }
 
-    /// Issues a certificate into a directory of this host, and renews it there from now on.
+    /// Issues a certificate into a directory on this host and registers it for automatic renewal.
     async fn issue_managed(
         &self,
         keys: &CaKeyStore,
-        trust: &Arc<CaState>,
+        ca_state: &Arc<CaState>,
         mut order: ClientCertificateOrder,
         dir: &str,
     ) -> Result<CertificateChain, CaRequestError> {
@@ -395,20 +409,20 @@ impl MemberHandle {
             first_serial: Bytes::new(),
         });
 
-        let chain = self.issue_to_client(keys, trust, order).await?;
+        let chain = self.issue_to_client(keys, ca_state, order).await?;
         managed.0.first_serial = chain.serial.as_bytes().to_vec().into();
 
         let installed = chain.clone();
-        let trust = trust.clone();
+        let ca_state = ca_state.clone();
         let files = PkiDir::open(&self.shared.options.data_dir.join(PKI))?;
         let saved = blocking(move || {
-            managed.install_roots(&trust)?;
+            managed.install_roots(&ca_state)?;
             managed.install(&installed)?;
             managed.save(&files)
         });
         saved.await.map_err(|error| {
             CaRequestError::Precondition(format!(
-                "the member cannot write to the directory ({error})\nUse a new directory below /etc/kvorum or /srv, which the service may write to."
+                "failed to write to the directory ({error})\nUse a new directory below /etc/kvorum or /srv, which the service may write to."
             ))
         })?;
         Ok(chain)
@@ -422,33 +436,47 @@ impl MemberHandle {
     }
 
     /// Returns the current revocation list (X.509 CRL) as PEM, for verifiers outside of the cluster; members use the
-    /// replicated CA state. `life_s` is the time until the next list is due, 0 for a week.
-    pub async fn trust_revocation_list(&self, life_s: i64) -> Result<String, CaRequestError> {
-        let (keys, trust) = self.ca().await?;
-        let life_s = if life_s == 0 { CRL_LIFE_S } else { life_s };
-        if !(1..=CRL_LIFE_MAX_S).contains(&life_s) {
+    /// replicated CA state. `lifetime_s` is the time until the next list is due, 0 for a week.
+    pub async fn ca_revocation_list(&self, lifetime_s: i64) -> Result<String, CaRequestError> {
+        let (keys, ca_state) = self.ca().await?;
+        let lifetime_s = if lifetime_s == 0 {
+            CRL_LIFETIME_S
+        } else {
+            lifetime_s
+        };
+        if !(1..=CRL_LIFETIME_MAX_S).contains(&lifetime_s) {
             return Err(CaError::Malformed.into());
         }
 
-        let (issuer, _) = keys.issuer(&trust)?;
+        let (issuer, _) = keys.issuer(&ca_state)?;
         let now = self.time().now_s();
 
-        // Increases from list to list without a stored counter.
+        // CRL numbers must increase; deriving them from the time avoids a stored counter.
         let number = self.time().settled_ms.unsigned_abs() * 1000;
-        Ok(issuer.crl_pem(&revoked(&trust), number, now, now + life_s)?)
+        Ok(issuer.crl_pem(&revoked(&ca_state), number, now, now + lifetime_s)?)
     }
 }
 
-/// Returns all revoked serials with the time: revoked certificates, and the certificates of revoked users.
-fn revoked(trust: &CaState) -> Vec<(Serial, i64)> {
+/// Returns the serial and revocation time of each revoked certificate, including those of revoked users.
+fn revoked(ca_state: &CaState) -> Vec<(Serial, i64)> {
     let mut all = BTreeMap::new();
-    for revocation in trust.revoked_users.values().chain(trust.revoked_serials()) {
+    for revocation in ca_state
+        .revoked_users
+        .values()
+        .chain(ca_state.revoked_serials())
+    {
         let since = revocation.since_unix_s;
         match &revocation.subject {
             Some(Subject::Serial(serial)) => drop(all.insert(Serial::from_bytes(serial), since)),
             Some(Subject::User(user)) => {
-                let of_user = trust.certificates.values().filter(|c| c.subject == *user);
-                all.extend(of_user.map(|c| (Serial::from_bytes(&c.serial), since)));
+                let user_certificates = ca_state
+                    .certificates
+                    .values()
+                    .filter(|certificate| certificate.subject == *user);
+                all.extend(
+                    user_certificates
+                        .map(|certificate| (Serial::from_bytes(&certificate.serial), since)),
+                );
             }
             None => {}
         }

@@ -15,7 +15,7 @@ use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::issue::listing;
+use super::issue::record_op;
 use super::listener_tls::ListenerTlsConfigs;
 use super::options::{CaOptions, CertUse, ROOT_USER};
 use super::pki_dir::PkiDir;
@@ -25,34 +25,34 @@ use super::{join_server, managed};
 use crate::handle::MemberHandle;
 use crate::inspect::notices::NoticeKind;
 use crate::metrics::families::gauges;
-use crate::peer::JoinAsk;
+use crate::peer::IncomingJoin;
 use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError};
 
-/// Join requests that may wait for the task.
-const JOINS_MAX: usize = 16;
-/// Time limit of one reconciliation; it is then restarted with the newest CA state.
-const LOOK_MAX: Duration = Duration::from_secs(2);
-/// Time that a reconciliation waits for the read barrier while this member may be behind the cluster.
-const CATCH_UP: Duration = Duration::from_millis(500);
-/// Time after which a new leader knows which members it can reach.
-const SETTLED: Duration = Duration::from_secs(5);
-/// Interval between reconciliations, if nothing changes. In a rotation, other members wait for the reports of this one.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Maximum number of queued join requests.
+const JOIN_QUEUE_LEN: usize = 16;
+/// Timeout for one reconciliation, after which it restarts with the latest CA state.
+const RECONCILE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a reconciliation waits for a read barrier while this member may be lagging.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time that a new leader needs to learn which members are reachable.
+const LEADER_SETTLE_TIME: Duration = Duration::from_secs(5);
+/// Reconciliation interval when nothing changes. During a rotation, other members wait for this member's reports.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Renews this member's certificates and reloads the TLS configuration of all listeners when the CA state changes.
 pub struct CertificateManager {
     options: Arc<CaOptions>,
     files: PkiDir,
     pub(super) keys: Arc<CaKeyStore>,
-    pub(super) own: MemberCerts,
-    /// TLS configurations of all listeners, which follow the certificates.
+    pub(super) certs: MemberCerts,
+    /// TLS configurations of all listeners, updated whenever the certificates change.
     pub listeners: ListenerTlsConfigs,
-    /// Set once this member has caught up with the cluster after its start.
+    /// Whether this member has caught up with the cluster since startup.
     is_current: bool,
-    /// Time at which this member was first seen as the leader.
-    leads: Option<Instant>,
+    /// When this member was first observed to be the leader.
+    leader_since: Option<Instant>,
     /// Last logged error.
-    told: Option<String>,
+    last_error: Option<String>,
 }
 
 impl CertificateManager {
@@ -61,19 +61,19 @@ impl CertificateManager {
         let files = PkiDir::open(&options.pki_dir)?;
         let keys = CaKeyStore {
             serves_clients: options.serves_clients,
-            ..files.keys(options.lives)?
+            ..files.keys(options.lifetimes)?
         };
-        let own = MemberCerts::load(&files)?;
-        let trust = Arc::new(TrustStore::new(keys.domain, files.roots()?));
+        let certs = MemberCerts::load(&files)?;
+        let ca_state = Arc::new(TrustStore::new(keys.domain, files.roots()?));
         Ok(Self {
-            listeners: ListenerTlsConfigs::new(&own, trust, &options)?,
+            listeners: ListenerTlsConfigs::new(&certs, ca_state, &options)?,
             options: Arc::new(options),
             files,
             keys: Arc::new(keys),
-            own,
+            certs,
             is_current: false,
-            leads: None,
-            told: None,
+            leader_since: None,
+            last_error: None,
         })
     }
 
@@ -87,48 +87,52 @@ impl CertificateManager {
     pub fn run(self, handle: MemberHandle) -> io::Result<()> {
         // Set once, as a member has one certificate manager.
         let _set = handle.shared.ca_keys.set(self.keys.clone());
-        let (asks, asked) = mpsc::channel(JOINS_MAX);
-        handle.shared.peers.serve_joins(asks);
+        let (join_sender, join_requests) = mpsc::channel(JOIN_QUEUE_LEN);
+        handle.shared.peers.serve_joins(join_sender);
         self.publish_validity(&handle);
 
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
         let thread = std::thread::Builder::new().name("trust".into());
-        let running = thread.spawn(move || runtime.block_on(self.keep(handle, asked)));
+        let running = thread.spawn(move || runtime.block_on(self.run_loop(handle, join_requests)));
         running.map(drop)
     }
 
-    async fn keep(mut self, handle: MemberHandle, mut asked: mpsc::Receiver<JoinAsk>) {
+    async fn run_loop(
+        mut self,
+        handle: MemberHandle,
+        mut join_requests: mpsc::Receiver<IncomingJoin>,
+    ) {
         let expiry = gauges(
             handle.registry(),
             "kvorum_certificate_expiry_seconds",
-            "When the certificates of this member end, seconds since 1970.",
+            "Expiry time of this member's certificates, in seconds since the Unix epoch.",
             &["certificate"],
         );
 
         let client_expiry = gauges(
             handle.registry(),
             "kvorum_client_certificate_expiry_seconds",
-            "When the first certificate expires that a user has presented to this member within a day, seconds since 1970.",
+            "Earliest expiry time of the certificates that a user presented to this member in the last day, in seconds since the Unix epoch.",
             &["user"],
         );
-        tokio::spawn(managed::keep_renewed(
+        tokio::spawn(managed::renewal_loop(
             handle.clone(),
             self.files.clone(),
             self.keys.clone(),
         ));
 
-        let mut carried = tokio::spawn(handle.run());
-        let mut changes = handle.shared.trust.subscribe();
+        let mut member_task = tokio::spawn(handle.run());
+        let mut changes = handle.shared.ca_state.subscribe();
         loop {
             changes.mark_unchanged();
-            // The time limit keeps a slow cluster from delaying new revocations.
-            if let Ok(result) = timeout(LOOK_MAX, self.reconcile(&handle)).await {
+            // The timeout keeps a slow cluster from delaying new revocations.
+            if let Ok(result) = timeout(RECONCILE_TIMEOUT, self.reconcile(&handle)).await {
                 self.log_error(result.err());
             }
 
-            self.own.report_expiry(&expiry, &self.options);
+            self.certs.report_expiry(&expiry, &self.options);
             let seen = &self.listeners.authenticator.seen;
             let expiring =
                 seen.report_expiry(&handle.ca_state(), handle.time().now_s(), &client_expiry);
@@ -137,69 +141,71 @@ impl CertificateManager {
                 .set(NoticeKind::ClientCertificates, expiring);
 
             tokio::select! {
-                // Ends when the member stops.
-                _ = &mut carried => return,
-                Some(ask) = asked.recv() => {
-                    tokio::spawn(join_server::answer(handle.clone(), ask));
+                // Completes when the member stops.
+                _ = &mut member_task => return,
+                Some(join) = join_requests.recv() => {
+                    tokio::spawn(join_server::handle_join(handle.clone(), join));
                 }
                 changed = changes.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(PAUSE) => {}
+                () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
             }
         }
     }
 
-    /// Logs an error once, unless the next check may be without it.
+    /// Logs an error unless it is transient or was just logged.
     fn log_error(&mut self, error: Option<CaRequestError>) {
-        let lasting = error.filter(|error| match error {
-            // Another member was faster.
-            CaRequestError::Refused(Error::Ca(CaError::VersionMismatch | CaError::Exists)) => false,
-            CaRequestError::Refused(error) => !error.is_temporary(),
+        let persistent = error.filter(|error| match error {
+            // Another member won the race.
+            CaRequestError::Rejected(Error::Ca(CaError::VersionMismatch | CaError::Exists)) => {
+                false
+            }
+            CaRequestError::Rejected(error) => !error.is_temporary(),
             _ => true,
         });
-        let text = lasting.map(|error| error.to_string());
-        if text.is_some() && text != self.told {
-            tracing::error!(error = text, "the certificates could not be updated");
+        let text = persistent.map(|error| error.to_string());
+        if text.is_some() && text != self.last_error {
+            tracing::error!(error = text, "failed to update certificates");
         }
 
-        self.told = text;
+        self.last_error = text;
     }
 
     /// Brings certificates, listeners and rotation up to date.
     async fn reconcile(&mut self, handle: &MemberHandle) -> Result<(), CaRequestError> {
         if !self.is_current {
-            // At its start a member's CA state may be older than its certificates.
-            let current = timeout(CATCH_UP, handle.read_barrier()).await;
+            // After a restart, the CA state may be older than the certificates on disk.
+            let current = timeout(CATCH_UP_TIMEOUT, handle.read_barrier()).await;
             self.is_current = matches!(current, Ok(Ok(())));
         }
 
         let state = handle.ca_state();
-        let trust = &*state;
-        if !trust.is_initialized() {
+        let ca_state = &*state;
+        if !ca_state.is_initialized() {
             return self.init_ca(handle).await;
         }
-        if trust.trust_domain()[..] != self.keys.domain.0 {
+        if ca_state.trust_domain()[..] != self.keys.domain.0 {
             let text = "it belongs to another cluster; see pki/domain";
-            return Err(MemberCertError::damaged_state(text).into());
+            return Err(MemberCertError::corrupt_state(text).into());
         }
 
         let members = handle.members();
         let view = ClusterView {
-            trust,
+            ca_state,
             time: handle.time(),
             member_name: &handle.identity().name,
             members: &members,
             is_current: self.is_current,
         };
 
-        // If renewal fails, as on a full disk, reports and rotation must still go on.
+        // Reports and rotation must continue even if renewal fails, for example on a full disk.
         let renewed = self.renew(&view);
         self.publish_validity(handle);
         let reported = propose_all(handle, self.reports(&view)).await;
 
-        if handle.leads() {
-            self.lead(handle, &view).await?
+        if handle.is_leader() {
+            self.run_leader_step(handle, &view).await?
         } else {
-            self.leads = None
+            self.leader_since = None
         }
 
         reported?;
@@ -213,27 +219,28 @@ impl CertificateManager {
             options: &self.options,
             view,
         };
-        let renewed = self.own.renew(&context, &self.files);
-        self.put_into_effect(view.trust)?;
+        let renewed = self.certs.renew(&context, &self.files);
+        self.apply_tls_config(view.ca_state)?;
         self.files.remove(PENDING_CA)?;
         renewed
     }
 
-    /// Lets the readiness probe know the certificate that clients see.
+    /// Publishes the validity of the client-facing certificate for the readiness probe.
     fn publish_validity(&self, handle: &MemberHandle) {
         if self.options.serves_clients {
-            handle.set_server_certificate(self.own.node().chain.validity);
+            handle.set_server_certificate(self.certs.node().chain.validity);
         }
     }
 
     /// Proposes the leader's next step, if one is due.
-    async fn lead(
+    async fn run_leader_step(
         &mut self,
         handle: &MemberHandle,
         view: &ClusterView<'_>,
     ) -> Result<(), CaRequestError> {
         let leader = Leader {
-            knows_reachable: self.leads.get_or_insert_with(Instant::now).elapsed() >= SETTLED,
+            knows_reachable: self.leader_since.get_or_insert_with(Instant::now).elapsed()
+                >= LEADER_SETTLE_TIME,
             keys: &self.keys,
             view,
             level: handle.feature_level().level,
@@ -241,114 +248,113 @@ impl CertificateManager {
         };
         if let Some((change, step)) = leader.next_step()? {
             handle.propose_ca_op(change).await?;
-            tracing::info!(step, "changed the certificate authority");
+            tracing::info!(step, "updated the certificate authority");
         }
 
         Ok(())
     }
 
-    /// Proposes the CA in `pki/` as that of the new cluster.
+    /// Proposes the pending CA in `pki/` as the new cluster's CA.
     async fn init_ca(&self, handle: &MemberHandle) -> Result<(), CaRequestError> {
-        let Some(founding) = self.files.read(PENDING_CA)? else {
+        let Some(pending) = self.files.read(PENDING_CA)? else {
             // Another member may be creating the CA.
-            if !(self.is_current && handle.leads()) {
+            if !(self.is_current && handle.is_leader()) {
                 return Ok(());
             }
-            return Err(MemberCertError::damaged_state(
-                "it contains no certificate authority, and there is no file pki/founding to create one from; were these \
-                 files copied beside a restored snapshot? `kvorum snapshot restore --pki-dir` keeps the certificate \
-                 authority",
+            return Err(MemberCertError::corrupt_state(
+                "it contains no certificate authority, and pki/founding is missing; if these files were copied next to a \
+                 restored snapshot, use `kvorum snapshot restore --pki-dir` to keep the certificate authority",
             )
             .into());
         };
 
-        let init = CaInit::decode(&founding[..]);
+        let init = CaInit::decode(&pending[..]);
         let init =
-            init.map_err(|_| MemberCertError::damaged_state("pki/founding cannot be read"))?;
-        handle.trust_change(Op::Init(init)).await?;
-        tracing::info!(domain = %self.keys.domain, "created the certificate authority of this cluster");
+            init.map_err(|_| MemberCertError::corrupt_state("pki/founding is unreadable"))?;
+        handle.propose_ca_change(Op::Init(init)).await?;
+        tracing::info!(domain = %self.keys.domain, "created the cluster certificate authority");
         Ok(())
     }
 
     /// Updates listeners and files after a renewal or a change of the CA state.
-    fn put_into_effect(&mut self, trust: &CaState) -> Result<(), MemberCertError> {
-        let accepted = Arc::new(self.keys.trust_store(trust));
-        if self.own.is_renewed || *self.listeners.trust.borrow() != accepted {
-            self.listeners.replace(&self.own, &accepted)?;
-            self.own.is_renewed = false;
+    fn apply_tls_config(&mut self, ca_state: &CaState) -> Result<(), MemberCertError> {
+        let trust_store = Arc::new(self.keys.trust_store(ca_state));
+        if self.certs.is_renewed || *self.listeners.trust.borrow() != trust_store {
+            self.listeners.replace(&self.certs, &trust_store)?;
+            self.certs.is_renewed = false;
         }
 
-        let statuses = trust.member_statuses.values();
-        let newest = statuses.map(|status| (MemberId(status.member_id), status.serial.to_vec()));
-        self.listeners.peer.note_newest(newest.collect());
-        if self.files.roots().ok().as_ref() != Some(&accepted.roots) {
-            self.files.write_roots(&accepted.roots)?;
+        let statuses = ca_state.member_statuses.values();
+        let latest = statuses.map(|status| (MemberId(status.member_id), status.serial.to_vec()));
+        self.listeners.peer.set_latest_serials(latest.collect());
+        if self.files.roots().ok().as_ref() != Some(&trust_store.roots) {
+            self.files.write_roots(&trust_store.roots)?;
         }
 
         Ok(())
     }
 
-    /// Returns the reports that the cluster lacks: the roots and certificates that this member and its clients use.
+    /// Returns the reports not yet in the CA state: the roots and certificates that this member and its clients use.
     pub(super) fn reports(&self, view: &ClusterView<'_>) -> Vec<Op> {
         // Do not report an outdated CA state.
         if !view.is_current {
             return Vec::new();
         }
 
-        let trust = view.trust;
-        let chain = &self.own.node().chain;
+        let ca_state = view.ca_state;
+        let chain = &self.certs.node().chain;
         let status = MemberCaStatus {
             member_id: self.options.member_id.0,
-            bundle: trust.bundle_version(),
-            root: root_of(trust, chain),
+            bundle: ca_state.bundle_version(),
+            root: root_of(ca_state, chain),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
         };
-        let is_new = trust.member_statuses.get(&self.options.member_id) != Some(&status);
+        let is_new = ca_state.member_statuses.get(&self.options.member_id) != Some(&status);
 
         let status = is_new.then_some(Op::Ack(status));
-        let seen = self.listeners.authenticator.seen.report_old_root(trust);
-        [status, self.admin_listing(view), seen]
+        let seen = self.listeners.authenticator.seen.report_old_root(ca_state);
+        [status, self.admin_certificate_record(view), seen]
             .into_iter()
             .flatten()
             .collect()
     }
 
-    /// Returns the listing of this member's administrator certificate, without which it could not be revoked.
-    fn admin_listing(&self, view: &ClusterView<'_>) -> Option<Op> {
-        let trust = view.trust;
-        let chain = &self.own.get(CertUse::Admin)?.chain;
-        let is_listed = trust.certificates.contains_key(chain.serial.as_bytes());
+    /// Returns the operation that records this member's administrator certificate, so that it can be revoked.
+    fn admin_certificate_record(&self, view: &ClusterView<'_>) -> Option<Op> {
+        let ca_state = view.ca_state;
+        let chain = &self.certs.get(CertUse::Admin)?.chain;
+        let is_listed = ca_state.certificates.contains_key(chain.serial.as_bytes());
         if is_listed || chain.validity.not_after_unix <= view.time.now_s() {
             return None;
         }
 
-        let own = self.options.member_id;
-        let earlier = trust.certificates.values();
-        let earlier = earlier.filter(|c| self_issuer(c) == Some(own));
+        let member_id = self.options.member_id;
+        let previous = ca_state.certificates.values();
+        let previous = previous.filter(|c| self_issuer(c) == Some(member_id));
         let entry = CertificateEntry {
             kind: CertificateKind::Admin.into(),
             subject: ROOT_USER.to_owned(),
-            root: root_of(trust, chain),
-            replaces: earlier.map(|c| c.serial.clone()).take(64).collect(),
-            issued_by: member_issuer_name(own),
+            root: root_of(ca_state, chain),
+            replaces: previous.map(|c| c.serial.clone()).take(64).collect(),
+            issued_by: member_issuer_name(member_id),
             ..CertificateEntry::default()
         };
-        Some(listing(chain, entry))
+        Some(record_op(chain, entry))
     }
 }
 
 async fn propose_all(handle: &MemberHandle, ops: Vec<Op>) -> Result<(), Error> {
     for op in ops {
-        handle.trust_change(op).await?;
+        handle.propose_ca_change(op).await?;
     }
     Ok(())
 }
 
-/// Returns the id of the root whose issuing certificate signed a chain; 0 if the root is no longer known.
-fn root_of(trust: &CaState, chain: &CertificateChain) -> u64 {
-    match (trust.issuer(), trust.rotation()) {
-        (Some(issuer), _) if is_of_issuer(trust, chain) => issuer.root,
+/// Returns the ID of the root above a chain's issuing CA, or 0 if that root is no longer known.
+fn root_of(ca_state: &CaState, chain: &CertificateChain) -> u64 {
+    match (ca_state.issuer(), ca_state.rotation()) {
+        (Some(issuer), _) if is_of_issuer(ca_state, chain) => issuer.root,
         (_, Some(rotation)) => rotation.old_root,
         _ => 0,
     }

@@ -1,4 +1,4 @@
-//! Authentication of clients by certificate, at the handshake and during the connection.
+//! Client certificate authentication, at the handshake and for the lifetime of the connection.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::clocks::wall::WallClock;
 use crate::handle::MemberHandle;
 use crate::net::connection_info::AdminIdentity;
 
-/// Client identified by its certificate of the cluster CA.
+/// Client identified by a certificate from the cluster CA.
 #[derive(Clone, Debug)]
 pub struct VerifiedClient {
     identity: CertificateIdentity,
@@ -31,7 +31,7 @@ impl VerifiedClient {
         self.identity.user()
     }
 
-    /// Returns the administrator, if the certificate is one's.
+    /// Returns the administrator identity if this is an administrator certificate.
     #[must_use]
     pub fn administrator(&self) -> Option<AdminIdentity> {
         let user = self.user().filter(|_| self.identity.is_admin())?;
@@ -41,10 +41,10 @@ impl VerifiedClient {
         })
     }
 
-    /// Returns the reason if the replicated state has revoked this client. [`ClientCertAuthenticator`] gives the same reason
-    /// a moment later, and either may be asked first.
+    /// Returns an error if the replicated CA state has revoked this client. [`ClientCertAuthenticator`] returns the
+    /// same error once its trust store is updated; either may be checked first.
     #[must_use]
-    pub fn denied(&self, replicated: &CaState) -> Option<CertificateError> {
+    pub fn revocation_error(&self, replicated: &CaState) -> Option<CertificateError> {
         let serial = &self.identity.serial;
         if replicated.is_issued_by_removed_member(serial.as_bytes()) {
             return Some(CertificateError::IssuerRemoved(serial.clone()));
@@ -58,6 +58,19 @@ impl VerifiedClient {
             .filter(|user| replicated.is_user_revoked(user))?;
         Some(CertificateError::UserRevoked(user.to_owned()))
     }
+}
+
+/// Reason for rejecting a client certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientCertError {
+    /// The chain is invalid, expired or revoked.
+    #[error(transparent)]
+    Invalid(#[from] CertificateError),
+    /// A member's certificate was presented as a client certificate.
+    #[error(
+        "{0} is for connections between members: use a client certificate, created by `kvorum cert client NAME`"
+    )]
+    MemberCertificate(String),
 }
 
 /// Verifies client certificates at the handshake and again while the connection is open.
@@ -78,24 +91,23 @@ impl ClientCertAuthenticator {
             .then_some("the certificate of this connection expired")
     }
 
-    /// Verifies the certificate chain of a handshake and returns its client. The error is a text for the log.
-    pub fn identify(&self, chain: &[CertificateDer<'static>]) -> Result<VerifiedClient, String> {
+    /// Verifies the certificate chain from a handshake and returns the client.
+    pub fn identify(
+        &self,
+        chain: &[CertificateDer<'static>],
+    ) -> Result<VerifiedClient, ClientCertError> {
         let client = self.verify(chain)?;
         self.seen
             .note_handshake(client.identity.serial.as_bytes(), self.clock.time().now_s());
         Ok(client)
     }
 
-    fn verify(&self, chain: &[CertificateDer<'static>]) -> Result<VerifiedClient, String> {
+    fn verify(&self, chain: &[CertificateDer<'static>]) -> Result<VerifiedClient, ClientCertError> {
         let trust = self.trust.borrow().clone();
-        let identity = trust.verify_client(chain, self.clock.time().now_s());
-        let identity = identity.map_err(|refused| refused.to_string())?;
+        let identity = trust.verify_client(chain, self.clock.time().now_s())?;
         if identity.member_id().is_some() {
-            // Peer certificates do not identify clients: a removed member keeps its own for a long time.
-            return Err(format!(
-                "{} is for connections between members: use a client certificate, created by `kvorum cert client NAME`",
-                identity.describe()
-            ));
+            // A peer certificate must not identify a client, because it stays valid long after its member is removed.
+            return Err(ClientCertError::MemberCertificate(identity.describe()));
         }
 
         Ok(VerifiedClient {
@@ -104,20 +116,20 @@ impl ClientCertAuthenticator {
         })
     }
 
-    /// Verifies the certificate of an open connection again. The error is the reason if it is no longer accepted.
-    pub fn check(&self, client: &VerifiedClient) -> Result<(), String> {
+    /// Re-verifies the certificate of an open connection.
+    pub fn check(&self, client: &VerifiedClient) -> Result<(), ClientCertError> {
         self.verify(&client.chain).map(drop)
     }
 
-    /// Waits until the trust store changes. Returns `false` if it no longer can.
+    /// Waits for the trust store to change. Returns `false` if the certificate manager has stopped.
     pub async fn changed(&mut self) -> bool {
         self.trust.changed().await.is_ok()
     }
 }
 
 impl MemberHandle {
-    /// Takes over a connection of the client port on which a client enrolls or renews its certificate. Returns any
-    /// other.
+    /// Takes over a client port connection that is for enrollment or certificate renewal. Any other connection is
+    /// returned to the caller.
     #[must_use]
     pub fn take_enrollment(
         &self,
@@ -132,22 +144,22 @@ impl MemberHandle {
         *self.shared.server_certificate.lock() = Some(validity);
     }
 
-    /// Returns the reason if clients with a right clock reject the certificate of the client listener.
+    /// Returns the reason why clients with a correct clock would reject the client listener's certificate, if any.
     #[must_use]
     pub fn server_certificate_error(&self) -> Option<String> {
         self.shared.server_certificate_error()
     }
 
-    /// Returns a channel with every applied change of the CA state.
+    /// Returns a receiver that observes every applied CA state change.
     #[must_use]
     pub fn watch_ca_state(&self) -> watch::Receiver<Arc<CaState>> {
-        self.shared.trust.subscribe()
+        self.shared.ca_state.subscribe()
     }
 
-    /// Checks that the caller's user is not revoked, however it has authenticated.
+    /// Checks that the caller's user is not revoked, regardless of the authentication method.
     pub fn check_user_not_revoked(&self, caller: &AuthInfo) -> Result<(), Error> {
         match caller.user_name() {
-            Some(user) if self.shared.trust.borrow().is_user_revoked(user) => {
+            Some(user) if self.shared.ca_state.borrow().is_user_revoked(user) => {
                 Err(CaError::UserRevoked.into())
             }
             _ => Ok(()),

@@ -1,4 +1,5 @@
-//! Issuing and renewal of client certificates. Each is listed before it is handed out, so that it can be revoked.
+//! Client certificate issuance and renewal. Every certificate is recorded in the CA state before it is returned, so
+//! that it can be revoked.
 
 use bytes::Bytes;
 use kvorum_core::ca::{CaError, CaState, RenewalError, first_serial, renewal_issuer_name};
@@ -15,7 +16,7 @@ pub(super) struct ClientCertificateOrder {
     /// Signing request with the public key.
     pub(super) csr_der: Bytes,
     pub(super) lifetime_s: i64,
-    /// Its entry in the list, without what follows from the certificate.
+    /// Record for the CA state, without the fields that are derived from the certificate.
     pub(super) entry: CertificateEntry,
 }
 
@@ -35,11 +36,11 @@ impl ClientCertificateOrder {
         }
     }
 
-    /// Signs the certificate. Returns it with the change that lists it.
+    /// Signs the certificate and returns it with the operation that records it.
     pub(super) fn sign(
         self,
         keys: &CaKeyStore,
-        trust: &CaState,
+        ca_state: &CaState,
         now_s: i64,
     ) -> Result<(CertificateChain, Op), CaRequestError> {
         let user = self.entry.subject.clone();
@@ -50,14 +51,14 @@ impl ClientCertificateOrder {
         };
 
         let validity = Validity::from_now(now_s, self.lifetime_s);
-        let (chain, root) = keys.sign(trust, &self.csr_der, &subject, validity)?;
-        let listing = listing(&chain, CertificateEntry { root, ..self.entry });
-        Ok((chain, listing))
+        let (chain, root) = keys.sign(ca_state, &self.csr_der, &subject, validity)?;
+        let op = record_op(&chain, CertificateEntry { root, ..self.entry });
+        Ok((chain, op))
     }
 }
 
-/// Returns the change that lists a certificate. `entry` has what the certificate itself does not contain.
-pub(super) fn listing(chain: &CertificateChain, entry: CertificateEntry) -> Op {
+/// Returns the operation that records a certificate. `entry` supplies the fields that the certificate lacks.
+pub(super) fn record_op(chain: &CertificateChain, entry: CertificateEntry) -> Op {
     Op::Issued(CertificateEntry {
         serial: chain.serial.as_bytes().to_vec().into(),
         not_after_unix_s: chain.validity.not_after_unix,
@@ -66,25 +67,27 @@ pub(super) fn listing(chain: &CertificateChain, entry: CertificateEntry) -> Op {
 }
 
 impl MemberHandle {
-    /// Signs the certificate of a client or administrator, and lists it.
+    /// Signs and records a client or administrator certificate.
     pub(super) async fn issue_to_client(
         &self,
         keys: &CaKeyStore,
-        trust: &CaState,
+        ca_state: &CaState,
         mut order: ClientCertificateOrder,
     ) -> Result<CertificateChain, CaRequestError> {
         order.entry.has_renewal_policy = self.feature_level().level >= FeatureLevel::UNATTENDED;
 
-        // One time for both, so that the lifetime in the list is exact and does not drift from renewal to renewal.
+        // Use the same timestamp for both, so that the recorded lifetime is exact and does not drift across renewals.
         let now_s = self.time().now_s();
-        let (chain, listing) = order.sign(keys, trust, now_s)?;
-        self.propose_ca_op(super::rotation::at(now_s, listing))
-            .await?;
+        let (chain, op) = order.sign(keys, ca_state, now_s)?;
+        self.propose_ca_op(super::rotation::at(now_s, op)).await?;
 
-        // A revocation of the series that was applied first has missed this certificate.
-        let trust = self.ca_state();
-        let series = trust.series(&chain.serial.as_bytes().to_vec().into());
-        if series.iter().any(|serial| trust.is_serial_revoked(serial)) {
+        // A concurrent revocation of the series may have been applied first and missed this certificate.
+        let ca_state = self.ca_state();
+        let series = ca_state.series(&chain.serial.as_bytes().to_vec().into());
+        if series
+            .iter()
+            .any(|serial| ca_state.is_serial_revoked(serial))
+        {
             Err(RenewalError::Revoked.into())
         } else {
             Ok(chain)

@@ -1,5 +1,5 @@
-//! Client side of joining. The machine has a join token and trusts only the root that the token pins. It gets the data
-//! directory from which a member then starts, or a client certificate.
+//! Client side of joining. The joining host has a join token and trusts only the root that the token pins. The result
+//! is either a data directory for a new member or a client certificate.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use kvorum_pki::tls::{describe_io_error, renewal_client_config};
 use kvorum_pki::{JoinToken, KeyPair, KeyPairChain, PkiError, TrustDomain, csr};
 use kvorum_proto::kvorumpb::{
     JoinAccepted, JoinErrorCode, JoinFailure, JoinRequest, Renewal, TokenRole,
-    join_response::Result as Answer,
+    join_response::Result as JoinResult,
 };
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StoredIdentity};
 use rustls::ClientConfig;
@@ -28,14 +28,12 @@ use crate::cluster::identity::known_member;
 use crate::peer::send_join_request;
 use crate::runtime::ca_key_store::{MemberCertError, der, received};
 
-/// Time limit for connecting and the TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(5);
-/// Time limit for the cluster's response.
-const ANSWER: Duration = Duration::from_secs(40);
-/// Pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Timeout for connecting and completing the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Options of a joining machine.
+/// Options for joining a cluster.
 #[derive(Clone, Debug)]
 pub struct JoinOptions {
     /// Data directory; empty, or left by an earlier attempt.
@@ -44,28 +42,28 @@ pub struct JoinOptions {
     pub name: String,
     /// Peer URLs of the new member.
     pub peer_urls: Vec<String>,
-    /// Time to retry while no member responds or the cluster is busy.
-    pub patience: Duration,
-    /// Called once, with the reason of the first failed attempt, if others follow.
+    /// How long to retry while no member responds or the cluster is busy.
+    pub retry_timeout: Duration,
+    /// Called once, with the first error, if the request is going to be retried.
     pub on_retry: fn(&JoinError),
 }
 
 /// Member that has joined and not started yet.
 #[derive(Debug)]
 pub struct JoinedMember {
-    /// Its identity.
+    /// Identity stored in the data directory.
     pub identity: StoredIdentity,
-    /// It is a learner that is never promoted automatically.
+    /// Whether the member is a learner that is never promoted automatically.
     pub stays_learner: bool,
 }
 
-/// Reason for which a machine cannot join.
+/// Error from joining a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// No member responds at the token's addresses.
     #[error(
-        "no member answers at the addresses of the token ({0}): is one running there, and is that port reachable \
-         from here?"
+        "failed to reach a member at the token's addresses ({0}): check that a member is running there and that the \
+         port is reachable from this host"
     )]
     Unreachable(String),
     /// The responding server does not belong to the cluster that created the token.
@@ -77,40 +75,43 @@ pub enum JoinError {
     OtherCluster {
         /// Address of the server.
         address: String,
-        /// Error of the verification.
+        /// Verification error.
         reason: String,
     },
-    /// Rejected by the cluster, with its text.
+    /// Rejected by the cluster, with its message.
     #[error("{1}")]
-    Refused(JoinErrorCode, String),
+    Rejected(JoinErrorCode, String),
     /// The cluster cannot accept the member now.
-    #[error("the cluster cannot accept this machine yet ({0}); the token stays valid")]
+    #[error("the cluster cannot accept this host yet ({0}); the token stays valid")]
     RetryLater(String),
     /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// Its keys and certificates are unusable or cannot be written.
+    /// The key or certificate files are invalid or cannot be written.
     #[error(transparent)]
     Files(#[from] MemberCertError),
     /// The response does not match the request.
-    #[error("the response of the cluster is invalid: {0}")]
+    #[error("invalid response from the cluster: {0}")]
     InvalidResponse(String),
+    /// A renewal failed at every address, for these reasons.
+    #[error("{}", .0.join("; "))]
+    RenewalFailed(Vec<String>),
 }
 
 impl From<JoinFailure> for JoinError {
-    fn from(refused: JoinFailure) -> Self {
-        match refused.reason() {
-            JoinErrorCode::Later => Self::RetryLater(refused.text),
-            reason => Self::Refused(reason, refused.text),
+    fn from(failure: JoinFailure) -> Self {
+        match failure.reason() {
+            JoinErrorCode::Later => Self::RetryLater(failure.text),
+            reason => Self::Rejected(reason, failure.text),
         }
     }
 }
 
-fn refused(reason: String) -> JoinError {
+fn local_error(reason: String) -> JoinError {
     JoinError::Files(MemberCertError(reason))
 }
 
-fn unusable(error: PkiError) -> JoinError {
+fn invalid_response(error: PkiError) -> JoinError {
     JoinError::InvalidResponse(error.to_string())
 }
 
@@ -119,37 +120,37 @@ fn unusable(error: PkiError) -> JoinError {
 pub fn join(token: &JoinToken, options: &JoinOptions) -> Result<JoinedMember, JoinError> {
     let mut data_dir = DataDir::open(&options.data_dir)?;
     if let Some(known) = data_dir.identity() {
-        return Err(refused(format!(
-            "{} holds member {:x} already: a machine joins with an empty directory",
+        return Err(local_error(format!(
+            "{} already contains member {:x}: joining requires an empty data directory",
             options.data_dir.display(),
             known.member_id.0
         )));
     }
 
-    let (files, granted) = get_certificate(token, options, None)?;
+    let (files, accepted) = get_certificate(token, options, None)?;
     let identity = StoredIdentity {
-        cluster_id: ClusterId(granted.cluster_id),
-        member_id: MemberId(granted.member_id),
-        name: granted.name,
+        cluster_id: ClusterId(accepted.cluster_id),
+        member_id: MemberId(accepted.member_id),
+        name: accepted.name,
         origin: MemberOrigin::Joined,
-        members: granted.members.iter().map(known_member).collect(),
+        members: accepted.members.iter().map(known_member).collect(),
     };
 
-    // After all other files, as it makes this the directory of a member.
+    // Written last, because the identity file marks the data directory as initialized.
     data_dir.set_identity(identity.clone())?;
     files.remove(JOINING_KEY)?;
     Ok(JoinedMember {
         identity,
-        stays_learner: granted.stays_learner,
+        stays_learner: accepted.stays_learner,
     })
 }
 
-/// Gets a new certificate for a member whose old one has expired, or that has run without certificates. Returns its id.
+/// Obtains a new certificate for a member whose certificate has expired or that ran without one. Returns the member ID.
 /// Blocks.
 pub fn rejoin(token: &JoinToken, options: &JoinOptions) -> Result<MemberId, JoinError> {
     let data_dir = DataDir::open(&options.data_dir)?;
     let Some(own) = data_dir.identity() else {
-        return Err(refused(format!(
+        return Err(local_error(format!(
             "there is no member in {}: use `kvorum join`",
             options.data_dir.display()
         )));
@@ -160,7 +161,7 @@ pub fn rejoin(token: &JoinToken, options: &JoinOptions) -> Result<MemberId, Join
     Ok(own.member_id)
 }
 
-/// Gets the certificate of a new member, or of this existing one, and writes the files in `pki/`.
+/// Obtains a certificate for a new member, or for the existing member `own`, and writes the files in `pki/`.
 fn get_certificate(
     token: &JoinToken,
     options: &JoinOptions,
@@ -172,33 +173,35 @@ fn get_certificate(
         Some(_) => TokenRole::Rejoin,
         None => TokenRole::Voter,
     };
-    let (domain, granted) = ask(token, &key, options, role)?;
+    let (domain, accepted) = request_certificate(token, &key, options, role)?;
     if let Some(own) = own {
-        let of_token = granted.member_id;
+        let token_member_id = accepted.member_id;
         let id = own.member_id.0;
-        if (of_token, granted.cluster_id) != (id, own.cluster_id.0) {
-            let text = format!("this token is for member {of_token:x}, and this is member {id:x}");
-            return Err(JoinError::Refused(JoinErrorCode::TokenRole, text));
+        if (token_member_id, accepted.cluster_id) != (id, own.cluster_id.0) {
+            let text =
+                format!("this token is for member {token_member_id:x}, but this is member {id:x}");
+            return Err(JoinError::Rejected(JoinErrorCode::TokenRole, text));
         }
         if files.read(on_disk::DOMAIN)?.is_some() && files.domain()? != domain {
-            return Err(refused(format!(
-                "pki/domain contains {}, and this token is for {domain}: if that is the domain of this member's cluster, \
-                 move the pki directory away and repeat this with another token",
+            return Err(local_error(format!(
+                "pki/domain contains {}, but this token is for {domain}: if that is the domain of this member's cluster, \
+                 move the pki directory aside and retry with a new token",
                 files.domain()?
             )));
         }
     }
 
-    let seal_key = <[u8; 32]>::try_from(&granted.seal_key[..])
-        .map_err(|_| JoinError::InvalidResponse("its seal key is invalid".to_owned()))?;
-    let bundle = received(key, &granted.chain_der).map_err(unusable)?;
-    let roots: Vec<_> = granted.bundle_der.iter().map(der).collect();
+    let seal_key = <[u8; 32]>::try_from(&accepted.seal_key[..])
+        .map_err(|_| JoinError::InvalidResponse("invalid seal key".to_owned()))?;
+    let bundle = received(key, &accepted.chain_der).map_err(invalid_response)?;
+    let roots: Vec<_> = accepted.bundle_der.iter().map(der).collect();
     let seal_key = SealKey::from_bytes(seal_key);
     files.write_member(&domain, &seal_key, &roots, &[(on_disk::MEMBER_PEM, bundle)])?;
-    Ok((files, granted))
+    Ok((files, accepted))
 }
 
-/// Loads the key of an earlier attempt or creates a new one. It is on disk before the first request is sent.
+/// Loads the key of an earlier attempt or generates one. The key is persisted before the first request, because a token
+/// can only be redeemed again with the same key.
 fn joining_key(files: &PkiDir) -> Result<KeyPair, MemberCertError> {
     if let Some(key) = files.read(JOINING_KEY)? {
         return Ok(KeyPair::from_pem(&key)?);
@@ -214,22 +217,22 @@ pub fn enroll(
     token: &JoinToken,
     key: KeyPair,
     user: &str,
-    patience: Duration,
+    retry_timeout: Duration,
 ) -> Result<(KeyPairChain, JoinAccepted), JoinError> {
     let options = JoinOptions {
         data_dir: PathBuf::new(),
         name: user.to_owned(),
         peer_urls: Vec::new(),
-        patience,
+        retry_timeout,
         on_retry: |_| {},
     };
-    let (_, granted) = ask(token, &key, &options, TokenRole::Client)?;
-    let bundle = received(key, &granted.chain_der).map_err(unusable)?;
-    Ok((bundle, granted))
+    let (_, accepted) = request_certificate(token, &key, &options, TokenRole::Client)?;
+    let bundle = received(key, &accepted.chain_der).map_err(invalid_response)?;
+    Ok((bundle, accepted))
 }
 
-/// Tries all addresses in turn until a member responds or the time is up. Also returns the trust domain of its cluster.
-fn ask(
+/// Tries each address in turn until a member responds or the timeout expires. Also returns the cluster's trust domain.
+fn request_certificate(
     token: &JoinToken,
     key: &KeyPair,
     options: &JoinOptions,
@@ -247,61 +250,67 @@ fn ask(
     };
 
     let runtime = runtime()?;
-    let begin = Instant::now();
-    let mut is_told = false;
+    let start = Instant::now();
+    let mut is_reported = false;
     loop {
-        let mut failure = JoinError::Unreachable("it contains no addresses".into());
+        let mut failure = JoinError::Unreachable("the token contains no addresses".into());
         for address in &token.addresses {
-            match runtime.block_on(ask_at(address, token, &request)) {
+            match runtime.block_on(request_at(address, token, &request)) {
                 Err(error @ JoinError::RetryLater(_)) => failure = error,
-                // The reason of a member that answers says more than the silence of the others.
+                // An error from a responding member is more useful than a connection failure.
                 Err(JoinError::Unreachable(_)) if matches!(failure, JoinError::RetryLater(_)) => {}
                 Err(error @ JoinError::Unreachable(_)) => failure = error,
-                answered => return answered,
+                result => return result,
             }
         }
 
-        if begin.elapsed() + PAUSE >= options.patience {
+        if start.elapsed() + RETRY_INTERVAL >= options.retry_timeout {
             return Err(failure);
         }
-        if !std::mem::replace(&mut is_told, true) {
+        if !std::mem::replace(&mut is_reported, true) {
             (options.on_retry)(&failure);
         }
 
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_INTERVAL);
     }
 }
 
-async fn ask_at(
+async fn request_at(
     address: &str,
     token: &JoinToken,
     request: &JoinRequest,
 ) -> Result<(TrustDomain, JoinAccepted), JoinError> {
-    let other = |reason: String| JoinError::OtherCluster {
+    let other_cluster = |reason: String| JoinError::OtherCluster {
         address: address.to_owned(),
         reason,
     };
-    let stream = dial(address, token.pin.client_config().map_err(unusable)?).await?;
-    let shown = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    let domain = token.pin.verify(shown);
-    let domain = domain.map_err(|refused| other(refused.to_string()))?;
+    let stream = dial(
+        address,
+        token.pin.client_config().map_err(invalid_response)?,
+    )
+    .await?;
+    let peer_chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let domain = token.pin.verify(peer_chain);
+    let domain = domain.map_err(|error| other_cluster(error.to_string()))?;
 
-    // The server belongs to the pinned cluster, so it may have the secret.
+    // The server belongs to the pinned cluster, so it is safe to send the secret.
     match exchange(address, stream, request).await? {
-        granted if granted.domain[..] == domain.0 => Ok((domain, granted)),
-        _ => Err(other("its response belongs to another cluster".into())),
+        accepted if accepted.domain[..] == domain.0 => Ok((domain, accepted)),
+        _ => Err(other_cluster(
+            "its response belongs to another cluster".into(),
+        )),
     }
 }
 
-/// Renews the client certificate `own` for the key in `csr_der`, at the first address where that works. Unless it is
-/// due or `is_forced` is set, the response has no chain. Blocks.
+/// Renews the client certificate `own` for the key in `csr_der`, trying each address in turn. The response contains no
+/// chain unless renewal is due or `is_forced` is set. Blocks.
 pub fn renew(
     own: &KeyPairChain,
     roots: &[CertificateDer<'_>],
     addresses: &[String],
     csr_der: Vec<u8>,
     is_forced: bool,
-) -> Result<JoinAccepted, String> {
+) -> Result<JoinAccepted, JoinError> {
     let request = JoinRequest {
         csr_der: csr_der.into(),
         renewal: if is_forced {
@@ -313,29 +322,29 @@ pub fn renew(
         ..JoinRequest::default()
     };
 
-    let config = renewal_client_config(own, roots).map_err(|error| error.to_string())?;
-    let runtime = runtime().map_err(|error| error.to_string())?;
+    let config = renewal_client_config(own, roots).map_err(MemberCertError::from)?;
+    let runtime = runtime()?;
 
     let mut failures = Vec::new();
     for address in addresses {
         let renewing =
             async { exchange(address, dial(address, config.clone()).await?, &request).await };
         failures.push(match runtime.block_on(renewing) {
-            Ok(granted) => return Ok(granted),
+            Ok(accepted) => return Ok(accepted),
             Err(JoinError::Unreachable(reason) | JoinError::RetryLater(reason)) => reason,
             Err(JoinError::OtherCluster { reason, .. }) => format!("{address}: {reason}"),
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error),
         });
     }
 
-    Err(failures.join("; "))
+    Err(JoinError::RenewalFailed(failures))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, JoinError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    runtime.map_err(|error| refused(format!("cannot start a runtime: {error}")))
+    runtime.map_err(|error| local_error(format!("failed to start a runtime: {error}")))
 }
 
 async fn exchange(
@@ -343,15 +352,15 @@ async fn exchange(
     stream: TlsStream<TcpStream>,
     request: &JoinRequest,
 ) -> Result<JoinAccepted, JoinError> {
-    let exchanged = timeout(ANSWER, send_join_request(stream, request.clone())).await;
-    let response = exchanged
-        .map_err(|_| JoinError::RetryLater("no response in time".into()))?
+    let result = timeout(RESPONSE_TIMEOUT, send_join_request(stream, request.clone())).await;
+    let response = result
+        .map_err(|_| JoinError::RetryLater("request timed out".into()))?
         // The response may have been lost, so a retry must use the same key.
         .map_err(|error| JoinError::RetryLater(format!("{address}: {error}")))?;
     match response.result {
-        Some(Answer::Granted(granted)) => Ok(granted),
-        Some(Answer::Refused(refused)) => Err(refused.into()),
-        None => Err(JoinError::InvalidResponse("it is empty".into())),
+        Some(JoinResult::Granted(accepted)) => Ok(accepted),
+        Some(JoinResult::Refused(failure)) => Err(failure.into()),
+        None => Err(JoinError::InvalidResponse("empty response".into())),
     }
 }
 
@@ -365,10 +374,14 @@ async fn dial(address: &str, config: ClientConfig) -> Result<TlsStream<TcpStream
             .connect(name, TcpStream::connect(address).await?)
             .await
     };
-    let error = match timeout(HANDSHAKE, connecting).await {
+    let error = match timeout(HANDSHAKE_TIMEOUT, connecting).await {
         Ok(Ok(stream)) => return Ok(stream),
         Ok(Err(error)) => error,
-        Err(_) => return Err(JoinError::Unreachable(format!("{address}: no answer"))),
+        Err(_) => {
+            return Err(JoinError::Unreachable(format!(
+                "{address}: connection timed out"
+            )));
+        }
     };
 
     let address = address.to_owned();

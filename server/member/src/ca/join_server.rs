@@ -1,4 +1,4 @@
-//! Server side of joining by token. The token is redeemed through the log before anything is signed.
+//! Server side of joining with a token. The token is redeemed through the Raft log before anything is signed.
 
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::ca::{CaError, CaState, TOKEN_LIFETIME_MAX_S};
@@ -10,7 +10,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
     AuditEvent, CertificateEntry, CertificateKind, JoinAccepted, JoinErrorCode, JoinFailure,
     JoinRequest, JoinToken, MemberCaStatus, MemberOp, NewMember, Renewal, TokenRedeem,
-    TokenRedeemed, TokenRole, ca_op::Op, join_response::Result as Joined, member_op,
+    TokenRedeemed, TokenRole, ca_op::Op, join_response::Result as JoinResult, member_op,
 };
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
@@ -18,13 +18,13 @@ use subtle::ConstantTimeEq as _;
 use super::issue::ClientCertificateOrder;
 use super::options::seconds;
 use super::validate;
-use crate::cluster::identity::first_eight;
+use crate::cluster::identity::u64_prefix;
 use crate::cluster::membership::MembershipError;
 use crate::handle::MemberHandle;
-use crate::peer::JoinAsk;
+use crate::peer::IncomingJoin;
 use crate::runtime::ca_key_store::{CaRequestError, der, to_bytes};
 
-/// Longest name of a member, bytes.
+/// Maximum length of a member name in bytes.
 const NAME_BYTES_MAX: usize = 256;
 /// Maximum number of peer URLs of a member.
 const URLS_MAX: usize = 16;
@@ -33,34 +33,39 @@ fn rejected(reason: JoinErrorCode, text: String) -> CaRequestError {
     CaRequestError::Join(reason, text)
 }
 
-/// Returns what the joining machine can do about an error.
+/// Maps an error to the code that tells the joining host how to react.
 fn reason(error: &CaRequestError) -> JoinErrorCode {
     match error {
         CaRequestError::Join(reason, _) => *reason,
-        CaRequestError::Refused(Error::Ca(CaError::TokenUnknown)) => JoinErrorCode::TokenUnknown,
-        CaRequestError::Refused(Error::Ca(CaError::TokenExpired)) => JoinErrorCode::TokenExpired,
-        CaRequestError::Refused(Error::Ca(CaError::TokenUsed)) => JoinErrorCode::TokenUsed,
-        CaRequestError::Refused(Error::Ca(CaError::TokenRole)) => JoinErrorCode::TokenRole,
-        CaRequestError::Refused(Error::Ca(CaError::NotInitialized | CaError::VersionMismatch)) => {
+        CaRequestError::Rejected(Error::Ca(CaError::TokenUnknown)) => JoinErrorCode::TokenUnknown,
+        CaRequestError::Rejected(Error::Ca(CaError::TokenExpired)) => JoinErrorCode::TokenExpired,
+        CaRequestError::Rejected(Error::Ca(CaError::TokenUsed)) => JoinErrorCode::TokenUsed,
+        CaRequestError::Rejected(Error::Ca(CaError::TokenRole)) => JoinErrorCode::TokenRole,
+        CaRequestError::Rejected(Error::Ca(CaError::NotInitialized | CaError::VersionMismatch)) => {
             JoinErrorCode::Later
         }
-        CaRequestError::Refused(error) if error.is_temporary() => JoinErrorCode::Later,
+        CaRequestError::Rejected(error) if error.is_temporary() => JoinErrorCode::Later,
         _ => JoinErrorCode::Member,
     }
 }
 
 /// Handles one join request.
-pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
-    if ask.request.renewal() != Renewal::None {
-        return answer_renewal(&handle, ask).await;
+pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin) {
+    if join_request.request.renewal() != Renewal::None {
+        return handle_renewal(&handle, join_request).await;
     }
 
-    let remote = ask.from.address;
-    let joined = join(&handle, &ask.request, ask.from.is_client_port).await;
-    let trust = handle.ca_state();
-    let token = trust.tokens.get(&ask.request.token_id);
+    let remote = join_request.from.address;
+    let joined = join(
+        &handle,
+        &join_request.request,
+        join_request.from.is_client_port,
+    )
+    .await;
+    let ca_state = handle.ca_state();
+    let token = ca_state.tokens.get(&join_request.request.token_id);
 
-    // Unknown ids may be anything.
+    // An unknown token ID is untrusted input, so it is not logged.
     let id = token.map_or("none", |token| &token.id);
     let event = |what: &str, result: &str, detail| AuditEvent {
         who: format!("token {id}"),
@@ -71,9 +76,9 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
         ..AuditEvent::default()
     };
     let (result, event) = match joined {
-        Ok(granted) => {
-            let name = &granted.name;
-            let (what, whom) = match granted.member_id {
+        Ok(accepted) => {
+            let name = &accepted.name;
+            let (what, subject) = match accepted.member_id {
                 0 => (
                     "certificate issued by a token",
                     format!("for client {name}"),
@@ -83,45 +88,48 @@ pub(super) async fn answer(handle: MemberHandle, ask: JoinAsk) {
                     format!("member {id:x} ({name})"),
                 ),
             };
-            tracing::info!(%remote, token = id, whom, "{what}");
-            (Joined::Granted(granted), Some(event(what, "ok", whom)))
+            tracing::info!(%remote, token = id, subject, "accepted a join request");
+            (
+                JoinResult::Granted(accepted),
+                Some(event(what, "ok", subject)),
+            )
         }
         Err(error) => {
             let reason = reason(&error);
             let text = error.to_string();
 
-            // Anybody can send requests without a valid token, as many as they like.
-            let has_secret =
-                token.is_some_and(|token| check_secret(token, &ask.request.secret).is_ok());
-            let complaint = format!("{} {id} {text}", remote.ip());
-            if has_secret || handle.shared.peers.should_log(complaint) {
+            // Unauthenticated clients can send any number of requests, so deduplicate their log lines.
+            let has_secret = token
+                .is_some_and(|token| check_secret(token, &join_request.request.secret).is_ok());
+            let log_key = format!("{} {id} {text}", remote.ip());
+            if has_secret || handle.shared.peers.should_log(log_key) {
                 tracing::warn!(%remote, token = id, reason = text, "rejected a join request");
             }
 
-            // Two machines know the secret, so the token may have been stolen.
+            // Two hosts know the secret, so the token may have been stolen.
             let event = (reason == JoinErrorCode::TokenUsed).then(|| {
                 let detail = describe_second_use(token.map_or(0, |token| token.member_id));
                 event("join token used a second time", "refused", detail)
             });
             let reason = reason.into();
-            (Joined::Refused(JoinFailure { reason, text }), event)
+            (JoinResult::Refused(JoinFailure { reason, text }), event)
         }
     };
-    ask.answer(result);
+    join_request.respond(result);
     if let Some(event) = event {
         record(&handle, event).await;
     }
 }
 
-/// Handles the request of a client to renew the certificate of its connection.
-async fn answer_renewal(handle: &MemberHandle, ask: JoinAsk) {
-    let remote = ask.from.address;
-    match renew(handle, &ask).await {
-        Ok(granted) => {
-            if !granted.chain_der.is_empty() {
-                tracing::info!(%remote, user = granted.name, "renewed a client certificate");
+/// Handles a client's request to renew the certificate that it connected with.
+async fn handle_renewal(handle: &MemberHandle, join_request: IncomingJoin) {
+    let remote = join_request.from.address;
+    match renew(handle, &join_request).await {
+        Ok(accepted) => {
+            if !accepted.chain_der.is_empty() {
+                tracing::info!(%remote, user = accepted.name, "renewed a client certificate");
             }
-            ask.answer(Joined::Granted(granted));
+            join_request.respond(JoinResult::Granted(accepted));
         }
         Err(error) => {
             let reason = reason(&error).into();
@@ -134,27 +142,36 @@ async fn answer_renewal(handle: &MemberHandle, ask: JoinAsk) {
                 tracing::warn!(%remote, reason = text, "rejected a certificate renewal");
             }
 
-            ask.answer(Joined::Refused(JoinFailure { reason, text }));
+            join_request.respond(JoinResult::Refused(JoinFailure { reason, text }));
         }
     }
 }
 
-async fn renew(handle: &MemberHandle, ask: &JoinAsk) -> Result<JoinAccepted, CaRequestError> {
-    let serial = ask.from.certificate.as_ref().ok_or(CaError::Malformed)?;
-    let (keys, trust) = handle.ca().await?;
+async fn renew(
+    handle: &MemberHandle,
+    join_request: &IncomingJoin,
+) -> Result<JoinAccepted, CaRequestError> {
+    let serial = join_request
+        .from
+        .certificate
+        .as_ref()
+        .ok_or(CaError::Malformed)?;
+    let (keys, ca_state) = handle.ca().await?;
     let time = handle.time();
-    let old = trust.renewable(
+    let old = ca_state.renewable(
         &serial.as_bytes().to_vec().into(),
         time.now_s(),
         time.settled_s(),
     )?;
 
     let mut chain_der = Vec::new();
-    if ask.request.renewal() == Renewal::Now || trust.is_due_for_renewal(old, time.now_s()) {
-        let order = ClientCertificateOrder::renewal(old, ask.request.csr_der.clone());
+    if join_request.request.renewal() == Renewal::Now
+        || ca_state.is_due_for_renewal(old, time.now_s())
+    {
+        let order = ClientCertificateOrder::renewal(old, join_request.request.csr_der.clone());
         chain_der = to_bytes(
             &handle
-                .issue_to_client(&keys, &trust, order)
+                .issue_to_client(&keys, &ca_state, order)
                 .await?
                 .certificates,
         );
@@ -162,7 +179,11 @@ async fn renew(handle: &MemberHandle, ask: &JoinAsk) -> Result<JoinAccepted, CaR
 
     Ok(JoinAccepted {
         chain_der,
-        bundle_der: trust.roots.values().map(|root| root.der.clone()).collect(),
+        bundle_der: ca_state
+            .roots
+            .values()
+            .map(|root| root.der.clone())
+            .collect(),
         domain: keys.domain.0.to_vec().into(),
         name: old.subject.clone(),
         members: handle.members(),
@@ -173,9 +194,9 @@ async fn renew(handle: &MemberHandle, ask: &JoinAsk) -> Result<JoinAccepted, CaR
 fn describe_second_use(first_member: u64) -> String {
     let by = match first_member {
         0 => String::new(),
-        id => format!(" If member {id:x} is not the machine that you expected, remove it."),
+        id => format!(" If member {id:x} is not the host that you expected, remove it."),
     };
-    format!("with another key than the first time: was it stolen?{by}")
+    format!("with a different key; the token may have been stolen.{by}")
 }
 
 /// Records the result of a join request in the audit log. A repeated result is recorded only once.
@@ -186,7 +207,7 @@ async fn record(handle: &MemberHandle, event: AuditEvent) {
     }
     let what = event.what.clone();
     if let Err(error) = handle.audit(event).await {
-        tracing::warn!(%error, what, "an event could not be recorded");
+        tracing::warn!(%error, event = what, "failed to write audit event");
     }
 }
 
@@ -203,11 +224,11 @@ async fn join(
         kvorum_pki::check_subject_name(&request.name)?;
     }
 
-    let (_, trust) = handle.ca().await?;
-    let token = trust.tokens.get(&request.token_id);
+    let (_, ca_state) = handle.ca().await?;
+    let token = ca_state.tokens.get(&request.token_id);
     let token = token.ok_or(CaError::TokenUnknown)?;
     check_secret(token, &request.secret)?;
-    check_role(&trust, token, request)?;
+    check_role(&ca_state, token, request)?;
 
     if is_client_port && !matches!(token.role(), TokenRole::Client | TokenRole::Admin) {
         return Err(rejected(
@@ -216,15 +237,15 @@ async fn join(
         ));
     }
 
-    // A clock that was ahead has dated it.
+    // The token was created while a clock was far ahead.
     if token.created_unix_s > handle.time().now_s() + TOKEN_LIFETIME_MAX_S {
         return Err(CaError::TokenExpired.into());
     }
 
     let key_sha256 = csr::key_sha256(&request.csr_der)?;
-    // A retry with the same key gets the same id. The id 0 means "no member".
+    // The ID is derived from the key, so a retry gets the same one. ID 0 means "no member".
     let id = Sha256::new_with_prefix(b"kvorum member ").chain_update(key_sha256);
-    let id = MemberId(first_eight(&id.finalize()).max(1));
+    let id = MemberId(u64_prefix(&id.finalize()).max(1));
     if matches!(token.role(), TokenRole::Voter | TokenRole::Learner) {
         check_name(&handle.members(), token, &request.name, id)?;
     }
@@ -234,19 +255,20 @@ async fn join(
         key_sha256: key_sha256.to_vec().into(),
         role: request.role,
     });
-    let CommandResult::TokenRedeemed(token) = handle.trust_change(redeem).await? else {
+    let CommandResult::TokenRedeemed(token) = handle.propose_ca_change(redeem).await? else {
         return Err(Error::Stopped.into());
     };
 
     check_not_revoked(&handle.ca_state(), &token)?;
     match token.role() {
         role @ (TokenRole::Voter | TokenRole::Learner) => {
-            let votes = role == TokenRole::Voter;
-            let joined = add_member(handle, id, &request.peer_urls, votes).await;
-            let members = joined.map_err(|e| describe_conflict(handle, &request.peer_urls, e))?;
+            let is_voter = role == TokenRole::Voter;
+            let joined = add_member(handle, id, &request.peer_urls, is_voter).await;
+            let members =
+                joined.map_err(|error| describe_conflict(handle, &request.peer_urls, error))?;
             sign(handle, request, &token, id, members).await
         }
-        // For a client, there is no member with the id.
+        // Rejoin tokens name an existing member; for client tokens the ID is unused.
         _ => {
             sign(
                 handle,
@@ -260,7 +282,7 @@ async fn join(
     }
 }
 
-/// Checks the secret, in constant time. A wrong one does not use up the token.
+/// Checks the secret in constant time. A wrong secret does not consume the token.
 fn check_secret(token: &JoinToken, secret: &[u8]) -> Result<(), CaRequestError> {
     if Sha256::digest(secret)[..]
         .ct_eq(&token.secret_sha256)
@@ -270,43 +292,42 @@ fn check_secret(token: &JoinToken, secret: &[u8]) -> Result<(), CaRequestError> 
     } else {
         Err(rejected(
             JoinErrorCode::Secret,
-            "the secret of the token is wrong: copy the whole line again, or create another token with `kvorum token \
-             create`"
+            "invalid token secret: copy the entire token again, or create a new one with `kvorum token create`"
                 .into(),
         ))
     }
 }
 
-/// Rejects a request that does not match the token's role, with the command that the token is valid for.
+/// Rejects a request that does not match the token's role. The error names the correct command.
 fn check_role(
-    trust: &CaState,
+    ca_state: &CaState,
     token: &JoinToken,
     request: &JoinRequest,
 ) -> Result<(), CaRequestError> {
     let for_client = matches!(request.role(), TokenRole::Client | TokenRole::Admin);
     let is_rejoin = request.role() == TokenRole::Rejoin;
     let name = &token.name;
-    let wanted = &request.name;
+    let requested = &request.name;
     let purpose = match token.role() {
         TokenRole::Client | TokenRole::Admin if for_client => {
-            validate::user(trust, name)?;
-            if wanted.is_empty() || wanted == name {
+            validate::user(ca_state, name)?;
+            if requested.is_empty() || requested == name {
                 return Ok(());
             }
-            format!("the user {name:?}, not for {wanted:?}")
+            format!("the user {name:?}, not for {requested:?}")
         }
         TokenRole::Client | TokenRole::Admin => format!(
             "a certificate of the client {name:?}, not for a member: use it with `kvorum join TOKEN --out-dir DIR`, or \
              create one with `kvorum token create --role member`"
         ),
         TokenRole::Voter | TokenRole::Learner if for_client || is_rejoin => {
-            "a member, not for a client, and for a new machine: use it with `kvorum join TOKEN` and the settings of the \
-             member; `kvorum token create --role client --name USER` and `--role rejoin --member ID` create others"
+            "a member, not for a client or a rejoin: use it with `kvorum join TOKEN` and the member's settings; create \
+             other tokens with `kvorum token create --role client --name USER` or `--role rejoin --member ID`"
                 .into()
         }
         TokenRole::Rejoin if !is_rejoin => {
-            "an existing member: use it with `kvorum rejoin TOKEN` on its machine, or create one with `kvorum token \
-             create` for a new machine"
+            "an existing member: use it with `kvorum rejoin TOKEN` on its host, or create one with `kvorum token \
+             create` for a new host"
                 .into()
         }
         _ => return Ok(()),
@@ -320,14 +341,14 @@ fn issuer_name(token: &JoinToken) -> String {
     format!("token {}", token.id)
 }
 
-/// Rejects the repeated request of a client whose certificate was revoked: its key would get a new one.
-fn check_not_revoked(trust: &CaState, token: &JoinToken) -> Result<(), CaRequestError> {
+/// Rejects a retry from a client whose certificate was revoked; otherwise its key would get a new certificate.
+fn check_not_revoked(ca_state: &CaState, token: &JoinToken) -> Result<(), CaRequestError> {
     let issuer = issuer_name(token);
-    let mut issued = trust
+    let mut issued = ca_state
         .certificates
         .values()
-        .filter(|c| c.issued_by == issuer);
-    if issued.any(|certificate| trust.is_serial_revoked(&certificate.serial)) {
+        .filter(|certificate| certificate.issued_by == issuer);
+    if issued.any(|certificate| ca_state.is_serial_revoked(&certificate.serial)) {
         Err(rejected(
             JoinErrorCode::TokenUnknown,
             "the certificate for this token was revoked: create another token with `kvorum token create`".into(),
@@ -337,24 +358,24 @@ fn check_not_revoked(trust: &CaState, token: &JoinToken) -> Result<(), CaRequest
     }
 }
 
-/// Rejects a name that another member has, before the token is redeemed. A name in the token goes before the wanted one.
+/// Rejects a duplicate member name before the token is redeemed. The token's name overrides the requested one.
 fn check_name(
     members: &[pb::Member],
     token: &JoinToken,
-    wanted: &str,
+    requested: &str,
     own: MemberId,
 ) -> Result<(), CaRequestError> {
     let (name, remedy) = match token.name.as_str() {
-        "" => (wanted, "repeat this command with another --name"),
+        "" => (requested, "repeat this command with another --name"),
         name => (name, "create a token with another --name"),
     };
     let mut members = members.iter();
-    match members.find(|m| !name.is_empty() && m.name == name && m.id != own.0) {
+    match members.find(|member| !name.is_empty() && member.name == name && member.id != own.0) {
         Some(owner) => Err(rejected(
             JoinErrorCode::Member,
             format!(
-                "the name {name:?} belongs to member {:x} already: if that one is gone, run `kvorum member remove {:x}` on \
-                 another member first, or else {remedy}; the token stays valid",
+                "the name {name:?} already belongs to member {:x}: if that member no longer exists, run `kvorum member remove \
+                 {:x}` on another member first; otherwise {remedy}; the token stays valid",
                 owner.id, owner.id
             ),
         )),
@@ -362,24 +383,24 @@ fn check_name(
     }
 }
 
-/// Adds a member for its own join request, or finds it if it was added before. With `votes` it becomes a voter once it
+/// Adds the joining member as a learner, unless an earlier attempt already did. With `is_voter`, it is promoted once it
 /// has caught up. Returns all members.
 async fn add_member(
     handle: &MemberHandle,
     id: MemberId,
-    wanted_urls: &[String],
-    votes: bool,
+    requested_urls: &[String],
+    is_voter: bool,
 ) -> Result<Vec<pb::Member>, MembershipError> {
     handle.read_barrier().await?;
-    let urls = handle.checked_urls(wanted_urls, Some(id))?;
+    let urls = handle.checked_urls(requested_urls, Some(id))?;
     let members = handle.members();
     let caller = AuthInfo::internal();
-    match members.iter().find(|m| m.id == id.0) {
+    match members.iter().find(|member| member.id == id.0) {
         None => {
             let add = member_op::Op::AddLearner(NewMember {
                 id: id.0,
                 peer_urls: urls,
-                promote: votes,
+                promote: is_voter,
             });
             let add = MemberOp { op: Some(add) };
             Ok(handle.change(&caller, vec![add]).await?)
@@ -390,8 +411,8 @@ async fn add_member(
     }
 }
 
-/// Names the member that has the peer URL or does not answer, with the remedy. The machine's data directory may have been
-/// emptied after it had joined, or two machines have the same address.
+/// Turns a membership error into one that names the conflicting or unreachable member and the fix. A peer URL conflicts
+/// if the host's data directory was wiped after it joined, or if two hosts share an address.
 fn describe_conflict(
     handle: &MemberHandle,
     peer_urls: &[String],
@@ -399,26 +420,28 @@ fn describe_conflict(
 ) -> CaRequestError {
     let members = handle.members();
     let error = match error {
-        MembershipError::Refused(error) => error,
+        MembershipError::Rejected(error) => error,
         error @ MembershipError::Url { .. } => return CaRequestError::Field(error.to_string()),
     };
     let text = match error {
         Error::PeerUrlExists => describe_owner(&members, peer_urls),
         Error::Unhealthy => {
-            let silent = handle.unreachable_members();
-            let silent = members.iter().find(|m| silent.contains(&MemberId(m.id)));
-            Some(match silent {
-                Some(m) => format!(
-                    "member {} does not answer: start it again, or remove it with `kvorum member remove {:x}`",
-                    m.name, m.id
+            let unreachable = handle.unreachable_members();
+            let unreachable = members
+                .iter()
+                .find(|member| unreachable.contains(&MemberId(member.id)));
+            Some(match unreachable {
+                Some(member) => format!(
+                    "member {} is unreachable: restart it, or remove it with `kvorum member remove {:x}`",
+                    member.name, member.id
                 ),
-                None => "one of its members has connected only seconds ago".to_owned(),
+                None => "a member connected only seconds ago".to_owned(),
             })
         }
         _ => None,
     };
 
-    let error = CaRequestError::Refused(error);
+    let error = CaRequestError::Rejected(error);
     match text {
         Some(text) => rejected(reason(&error), text),
         None => error,
@@ -426,17 +449,23 @@ fn describe_conflict(
 }
 
 fn describe_owner(members: &[pb::Member], peer_urls: &[String]) -> Option<String> {
-    let of = |url: &String| members.iter().find(|m| m.peer_ur_ls.contains(url));
-    let (url, member) = peer_urls.iter().find_map(|url| Some((url, of(url)?)))?;
+    let owner_of = |url: &String| {
+        members
+            .iter()
+            .find(|member| member.peer_ur_ls.contains(url))
+    };
+    let (url, member) = peer_urls
+        .iter()
+        .find_map(|url| Some((url, owner_of(url)?)))?;
     let id = member.id;
     Some(format!(
-        "{url} is the address of member {id:x}: if that was this machine before its directory was emptied, run `kvorum \
-         member remove {id:x}` on a member, then repeat this command: its token stays valid for this directory until \
-         it expires"
+        "{url} is the address of member {id:x}: if that member ran on this host before its data directory was wiped, run \
+         `kvorum member remove {id:x}` on another member, then repeat this command; the token stays valid for this \
+         directory until it expires"
     ))
 }
 
-/// Signs the certificate of a member or, for a token of a user, of a client.
+/// Signs a member certificate, or a client certificate if the token is for a user.
 async fn sign(
     handle: &MemberHandle,
     request: &JoinRequest,
@@ -446,10 +475,14 @@ async fn sign(
 ) -> Result<JoinAccepted, CaRequestError> {
     // The state includes the redemption of the token.
     let keys = handle.ca_keys().await?;
-    let trust = handle.ca_state();
+    let ca_state = handle.ca_state();
     let csr_der = &request.csr_der;
     let accepted = JoinAccepted {
-        bundle_der: trust.roots.values().map(|root| root.der.clone()).collect(),
+        bundle_der: ca_state
+            .roots
+            .values()
+            .map(|root| root.der.clone())
+            .collect(),
         domain: keys.domain.0.to_vec().into(),
         cluster_id: handle.identity().cluster_id.0,
         name: token.name.clone(),
@@ -471,10 +504,10 @@ async fn sign(
 
         let order = ClientCertificateOrder {
             csr_der: csr_der.clone(),
-            lifetime_s: seconds(keys.lives.client),
+            lifetime_s: seconds(keys.lifetimes.client),
             entry,
         };
-        let signed = handle.issue_to_client(&keys, &trust, order);
+        let signed = handle.issue_to_client(&keys, &ca_state, order);
         return Ok(JoinAccepted {
             chain_der: to_bytes(&signed.await?.certificates),
             members,
@@ -482,7 +515,7 @@ async fn sign(
         });
     }
 
-    let own = members.iter().find(|m| m.id == id.0);
+    let own = members.iter().find(|member| member.id == id.0);
     let own = own.ok_or(Error::MemberNotFound)?;
 
     // Names come from the token and the member list, never from the signing request.
@@ -496,19 +529,19 @@ async fn sign(
         let chain = CertificateChain::new(chain_der.iter().map(der).collect())?;
         let status = MemberCaStatus {
             member_id: id.0,
-            bundle: trust.bundle_version(),
-            root: trust.issuer().map_or(0, |issuer| issuer.root),
+            bundle: ca_state.bundle_version(),
+            root: ca_state.issuer().map_or(0, |issuer| issuer.root),
             serial: chain.serial.as_bytes().to_vec().into(),
             not_after_unix_s: chain.validity.not_after_unix,
         };
-        handle.trust_change(Op::Ack(status)).await?;
+        handle.propose_ca_change(Op::Ack(status)).await?;
     }
 
     let issued = TokenRedeemed {
         id: token.id.clone(),
         member_id: id.0,
     };
-    handle.trust_change(Op::TokenIssued(issued)).await?;
+    handle.propose_ca_change(Op::TokenIssued(issued)).await?;
 
     Ok(JoinAccepted {
         chain_der,
@@ -526,16 +559,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_owner_of_an_address_is_named_with_the_way_out() {
+    fn address_conflict_names_owner_and_fix() {
         let member = |id, url: &str| pb::Member {
             id,
             peer_ur_ls: vec!["https://x:1".to_owned(), url.to_owned()],
             ..pb::Member::default()
         };
         let members = [member(10, "https://a:2380"), member(255, "https://b:2380")];
-        let asked =
+        let describe =
             |url: &str| describe_owner(&members, &["https://c:1".to_owned(), url.to_owned()]);
-        let text = asked("https://b:2380").expect("is taken");
+        let text = describe("https://b:2380").expect("is taken");
 
         for part in [
             "https://b:2380",
@@ -546,6 +579,6 @@ mod tests {
             assert!(text.contains(part), "{text}");
         }
 
-        assert_eq!(asked("https://d:2380"), None);
+        assert_eq!(describe("https://d:2380"), None);
     }
 }

@@ -1,4 +1,4 @@
-//! TLS configuration of all listeners, replaced as a whole when certificates or trusted roots change.
+//! TLS configuration of all listeners, replaced whenever certificates or trusted roots change.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl ListenerTlsConfigs {
         self.client.send_replace(client);
         self.console.send_replace(console);
         self.peer.set(peer);
-        // Last, as receivers may reconnect at once.
+        // Notify last, because receivers may reconnect immediately.
         self.trust.send_replace(trust.clone());
         Ok(())
     }
@@ -86,7 +86,7 @@ fn configs(
         tls::CLIENT_PROTOCOLS,
     )?;
 
-    // A member that has just joined has no console certificate until it has received the CA's keys; its own has the same
+    // A newly joined member has no console certificate until it receives the CA keys. Its node certificate has the same
     // names.
     let console = tls::static_resolver(certs.get(CertUse::Console).unwrap_or(node))?;
     let mut console = tls::console_server_config(

@@ -1,7 +1,7 @@
 //! Managed client certificates: files on this host that the member renews.
 //!
-//! The private key never changes and belongs to the application; the member writes only the two public files. So one
-//! rename is a complete renewal, and the service needs no privilege. Renewal ends when the certificate is revoked, and
+//! The private key never changes and belongs to the application; the member writes only the two public files. A renewal
+//! is therefore a single rename, and the service needs no privileges. Renewal stops when the certificate is revoked and
 //! pauses while the key file is missing.
 
 use std::io::ErrorKind;
@@ -19,7 +19,7 @@ use tokio::task::spawn_blocking;
 
 use super::issue::ClientCertificateOrder;
 use super::pki_dir::PkiDir;
-use crate::cluster::identity::first_eight;
+use crate::cluster::identity::u64_prefix;
 use crate::handle::MemberHandle;
 use crate::inspect::notices::NoticeKind;
 use crate::runtime::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der};
@@ -29,7 +29,7 @@ pub(super) const MANAGED_ISSUER: &str = "managed";
 /// Prefix of the files in `pki/`, one for each managed certificate.
 const PREFIX: &str = "managed-";
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Pause after a failure, as each attempt may list another certificate.
+/// Delay after a failure. It is long because every attempt may add a certificate to the CA state.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Managed certificate with its settings.
@@ -48,16 +48,16 @@ impl Managed {
         files.list(PREFIX)?.into_iter().map(load).collect()
     }
 
-    /// Saves the settings, in place of earlier ones for the same files.
+    /// Saves the settings, replacing any for the same directory and user.
     pub(super) fn save(&self, files: &PkiDir) -> Result<(), MemberCertError> {
         let digest = Sha256::digest(format!("{}/{}", self.0.dir, self.0.user));
         files.write(
-            &format!("{PREFIX}{:016x}", first_eight(&digest)),
+            &format!("{PREFIX}{:016x}", u64_prefix(&digest)),
             &self.0.encode_to_vec(),
         )
     }
 
-    /// Writes a public file unless it has this content.
+    /// Writes a public file if its content has changed.
     fn update(&self, name: &str, content: &str) -> Result<(), MemberCertError> {
         let dir = Path::new(&self.0.dir);
         if secret_files::read_public(dir, name).is_ok_and(|old| old == content.as_bytes()) {
@@ -71,8 +71,8 @@ impl Managed {
     }
 
     /// Brings `ca.crt` up to date.
-    pub(super) fn install_roots(&self, trust: &CaState) -> Result<(), MemberCertError> {
-        let roots: Vec<_> = trust.roots.values().map(|root| der(&root.der)).collect();
+    pub(super) fn install_roots(&self, ca_state: &CaState) -> Result<(), MemberCertError> {
+        let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
         self.update("ca.crt", &certificates_to_pem(&roots))
     }
 
@@ -83,26 +83,27 @@ impl Managed {
     /// Updates the roots, and returns the order for a new certificate if one is due.
     pub(super) fn check(
         &self,
-        trust: &CaState,
+        ca_state: &CaState,
         now_s: i64,
     ) -> Result<Option<ClientCertificateOrder>, MemberCertError> {
         let dir = Path::new(&self.0.dir);
         let user = &self.0.user;
         let key = dir.join(format!("{user}.key")).symlink_metadata();
         let is_revoked =
-            trust.is_serial_revoked(&self.0.first_serial) || trust.is_user_revoked(user);
+            ca_state.is_serial_revoked(&self.0.first_serial) || ca_state.is_user_revoked(user);
         if is_revoked || key.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
             return Ok(None);
         }
 
-        self.install_roots(trust)?;
+        self.install_roots(ca_state)?;
 
-        // Others may be able to write to the directory, so the file decides only whether a renewal is due.
+        // Other users may be able to write to the directory, so the file is trusted only to decide whether renewal is
+        // due.
         let pem = secret_files::read_public(dir, &format!("{user}.crt")).unwrap_or_default();
         let current = CertificateChain::from_pem(&pem).ok();
-        let current = current.and_then(|chain| trust.certificates.get(chain.serial.as_bytes()));
+        let current = current.and_then(|chain| ca_state.certificates.get(chain.serial.as_bytes()));
         let current = current.filter(|entry| entry.subject == *user);
-        if current.is_some_and(|entry| !trust.is_due_for_renewal(entry, now_s)) {
+        if current.is_some_and(|entry| !ca_state.is_due_for_renewal(entry, now_s)) {
             return Ok(None);
         }
 
@@ -127,12 +128,12 @@ impl Managed {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, MemberCertError> + Send + 'static,
 ) -> Result<T, MemberCertError> {
-    let done = spawn_blocking(work).await;
-    done.map_err(|error| MemberCertError(error.to_string()))?
+    let result = spawn_blocking(work).await;
+    result.map_err(|error| MemberCertError(error.to_string()))?
 }
 
 /// Renews the managed certificates for as long as the member runs.
-pub(super) async fn keep_renewed(handle: MemberHandle, files: PkiDir, keys: Arc<CaKeyStore>) {
+pub(super) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<CaKeyStore>) {
     handle.ready().await;
     loop {
         let (all, mut failures) = match Managed::load_all(&files) {
@@ -141,7 +142,7 @@ pub(super) async fn keep_renewed(handle: MemberHandle, files: PkiDir, keys: Arc<
         };
         for managed in all {
             match renew(&handle, &keys, managed).await {
-                Err(CaRequestError::Refused(error)) if error.is_temporary() => {}
+                Err(CaRequestError::Rejected(error)) if error.is_temporary() => {}
                 Err(error) => failures.push(error.to_string()),
                 Ok(()) => {}
             }
@@ -153,7 +154,7 @@ pub(super) async fn keep_renewed(handle: MemberHandle, files: PkiDir, keys: Arc<
                 failures.join("; ")
             )
         });
-        let pause = if notice.is_some() {
+        let interval = if notice.is_some() {
             RETRY_INTERVAL
         } else {
             CHECK_INTERVAL
@@ -161,7 +162,7 @@ pub(super) async fn keep_renewed(handle: MemberHandle, files: PkiDir, keys: Arc<
         handle
             .notices()
             .set(NoticeKind::ManagedCertificates, notice);
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(interval).await;
     }
 }
 
@@ -170,15 +171,15 @@ async fn renew(
     keys: &CaKeyStore,
     managed: Managed,
 ) -> Result<(), CaRequestError> {
-    let trust = handle.ca_state();
+    let ca_state = handle.ca_state();
     let now_s = handle.time().now_s();
     let checked = managed.clone();
-    let state = trust.clone();
+    let state = ca_state.clone();
     let Some(order) = blocking(move || checked.check(&state, now_s)).await? else {
         return Ok(());
     };
 
-    let chain = handle.issue_to_client(keys, &trust, order).await?;
+    let chain = handle.issue_to_client(keys, &ca_state, order).await?;
     let user = managed.0.user.clone();
     let dir = managed.0.dir.clone();
     blocking(move || managed.install(&chain)).await?;

@@ -1,13 +1,12 @@
 //! Cluster CA and the certificates of a member.
 //!
-//! The CA state is replicated (`kvorum_core::ca`); this module acts on it. The [`CertificateManager`] opens the files
-//! of `pki/` before any listener starts, and provides the TLS configuration of every listener. It then runs beside the
-//! member: it updates the files when the CA state changes, renews this member's certificates and reports them to the
-//! cluster. On the leader it also advances a root CA rotation. It handles join requests and
-//! those of administrators.
+//! The CA state is replicated (`kvorum_core::ca`); this module acts on it. Start reading at [`CertificateManager`]. It
+//! opens the files in `pki/` before any listener starts and provides every listener's TLS configuration. It then runs
+//! in the background: it updates the files when the CA state changes, renews this member's certificates, reports them
+//! to the cluster, and handles join requests. On the leader it also advances root CA rotations.
 //!
-//! Private keys exist only in the files of members and, encrypted, in the replicated state. Each member signs its own
-//! certificates, and only while it is listed as a member.
+//! Private keys exist only in the members' files and, encrypted, in the replicated state. Each member signs its own
+//! certificates, and only while it is in the member list.
 
 mod admin;
 mod certificate_manager;
@@ -31,7 +30,7 @@ mod validate;
 pub use crate::runtime::ca_key_store::{CaRequestError, CertificateLifetimes, MemberCertError};
 pub use admin::CaChange;
 pub use certificate_manager::CertificateManager;
-pub use client_auth::{ClientCertAuthenticator, VerifiedClient};
+pub use client_auth::{ClientCertAuthenticator, ClientCertError, VerifiedClient};
 pub use join::{JoinError, JoinOptions, JoinedMember, enroll, join, rejoin, renew};
 /// Describes why a handshake failed and what to do.
 pub use kvorum_pki::tls::describe_io_error as explain_tls;
@@ -39,4 +38,4 @@ pub use listener_tls::ListenerTlsConfigs;
 pub use new_member::create_ca;
 pub(crate) use new_member::migrate_ca;
 pub use options::CaOptions;
-pub(crate) use replacement::{ReplacementCert, is_at};
+pub(crate) use replacement::{ReplacementCert, has_certificate_for};

@@ -1,5 +1,5 @@
-//! Files of a member that gets its certificate without contacting others: the first one of a new cluster, and those of
-//! a restored cluster that keeps its CA.
+//! Creates `pki/` for a member that gets its certificate without contacting a peer: the first member of a new cluster,
+//! or a member of a restored cluster that keeps its CA.
 
 use std::path::Path;
 
@@ -18,18 +18,18 @@ use super::replacement::member_subject;
 use crate::clocks::wall::WallClock;
 use crate::runtime::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError, der};
 
-/// Names that every certificate has, besides those in the peer URLs. The running member adds all others.
+/// Names included in addition to the peer URL hosts. The running member adds any others.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Creates the CA of a new cluster, and the certificates of its first member. Everything is on disk before the first
-/// request. An interrupted start begins again.
+/// Creates a new cluster's CA and its first member's certificates. Everything is persisted before the first request is
+/// served; an interrupted bootstrap starts over.
 pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, MemberCertError> {
     let files = PkiDir::create(&options.pki_dir)?;
     let time = options.clock.time();
     let keys = CaKeyStore {
         domain: TrustDomain::generate()?,
         seal_key: SealKey::generate()?,
-        lives: options.lives,
+        lifetimes: options.lifetimes,
         serves_clients: options.serves_clients,
     };
     let root = RootCa::generate(&keys.domain, Validity::UNLIMITED)?;
@@ -43,7 +43,7 @@ pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, 
         issuer: Some(keys.to_record(&issuer, 0)?),
     };
 
-    // First: while this file exists, an interrupted start may overwrite all others.
+    // Written first: while this file exists, a restart may overwrite all other files.
     files.write(PENDING_CA, &init.encode_to_vec())?;
     let mut bundles = Vec::new();
     for kind in CertUse::ALL {
@@ -59,27 +59,27 @@ pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, 
     Ok(keys.domain)
 }
 
-/// Creates the `pki/` directory `to` of this restored member from the secrets in `from` and the CA in the snapshot, with
-/// a certificate for its new identity.
+/// Creates a restored member's `pki/` directory at `to`, with a certificate for its new identity. Uses the secrets in
+/// `from` and the CA in the snapshot.
 ///
 /// The snapshot contains the CA's keys, encrypted; every member of the old cluster has the seal key.
 pub(crate) fn migrate_ca(
     from: &Path,
     to: &Path,
-    trust: &CaState,
+    ca_state: &CaState,
     member: &pb::Member,
 ) -> Result<(), MemberCertError> {
-    if !trust.is_initialized() {
+    if !ca_state.is_initialized() {
         return Err(MemberCertError(
-            "the snapshot contains no certificate authority: leave this out, and the new cluster creates one".into(),
+            "the snapshot contains no certificate authority: omit this option, and the new cluster will create one".into(),
         ));
     }
 
     let keys = saved_keys(from)?;
-    if trust.trust_domain()[..] != keys.domain.0 {
+    if ca_state.trust_domain()[..] != keys.domain.0 {
         return Err(MemberCertError(format!(
-            "these files belong to the trust domain {}, and the snapshot to another one: use those of a member of the \
-             cluster that the snapshot was saved from",
+            "these files belong to trust domain {}, but the snapshot belongs to a different one: use the files of a \
+             member of the cluster that the snapshot was taken from",
             keys.domain
         )));
     }
@@ -88,18 +88,18 @@ pub(crate) fn migrate_ca(
     let validity =
         Validity::from_now(WallClock::default().time().now_s(), MEMBER_CERT_LIFETIME_S).backdated();
 
-    // The issuing CA of an earlier version may have expired since, so its root renews it for this member alone. The
-    // leader of the new cluster renews it for all.
-    let (issuer, root) = keys.issuer(trust)?;
-    let issuer = keys.root(trust, root)?.renew_issuing(&issuer)?;
+    // An issuing CA created by an older version may have expired, so renew it for this member only. The new cluster's
+    // leader renews it for all members.
+    let (issuer, root) = keys.issuer(ca_state)?;
+    let issuer = keys.root(ca_state, root)?.renew_issuing(&issuer)?;
     let node = issuer.issue(&node, &keys.domain, validity)?;
-    let roots: Vec<_> = trust.roots.values().map(|root| der(&root.der)).collect();
+    let roots: Vec<_> = ca_state.roots.values().map(|root| der(&root.der)).collect();
     let bundles = [(on_disk::MEMBER_PEM, node)];
     PkiDir::create(to)?.write_member(&keys.domain, &keys.seal_key, &roots, &bundles)
 }
 
-/// Reads the keys of a CA from the directory of a stopped member, or from a copy. Whoever restores has chosen it, so its
-/// owner and mode do not matter.
+/// Reads the CA keys from a stopped member's directory or a copy of it. The operator chose the directory, so its owner
+/// and mode are not checked.
 fn saved_keys(dir: &Path) -> Result<CaKeyStore, MemberCertError> {
     let read = |name| {
         let text = std::fs::read(dir.join(name)).map(Zeroizing::new);
@@ -110,7 +110,7 @@ fn saved_keys(dir: &Path) -> Result<CaKeyStore, MemberCertError> {
             .trim()
             .parse()?,
         seal_key: SealKey::from_text(&read(on_disk::SEAL_KEY)?)?,
-        lives: CertificateLifetimes::default(),
+        lifetimes: CertificateLifetimes::default(),
         serves_clients: false,
     })
 }

@@ -1,4 +1,4 @@
-//! Options for the certificates of a member, and what they mean for each certificate.
+//! Certificate options, and the subject and validity of each certificate that a member holds.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::runtime::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertE
 
 /// User of the administrator certificate that each member has.
 pub(super) const ROOT_USER: &str = "root";
-/// Longest lifetime of the certificate for joining machines, which is in memory only.
-const JOIN_LIFE: Duration = Duration::from_secs(24 * 3600);
+/// Maximum lifetime of the in-memory certificate presented to joining hosts.
+const JOIN_CERT_LIFETIME_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Options for the certificates of a member.
 #[derive(Clone, Debug)]
@@ -22,38 +22,38 @@ pub struct CaOptions {
     pub tls_policy: kvorum_pki::tls::TlsPolicy,
     /// Directory with keys and certificates.
     pub pki_dir: PathBuf,
-    /// Id of this member.
+    /// ID of this member.
     pub member_id: MemberId,
     /// Lifetimes of the certificates that this member signs.
-    pub lives: CertificateLifetimes,
+    pub lifetimes: CertificateLifetimes,
     /// Host names and addresses at which clients and browsers reach this member.
     pub names: Vec<String>,
-    /// Clients must present a certificate; otherwise they may.
+    /// Whether clients must present a certificate.
     pub client_cert_auth: bool,
-    /// The client listener uses the cluster CA.
+    /// Whether the client listener uses the cluster CA.
     pub serves_clients: bool,
-    /// Time by which certificates are dated and verified.
+    /// Clock for issuing and verifying certificates.
     pub clock: WallClock,
 }
 
 impl CaOptions {
-    /// Returns a number that differs between members, to spread their renewals.
+    /// Returns a per-member value that staggers renewals.
     pub(super) fn jitter(&self) -> u32 {
         let mixed = self.member_id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         u32::try_from(mixed >> 32).unwrap_or(0)
     }
 }
 
-/// Use of a certificate that a member signs for itself.
+/// Purpose of a certificate that a member signs for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CertUse {
     /// For clients and other members.
     Node,
     /// For browsers.
     Console,
-    /// For administrators on this machine.
+    /// For administrators on this host.
     Admin,
-    /// For joining machines. In memory only.
+    /// For joining hosts. In memory only.
     Join,
 }
 
@@ -96,22 +96,21 @@ impl CertUse {
         }
     }
 
-    /// Returns the lifetime of new certificates, seconds.
-    pub(super) fn lifetime_s(self, lives: CertificateLifetimes) -> i64 {
+    pub(super) fn lifetime_s(self, lifetimes: CertificateLifetimes) -> i64 {
         seconds(match self {
-            Self::Node => lives.node,
-            Self::Console => lives.console,
-            Self::Admin => lives.client,
-            Self::Join => lives.node.min(JOIN_LIFE),
+            Self::Node => lifetimes.node,
+            Self::Console => lifetimes.console,
+            Self::Admin => lifetimes.client,
+            Self::Join => lifetimes.node.min(JOIN_CERT_LIFETIME_MAX),
         })
     }
 
     /// Returns the validity of a new certificate.
     ///
-    /// That of the node is valid for every client whose clock is not past the expiry, and does not expire if the time
-    /// is unknown. The console's is not backdated, as browsers limit the length of the period.
-    pub(super) fn validity(self, lives: CertificateLifetimes, time: ClusterTime) -> Validity {
-        let validity = Validity::from_now(time.now_s(), self.lifetime_s(lives));
+    /// The node certificate is backdated, so that clients with slow clocks accept it, and never expires if the time is
+    /// unknown. The console certificate is not backdated, because browsers limit the validity period.
+    pub(super) fn validity(self, lifetimes: CertificateLifetimes, time: ClusterTime) -> Validity {
+        let validity = Validity::from_now(time.now_s(), self.lifetime_s(lifetimes));
         match self {
             Self::Node if !time.is_known => Validity::UNLIMITED,
             Self::Node | Self::Join => validity.backdated(),
@@ -127,10 +126,10 @@ impl CertUse {
         subject: &CertificateSubject,
         time: ClusterTime,
     ) -> Result<KeyPairChain, MemberCertError> {
-        Ok(issuer.issue(subject, &keys.domain, self.validity(keys.lives, time))?)
+        Ok(issuer.issue(subject, &keys.domain, self.validity(keys.lifetimes, time))?)
     }
 }
 
-pub(super) fn seconds(life: Duration) -> i64 {
-    i64::try_from(life.as_secs()).unwrap_or(i64::MAX).max(1)
+pub(super) fn seconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_secs()).unwrap_or(i64::MAX).max(1)
 }

@@ -1,4 +1,4 @@
-//! Files of the `pki/` directory, each written as a whole.
+//! Access to the `pki/` directory. Each file is written atomically.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -13,19 +13,19 @@ use crate::runtime::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertE
 
 /// Name of the directory in a data directory.
 pub(crate) const PKI: &str = "pki";
-/// Variable with the directory of the service's credentials. (systemd.exec(5))
+/// Environment variable with the service's credentials directory; see systemd.exec(5).
 const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
 
 /// Path of the `pki/` directory.
 #[derive(Clone, Debug)]
 pub(crate) struct PkiDir(PathBuf);
 
-/// Returns the remedy for a lost or damaged file.
-fn help(name: &str) -> &'static str {
+/// Returns recovery instructions for a missing or corrupt file.
+fn recovery_hint(name: &str) -> &'static str {
     match name {
         on_disk::MEMBER_PEM => {
-            "`kvorum token create --role rejoin --member ID` on another member and `kvorum rejoin TOKEN` here create a \
-             new one; a single member must restore its backup"
+            "to get a new one, run `kvorum token create --role rejoin --member ID` on another member and `kvorum rejoin \
+             TOKEN` here; a single member must be restored from a backup"
         }
         on_disk::CONSOLE_PEM | on_disk::ADMIN_PEM => "remove it, and the member creates a new one",
         _ => {
@@ -71,17 +71,17 @@ impl PkiDir {
         Ok(on_disk::remove(&self.0, name)?)
     }
 
-    /// Reads a file if it exists. An error contains the remedy.
+    /// Parses a file if it exists. Errors include recovery instructions.
     fn parse<T>(
         &self,
         name: &str,
         parse: impl FnOnce(&[u8]) -> Result<T, PkiError>,
     ) -> Result<Option<T>, MemberCertError> {
         let parsed = self.read(name)?.map(|text| parse(&text)).transpose();
-        parsed.map_err(|error| self.unusable(name, &format!("damaged ({error})")))
+        parsed.map_err(|error| self.unusable(name, &format!("corrupt ({error})")))
     }
 
-    fn must<T>(
+    fn require<T>(
         &self,
         name: &str,
         parse: impl FnOnce(&[u8]) -> Result<T, PkiError>,
@@ -90,32 +90,34 @@ impl PkiDir {
         parsed.ok_or_else(|| self.unusable(name, "missing"))
     }
 
-    /// Returns an error with the remedy.
     fn unusable(&self, name: &str, reason: &str) -> MemberCertError {
         let path = self.0.join(name);
-        let help = help(name);
-        MemberCertError(format!("{} is {reason}: {help}", path.display()))
+        let hint = recovery_hint(name);
+        MemberCertError(format!("{} is {reason}: {hint}", path.display()))
     }
 
-    /// Returns the trust domain, and the key of the cluster's secrets.
-    pub(crate) fn keys(&self, lives: CertificateLifetimes) -> Result<CaKeyStore, MemberCertError> {
+    /// Loads the trust domain and the seal key.
+    pub(crate) fn keys(
+        &self,
+        lifetimes: CertificateLifetimes,
+    ) -> Result<CaKeyStore, MemberCertError> {
         Ok(CaKeyStore {
             domain: self.domain()?,
             seal_key: self.seal_key()?,
-            lives,
+            lifetimes,
             serves_clients: false,
         })
     }
 
     pub(crate) fn domain(&self) -> Result<TrustDomain, MemberCertError> {
-        self.must(on_disk::DOMAIN, |text| {
+        self.require(on_disk::DOMAIN, |text| {
             String::from_utf8_lossy(text).trim().parse()
         })
     }
 
-    /// Returns the credential that systemd has passed to the service, or else the key in the file.
+    /// Loads the seal key from the systemd credential, or from the file if there is none.
     fn seal_key(&self) -> Result<SealKey, MemberCertError> {
-        let file = || self.must(on_disk::SEAL_KEY, SealKey::from_text);
+        let file = || self.require(on_disk::SEAL_KEY, SealKey::from_text);
         let Some(credentials) = std::env::var_os(CREDENTIALS) else {
             return file();
         };
@@ -132,12 +134,12 @@ impl PkiDir {
 
     /// Returns the roots that this member trusts.
     pub(crate) fn roots(&self) -> Result<Vec<CertificateDer<'static>>, MemberCertError> {
-        let roots = self.must(on_disk::CA_PEM, CertificateChain::from_pem)?;
+        let roots = self.require(on_disk::CA_PEM, CertificateChain::from_pem)?;
         Ok(roots.certificates)
     }
 
     pub(crate) fn node(&self) -> Result<KeyPairChain, MemberCertError> {
-        self.must(on_disk::MEMBER_PEM, KeyPairChain::from_pem)
+        self.require(on_disk::MEMBER_PEM, KeyPairChain::from_pem)
     }
 
     pub(crate) fn bundle(&self, name: &str) -> Result<Option<KeyPairChain>, MemberCertError> {
@@ -151,28 +153,28 @@ impl PkiDir {
         self.write(on_disk::CA_PEM, certificates_to_pem(roots).as_bytes())
     }
 
-    /// Writes a key with its certificate; that of the administrator once for kvorum and once for etcdctl.
+    /// Writes a key and its certificate. The administrator's is also written as separate files for etcdctl.
     pub(crate) fn write_bundle(
         &self,
         name: &str,
         bundle: &KeyPairChain,
     ) -> Result<(), MemberCertError> {
-        let both = bundle.to_pem();
+        let combined = bundle.to_pem();
         if name != on_disk::ADMIN_PEM {
-            return self.write(name, both.as_bytes());
+            return self.write(name, combined.as_bytes());
         }
 
         let chain = bundle.chain.to_pem();
         let key = bundle.key.to_pem();
         let files = [
-            (name, both.as_bytes()),
+            (name, combined.as_bytes()),
             (on_disk::ADMIN_CRT, chain.as_bytes()),
             (on_disk::ADMIN_KEY, key.as_bytes()),
         ];
         Ok(on_disk::write_files(&self.0, &files, on_disk::SECRET_MODE)?)
     }
 
-    /// Writes the files of a new member. The domain is last, as a member uses the others once it exists.
+    /// Writes a new member's files. The domain is written last, because its presence marks the directory as complete.
     pub(crate) fn write_member(
         &self,
         domain: &TrustDomain,

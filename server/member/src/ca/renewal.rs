@@ -12,28 +12,28 @@ use super::pki_dir::PkiDir;
 use crate::clocks::wall::ClusterTime;
 use crate::runtime::ca_key_store::{CaKeyStore, MemberCertError, der};
 
-/// Time by which a node certificate may outlast a new one, seconds. Within it, the present clock may be the wrong one,
-/// and clients would reject the replacement.
+/// A node certificate is replaced if it expires more than this long after a new one would. Below that margin the
+/// current clock may be the wrong one, and clients would reject the replacement.
 const EXCESS_MAX_S: i64 = 3653 * 24 * 3600;
 
 /// Certificates of this member.
 pub(super) struct MemberCerts {
     all: BTreeMap<CertUse, KeyPairChain>,
-    /// Some were renewed since the listeners were updated.
+    /// Whether a certificate was renewed since the listeners were last updated.
     pub(super) is_renewed: bool,
-    /// It was logged that the member is revoked.
+    /// Whether this member's revocation has been logged.
     is_revoked: bool,
     /// Last logged certificate that is overdue for renewal.
-    late: Option<(&'static str, i64)>,
+    overdue: Option<(&'static str, i64)>,
 }
 
-/// What a member knows of its cluster at one moment.
+/// Point-in-time view of the cluster.
 pub(super) struct ClusterView<'a> {
-    pub(super) trust: &'a CaState,
+    pub(super) ca_state: &'a CaState,
     pub(super) time: ClusterTime,
     pub(super) member_name: &'a str,
     pub(super) members: &'a [pb::Member],
-    /// This member has caught up with the cluster since its start.
+    /// Whether this member has caught up with the cluster since startup.
     pub(super) is_current: bool,
 }
 
@@ -44,66 +44,73 @@ pub(super) struct RenewalContext<'a> {
     pub(super) view: &'a ClusterView<'a>,
 }
 
-/// Returns `true` if the current issuing CA has signed a certificate. It may have been renewed since.
-pub(super) fn is_of_issuer(trust: &CaState, chain: &CertificateChain) -> bool {
-    let issuer = trust.issuer().and_then(|i| spki_sha256(&der(&i.der)).ok());
-    let mut above = chain.certificates.iter().skip(1);
-    issuer.is_some() && above.any(|c| spki_sha256(c).ok() == issuer)
+/// Returns `true` if the chain was signed by the current issuing CA's key, even if that CA has since been renewed.
+pub(super) fn is_of_issuer(ca_state: &CaState, chain: &CertificateChain) -> bool {
+    let issuer = ca_state
+        .issuer()
+        .and_then(|i| spki_sha256(&der(&i.der)).ok());
+    let mut intermediates = chain.certificates.iter().skip(1);
+    issuer.is_some() && intermediates.any(|c| spki_sha256(c).ok() == issuer)
 }
 
 impl RenewalContext<'_> {
-    /// Returns `true` if a new certificate would fit the present time better than one with this validity.
+    /// Returns `true` if a certificate with this validity is expiring or was issued with a wrong clock.
     fn is_outdated(&self, kind: CertUse, validity: Validity) -> bool {
         let time = self.view.time;
-        let lives = self.keys.lives;
+        let lifetimes = self.keys.lifetimes;
         let issuer_expiry = self
             .view
-            .trust
+            .ca_state
             .issuer()
             .map_or(0, |issuer| issuer.not_after_unix_s);
 
-        let new = kind.validity(lives, time);
+        let new = kind.validity(lifetimes, time);
 
-        // The issuing CA of an earlier version limits server certificates until the leader has renewed it.
+        // An issuing CA created by an older version caps the expiry of server certificates until the leader renews it.
         let can_extend = kind == CertUse::Admin || issuer_expiry > validity.not_after_unix;
-        let is_ending = validity
-            .last(kind.lifetime_s(lives))
+        let is_expiring = validity
+            .last(kind.lifetime_s(lifetimes))
             .needs_renewal(time.now_s(), self.options.jitter())
             || new.never_expires();
         let is_misdated = validity.not_before_unix > time.now_s().max(self.issuer_start())
             || validity.not_after_unix > new.not_after_unix.saturating_add(EXCESS_MAX_S);
 
-        can_extend && is_ending || time.is_known && is_misdated
+        can_extend && is_expiring || time.is_known && is_misdated
     }
 
     /// Returns the time before which no server certificate can be valid.
     fn issuer_start(&self) -> i64 {
         self.view
-            .trust
+            .ca_state
             .issuer()
             .map_or(0, |issuer| issuer.not_before_unix_s)
     }
 
     /// Returns `true` if a certificate can be kept.
     fn accepts(&self, kind: CertUse, chain: &CertificateChain) -> bool {
-        // At its start a member's certificate may be newer than its CA state.
+        // After a restart, the certificate may be newer than the CA state.
         let is_of_issuer = || match kind {
             _ if !self.view.is_current => true,
-            // Members verify it, who know the issuing CA.
-            CertUse::Admin => is_of_issuer(self.view.trust, chain),
-            // Clients verify the whole chain. Nothing of a removed root may be left, as some (OpenSSL's) follow the first
-            // signature they find and try no other.
+            // Verified by members, which know the issuing CA.
+            CertUse::Admin => is_of_issuer(self.view.ca_state, chain),
+            // Clients verify the entire chain. It must not refer to a removed root, because some (OpenSSL) follow only
+            // the first signature they find.
             _ => {
-                let issuer = self.view.trust.issuer().into_iter();
-                let above = issuer.flat_map(|issuer| [&issuer.cross_der, &issuer.der]);
-                let above = above.filter(|c| !c.is_empty()).map(der);
-                above.eq(chain.certificates.iter().skip(1).cloned())
+                let issuer = self.view.ca_state.issuer().into_iter();
+                let intermediates = issuer.flat_map(|issuer| [&issuer.cross_der, &issuer.der]);
+                let intermediates = intermediates.filter(|c| !c.is_empty()).map(der);
+                intermediates.eq(chain.certificates.iter().skip(1).cloned())
             }
         };
 
         // A copy may have been stolen, or it belongs to the member that this one has replaced.
-        let is_revoked =
-            || kind == CertUse::Admin && self.view.trust.is_serial_revoked(chain.serial.as_bytes());
+        let is_revoked = || {
+            kind == CertUse::Admin
+                && self
+                    .view
+                    .ca_state
+                    .is_serial_revoked(chain.serial.as_bytes())
+        };
         let subject = kind.subject(self.options, self.view.member_name);
 
         !self.is_outdated(kind, chain.validity)
@@ -125,14 +132,14 @@ impl MemberCerts {
             // The member may have stopped before all files for etcdctl were written.
             && let Err(error) = files.write_bundle(ADMIN_PEM, admin)
         {
-            tracing::warn!(%error, "the administrator's files for etcdctl could not be updated");
+            tracing::warn!(%error, "failed to update the admin certificate files for etcdctl");
         }
 
         Ok(Self {
             all,
             is_renewed: false,
             is_revoked: false,
-            late: None,
+            overdue: None,
         })
     }
 
@@ -141,33 +148,38 @@ impl MemberCerts {
     }
 
     pub(super) fn node(&self) -> &KeyPairChain {
-        self.get(CertUse::Node).expect("it was loaded at the start")
+        self.get(CertUse::Node).expect("loaded at startup")
     }
 
     /// Updates the expiry metric, and logs an error for a certificate whose renewal is overdue.
     pub(super) fn report_expiry(&mut self, expiry: &prometheus::GaugeVec, options: &CaOptions) {
         let now_s = options.clock.time().now_s();
-        let mut late = None;
+        let mut overdue = None;
 
-        // No one checks the dates of the join certificate.
+        // The join certificate's validity period is never checked.
         for (kind, bundle) in self.all.iter().filter(|(kind, _)| **kind != CertUse::Join) {
-            let validity = bundle.chain.validity.last(kind.lifetime_s(options.lives));
+            let validity = bundle
+                .chain
+                .validity
+                .last(kind.lifetime_s(options.lifetimes));
             let gauge = expiry.with_label_values(&[kind.label()]);
             gauge.set(validity.not_after_unix as f64);
             if validity.is_renewal_overdue(now_s) {
-                late = Some((kind.label(), validity.not_after_unix));
+                overdue = Some((kind.label(), validity.not_after_unix));
             }
         }
 
-        if let Some((certificate, ends_unix_s)) = late.filter(|late| self.late != Some(*late)) {
+        if let Some((certificate, expires_unix_s)) =
+            overdue.filter(|overdue| self.overdue != Some(*overdue))
+        {
             tracing::error!(
                 certificate,
-                ends_unix_s,
-                "a certificate of this member expires soon, and it could not be renewed"
+                expires_unix_s,
+                "member certificate expires soon and could not be renewed"
             );
         }
 
-        self.late = late;
+        self.overdue = overdue;
     }
 
     /// Renews due certificates if this member may sign for itself.
@@ -176,23 +188,23 @@ impl MemberCerts {
         context: &RenewalContext<'_>,
         files: &PkiDir,
     ) -> Result<(), MemberCertError> {
-        let is_kept = |kind| {
+        let is_valid = |kind| {
             let known = self.get(kind);
             known.is_some_and(|known| context.accepts(kind, &known.chain))
         };
 
-        // A stale member list may still have a member that was removed. Its peers reject its other certificates by the
-        // member id, but this one would give it access.
-        let may_wait = |kind| kind == CertUse::Admin && !context.view.is_current;
+        // A stale member list may still contain this member after its removal. Peers reject its other certificates by
+        // member ID, but an admin certificate would grant access.
+        let is_deferred = |kind| kind == CertUse::Admin && !context.view.is_current;
         let due = CertUse::ALL
             .into_iter()
-            .filter(|kind| !is_kept(*kind) && !may_wait(*kind));
+            .filter(|kind| !is_valid(*kind) && !is_deferred(*kind));
         let due: Vec<CertUse> = due.collect();
         if due.is_empty() || !self.may_sign(context) {
             return Ok(());
         }
 
-        let (issuer, _) = context.keys.issuer(context.view.trust)?;
+        let (issuer, _) = context.keys.issuer(context.view.ca_state)?;
         let mut result = Ok(());
         for kind in &due {
             let subject = kind.subject(context.options, context.view.member_name);
@@ -201,7 +213,8 @@ impl MemberCerts {
                 .file()
                 .map_or(Ok(()), |file| files.write_bundle(file, &renewed));
 
-            // A full disk must not lock clients out. The administrator's certificate is of use only as a file.
+            // A full disk must not lock clients out, so use the certificate from memory. The admin certificate is only
+            // useful as a file.
             if written.is_ok() || *kind != CertUse::Admin {
                 self.all.insert(*kind, renewed);
                 self.is_renewed = true;
@@ -212,7 +225,7 @@ impl MemberCerts {
 
         if result.is_ok() && due != [CertUse::Join] {
             let certificates = due.iter().map(|kind| kind.label()).collect::<Vec<_>>();
-            tracing::info!(?certificates, "renewed certificates of this member");
+            tracing::info!(?certificates, "renewed member certificates");
         }
 
         result
@@ -222,16 +235,16 @@ impl MemberCerts {
     fn may_sign(&mut self, context: &RenewalContext<'_>) -> bool {
         let is_revoked = context
             .view
-            .trust
+            .ca_state
             .is_serial_revoked(self.node().chain.serial.as_bytes());
         if is_revoked && !self.is_revoked {
-            let reason = "its certificate was revoked; `kvorum rejoin TOKEN` gets another one";
+            let reason = "its certificate was revoked; run `kvorum rejoin TOKEN` to get a new one";
             tracing::warn!(reason, "this member does not renew its certificates");
         }
 
         self.is_revoked = is_revoked;
 
-        // Not in the member list yet, or no longer; a removed member says so when it stops.
+        // The member may not be listed yet, or no longer. A removed member logs that when it stops.
         let id = context.options.member_id.0;
         !is_revoked && context.view.members.iter().any(|member| member.id == id)
     }

@@ -1,5 +1,5 @@
-//! Certificate for a new member id, by token or when a member replaces itself after losing its files. The replaced
-//! member authenticates with its old certificate and keeps all other keys.
+//! Certificates for new member IDs, issued for a join token or when a member replaces itself after losing its data. A
+//! member that replaces itself authenticates with its old certificate and keeps all other keys.
 
 use std::path::Path;
 
@@ -15,16 +15,20 @@ use super::pki_dir::{PKI, PkiDir};
 use crate::handle::MemberHandle;
 use crate::runtime::ca_key_store::{CaRequestError, MemberCertError, received, to_bytes};
 
-/// Returns the subject of a member's certificate. Host names come from the member list, never from a request, and
-/// `more` are added; the member's name is only informational.
-pub(super) fn member_subject(member: &pb::Member, name: &str, more: &[&str]) -> CertificateSubject {
+/// Returns the subject of a member certificate. Host names come from the member list and `extra_names`, never from a
+/// request. The member name is informational.
+pub(super) fn member_subject(
+    member: &pb::Member,
+    name: &str,
+    extra_names: &[&str],
+) -> CertificateSubject {
     let hosts = member.peer_ur_ls.iter();
     let hosts = hosts.filter_map(|url| Some(PeerUrl::parse(url).ok()?.host));
-    let more = more.iter().map(|name| (*name).to_owned());
+    let extra_names = extra_names.iter().map(|name| (*name).to_owned());
     CertificateSubject::Member {
         member_id: member.id,
         member_name: name.to_owned(),
-        names: more.chain(hosts).collect(),
+        names: extra_names.chain(hosts).collect(),
     }
 }
 
@@ -38,14 +42,14 @@ impl MemberHandle {
     ) -> Result<Vec<Bytes>, CaRequestError> {
         let keys = self.ca_keys().await?;
         let subject = member_subject(member, name, &[]);
-        // Peers ignore the dates, and the member soon signs its own certificate for clients.
-        let validity = CertUse::Node.validity(keys.lives, self.time());
+        // Peers ignore the validity period, and the member soon signs its own client-facing certificate.
+        let validity = CertUse::Node.validity(keys.lifetimes, self.time());
         let (chain, _) = keys.sign(&self.ca_state(), csr_der, &subject, validity)?;
         Ok(to_bytes(&chain.certificates))
     }
 }
 
-/// Key of a member that requests a new member id.
+/// Key of a member that requests a new member ID.
 pub(crate) struct ReplacementCert {
     files: PkiDir,
     key: KeyPair,
@@ -55,7 +59,7 @@ pub(crate) struct ReplacementCert {
 
 impl ReplacementCert {
     /// Creates a key for the member in this data directory.
-    pub(crate) fn of(data_dir: &Path) -> Result<Self, MemberCertError> {
+    pub(crate) fn generate(data_dir: &Path) -> Result<Self, MemberCertError> {
         let key = KeyPair::generate()?;
         Ok(Self {
             files: PkiDir::open(&data_dir.join(PKI))?,
@@ -64,15 +68,18 @@ impl ReplacementCert {
         })
     }
 
-    /// Saves the signed certificate as that of the member.
-    pub(crate) fn take(self, chain_der: &[Bytes]) -> Result<(), MemberCertError> {
+    /// Installs the signed certificate as the member certificate.
+    pub(crate) fn install(self, chain_der: &[Bytes]) -> Result<(), MemberCertError> {
         let bundle = received(self.key, chain_der)?;
         self.files.write_bundle(on_disk::MEMBER_PEM, &bundle)
     }
 }
 
 /// Returns `true` if the certificate in this data directory belongs to `member`.
-pub(crate) fn is_at(data_dir: &Path, member: MemberId) -> Result<bool, MemberCertError> {
+pub(crate) fn has_certificate_for(
+    data_dir: &Path,
+    member: MemberId,
+) -> Result<bool, MemberCertError> {
     let files = PkiDir::open(&data_dir.join(PKI))?;
     let identity = parse_identity(&files.node()?.chain.certificates, &files.domain()?);
     Ok(identity.is_ok_and(|identity| identity.member_id() == Some(member.0)))

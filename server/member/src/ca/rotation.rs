@@ -1,5 +1,5 @@
-//! CA work of the leader: renewal of the issuing CA and the steps of a root CA rotation. Each step is one log entry
-//! that names the version of the CA state it follows, so that a new leader can continue.
+//! The leader's CA duties: renewing the issuing CA and advancing a root CA rotation. Each step is one log entry that is
+//! conditional on the CA state version, so that a new leader can resume safely.
 
 use std::collections::BTreeSet;
 
@@ -20,14 +20,14 @@ use crate::handle::MemberHandle;
 use crate::runtime::ca_key_store::{CaKeyStore, MemberCertError, der};
 
 const DAY_S: i64 = 24 * 3600;
-/// Default grace period of a root CA rotation, seconds.
+/// Default grace period of a root CA rotation.
 const GRACE_S: i64 = 90 * DAY_S;
-/// Time before its expiry at which the root of an earlier version is replaced, seconds.
+/// How long before its expiry a root created by an older version is rotated.
 const ROOT_RESERVE_S: i64 = 730 * DAY_S;
 
 impl MemberHandle {
     /// Proposes a change of the CA state, with the current time.
-    pub(crate) async fn trust_change(&self, op: Op) -> Result<CommandResult, Error> {
+    pub(crate) async fn propose_ca_change(&self, op: Op) -> Result<CommandResult, Error> {
         self.propose_ca_op(at(self.time().now_s(), op)).await
     }
 
@@ -36,11 +36,11 @@ impl MemberHandle {
         self.propose(&AuthInfo::internal(), op).await
     }
 
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leader() == self.shared.identity.member_id.0
     }
 
-    /// Returns the member list for the rules of a rotation.
+    /// Returns the member list in the form that the rotation rules use.
     pub(crate) fn member_table(&self) -> ClusterMembership {
         ClusterMembership::initial(self.members())
     }
@@ -57,7 +57,7 @@ impl MemberHandle {
     }
 }
 
-/// Returns a change that is applied as of this time.
+/// Timestamps a CA operation.
 pub(super) fn at(now_unix_s: i64, op: Op) -> CaOp {
     CaOp {
         now_unix_s,
@@ -65,10 +65,11 @@ pub(super) fn at(now_unix_s: i64, op: Op) -> CaOp {
     }
 }
 
-/// Returns the start of a rotation to a new root. Without `grace_s`, the old root stays while a client needs it.
-pub(super) fn begin(
+/// Returns the operation that starts a root CA rotation. Without `grace_s`, the old root is kept while any client needs
+/// it.
+pub(super) fn start_op(
     keys: &CaKeyStore,
-    trust: &CaState,
+    ca_state: &CaState,
     level: FeatureLevel,
     grace_s: Option<i64>,
     by: &str,
@@ -76,7 +77,7 @@ pub(super) fn begin(
     let root = RootCa::generate(&keys.domain, Validity::UNLIMITED)?;
     let (root_der, sealed_root_key) = keys.sealed_root(&root)?;
     Ok(Op::RotationBegin(RotationBegin {
-        after: trust.version(),
+        after: ca_state.version(),
         root_der,
         sealed_root_key,
         grace_s: grace_s.unwrap_or(GRACE_S),
@@ -85,60 +86,65 @@ pub(super) fn begin(
     }))
 }
 
-/// Change that the leader proposes, with its description for the log.
+/// Operation for the leader to propose, with a description for logging.
 pub(super) type Step = (CaOp, &'static str);
 
-/// What the leader knows when it decides on the next step.
+/// Input from which the leader decides the next step.
 pub(super) struct Leader<'a> {
     pub(super) keys: &'a CaKeyStore,
     pub(super) view: &'a ClusterView<'a>,
     pub(super) level: FeatureLevel,
     pub(super) unreachable: &'a [MemberId],
-    /// It has led for long enough to know which members it can reach.
+    /// Whether the member has been leader long enough to know which members are reachable.
     pub(super) knows_reachable: bool,
 }
 
 impl Leader<'_> {
     /// Returns the next due step of a rotation, renewal or cleanup, if any.
     pub(super) fn next_step(&self) -> Result<Option<Step>, MemberCertError> {
-        for find in [
+        for step_fn in [
             Self::rotation_step,
             Self::issuer_renewal,
             Self::root_renewal,
         ] {
-            if let Some(step) = find(self)? {
+            if let Some(step) = step_fn(self)? {
                 return Ok(Some(step));
             }
         }
         Ok(self.cleanup())
     }
 
-    fn now(&self, op: Op, description: &'static str) -> Option<Step> {
+    fn step_now(&self, op: Op, description: &'static str) -> Option<Step> {
         Some((at(self.view.time.now_s(), op), description))
     }
 
     fn cleanup(&self) -> Option<Step> {
-        let trust = self.view.trust;
-        // First, as this makes space in a full table of revocations.
-        if let Some((purge, unix_s)) = trust.due_purge(self.view.time.settled_s())
+        let ca_state = self.view.ca_state;
+        // Purge first, because it frees space in a full revocation table.
+        if let Some((purge, unix_s)) = ca_state.due_purge(self.view.time.settled_s())
             && self.level >= FeatureLevel::UNATTENDED
         {
             return Some((at(unix_s, Op::Forget(purge)), "deleted expired entries"));
         }
 
-        // The certificate is already rejected. The entry records the time, and remains in restored clusters.
+        // The certificate is already rejected. The entry records the revocation time and survives a restore.
         let revocation = Revocation {
-            subject: Some(Subject::Serial(trust.next_unrecorded_revocation()?.clone())),
+            subject: Some(Subject::Serial(
+                ca_state.next_unrecorded_revocation()?.clone(),
+            )),
             denied_by: REVOKED_BY_REMOVAL.to_owned(),
             ..Revocation::default()
         };
-        self.now(Op::Deny(revocation), "revoked for a removed member")
+        self.step_now(
+            Op::Deny(revocation),
+            "revoked a removed member's certificate",
+        )
     }
 
     fn rotation_step(&self) -> Result<Option<Step>, MemberCertError> {
         let keys = self.keys;
-        let trust = self.view.trust;
-        let (after, Some(rotation)) = (trust.version(), trust.rotation()) else {
+        let ca_state = self.view.ca_state;
+        let (after, Some(rotation)) = (ca_state.version(), ca_state.rotation()) else {
             return Ok(None);
         };
 
@@ -150,24 +156,24 @@ impl Leader<'_> {
                 unreached_named: true,
                 ..RotationForce::default()
             };
-            return Ok(self.now(Op::RotationForce(force), "skipped unreachable members"));
+            return Ok(self.step_now(Op::RotationForce(force), "skipped unreachable members"));
         }
 
         let members = ClusterMembership::initial(self.view.members.to_vec());
         let settled_s = self.view.time.settled_s();
-        match trust.rotation_progress(&members, settled_s).stage() {
+        match ca_state.rotation_progress(&members, settled_s).stage() {
             RotationStage::SwitchIssuer => {
-                let root = keys.root(trust, rotation.new_root)?;
+                let root = keys.root(ca_state, rotation.new_root)?;
                 let issuer = root.new_issuing_ca(&keys.domain, Validity::UNLIMITED)?;
-                Ok(self.now(
+                Ok(self.step_now(
                     self.issuer_change(issuer, rotation.new_root)?,
-                    "the new root issues",
+                    "switched issuance to the new root",
                 ))
             }
             RotationStage::RemoveOldRoot => {
                 // No certificate needs the old root any more, but an unreachable member may not know this yet.
-                let mut away = unreachable.filter(|id| !rotation.without_members.contains(id));
-                if let Some(id) = away.next() {
+                let mut blocking = unreachable.filter(|id| !rotation.without_members.contains(id));
+                if let Some(id) = blocking.next() {
                     let member = format!("{id:x}");
                     tracing::warn!(
                         member,
@@ -183,29 +189,30 @@ impl Leader<'_> {
         }
     }
 
-    /// Removes the expiry from the issuing CA of an earlier version. The key stays, and so do its certificates.
+    /// Reissues an older version's issuing CA without an expiry. The key is unchanged, so issued certificates stay
+    /// valid.
     fn issuer_renewal(&self) -> Result<Option<Step>, MemberCertError> {
         let keys = self.keys;
-        let trust = self.view.trust;
-        if trust
+        let ca_state = self.view.ca_state;
+        if ca_state
             .issuer()
             .is_some_and(|issuer| issuer.not_after_unix_s == Validity::UNLIMITED.not_after_unix)
         {
             return Ok(None);
         }
 
-        let (issuer, root) = keys.issuer(trust)?;
-        let renewed = keys.root(trust, root)?.renew_issuing(&issuer)?;
-        Ok(self.now(
+        let (issuer, root) = keys.issuer(ca_state)?;
+        let renewed = keys.root(ca_state, root)?.renew_issuing(&issuer)?;
+        Ok(self.step_now(
             self.issuer_change(renewed, root)?,
             "renewed the issuing certificate",
         ))
     }
 
-    /// Starts the replacement of a root that expires, as those of earlier versions do.
+    /// Starts a rotation if the root is about to expire. Only roots created by older versions have an expiry.
     fn root_renewal(&self) -> Result<Option<Step>, MemberCertError> {
-        let trust = self.view.trust;
-        let (None, Some(root)) = (trust.rotation(), trust.roots.values().next()) else {
+        let ca_state = self.view.ca_state;
+        let (None, Some(root)) = (ca_state.rotation(), ca_state.roots.values().next()) else {
             return Ok(None);
         };
 
@@ -214,20 +221,23 @@ impl Leader<'_> {
             return Ok(None);
         }
 
-        let op = begin(self.keys, trust, self.level, None, "the cluster")?;
-        Ok(self.now(op, "started to replace a root that expires"))
+        let op = start_op(self.keys, ca_state, self.level, None, "the cluster")?;
+        Ok(self.step_now(op, "started rotating an expiring root"))
     }
 
-    /// Returns the switch to another issuing CA. During a rotation the old root cross-signs that of the new one, for
-    /// clients that do not know the new root.
+    /// Returns the operation that switches the issuing CA. During a rotation, the old root cross-signs the new issuing
+    /// CA for clients that do not trust the new root yet.
     fn issuer_change(&self, mut issuer: IssuingCa, root: u64) -> Result<Op, MemberCertError> {
         let keys = self.keys;
-        let trust = self.view.trust;
-        if let Some(rotation) = trust.rotation().filter(|r| r.new_root == root) {
-            issuer.cross = Some(keys.root(trust, rotation.old_root)?.cross_sign(&issuer)?);
+        let ca_state = self.view.ca_state;
+        if let Some(rotation) = ca_state.rotation().filter(|r| r.new_root == root) {
+            issuer.cross = Some(
+                keys.root(ca_state, rotation.old_root)?
+                    .cross_sign(&issuer)?,
+            );
         }
         Ok(Op::Issuer(IssuerChange {
-            after: trust.version(),
+            after: ca_state.version(),
             issuer: Some(keys.to_record(&issuer, root)?),
         }))
     }

@@ -1,4 +1,4 @@
-//! Certificates that clients have presented to this member: for warnings before they expire, and for a root CA rotation.
+//! Tracks the certificates that clients present to this member, for expiry warnings and root CA rotation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,35 +13,35 @@ use prometheus::GaugeVec;
 use super::managed::MANAGED_ISSUER;
 
 const DAY_S: i64 = 24 * 3600;
-/// Maximum number of recorded serials, as many as the list of certificates can have.
-const KEPT_MAX: usize = 1 << 16;
-/// Certificates are reported again after this part of the grace period, but at least once an hour.
-const PARTS: i64 = 40;
-const PAUSE_MAX_S: i64 = 3600;
-/// Remaining lifetime from which a certificate is named in the status, seconds.
+/// Maximum number of tracked serials; equal to the capacity of the CA's certificate table.
+const TRACKED_MAX: usize = 1 << 16;
+/// How often certificates are reported again during a grace period, but at least once an hour.
+const REPORTS_PER_GRACE_PERIOD: i64 = 40;
+const REPORT_INTERVAL_MAX_S: i64 = 3600;
+/// Remaining lifetime below which the status warns about a certificate.
 const WARNING_S: i64 = 14 * DAY_S;
-/// Time in which clients may still connect with a certificate after it was replaced, seconds.
+/// Time that clients are given to reload a replaced certificate.
 const RELOAD_S: i64 = 60;
 /// Maximum number of users in the warning.
 const NAMED_MAX: usize = 5;
 
-/// Last use of a certificate, seconds since 1970.
+/// Last use of a certificate, in Unix seconds.
 #[derive(Clone, Copy, Debug)]
-struct Use {
+struct LastUse {
     handshake_s: i64,
     connection_s: i64,
 }
 
-/// Uses within the last day by serial number, shared by all listeners and the certificate manager.
+/// Certificates used in the last day, by serial. Shared by all listeners and the certificate manager.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SeenCertificates(Arc<Mutex<BTreeMap<Vec<u8>, Use>>>);
+pub(crate) struct SeenCertificates(Arc<Mutex<BTreeMap<Vec<u8>, LastUse>>>);
 
 impl SeenCertificates {
     /// Records that a client has connected with this certificate.
     pub(crate) fn note_handshake(&self, serial: &[u8], now_s: i64) {
         let mut seen = self.0.lock();
-        if seen.len() < KEPT_MAX || seen.contains_key(serial) {
-            let used = Use {
+        if seen.len() < TRACKED_MAX || seen.contains_key(serial) {
+            let used = LastUse {
                 handshake_s: now_s,
                 connection_s: now_s,
             };
@@ -52,11 +52,11 @@ impl SeenCertificates {
     /// Records that a connection with this certificate is still open.
     pub(crate) fn note_connection(&self, serial: &[u8], now_s: i64) {
         let mut seen = self.0.lock();
-        let has_space = seen.len() < KEPT_MAX;
+        let has_space = seen.len() < TRACKED_MAX;
         match seen.get_mut(serial) {
             Some(used) => used.connection_s = now_s,
             None if has_space => {
-                let used = Use {
+                let used = LastUse {
                     handshake_s: 0,
                     connection_s: now_s,
                 };
@@ -66,19 +66,21 @@ impl SeenCertificates {
         }
     }
 
-    /// Returns the report of old certificates that a rotation needs, if any. It is repeated until it has been applied.
-    pub(crate) fn report_old_root(&self, trust: &CaState) -> Option<Op> {
-        let rotation = trust.rotation()?;
-        let pause_s = (rotation.grace_s / PARTS).clamp(1, PAUSE_MAX_S);
+    /// During a rotation, returns a report of the old root's certificates that are still in use. Repeats until applied.
+    pub(crate) fn report_old_root(&self, ca_state: &CaState) -> Option<Op> {
+        let rotation = ca_state.rotation()?;
+        let interval_s =
+            (rotation.grace_s / REPORTS_PER_GRACE_PERIOD).clamp(1, REPORT_INTERVAL_MAX_S);
 
         let seen = self.0.lock();
-        let news = seen.iter().filter(|(serial, used)| {
-            let known = trust.old_root_certificate(serial);
+        let unreported = seen.iter().filter(|(serial, used)| {
+            let known = ca_state.old_root_certificate(serial);
             used.connection_s >= rotation.begun_unix_s
-                && known
-                    .is_some_and(|row| used.connection_s >= row.seen_unix_s.saturating_add(pause_s))
+                && known.is_some_and(|row| {
+                    used.connection_s >= row.seen_unix_s.saturating_add(interval_s)
+                })
         });
-        let serials = news.map(|(serial, _)| Bytes::from(serial.clone()));
+        let serials = unreported.map(|(serial, _)| Bytes::from(serial.clone()));
         let serials: Vec<_> = serials.take(SEEN_CERTIFICATES_MAX).collect();
         (!serials.is_empty()).then_some(Op::Seen(CertificatesSeen { serials }))
     }
@@ -86,11 +88,11 @@ impl SeenCertificates {
     /// Updates the metric, and describes the certificates in use that expire soon.
     pub(crate) fn report_expiry(
         &self,
-        trust: &CaState,
+        ca_state: &CaState,
         now_s: i64,
         metric: &GaugeVec,
     ) -> Option<String> {
-        let in_use = self.first_to_expire(trust, now_s);
+        let in_use = self.first_to_expire(ca_state, now_s);
         metric.reset();
         for (user, entry) in &in_use {
             metric
@@ -102,28 +104,28 @@ impl SeenCertificates {
             .values()
             .filter(|entry| expires_soon(entry, now_s))
             .collect();
-        let named = expiring.iter().take(NAMED_MAX).map(|entry| {
+        let names = expiring.iter().take(NAMED_MAX).map(|entry| {
             format!(
                 "{} ({})",
                 entry.subject,
                 format::moment(entry.not_after_unix_s * 1000)
             )
         });
-        let mut named: Vec<String> = named.collect();
+        let mut names: Vec<String> = names.collect();
         if expiring.len() > NAMED_MAX {
-            named.push(format!("{} more", expiring.len() - NAMED_MAX));
+            names.push(format!("{} more", expiring.len() - NAMED_MAX));
         }
 
-        (!named.is_empty()).then(|| {
-            let named = named.join(", ");
-            format!("Client certificates in use expire soon: {named}. Run `kvorum cert renew`, and reload the clients.")
+        (!names.is_empty()).then(|| {
+            let names = names.join(", ");
+            format!("Client certificates in use expire soon: {names}. Run `kvorum cert renew`, and reload the clients.")
         })
     }
 
-    /// Returns the certificate of each user that expires first among those in use. Forgets the unused ones.
+    /// Returns each user's earliest-expiring certificate in use, and evicts unused entries.
     fn first_to_expire<'a>(
         &self,
-        trust: &'a CaState,
+        ca_state: &'a CaState,
         now_s: i64,
     ) -> BTreeMap<&'a str, &'a CertificateEntry> {
         let mut seen = self.0.lock();
@@ -132,23 +134,23 @@ impl SeenCertificates {
             return BTreeMap::new();
         }
 
-        let successors = trust.certificates.values();
+        let successors = ca_state.certificates.values();
         let replaced_s: BTreeMap<&Bytes, i64> = successors
             .flat_map(|next| next.replaces.iter().map(|old| (old, next.issued_unix_s)))
             .collect();
         let mut first = BTreeMap::new();
 
         for (serial, used) in seen.iter() {
-            let Some(entry) = trust.certificates.get(&serial[..]) else {
+            let Some(entry) = ca_state.certificates.get(&serial[..]) else {
                 continue;
             };
 
-            // A connection from before the replacement does not show that its client fails to load the new files.
+            // A connection that predates the replacement does not mean that the client failed to load the new files.
             let is_replaced = replaced_s
                 .get(&entry.serial)
                 .is_some_and(|at| used.handshake_s <= at + RELOAD_S);
             let is_revoked =
-                trust.is_serial_revoked(serial) || trust.is_user_revoked(&entry.subject);
+                ca_state.is_serial_revoked(serial) || ca_state.is_user_revoked(&entry.subject);
             if !is_replaced && !is_revoked && self_issuer(entry).is_none() {
                 let known: &mut &CertificateEntry =
                     first.entry(entry.subject.as_str()).or_insert(entry);
@@ -160,7 +162,7 @@ impl SeenCertificates {
     }
 }
 
-/// Returns `true` if a certificate needs attention. One that is renewed automatically does only once that is overdue.
+/// Returns `true` if a certificate warrants a warning. Automatically renewed ones do only once renewal is overdue.
 fn expires_soon(entry: &CertificateEntry, now_s: i64) -> bool {
     let is_automatic = entry.issued_by == MANAGED_ISSUER || first_serial(entry) != entry.serial;
     let warning_s = if is_automatic {

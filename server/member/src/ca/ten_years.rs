@@ -1,4 +1,4 @@
-//! Ten years in the life of a cluster, with an injected clock.
+//! Simulates ten years of cluster operation with an injected clock.
 //!
 //! Certificates, files, the CA state and the decisions of each member are real. The network and Raft are modeled: a
 //! member sees the CA state and may change it while it and another member accept each other's certificates.
@@ -30,7 +30,7 @@ use super::issue::ClientCertificateOrder;
 use super::managed::{MANAGED_ISSUER, Managed};
 use super::options::{CaOptions, CertUse};
 use super::renewal::ClusterView;
-use super::rotation::{Leader, at, begin};
+use super::rotation::{Leader, at, start_op};
 use super::{CertificateLifetimes, CertificateManager, create_ca, migrate_ca};
 use crate::clocks::monotonic::system_unix_ms;
 use crate::clocks::wall::WallClock;
@@ -43,7 +43,7 @@ struct Host {
     /// `None` while the host is off.
     manager: Option<CertificateManager>,
     /// CA state as this member has last seen it.
-    trust: CaState,
+    ca_state: CaState,
     address: Ipv4Addr,
     clock_offset_s: i64,
     estimator: TimeEstimator,
@@ -64,14 +64,14 @@ impl Host {
         let trusted = own.listeners.trust.borrow();
         trusted
             .verify_chain(
-                &peer.own.node().chain.certificates,
+                &peer.certs.node().chain.certificates,
                 CertificatePurpose::Peer,
             )
             .is_ok()
     }
 }
 
-struct Life {
+struct Simulation {
     seed: u64,
     random: u64,
     dir: PathBuf,
@@ -79,27 +79,27 @@ struct Life {
     now_s: i64,
     hosts: Vec<Host>,
     members: Vec<pb::Member>,
-    trust: CaState,
+    ca_state: CaState,
     /// Renewed by the first host.
     managed: Option<Managed>,
     /// Client certificates that must never be accepted again.
     rejected: Vec<CertificateChain>,
 }
 
-impl Drop for Life {
+impl Drop for Simulation {
     fn drop(&mut self) {
         fs::remove_dir_all(&self.dir).expect("removes");
     }
 }
 
-impl Life {
+impl Simulation {
     /// Creates a cluster of four, removes one member and revokes a client.
     fn new(seed: u64) -> Self {
         // Renewals sync many small files.
         let temp = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
         let temp = temp.map_or_else(std::env::temp_dir, Path::to_owned);
         let now_s = system_unix_ms() / 1000;
-        let mut life = Self {
+        let mut sim = Self {
             seed,
             random: seed,
             dir: temp.join(format!("kvorum-ten-years-{}-{seed}", std::process::id())),
@@ -107,42 +107,42 @@ impl Life {
             now_s,
             hosts: Vec::new(),
             members: Vec::new(),
-            trust: CaState::default(),
+            ca_state: CaState::default(),
             managed: None,
             rejected: Vec::new(),
         };
-        fs::create_dir_all(life.dir.join("app")).expect("creates");
-        (1..=4).for_each(|id| life.add_member(id));
-        life.settle();
+        fs::create_dir_all(sim.dir.join("app")).expect("creates");
+        (1..=4).for_each(|id| sim.add_member(id));
+        sim.settle();
 
-        let removed = life.hosts.pop().expect("four");
-        life.members.pop();
-        life.trust
+        let removed = sim.hosts.pop().expect("four");
+        sim.members.pop();
+        sim.ca_state
             .set_removed_members(&[removed.options.member_id].into());
-        life.rejected.push(
+        sim.rejected.push(
             removed
                 .manager()
-                .own
+                .certs
                 .get(CertUse::Admin)
                 .expect("issued")
                 .chain
                 .clone(),
         );
 
-        let (_, revoked) = life.issue("thief", 20 * YEAR_S);
+        let (_, revoked) = sim.issue("thief", 20 * YEAR_S);
         let revocation = Revocation {
             subject: Some(Subject::Serial(revoked.serial.as_bytes().to_vec().into())),
             ..Revocation::default()
         };
-        life.apply(&at(life.now_s, Op::Deny(revocation)));
-        life.rejected.push(revoked);
+        sim.apply(&at(sim.now_s, Op::Deny(revocation)));
+        sim.rejected.push(revoked);
 
-        let (managed, chain) = life.issue("app", 90 * DAY_S);
-        fs::write(life.dir.join("app/app.key"), "").expect("writes");
+        let (managed, chain) = sim.issue("app", 90 * DAY_S);
+        fs::write(sim.dir.join("app/app.key"), "").expect("writes");
         managed.install(&chain).expect("writes");
-        life.managed = Some(managed);
-        life.settle();
-        life
+        sim.managed = Some(managed);
+        sim.settle();
+        sim
     }
 
     fn add_member(&mut self, id: u8) {
@@ -151,7 +151,7 @@ impl Life {
             tls_policy: kvorum_pki::tls::TlsPolicy::default(),
             pki_dir: self.dir.join(id.to_string()),
             member_id: MemberId(id.into()),
-            lives: CertificateLifetimes {
+            lifetimes: CertificateLifetimes {
                 node: days(30),
                 client: days(90),
                 console: days(90),
@@ -172,7 +172,7 @@ impl Life {
             migrate_ca(
                 &first.options.pki_dir,
                 &options.pki_dir,
-                &self.trust,
+                &self.ca_state,
                 &member,
             )
             .expect("issues");
@@ -189,7 +189,7 @@ impl Life {
         self.hosts.push(Host {
             options,
             manager: None,
-            trust: self.trust.clone(),
+            ca_state: self.ca_state.clone(),
             address: Ipv4Addr::new(10, 0, 0, id),
             clock_offset_s: 0,
             estimator: TimeEstimator::new(0, None),
@@ -229,21 +229,21 @@ impl Life {
     }
 
     fn sign(&mut self, order: ClientCertificateOrder, now_s: i64) -> CertificateChain {
-        let (chain, listing) = order
-            .sign(&self.hosts[0].manager().keys, &self.trust, now_s)
+        let (chain, op) = order
+            .sign(&self.hosts[0].manager().keys, &self.ca_state, now_s)
             .expect("signs");
-        self.apply(&at(now_s, listing));
+        self.apply(&at(now_s, op));
         chain
     }
 
     fn apply(&mut self, change: &CaOp) {
         let members = ClusterMembership::initial(self.members.clone());
-        let applied = self.trust.apply(change, &members, &mut Vec::new());
+        let applied = self.ca_state.apply(change, &members, &mut Vec::new());
         assert!(applied.is_ok(), "seed {}: {applied:?}", self.seed);
     }
 
     /// Returns a number below `end`. (SplitMix64)
-    fn below(&mut self, end: i64) -> i64 {
+    fn random_below(&mut self, end: i64) -> i64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -251,8 +251,8 @@ impl Life {
     }
 
     /// Returns at least one host, and often all.
-    fn some_hosts(&mut self) -> Vec<usize> {
-        let mask = (1 + self.below(10)).min(7);
+    fn random_hosts(&mut self) -> Vec<usize> {
+        let mask = (1 + self.random_below(10)).min(7);
         (0..3).filter(|host| mask & (1 << host) != 0).collect()
     }
 
@@ -265,7 +265,7 @@ impl Life {
         host.uptime_s = 0;
     }
 
-    /// Lets time pass. Then each running member does what its certificate manager does every second.
+    /// Advances time, then runs one certificate manager pass on each running member.
     fn tick(&mut self, seconds: i64) {
         self.now_s += seconds;
         let all = 0..self.hosts.len();
@@ -289,7 +289,7 @@ impl Life {
             .clone()
             .filter(|host| !peers_of(*host).is_empty())
             .collect();
-        let pick = usize::try_from(self.below(6)).expect("small");
+        let pick = usize::try_from(self.random_below(6)).expect("small");
         let leader = connected.get(pick % connected.len().max(1)).copied();
 
         let unreachable: Vec<MemberId> = all
@@ -314,11 +314,11 @@ impl Life {
                     .estimate(own_ms, &peers_ms, host.uptime_s.unsigned_abs() * 1000);
             host.time = Some(time);
             if is_current {
-                host.trust = self.trust.clone();
+                host.ca_state = self.ca_state.clone();
             }
 
             let view = ClusterView {
-                trust: &host.trust,
+                ca_state: &host.ca_state,
                 time,
                 member_name: &self.members[index].name,
                 members: &self.members,
@@ -350,7 +350,7 @@ impl Life {
             }
 
             if let Some(managed) = self.managed.clone().filter(|_| index == 0 && is_current)
-                && let Some(order) = managed.check(&self.trust, time.now_s()).expect("checks")
+                && let Some(order) = managed.check(&self.ca_state, time.now_s()).expect("checks")
             {
                 managed
                     .install(&self.sign(order, time.now_s()))
@@ -365,7 +365,7 @@ impl Life {
         (0..steps).for_each(|_| self.tick(seconds / steps));
     }
 
-    /// Sets all clocks right, starts all hosts, and gives them a few seconds.
+    /// Corrects all clocks, starts all hosts, and runs for a few seconds.
     fn settle(&mut self) {
         for host in 0..self.hosts.len() {
             self.hosts[host].clock_offset_s = 0;
@@ -376,16 +376,16 @@ impl Life {
         (0..3).for_each(|_| self.tick(2));
     }
 
-    /// Does something to the cluster, and returns its description.
-    fn disturb(&mut self) -> String {
-        let hosts = self.some_hosts();
-        match self.below(4) {
+    /// Injects a random fault and returns its description.
+    fn inject_fault(&mut self) -> String {
+        let hosts = self.random_hosts();
+        match self.random_below(4) {
             0 => {
-                let seconds = self.below(2 * YEAR_S);
+                let seconds = self.random_below(2 * YEAR_S);
                 hosts
                     .iter()
                     .for_each(|host| self.hosts[*host].manager = None);
-                // The members that stay up go through the last weeks step by step.
+                // Simulate the last weeks in small steps for the members that stay up.
                 let last_s = seconds.min(20 * DAY_S);
                 self.tick(seconds - last_s);
                 self.run(last_s);
@@ -400,8 +400,8 @@ impl Life {
                     400 * DAY_S,
                     30 * YEAR_S,
                 ];
-                let offset_s = offsets[usize::try_from(self.below(6)).expect("small")];
-                let reboots = self.below(2) == 0;
+                let offset_s = offsets[usize::try_from(self.random_below(6)).expect("small")];
+                let reboots = self.random_below(2) == 0;
 
                 for host in &hosts {
                     self.hosts[*host].clock_offset_s = offset_s;
@@ -410,7 +410,7 @@ impl Life {
                     }
                 }
 
-                let seconds = self.below(2 * DAY_S);
+                let seconds = self.random_below(2 * DAY_S);
                 (0..2).for_each(|_| self.tick(seconds / 2));
                 format!(
                     "clocks of {hosts:?} at {:+} days, reboot: {reboots}",
@@ -423,14 +423,14 @@ impl Life {
                         Ipv4Addr::from_bits(self.hosts[*host].address.to_bits() + 256);
                     self.boot(*host);
                 }
-                let seconds = self.below(60 * DAY_S);
+                let seconds = self.random_below(60 * DAY_S);
                 self.run(seconds);
                 format!("{hosts:?} moved")
             }
         }
     }
 
-    /// Checks the cluster as members and clients with right clocks see it.
+    /// Checks the cluster from the perspective of members and of clients with correct clocks.
     fn check(&self) -> Result<(), Box<dyn std::error::Error>> {
         let mut roots = rustls::RootCertStore::empty();
         roots.add_parsable_certificates(certificates_from_pem(&fs::read(
@@ -450,21 +450,21 @@ impl Life {
                 return Err(format!("host {index} rejects a peer").into());
             }
 
-            let node = &host.manager().own.node().chain;
+            let node = &host.manager().certs.node().chain;
             let name = ServerName::from(std::net::IpAddr::V4(host.address));
             client.verify_server_cert(node.leaf(), &node.certificates[1..], &name, &[], now)?;
 
             let trusted = host.manager().listeners.trust.borrow();
             let admin = &host
                 .manager()
-                .own
+                .certs
                 .get(CertUse::Admin)
                 .ok_or("no administrator")?
                 .chain;
             trusted.verify_client(&app.certificates, self.now_s)?;
             trusted.verify_client(&admin.certificates, self.now_s)?;
 
-            // Without dates, as a member's clock may show any.
+            // Ignore validity periods, because a member's clock may show any time.
             let is_accepted = |chain: &CertificateChain| {
                 trusted
                     .verify_chain(&chain.certificates, CertificatePurpose::Client)
@@ -479,52 +479,52 @@ impl Life {
     }
 }
 
-fn live(seed: u64) {
-    let mut life = Life::new(seed);
-    let end_s = life.now_s + 10 * YEAR_S;
-    let mut rotation_s = Some(life.now_s + life.below(8 * YEAR_S));
-    let first_root = *life.trust.roots.keys().next().expect("one root");
+fn simulate(seed: u64) {
+    let mut sim = Simulation::new(seed);
+    let end_s = sim.now_s + 10 * YEAR_S;
+    let mut rotation_s = Some(sim.now_s + sim.random_below(8 * YEAR_S));
+    let first_root = *sim.ca_state.roots.keys().next().expect("one root");
 
     let mut steps = Vec::new();
-    while life.now_s < end_s || rotation_s.is_some() {
-        if rotation_s.take_if(|at_s| *at_s <= life.now_s).is_some() {
-            let keys = &life.hosts[0].manager().keys;
-            let op = begin(keys, &life.trust, FeatureLevel::UNATTENDED, None, "test")
+    while sim.now_s < end_s || rotation_s.is_some() {
+        if rotation_s.take_if(|at_s| *at_s <= sim.now_s).is_some() {
+            let keys = &sim.hosts[0].manager().keys;
+            let op = start_op(keys, &sim.ca_state, FeatureLevel::UNATTENDED, None, "test")
                 .expect("generates");
-            life.apply(&at(life.now_s, op));
+            sim.apply(&at(sim.now_s, op));
             steps.push("root rotation".to_owned());
         }
 
-        steps.push(life.disturb());
-        life.settle();
-        if let Err(error) = life.check() {
+        steps.push(sim.inject_fault());
+        sim.settle();
+        if let Err(error) = sim.check() {
             panic!("seed {seed}: {error} after {steps:#?}");
         }
     }
 
-    // The settled time may lag by ten years, which takes 400 days to make up.
+    // The settled time may lag by ten years, which takes 400 days to catch up.
     for _ in 0..60 {
-        if life.trust.rotation().is_some() {
-            life.run(8 * DAY_S);
+        if sim.ca_state.rotation().is_some() {
+            sim.run(8 * DAY_S);
         }
     }
 
     assert!(
-        !life.trust.roots.contains_key(&first_root),
+        !sim.ca_state.roots.contains_key(&first_root),
         "seed {seed}: the rotation does not end"
     );
 }
 
 #[test]
-fn a_cluster_lives_for_ten_years() {
-    (0..4).for_each(live);
+fn cluster_survives_ten_years() {
+    (0..4).for_each(simulate);
 }
 
 #[test]
 #[ignore = "slow tier"]
-fn many_clusters_live_for_ten_years() {
+fn many_clusters_survive_ten_years() {
     // About a second each.
     let count = std::env::var("KVORUM_TEST_TEN_YEARS_SEEDS")
         .map_or(30, |count| count.parse().expect("a number"));
-    (100..100 + count).for_each(live);
+    (100..100 + count).for_each(simulate);
 }

@@ -1,4 +1,4 @@
-//! Validation of CA requests. An error names the field and the remedy.
+//! CA request validation. Each error names the field and how to fix it.
 
 use kvorum_core::ca::{CaState, TOKEN_LIFETIME_MAX_S};
 use kvorum_pki::{check_subject_name, shell_quote};
@@ -8,39 +8,38 @@ use crate::runtime::ca_key_store::CaRequestError;
 
 /// Checks the options of a new join token.
 pub(super) fn token(
-    trust: &CaState,
-    wanted: &TokenCreateRequest,
-    life_s: i64,
+    ca_state: &CaState,
+    request: &TokenCreateRequest,
+    ttl_s: i64,
 ) -> Result<(), CaRequestError> {
-    let role = wanted.role();
-    let speaks_for_a_user = matches!(role, TokenRole::Client | TokenRole::Admin);
-    if speaks_for_a_user {
-        user(trust, &wanted.name)?;
+    let role = request.role();
+    let is_for_user = matches!(role, TokenRole::Client | TokenRole::Admin);
+    if is_for_user {
+        user(ca_state, &request.name)?;
     }
 
-    if speaks_for_a_user || !wanted.name.is_empty() {
-        check_subject_name(&wanted.name)?;
+    if is_for_user || !request.name.is_empty() {
+        check_subject_name(&request.name)?;
     }
 
-    Err(CaRequestError::Field(match wanted.member_id {
-        _ if !(1..=TOKEN_LIFETIME_MAX_S).contains(&life_s) => format!(
-            "ttl: a token is valid for {TOKEN_LIFETIME_MAX_S} s (24h) at most, and {life_s} s were requested: give 1s \
-             to 24h"
-        ),
-        0 if role == TokenRole::Rejoin => {
-            "member: a token to rejoin is for one member: give its ID, as `kvorum member list` shows it".to_owned()
+    Err(CaRequestError::Field(match request.member_id {
+        _ if !(1..=TOKEN_LIFETIME_MAX_S).contains(&ttl_s) => {
+            format!("ttl: {ttl_s} s is out of range: use 1s to 24h ({TOKEN_LIFETIME_MAX_S} s)")
         }
-        id @ 1.. if role != TokenRole::Rejoin => format!(
-            "member: {id:x} is given, but only a token with --role rejoin is for an existing member: leave it out, or \
-             use that role"
-        ),
+        0 if role == TokenRole::Rejoin => {
+            "member: a rejoin token requires a member ID, as shown by `kvorum member list`"
+                .to_owned()
+        }
+        id @ 1.. if role != TokenRole::Rejoin => {
+            format!("member: {id:x} is only valid with --role rejoin: omit it, or use that role")
+        }
         _ => return Ok(()),
     }))
 }
 
 /// Rejects a certificate or token for a revoked user, as it would not be accepted.
-pub(super) fn user(trust: &CaState, user: &str) -> Result<(), CaRequestError> {
-    if trust.is_user_revoked(user) {
+pub(super) fn user(ca_state: &CaState, user: &str) -> Result<(), CaRequestError> {
+    if ca_state.is_user_revoked(user) {
         Err(user_revoked(user))
     } else {
         Ok(())
@@ -48,10 +47,10 @@ pub(super) fn user(trust: &CaState, user: &str) -> Result<(), CaRequestError> {
 }
 
 fn user_revoked(user: &str) -> CaRequestError {
-    let typed = shell_quote(user);
+    let quoted = shell_quote(user);
     CaRequestError::Precondition(format!(
-        "the user {user:?} is revoked, so that a new certificate or token would be rejected: undo that with `kvorum \
-         cert unrevoke --user={typed}`, or choose another name"
+        "the user {user:?} is revoked, so a new certificate or token would be rejected: run `kvorum cert unrevoke \
+         --user={quoted}`, or choose another name"
     ))
 }
 
@@ -59,7 +58,7 @@ fn user_revoked(user: &str) -> CaRequestError {
 mod tests {
     use super::*;
 
-    fn wanted(role: TokenRole, name: &str, member_id: u64) -> TokenCreateRequest {
+    fn request(role: TokenRole, name: &str, member_id: u64) -> TokenCreateRequest {
         TokenCreateRequest {
             role: role.into(),
             name: name.to_owned(),
@@ -69,9 +68,9 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_cannot_be_is_refused_with_its_field_and_what_helps() {
+    fn invalid_token_error_names_field_and_fix() {
         let long = "n".repeat(256);
-        for (role, name, member_id, life_s, parts) in [
+        for (role, name, member_id, ttl_s, parts) in [
             (TokenRole::Voter, "", 0, 90_000, ["ttl: ", "90000 s", "24h"]),
             (TokenRole::Voter, "", 0, -1, ["ttl: ", "-1 s", "1s to 24h"]),
             (
@@ -101,7 +100,7 @@ mod tests {
                 "",
                 255,
                 60,
-                ["member: ff", "--role rejoin", "leave it out"],
+                ["member: ff", "--role rejoin", "omit it"],
             ),
             (
                 TokenRole::Rejoin,
@@ -111,30 +110,30 @@ mod tests {
                 ["member: ", "ID", "kvorum member list"],
             ),
         ] {
-            let refused = token(&CaState::default(), &wanted(role, name, member_id), life_s);
-            let text = refused.expect_err("refused").to_string();
+            let result = token(&CaState::default(), &request(role, name, member_id), ttl_s);
+            let text = result.expect_err("invalid").to_string();
             assert!(parts.iter().all(|part| text.contains(part)), "{text}");
             assert!(!text.chars().any(char::is_control), "{text:?}");
         }
     }
 
     #[test]
-    fn a_token_that_can_be_is_not_refused() {
+    fn accepts_valid_tokens() {
         let longest = "n".repeat(255);
-        for (role, name, member_id, life_s) in [
+        for (role, name, member_id, ttl_s) in [
             (TokenRole::Voter, "", 0, 1),
             (TokenRole::Learner, &longest[..], 0, TOKEN_LIFETIME_MAX_S),
             (TokenRole::Client, "Ünïcode", 0, 60),
             (TokenRole::Rejoin, "", 7, 60),
         ] {
-            token(&CaState::default(), &wanted(role, name, member_id), life_s).expect("can be");
+            token(&CaState::default(), &request(role, name, member_id), ttl_s).expect("valid");
         }
     }
 
     #[test]
-    fn a_revoked_user_gets_nothing_and_the_text_says_how_to_take_it_back() {
+    fn revoked_user_error_suggests_unrevoke() {
         let text = user_revoked("app").to_string();
         assert!(text.contains("`kvorum cert unrevoke --user=app`"), "{text}");
-        user(&CaState::default(), "app").expect("nobody was revoked");
+        user(&CaState::default(), "app").expect("not revoked");
     }
 }

@@ -12,7 +12,8 @@ use crate::metrics::families::gauge;
 use crate::runtime::state::MemberState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Limits of the interval between saves. It equals the uptime, so that a host that often loses power makes progress.
+/// Bounds of the save interval. The interval equals the uptime, so that a host that often loses power still makes
+/// progress.
 const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(60);
 const SAVE_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 
@@ -28,16 +29,16 @@ impl ClockMonitor {
     pub(crate) fn new(shared: &MemberState) -> Self {
         Self {
             offset: gauge(
-                &shared.meters.registry,
+                &shared.metrics.registry,
                 "kvorum_clock_offset_seconds",
-                "By how much this member's clock is ahead of the time of the cluster; 0 within a minute.",
+                "Offset of this member's clock from the cluster time; 0 if within one minute.",
             ),
             next_check: Instant::now(),
             next_save: Instant::now(),
         }
     }
 
-    pub(crate) fn turn(&mut self, shared: &MemberState) {
+    pub(crate) fn tick(&mut self, shared: &MemberState) {
         let now = Instant::now();
         if now >= self.next_check {
             self.next_check = now + CHECK_INTERVAL;
@@ -57,7 +58,7 @@ impl ClockMonitor {
         }
     }
 
-    /// Updates the metric, and describes the wrong clocks.
+    /// Updates the offset metric and returns a notice if any clock is skewed.
     fn check(&self, shared: &MemberState) -> Option<String> {
         let time = shared.wall_clock().time();
         let own_offset_ms = system_unix_ms().saturating_sub(time.now_ms);

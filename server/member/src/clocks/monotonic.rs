@@ -15,7 +15,8 @@ impl MonotonicClock {
     }
 }
 
-/// Returns this host's wall clock, milliseconds since 1970; 0 before that. It may be wrong: use `WallClock` to decide.
+/// Returns the system clock in Unix milliseconds, or 0 before the epoch. It may be wrong: base decisions on
+/// `WallClock`.
 pub(crate) fn system_unix_ms() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))

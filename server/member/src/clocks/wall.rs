@@ -16,18 +16,18 @@ use rustls_pki_types::UnixTime;
 
 use crate::clocks::monotonic::{MonotonicClock, system_unix_ms};
 
-/// A time before this version was written, 2026-12-01, seconds since 1970.
-const WRITTEN_UNIX_S: i64 = 1_796_083_200;
-/// Time for which the reading of a peer counts.
+/// 2026-12-01, a date before this version was written.
+const EARLIEST_UNIX_S: i64 = 1_796_083_200;
+/// How long a peer's clock reading stays valid.
 const READING_LIFETIME: Duration = Duration::from_secs(120);
-/// File in the data directory with the settled time, milliseconds since 1970.
+/// File in the data directory that stores the settled time in Unix milliseconds.
 const FILE: &str = "clock";
 const FILE_NEW: &str = "clock.new";
 
-/// Returns the earliest time that a right clock can show, milliseconds since 1970. Packages use their build date.
+/// Returns the earliest plausible time in Unix milliseconds. Packaged builds use their build date.
 fn earliest_ms() -> i64 {
     let built_s = option_env!("SOURCE_DATE_EPOCH").and_then(|text| text.parse().ok());
-    built_s.unwrap_or(0).max(WRITTEN_UNIX_S) * 1000
+    built_s.unwrap_or(0).max(EARLIEST_UNIX_S) * 1000
 }
 
 /// Source of the time of day. Clones share their state.
@@ -38,13 +38,13 @@ pub struct WallClock(Arc<Mutex<Readings>>);
 struct Readings {
     estimator: TimeEstimator,
     monotonic: MonotonicClock,
-    /// Last reading of each peer, milliseconds since 1970, and when it arrived.
+    /// Each peer's last reading in Unix milliseconds, and when it arrived.
     peers: BTreeMap<MemberId, (i64, Instant)>,
 }
 
 impl Readings {
-    /// Returns what the clocks of the peers show now.
-    fn of_peers(&self) -> impl Iterator<Item = (MemberId, i64)> {
+    /// Extrapolates the peers' readings to the current time.
+    fn peer_times(&self) -> impl Iterator<Item = (MemberId, i64)> {
         self.peers.iter().filter_map(|(id, (unix_ms, arrived))| {
             let age = Some(arrived.elapsed()).filter(|age| *age < READING_LIFETIME)?;
             Some((
@@ -66,22 +66,22 @@ impl Default for WallClock {
 }
 
 impl WallClock {
-    /// Returns the time of the cluster.
+    /// Returns the cluster time.
     #[must_use]
     pub fn time(&self) -> ClusterTime {
         let mut readings = self.0.lock();
-        let peers: Vec<i64> = readings.of_peers().map(|(_, unix_ms)| unix_ms).collect();
+        let peers: Vec<i64> = readings.peer_times().map(|(_, unix_ms)| unix_ms).collect();
         let monotonic_ms = readings.monotonic.now_ms();
         readings
             .estimator
             .estimate(system_unix_ms(), &peers, monotonic_ms)
     }
 
-    /// Returns by how much the clock of each peer is ahead of `time`, milliseconds.
+    /// Returns each peer's clock offset from `time` in milliseconds.
     pub(crate) fn peer_offsets(&self, time: ClusterTime) -> Vec<(MemberId, i64)> {
         let readings = self.0.lock();
         let offsets = readings
-            .of_peers()
+            .peer_times()
             .map(|(id, unix_ms)| (id, unix_ms.saturating_sub(time.now_ms)));
         offsets.collect()
     }
@@ -95,7 +95,7 @@ impl WallClock {
         };
     }
 
-    /// Continues from the settled time that the previous run has saved, if that is readable.
+    /// Restores the settled time saved by the previous run, if it is readable.
     pub(crate) fn load(&self, data_dir: &Path) {
         let saved = fs::read_to_string(data_dir.join(FILE)).ok();
         if let Some(settled_ms) = saved.and_then(|text| text.trim().parse().ok()) {

@@ -1,7 +1,7 @@
-//! Brings the member list up to date after members have moved to other addresses.
+//! Updates the member list after members have moved to new addresses.
 //!
-//! The transport uses a new address as soon as it learns of it (see `peer::addresses`). That restores the quorum, with
-//! which the address is committed here.
+//! The transport uses a new address as soon as it learns of it (see `peer::addresses`). This restores the quorum, which
+//! is then used to commit the address.
 
 use std::time::Duration;
 
@@ -16,24 +16,24 @@ use crate::cluster::membership::MembershipError;
 use crate::handle::MemberHandle;
 use crate::peer::placeholder_url;
 
-/// Interval at which the member list is compared with this member's address.
+/// How often the member list is compared with this member's address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time limits of a relocation: for each member to answer at its new address, and for all commits.
+/// Relocation timeouts: for each member to respond at its new address, and for all commits.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Reason for which members could not be relocated.
+/// Error from relocating members.
 #[derive(Debug, thiserror::Error)]
 pub enum RelocateError {
-    /// No member has this name or id.
+    /// No member has this name or ID.
     #[error("unknown member {0:?}\n`kvorum member list` shows the names")]
     UnknownMember(String),
-    /// The text is no address or host name.
-    #[error("invalid host {0:?}\nGive an IP address or a host name without a port")]
+    /// Not an IP address or host name.
+    #[error("invalid host {0:?}\nSpecify an IP address or a host name without a port")]
     InvalidHost(String),
-    /// The member does not answer at its new address.
+    /// The member does not respond at its new address.
     #[error(
-        "failed to reach member {name} at its new address: {reason}\nCheck that it is running there, or leave it out: it \
+        "failed to reach member {name} at its new address: {reason}\nCheck that it is running there, or omit it: it \
          announces its address when it reaches another member"
     )]
     Unreachable {
@@ -42,9 +42,9 @@ pub enum RelocateError {
         /// Last error.
         reason: String,
     },
-    /// The members that were reached are no quorum.
+    /// The reachable members do not form a quorum.
     #[error(
-        "failed to update the member list: no quorum\nName the new address of every member that has moved"
+        "failed to update the member list: no quorum\nSpecify the new address of every member that has moved"
     )]
     NoQuorum,
     /// The member list does not accept the new URLs.
@@ -56,7 +56,8 @@ impl MemberHandle {
     /// Commits this member's peer URLs if it announces them or is the only member. Call it when the member is ready. If
     /// the first attempt fails, a task of the current runtime retries.
     ///
-    /// The URLs are committed once for each start, so that two processes with one identity do not take turns.
+    /// The URLs are committed only once per start, so that two processes with the same identity do not keep overwriting
+    /// each other.
     pub async fn commit_own_address(&self) {
         tokio::spawn(self.clone().commit_announced_addresses());
 
@@ -88,25 +89,25 @@ impl MemberHandle {
     /// Commits the addresses of peers that fail to do so themselves. If a peer and the leader have both moved, neither
     /// knows where the other is.
     async fn commit_announced_addresses(self) {
-        let mut earlier = Vec::new();
+        let mut previous = Vec::new();
         while !self.shared.is_stopping() {
             sleep(CHECK_INTERVAL).await;
             let moved = self.shared.peers.moved_peers();
-            for (id, urls) in moved.iter().filter(|peer| earlier.contains(*peer)) {
+            for (id, urls) in moved.iter().filter(|peer| previous.contains(*peer)) {
                 if let Err(error) = self.commit_address(*id, urls).await {
                     tracing::debug!(%error, "failed to update the address of a peer; retrying");
                 }
             }
-            earlier = moved;
+            previous = moved;
         }
     }
 
-    /// Connects to members at new hosts and commits their addresses, and this member's. It needs no quorum to begin with.
-    /// Each move is a member's name or id, and its hosts separated by commas. Schemes and ports do not change.
+    /// Connects to members at new hosts and commits their addresses and this member's. Works without an initial quorum.
+    /// Each move is a member name or ID and a comma-separated list of hosts. Schemes and ports are unchanged.
     ///
     /// # Errors
-    /// Returns an error if a name or host is invalid, a member does not answer, or there is still no quorum. Nothing is
-    /// committed unless every named member has answered at its new address.
+    /// Fails if a name or host is invalid, a member does not respond, or there is still no quorum. Nothing is committed
+    /// unless every named member has responded at its new address.
     pub async fn relocate(
         &self,
         moves: &[(String, String)],
@@ -125,7 +126,7 @@ impl MemberHandle {
             let id = MemberId(member.id);
             let urls = urls_at(member, hosts)?;
 
-            // This member's own settings say where it is.
+            // This member's address comes from its own configuration.
             if id != own {
                 probes.push(self.probe(name, id, urls.clone()));
                 targets.push((id, urls));
@@ -154,7 +155,7 @@ impl MemberHandle {
         committed.unwrap_or(Err(RelocateError::NoQuorum))
     }
 
-    /// Checks that a member answers at these URLs.
+    /// Checks that a member responds at these URLs.
     async fn probe(
         &self,
         name: &str,
@@ -167,13 +168,13 @@ impl MemberHandle {
         let reason = match self
             .shared
             .peers
-            .ask_later(&urls, request, PROBE_TIMEOUT)
+            .request(&urls, request, PROBE_TIMEOUT)
             .await
         {
             Ok(Ok(peer_response::Told::Status(status))) if status.member_id == id.0 => {
                 return Ok(());
             }
-            Ok(Ok(_)) => "another member answers there".to_owned(),
+            Ok(Ok(_)) => "the address belongs to another member".to_owned(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => Error::Stopped.to_string(),
         };

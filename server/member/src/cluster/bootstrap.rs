@@ -1,8 +1,9 @@
-//! Bootstrap of a member: it creates a cluster, joins one, or continues with its data directory. (etcd:
+//! Member bootstrap: creates a cluster, joins one, or resumes from the data directory. (etcd:
 //! server/etcdserver/bootstrap.go)
 //!
-//! A member that has lost its files must not return under its old identity, as it has forgotten votes that it cast and
-//! entries that it acknowledged. A member with an empty directory therefore asks its peers if they know it already.
+//! A member that has lost its data must not return under its old ID, because it has forgotten votes that it cast and
+//! entries that it acknowledged. A member with an empty data directory therefore checks whether its peers have seen it
+//! run.
 
 #[cfg(test)]
 mod tests;
@@ -20,21 +21,21 @@ use kvorum_storage::{MemberOrigin, StoredIdentity, StoredMember};
 
 use crate::cluster::identity::{cluster_id, known_member, member_id};
 use crate::options::{ClusterState, InitialMember, MemberOptions};
-use crate::peer::{AskError, Peers};
+use crate::peer::Peers;
 use crate::version::CLUSTER_VERSION;
 
-/// Time for which a new cluster's members wait for each other's response. (etcd: bootstrap timeout)
-const FOUNDING_PATIENCE: Duration = Duration::from_secs(1);
-/// Time for which a joining member waits until a peer knows it: peers apply its addition one after another.
-const JOINING_PATIENCE: Duration = Duration::from_secs(5);
+/// How long the members of a new cluster wait for each other's responses. (etcd: bootstrap timeout)
+const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a joining member waits for its peers to apply the configuration change that added it.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Reason for which a member cannot start.
+/// Error that prevents a member from starting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BootstrapError {
-    /// Settings that contradict each other or the cluster. The text is etcd's where etcd has one.
+    /// The settings contradict each other or the cluster. Uses etcd's message where there is one.
     #[error("{0}")]
     InvalidConfig(String),
-    /// The cluster knows this member as started, or the files belong to another member. The text says what to do.
+    /// The member has run before, or the data belongs to another member. The message includes recovery steps.
     #[error("{0}")]
     AlreadyStarted(String),
     /// The cluster has removed this member.
@@ -44,45 +45,34 @@ pub enum BootstrapError {
 
 /// Queries members of an existing cluster.
 pub(crate) trait RemoteMembers {
-    /// Queries all members at once, each by its list of URLs.
-    fn members(
-        &self,
-        urls: &[Vec<String>],
-        patience: Duration,
-    ) -> Vec<Result<PeerMembersResponse, String>>;
+    /// Queries all members concurrently, each by its list of URLs. Returns the responses of those that responded.
+    fn members(&self, urls: &[Vec<String>], timeout: Duration) -> Vec<PeerMembersResponse>;
 }
 
 impl RemoteMembers for Peers {
-    fn members(
-        &self,
-        urls: &[Vec<String>],
-        patience: Duration,
-    ) -> Vec<Result<PeerMembersResponse, String>> {
+    fn members(&self, urls: &[Vec<String>], timeout: Duration) -> Vec<PeerMembersResponse> {
         let request = || PeerRequest {
             ask: Some(Ask::Members(PeerMembersRequest {})),
         };
-        let ask = |urls: &Vec<String>| self.ask_later(urls, request(), patience);
-        let asked: Vec<_> = urls.iter().map(ask).collect();
-        let answer = |told| match told {
-            Ok(Ok(Told::Members(reply))) => Ok(reply),
-            Ok(Ok(_)) => Err("the response does not match the request".to_owned()),
-            Ok(Err(error)) => Err(AskError::to_string(&error)),
-            Err(_) => Err("the member is stopping".to_owned()),
-        };
+        let send = |urls: &Vec<String>| self.request(urls, request(), timeout);
+        let pending: Vec<_> = urls.iter().map(send).collect();
 
-        asked
+        pending
             .into_iter()
-            .map(|asked| answer(asked.blocking_recv()))
+            .filter_map(|receiver| match receiver.blocking_recv() {
+                Ok(Ok(Told::Members(response))) => Some(response),
+                _ => None,
+            })
             .collect()
     }
 }
 
-fn list(urls: &[String]) -> String {
+fn join_urls(urls: &[String]) -> String {
     urls.join(",")
 }
 
 /// Formats members as in the settings: `a=http://x:1,a=http://x:2,b=…`.
-fn shown(members: &[InitialMember]) -> String {
+fn format_members(members: &[InitialMember]) -> String {
     let entries = members.iter().flat_map(|m| {
         m.peer_urls
             .iter()
@@ -94,16 +84,16 @@ fn shown(members: &[InitialMember]) -> String {
 /// Returns the identity for an empty data directory.
 ///
 /// # Errors
-/// Returns an error if the settings are invalid or running members contradict them.
+/// Fails if the settings are invalid or contradict the running members.
 pub(crate) fn bootstrap_new_member(
     options: &MemberOptions,
-    elders: &dyn RemoteMembers,
+    remote: &dyn RemoteMembers,
 ) -> Result<StoredIdentity, BootstrapError> {
     let own_urls = peer_urls(&options.peer_urls)
-        .map_err(|_| settings(format!("{:?} is no list of peer URLs", options.peer_urls)))?;
+        .map_err(|_| invalid_config(format!("invalid peer URLs {:?}", options.peer_urls)))?;
     let initial = initial_members(options, &own_urls)?;
     let Some(own) = initial.iter().find(|m| m.name == options.name) else {
-        return Err(settings(format!(
+        return Err(invalid_config(format!(
             "couldn't find local name {:?} in the initial cluster configuration",
             options.name
         )));
@@ -115,22 +105,22 @@ pub(crate) fn bootstrap_new_member(
         .flat_map(|m| &m.peer_urls)
         .all(|url| seen.insert(url))
     {
-        let shown = shown(&initial);
-        return Err(settings(format!(
-            "initial cluster {shown} has duplicate url"
+        let members = format_members(&initial);
+        return Err(invalid_config(format!(
+            "initial cluster {members} has duplicate url"
         )));
     }
 
     match options.cluster_state {
         ClusterState::New => {
             check_advertised(own, &own_urls)?;
-            found(options, &initial, own, elders)
+            create_cluster(options, &initial, own, remote)
         }
-        ClusterState::Existing => join(options, &initial, own, elders),
+        ClusterState::Existing => join(options, &initial, own, remote),
     }
 }
 
-fn settings(text: String) -> BootstrapError {
+fn invalid_config(text: String) -> BootstrapError {
     BootstrapError::InvalidConfig(text)
 }
 
@@ -146,11 +136,11 @@ fn initial_members(
         }]);
     }
 
-    let plain = |m: &InitialMember| {
+    let normalize = |m: &InitialMember| {
         let urls = peer_urls(&m.peer_urls);
         let peer_urls = urls.map_err(|_| {
-            settings(format!(
-                "initial-cluster: {:?} are no peer URLs",
+            invalid_config(format!(
+                "initial-cluster: invalid peer URLs {:?}",
                 m.peer_urls
             ))
         })?;
@@ -160,11 +150,11 @@ fn initial_members(
             peer_urls,
         })
     };
-    options.initial_cluster.iter().map(plain).collect()
+    options.initial_cluster.iter().map(normalize).collect()
 }
 
 fn check_advertised(own: &InitialMember, advertised: &[String]) -> Result<(), BootstrapError> {
-    let lacks = |there: &[String], url: &&String| !there.contains(url);
+    let lacks = |urls: &[String], url: &&String| !urls.contains(url);
     let name = &own.name;
     let row = |url: &String| format!("{name}={url}");
     let not_advertised: Vec<_> = own
@@ -174,10 +164,10 @@ fn check_advertised(own: &InitialMember, advertised: &[String]) -> Result<(), Bo
         .map(row)
         .collect();
     if !not_advertised.is_empty() {
-        return Err(settings(format!(
+        return Err(invalid_config(format!(
             "--initial-cluster has {} but missing from --initial-advertise-peer-urls={}",
-            list(&not_advertised),
-            list(advertised)
+            join_urls(&not_advertised),
+            join_urls(advertised)
         )));
     }
 
@@ -187,21 +177,21 @@ fn check_advertised(own: &InitialMember, advertised: &[String]) -> Result<(), Bo
         .cloned()
         .collect();
     if !not_listed.is_empty() {
-        return Err(settings(format!(
+        return Err(invalid_config(format!(
             "--initial-advertise-peer-urls has {} but missing from --initial-cluster={}",
-            list(&not_listed),
-            shown(std::slice::from_ref(own))
+            join_urls(&not_listed),
+            format_members(std::slice::from_ref(own))
         )));
     }
 
     Ok(())
 }
 
-fn found(
+fn create_cluster(
     options: &MemberOptions,
     initial: &[InitialMember],
     own: &InitialMember,
-    elders: &dyn RemoteMembers,
+    remote: &dyn RemoteMembers,
 ) -> Result<StoredIdentity, BootstrapError> {
     let new_member = |m: &InitialMember| StoredMember {
         id: member_id(&m.peer_urls, &options.cluster_token),
@@ -220,12 +210,8 @@ fn found(
 
     let others = others(initial, own);
     if !others.is_empty() {
-        for reply in elders
-            .members(&others, FOUNDING_PATIENCE)
-            .into_iter()
-            .flatten()
-        {
-            check_founding(&identity, own, &reply)?;
+        for response in remote.members(&others, BOOTSTRAP_TIMEOUT) {
+            check_not_started(&identity, own, &response)?;
         }
     }
 
@@ -238,49 +224,49 @@ fn others(initial: &[InitialMember], own: &InitialMember) -> Vec<Vec<String>> {
 }
 
 /// Checks the response of a running member: it must know this member as not yet started.
-fn check_founding(
+fn check_not_started(
     identity: &StoredIdentity,
     own: &InitialMember,
-    reply: &PeerMembersResponse,
+    response: &PeerMembersResponse,
 ) -> Result<(), BootstrapError> {
     let id = identity.member_id;
-    if reply.cluster_id != identity.cluster_id.0 {
-        return Err(of_other_cluster(identity, own, reply));
+    if response.cluster_id != identity.cluster_id.0 {
+        return Err(cluster_mismatch(identity, own, response));
     }
-    if reply.removed.contains(&id.0) {
+    if response.removed.contains(&id.0) {
         return Err(removed(id));
     }
 
-    match reply.members.iter().find(|m| m.id == id.0) {
+    match response.members.iter().find(|m| m.id == id.0) {
         Some(known) if !is_started(known) => Ok(()),
         _ => Err(already_bootstrapped(id, own)),
     }
 }
 
-fn of_other_cluster(
+fn cluster_mismatch(
     identity: &StoredIdentity,
     own: &InitialMember,
-    reply: &PeerMembersResponse,
+    response: &PeerMembersResponse,
 ) -> BootstrapError {
-    // The first leader sets the version. Whoever has no members is joining.
+    // The first leader sets the cluster version. A peer with an empty member list is joining an existing cluster.
     let had_leader =
-        !reply.cluster_version.is_empty() || reply.leader != 0 || reply.members.is_empty();
-    let way_out = if had_leader {
+        !response.cluster_version.is_empty() || response.leader != 0 || response.members.is_empty();
+    let hint = if had_leader {
         format!(
             "to join that cluster, add this member with `kvorum member add {} --peer-urls {}` and start with \
              --initial-cluster-state existing",
             kvorum_pki::shell_quote(&own.name),
-            kvorum_pki::shell_quote(&list(&own.peer_urls))
+            kvorum_pki::shell_quote(&join_urls(&own.peer_urls))
         )
     } else {
-        "that cluster has never had a leader: if that member was first started with another initial-cluster, stop \
+        "that cluster has never had a leader: if that member was first started with a different initial-cluster, stop \
                  it, move its data directory aside, and start it again"
             .to_owned()
     };
 
     BootstrapError::AlreadyStarted(format!(
-        "the member {:x} in initial-cluster belongs to cluster {:x}, and these settings make cluster {:x}: {way_out}",
-        reply.member_id, reply.cluster_id, identity.cluster_id.0,
+        "the member {:x} in initial-cluster belongs to cluster {:x}, but these settings define cluster {:x}: {hint}",
+        response.member_id, response.cluster_id, identity.cluster_id.0,
     ))
 }
 
@@ -291,7 +277,7 @@ fn is_started(member: &pb::Member) -> bool {
 
 fn removed(id: MemberId) -> BootstrapError {
     BootstrapError::Removed(format!(
-        "member {:x} was removed from its cluster, and its id is never used again: move the data directory aside, add a \
+        "member {:x} was removed from its cluster, and its ID cannot be reused: move the data directory aside, add a \
          new member with `kvorum member add`, and start it with --initial-cluster-state existing",
         id.0
     ))
@@ -300,10 +286,10 @@ fn removed(id: MemberId) -> BootstrapError {
 fn already_bootstrapped(id: MemberId, own: &InitialMember) -> BootstrapError {
     BootstrapError::AlreadyStarted(format!(
         "member {id:x} has already been bootstrapped: the cluster knows it, but its data directory is empty. Data that \
-         it acknowledged is lost, so it must not start under the same id. On a running member: `kvorum member replace \
+         it acknowledged is lost, so it must not start under the same ID. On a running member: `kvorum member replace \
          {id:x} --name {} --peer-urls {}`; then start here with --initial-cluster-state existing",
         own.name,
-        list(&own.peer_urls),
+        join_urls(&own.peer_urls),
         id = id.0,
     ))
 }
@@ -312,28 +298,34 @@ fn join(
     options: &MemberOptions,
     initial: &[InitialMember],
     own: &InitialMember,
-    elders: &dyn RemoteMembers,
+    remote: &dyn RemoteMembers,
 ) -> Result<StoredIdentity, BootstrapError> {
     let others = others(initial, own);
-    let begin = std::time::Instant::now();
+    let start = std::time::Instant::now();
     loop {
-        let left = JOINING_PATIENCE.saturating_sub(begin.elapsed());
-        let joined = join_once(initial, own, &others, elders, left.max(FOUNDING_PATIENCE));
+        let remaining = JOIN_TIMEOUT.saturating_sub(start.elapsed());
+        let joined = join_once(
+            initial,
+            own,
+            &others,
+            remote,
+            remaining.max(BOOTSTRAP_TIMEOUT),
+        );
         match joined {
             Ok(identity) => return Ok(identity),
             // The response may come from a member that has not applied the addition yet.
-            Err(BootstrapError::InvalidConfig(text)) if left.is_zero() => {
+            Err(BootstrapError::InvalidConfig(text)) if remaining.is_zero() => {
                 return Err(BootstrapError::InvalidConfig(text));
             }
             Err(BootstrapError::InvalidConfig(text)) => {
                 tracing::info!(
                     name = options.name,
                     reason = text,
-                    "not a member yet; trying again"
+                    "not a member yet; retrying"
                 );
                 std::thread::sleep(options.heartbeat_interval.max(Duration::from_millis(100)));
             }
-            Err(refused) => return Err(refused),
+            Err(error) => return Err(error),
         }
     }
 }
@@ -342,48 +334,46 @@ fn join_once(
     initial: &[InitialMember],
     own: &InitialMember,
     others: &[Vec<String>],
-    elders: &dyn RemoteMembers,
-    patience: Duration,
+    remote: &dyn RemoteMembers,
+    timeout: Duration,
 ) -> Result<StoredIdentity, BootstrapError> {
-    let replies: Vec<_> = elders
-        .members(others, patience)
-        .into_iter()
-        .flatten()
-        .collect();
+    let responses = remote.members(others, timeout);
 
-    // Use the response of the member with the most information.
-    let reply = replies
+    // Use the most up-to-date member list.
+    let response = responses
         .iter()
         .max_by_key(|r| (r.members.len(), r.removed.len()));
-    let Some(reply) = reply else {
-        return Err(settings(
+    let Some(response) = response else {
+        return Err(invalid_config(
             "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
                 .into(),
         ));
     };
 
-    let of_other = replies.iter().find(|r| r.cluster_id != reply.cluster_id);
-    if let Some(other) = of_other {
+    let mismatch = responses
+        .iter()
+        .find(|r| r.cluster_id != response.cluster_id);
+    if let Some(other) = mismatch {
         return Err(BootstrapError::AlreadyStarted(format!(
             "initial-cluster names members of two clusters: {:x} is in {:x}, {:x} in {:x}",
-            reply.member_id, reply.cluster_id, other.member_id, other.cluster_id
+            response.member_id, response.cluster_id, other.member_id, other.cluster_id
         )));
     }
 
-    let validating = |text: String| {
-        settings(format!(
+    let validation_error = |text: String| {
+        invalid_config(format!(
             "error validating peerURLs {}: {text}",
-            shown(initial)
+            format_members(initial)
         ))
     };
-    if reply.members.len() != initial.len() {
-        return Err(validating("member count is unequal".into()));
+    if response.members.len() != initial.len() {
+        return Err(validation_error("member count is unequal".into()));
     }
 
-    for member in &reply.members {
+    for member in &response.members {
         let urls = peer_urls(&member.peer_ur_ls).unwrap_or_default();
         if !initial.iter().any(|m| m.peer_urls == urls) {
-            return Err(validating(format!(
+            return Err(validation_error(format!(
                 "PeerURLs: no match found for existing member ({:x}, {:?})",
                 member.id, member.peer_ur_ls
             )));
@@ -391,74 +381,72 @@ fn join_once(
     }
 
     let is_own = |m: &&pb::Member| peer_urls(&m.peer_ur_ls).as_deref() == Ok(&own.peer_urls[..]);
-    let Some(known) = reply.members.iter().find(is_own) else {
-        return Err(validating("member count is unequal".into()));
+    let Some(known) = response.members.iter().find(is_own) else {
+        return Err(validation_error("member count is unequal".into()));
     };
     if is_started(known) {
         return Err(already_bootstrapped(MemberId(known.id), own));
     }
 
-    check_version(reply)?;
+    check_version(response)?;
     Ok(StoredIdentity {
-        cluster_id: ClusterId(reply.cluster_id),
+        cluster_id: ClusterId(response.cluster_id),
         member_id: MemberId(known.id),
         name: own.name.clone(),
         origin: MemberOrigin::Joined,
-        members: reply.members.iter().map(known_member).collect(),
+        members: response.members.iter().map(known_member).collect(),
     })
 }
 
 /// Rejects a cluster of a later version, whose messages this build may not understand.
-fn check_version(reply: &PeerMembersResponse) -> Result<(), BootstrapError> {
-    let numbers = |text: &str| -> Option<(u32, u32)> {
+fn check_version(response: &PeerMembersResponse) -> Result<(), BootstrapError> {
+    let parse_version = |text: &str| -> Option<(u32, u32)> {
         let (major, rest) = text.split_once('.')?;
         let minor = rest.split('.').next()?;
         Some((major.parse().ok()?, minor.parse().ok()?))
     };
-    let own = numbers(CLUSTER_VERSION);
-    if reply.cluster_version.is_empty() || numbers(&reply.cluster_version) <= own {
+    let own = parse_version(CLUSTER_VERSION);
+    if response.cluster_version.is_empty() || parse_version(&response.cluster_version) <= own {
         return Ok(());
     }
 
     Err(BootstrapError::AlreadyStarted(format!(
         "incompatible with current running cluster: its version is {}, this build has {}; install the newer version \
          here",
-        reply.cluster_version, CLUSTER_VERSION
+        response.cluster_version, CLUSTER_VERSION
     )))
 }
 
 fn name_taken(name: &str, owner: MemberId) -> BootstrapError {
     BootstrapError::InvalidConfig(format!(
-        "the name {name:?} belongs to member {:x} already: give this one another with --name, or leave --name out to keep \
-         the one that it has",
+        "the name {name:?} already belongs to member {:x}: choose a different --name, or omit --name to keep the \
+         current one",
         owner.0
     ))
 }
 
 /// Checks that an existing data directory belongs to this member: no other known member has its name or peer URLs.
-///
-/// # Errors
-/// Returns an error if the settings are those of another member.
 pub(crate) fn verify_existing_member(
     identity: &StoredIdentity,
     options: &MemberOptions,
 ) -> Result<(), BootstrapError> {
     let urls = peer_urls(&options.peer_urls).unwrap_or_default();
-    let shares = |m: &&StoredMember| m.peer_urls.iter().any(|url| urls.contains(url));
+    let shares_url = |m: &&StoredMember| m.peer_urls.iter().any(|url| urls.contains(url));
     let own = identity.members.iter().find(|m| m.id == identity.member_id);
     let has_moved = options.may_move && options.name == identity.name;
-    let is_own = has_moved || own.is_some_and(|m| shares(&m));
-    let rest = identity
+    let is_own = has_moved || own.is_some_and(|m| shares_url(&m));
+    let other_members = identity
         .members
         .iter()
         .filter(|m| m.id != identity.member_id);
-    let namesake = || {
-        rest.clone()
+    let same_name = || {
+        other_members
+            .clone()
             .find(|m| m.name == options.name && !m.name.is_empty())
     };
-    let Some(other) = rest.clone().find(|m| !is_own && shares(m)) else {
-        // A duplicate name from before is no reason to refuse the start.
-        return match namesake().filter(|_| options.name != identity.name) {
+    let Some(other) = other_members.clone().find(|m| !is_own && shares_url(m)) else {
+        // A preexisting duplicate name does not prevent startup.
+        return match same_name().filter(|_| options.name != identity.name) {
             Some(other) => Err(name_taken(&options.name, other.id)),
             None => Ok(()),
         };
@@ -467,16 +455,16 @@ pub(crate) fn verify_existing_member(
     let dir = options.data_dir.display();
     Err(BootstrapError::AlreadyStarted(format!(
         "{dir} holds the files of member {:x} ({}), but this process is configured as {} at {}, which is member {:x}: \
-         a member cannot use the files of another. Restore its own. If they are lost: move {dir} aside, on a running \
-         member `kvorum member replace {:x} --name {} --peer-urls {}`, then start here with --initial-cluster-state \
-         existing",
+         a member cannot use another member's files. Restore its own files. If they are lost, move {dir} aside, run \
+         `kvorum member replace {:x} --name {} --peer-urls {}` on a running member, then start here with \
+         --initial-cluster-state existing",
         identity.member_id.0,
         identity.name,
         options.name,
-        list(&urls),
+        join_urls(&urls),
         other.id.0,
         other.id.0,
         kvorum_pki::shell_quote(&options.name),
-        kvorum_pki::shell_quote(&list(&urls)),
+        kvorum_pki::shell_quote(&join_urls(&urls)),
     )))
 }

@@ -1,4 +1,4 @@
-//! First data on the disk of a member: its identity and the initial state of the cluster.
+//! Initial on-disk data of a member: its identity and the cluster's initial state.
 
 use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, RecoveredState};
@@ -17,21 +17,22 @@ use crate::cluster::identity::member_of;
 use crate::options::MemberOptions;
 use crate::start_error::StartError;
 
-/// Log position of the initial state. It contains the members, so that members that join later start with a snapshot.
-const FIRST: (Index, Term) = (Index(1), Term(1));
+/// Log position of the initial state. That state holds the member list and is not in the log, so members that join
+/// later start from a snapshot.
+const INITIAL_POSITION: (Index, Term) = (Index(1), Term(1));
 
-/// Returns the identity in the data directory. If that is empty, bootstraps the member.
+/// Loads the identity from the data directory, or bootstraps the member if there is none.
 pub(crate) fn load_or_bootstrap(
     dir: &mut DataDir,
     options: &MemberOptions,
-    elders: &dyn RemoteMembers,
+    remote: &dyn RemoteMembers,
 ) -> Result<StoredIdentity, StartError> {
-    if let Some(known) = dir.identity() {
-        verify_existing_member(known, options)?;
-        return Ok(known.clone());
+    if let Some(stored) = dir.identity() {
+        verify_existing_member(stored, options)?;
+        return Ok(stored.clone());
     }
 
-    let identity = bootstrap_new_member(options, elders)?;
+    let identity = bootstrap_new_member(options, remote)?;
     tracing::info!(
         member_id = format!("{:x}", identity.member_id.0),
         cluster_id = format!("{:x}", identity.cluster_id.0),
@@ -43,19 +44,19 @@ pub(crate) fn load_or_bootstrap(
     Ok(identity)
 }
 
-/// Returns the voters from the state store. For a member of a new cluster the initial state is made durable here
-/// first; a joining member receives its state from peers.
+/// Returns the Raft configuration from the state store. A member of a new cluster first persists the initial state; a
+/// joining member receives its state from peers.
 pub(crate) fn conf_state(
     dir: &mut DataDir,
     state: &StateStore,
     restored: &mut RecoveredState,
 ) -> Result<Bytes, StartError> {
     let identity = dir.identity().cloned().unwrap_or_default();
-    let known = restored.meta.iter().find(|(k, _)| k == META_CONF_STATE);
-    if let Some((_, known)) = known {
-        let known = known.clone();
+    let stored = restored.meta.iter().find(|(k, _)| k == META_CONF_STATE);
+    if let Some((_, stored)) = stored {
+        let stored = stored.clone();
         mark_bootstrapped(dir, identity)?;
-        return Ok(known);
+        return Ok(stored);
     }
     if restored.applied != Index(0) {
         return Err(StartError::Recovery(
@@ -65,14 +66,16 @@ pub(crate) fn conf_state(
 
     match identity.origin {
         MemberOrigin::Joined => Ok(encode_conf_state(&[])),
-        MemberOrigin::Bootstrapped if identity.members.len() > 1 => Err(lost(&identity).into()),
-        // After a restore or a compaction of the log, replaying that would yield only a part of the data.
+        MemberOrigin::Bootstrapped if identity.members.len() > 1 => {
+            Err(state_lost_error(&identity).into())
+        }
+        // After a restore or a log truncation, replaying the log would recover only part of the data.
         MemberOrigin::Bootstrapped if !identity.members.is_empty() => {
             let file = dir.path().join("state.redb");
             Err(StorageError::corrupt_file(file, "the file was missing or empty").into())
         }
         MemberOrigin::Bootstrapped | MemberOrigin::Bootstrapping => {
-            let voters = write_first(state, restored, &identity)?;
+            let voters = write_initial_state(state, restored, &identity)?;
             mark_bootstrapped(dir, identity)?;
             Ok(voters)
         }
@@ -90,54 +93,57 @@ fn mark_bootstrapped(dir: &mut DataDir, identity: StoredIdentity) -> Result<(), 
     Ok(())
 }
 
-fn lost(identity: &StoredIdentity) -> BootstrapError {
+fn state_lost_error(identity: &StoredIdentity) -> BootstrapError {
     let own = identity.members.iter().find(|m| m.id == identity.member_id);
     let urls = own.map(|m| m.peer_urls.join(",")).unwrap_or_default();
     BootstrapError::AlreadyStarted(format!(
         "the state of member {id:x} is missing, although it has run: data that it acknowledged is lost, so it must not \
-         start under the same id. Move the data directory aside; on a running member: `kvorum member replace {id:x} \
-         --name {} --peer-urls {urls}`; then start here with --initial-cluster-state existing",
+         start under the same ID. Move the data directory aside, run `kvorum member replace {id:x} --name {} \
+         --peer-urls {urls}` on a running member, then start here with --initial-cluster-state existing",
         kvorum_pki::shell_quote(&identity.name),
         id = identity.member_id.0,
     ))
 }
 
-fn write_first(
+fn write_initial_state(
     state: &StateStore,
     restored: &mut RecoveredState,
     identity: &StoredIdentity,
 ) -> Result<Bytes, StorageError> {
-    let mut founders = identity.members.clone();
+    let mut members = identity.members.clone();
     // Directories of older versions contain no members.
-    if founders.is_empty() {
-        founders.push(StoredMember {
+    if members.is_empty() {
+        members.push(StoredMember {
             id: identity.member_id,
             name: identity.name.clone(),
             peer_urls: Vec::new(),
         });
     }
 
-    let mut ids: Vec<u64> = founders.iter().map(|m| m.id.0).collect();
+    let mut ids: Vec<u64> = members.iter().map(|m| m.id.0).collect();
     ids.sort_unstable();
     let voters = encode_conf_state(&ids);
-    let mut side = vec![MetadataWrite::MetaPut(
+    let mut writes = vec![MetadataWrite::MetaPut(
         META_CONF_STATE.into(),
         voters.clone(),
     )];
-    side.extend(ClusterMembership::initial(founders.iter().map(member_of)).to_metadata_writes());
+    writes.extend(ClusterMembership::initial(members.iter().map(member_of)).to_metadata_writes());
 
-    let mark = FlushMetadata {
-        applied: FIRST.0,
-        term: FIRST.1,
-        writes: side,
+    let metadata = FlushMetadata {
+        applied: INITIAL_POSITION.0,
+        term: INITIAL_POSITION.1,
+        writes,
     };
-    state.flush_base(std::iter::empty(), &mark)?;
-    (restored.applied, restored.term) = FIRST;
+    state.flush_base(std::iter::empty(), &metadata)?;
+    (restored.applied, restored.term) = INITIAL_POSITION;
 
-    let rows = mark.writes.into_iter().filter_map(|change| match change {
-        MetadataWrite::MetaPut(key, value) => Some((key, value)),
-        _ => None,
-    });
+    let rows = metadata
+        .writes
+        .into_iter()
+        .filter_map(|change| match change {
+            MetadataWrite::MetaPut(key, value) => Some((key, value)),
+            _ => None,
+        });
     restored.meta.extend(rows);
     Ok(voters)
 }

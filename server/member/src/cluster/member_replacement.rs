@@ -1,4 +1,4 @@
-//! Replacement requests of members that have lost their files: the member is replaced by itself under a new id.
+//! Handles requests from members that have lost their data and want to be replaced under a new ID.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,55 +11,72 @@ use kvorum_proto::kvorumpb::{
 use crate::cluster::membership::{MembershipError, Replacement};
 use crate::handle::MemberHandle;
 use crate::kv::watch_service::WatchService;
-use crate::peer::PeerAsk;
+use crate::peer::IncomingRequest;
+use crate::runtime::ca_key_store::CaRequestError;
 use crate::runtime::replica_channel::ReplicaChannel;
 use crate::runtime::state::MemberState;
 
-/// Attempt numbers up to this value may be timestamps.
-const ATTEMPT_GUESSED_MAX: u64 = 1 << 36;
+/// Attempt numbers up to this value may be timestamps, and are therefore predictable.
+const PREDICTABLE_ATTEMPT_MAX: u64 = 1 << 36;
 
-/// Channel to the replica for replacement requests, opened for the first one. It is no `MemberHandle`, which would
-/// keep the member alive.
+/// Reason for rejecting a replacement request.
+#[derive(Debug, thiserror::Error)]
+enum ReplaceError {
+    #[error("a certificate request requires a random attempt number")]
+    PredictableAttempt,
+    #[error("the replacement has already started")]
+    AlreadyStarted,
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
+    #[error(transparent)]
+    Certificate(#[from] CaRequestError),
+}
+
+/// Lazily opened replica channel for replacement requests. Storing a `MemberHandle` would keep the member alive.
 #[derive(Debug, Default)]
 pub(crate) struct ReplacementHandle(OnceLock<(Arc<ReplicaChannel>, Arc<WatchService>)>);
 
 impl ReplacementHandle {
-    /// Returns a handle, opened at the first call. Must be called on a runtime.
+    /// Returns a handle, opening the channel on first use. Must be called within a runtime.
     fn handle(&self, shared: &Arc<MemberState>) -> Option<MemberHandle> {
         if self.0.get().is_none() {
-            let handle = MemberHandle::new(shared.clone(), shared.open_port()?);
-            let ends = (handle.port.clone(), handle.watching.clone());
-            // All requests are on the same thread.
-            if self.0.set(ends).is_ok() {
+            let handle = MemberHandle::new(shared.clone(), shared.open_channel()?);
+            let parts = (handle.channel.clone(), handle.watch_service.clone());
+            // All requests arrive on the same thread, so there is no race here.
+            if self.0.set(parts).is_ok() {
                 tokio::spawn(handle.run());
             }
         }
 
-        let (port, watching) = self.0.get()?;
+        let (channel, watch_service) = self.0.get()?;
         Some(MemberHandle {
             shared: shared.clone(),
-            port: port.clone(),
-            watching: watching.clone(),
+            channel: channel.clone(),
+            watch_service: watch_service.clone(),
         })
     }
 }
 
-/// Answers a replacement request.
-pub(crate) fn answer(shared: &Arc<MemberState>, replacements: &ReplacementHandle, ask: PeerAsk) {
+/// Handles a replacement request.
+pub(crate) fn handle_request(
+    shared: &Arc<MemberState>,
+    replacements: &ReplacementHandle,
+    incoming: IncomingRequest,
+) {
     let (Some(Ask::Replace(request)), Some(handle)) =
-        (ask.request.ask.clone(), replacements.handle(shared))
+        (incoming.request.ask.clone(), replacements.handle(shared))
     else {
-        return ask.answer(Told::Refused("the member cannot handle the request".into()));
+        return incoming.respond(Told::Refused("the member cannot handle the request".into()));
     };
 
-    // A member may only replace itself. The requesting peer may have been removed since.
-    if ask.from != Some(MemberId(request.old_member)) {
-        return ask.answer(Told::Refused("a member can only replace itself".into()));
+    // The sender may already have been removed, if this is a retry.
+    if incoming.from != Some(MemberId(request.old_member)) {
+        return incoming.respond(Told::Refused("a member can only replace itself".into()));
     }
 
     tokio::spawn(async move {
-        let told = replace(&handle, &request, ask.certified).await;
-        ask.answer(told.unwrap_or_else(Told::Refused));
+        let result = replace(&handle, &request, incoming.certified).await;
+        incoming.respond(result.unwrap_or_else(|error| Told::Refused(error.to_string())));
     });
 }
 
@@ -67,13 +84,14 @@ async fn replace(
     handle: &MemberHandle,
     request: &PeerReplaceRequest,
     is_certified: bool,
-) -> Result<Told, String> {
+) -> Result<Told, ReplaceError> {
     // Certificates are issued only to peers that are authenticated by one.
-    let signs = is_certified && !request.csr_der.is_empty();
+    let needs_certificate = is_certified && !request.csr_der.is_empty();
 
-    // The number must be unpredictable. For replacements by an operator it is a timestamp, which others could guess.
-    if signs && request.attempt <= ATTEMPT_GUESSED_MAX {
-        return Err("a request for a certificate needs a random attempt number".into());
+    // The new ID is derived from the attempt number. IDs added by an operator use a timestamp, so a peer could guess
+    // one and obtain that member's certificate.
+    if needs_certificate && request.attempt <= PREDICTABLE_ATTEMPT_MAX {
+        return Err(ReplaceError::PredictableAttempt);
     }
 
     let old = MemberId(request.old_member);
@@ -81,34 +99,36 @@ async fn replace(
     tracing::info!(
         old = format!("{:x}", old.0),
         name,
-        "a member requests its replacement"
+        "member requested its replacement"
     );
 
-    let wish = Replacement {
+    let replacement = Replacement {
         old,
         peer_urls: request.peer_urls.clone(),
         attempt: request.attempt,
     };
-    let added = match handle.member_replace(&AuthInfo::internal(), wish).await {
+    let added = match handle
+        .member_replace(&AuthInfo::internal(), replacement)
+        .await
+    {
         Ok(added) => added,
         // The peer retries.
-        Err(MembershipError::Refused(error)) if error.is_temporary() => {
+        Err(MembershipError::Rejected(error)) if error.is_temporary() => {
             return Ok(Told::Redirect(PeerRedirect::default()));
         }
-        Err(refused) => return Err(refused.to_string()),
+        Err(error) => return Err(error.into()),
     };
 
-    let chain_der = match signs {
-        false => Vec::new(),
-        // A member that has started has its certificate, so this request comes from elsewhere.
-        true if !added.member.name.is_empty() => {
-            return Err("the replacement has started already".into());
+    let mut chain_der = Vec::new();
+    if needs_certificate {
+        // A member that has started already has its certificate, so this request is not from that member.
+        if !added.member.name.is_empty() {
+            return Err(ReplaceError::AlreadyStarted);
         }
-        true => {
-            let signed = handle.sign_member(&request.csr_der, &added.member, name);
-            signed.await.map_err(|error| error.to_string())?
-        }
-    };
+        chain_der = handle
+            .sign_member(&request.csr_der, &added.member, name)
+            .await?;
+    }
 
     Ok(Told::Replace(PeerReplaceResponse {
         cluster_id: handle.identity().cluster_id.0,

@@ -1,4 +1,4 @@
-//! Membership changes: validated, given ids, and sent through the log. (etcd: api/v3rpc/member.go)
+//! Membership changes: validation, ID assignment and proposal. (etcd: api/v3rpc/member.go)
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -17,18 +17,18 @@ use crate::handle::MemberHandle;
 use crate::peer::is_placeholder;
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
 
-/// Reason for which a membership change failed.
+/// Error from a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// Rejected by the rules for members, or the cluster is not available.
+    /// The change violates the membership rules, or the cluster is unavailable.
     #[error(transparent)]
-    Refused(#[from] Error),
+    Rejected(#[from] Error),
     /// Well-formed peer URL that cannot work.
     #[error("peerURLs: {url:?} {reason}")]
     Url {
-        /// URL, shortened.
+        /// The URL, truncated.
         url: String,
-        /// Explanation and remedy.
+        /// What is wrong and how to fix it.
         reason: &'static str,
     },
 }
@@ -45,25 +45,25 @@ pub struct AddedMember {
 /// Replacement of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replacement {
-    /// Lost member.
+    /// Member to replace.
     pub old: MemberId,
     /// Peer URLs of the new member.
     pub peer_urls: Vec<String>,
-    /// Number that is equal for all retries of a request, so that it is applied once; 0 if it is not retried.
+    /// Idempotency key: the same for all retries of a request, or 0 if it is never retried.
     pub attempt: u64,
 }
 
 /// Interval between checks for a new leader.
-const HAND_OVER_LOOK: Duration = Duration::from_millis(10);
-/// Longest URL in an error, characters.
-const SHOWN_CHARS: usize = 64;
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Maximum length of a URL in an error message.
+const URL_CHARS_MAX: usize = 64;
 
 fn op(op: Op) -> MemberOp {
     MemberOp { op: Some(op) }
 }
 
 fn unix_nanoseconds() -> u128 {
-    // A clock before 1970 yields valid ids as well.
+    // A clock set before the epoch still yields a valid ID.
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(0, |d| d.as_nanos())
@@ -84,11 +84,11 @@ impl MemberHandle {
     pub async fn member_add(
         &self,
         caller: &AuthInfo,
-        given: &[String],
+        requested_urls: &[String],
         is_learner: bool,
     ) -> Result<AddedMember, MembershipError> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
-        let urls = self.checked_urls(given, None)?;
+        let urls = self.checked_urls(requested_urls, None)?;
         let new = NewMember {
             id: added_member_id(&urls, unix_nanoseconds()).0,
             peer_urls: urls,
@@ -105,7 +105,7 @@ impl MemberHandle {
         added(id, members)
     }
 
-    /// Removes a member. Its id is never used again.
+    /// Removes a member. Its ID is never reused.
     ///
     /// # Errors
     /// Returns an error if the member does not exist, the cluster could lose its quorum, or the caller lacks the role
@@ -142,14 +142,14 @@ impl MemberHandle {
         &self,
         caller: &AuthInfo,
         id: MemberId,
-        given: &[String],
+        requested_urls: &[String],
     ) -> Result<Vec<pb::Member>, MembershipError> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
-        if !self.members().iter().any(|m| m.id == id.0) {
+        if !self.members().iter().any(|member| member.id == id.0) {
             return Err(Error::MemberNotFound.into());
         }
 
-        let urls = self.checked_urls(given, Some(id))?;
+        let urls = self.checked_urls(requested_urls, Some(id))?;
         let update = command::Op::MemberUpdate(MemberUpdate {
             member_id: id.0,
             peer_urls: urls,
@@ -164,30 +164,31 @@ impl MemberHandle {
     ///
     /// # Errors
     /// Returns an error if the member does not exist, the URLs belong to another member, the cluster still needs the
-    /// old one, or the caller lacks the role root.
+    /// old one, or the caller lacks the root role.
     pub async fn member_replace(
         &self,
         caller: &AuthInfo,
-        wish: Replacement,
+        replacement: Replacement,
     ) -> Result<AddedMember, MembershipError> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
-        let urls = self.checked_urls(&wish.peer_urls, Some(wish.old))?;
-        let number = match wish.attempt {
+        let urls = self.checked_urls(&replacement.peer_urls, Some(replacement.old))?;
+        let nonce = match replacement.attempt {
             0 => unix_nanoseconds(),
             attempt => attempt.into(),
         };
-        let id = added_member_id(&urls, number);
+        let id = added_member_id(&urls, nonce);
 
         // A retry after a lost response.
-        if wish.attempt != 0 {
+        if replacement.attempt != 0 {
             self.read_barrier().await?;
-            let known = self.members();
-            // The number directly follows the URLs in the hash, so the id alone does not identify the request.
-            let is_it =
-                |m: &pb::Member| m.id == id.0 && peer_urls(&m.peer_ur_ls).as_ref() == Ok(&urls);
-            let is_replaced = known.iter().all(|m| m.id != wish.old.0);
-            if is_replaced && known.iter().any(is_it) {
-                return added(id.0, known);
+            let members = self.members();
+            // The hash concatenates the URLs and the nonce, so different requests can yield the same ID.
+            let is_replacement = |member: &pb::Member| {
+                member.id == id.0 && peer_urls(&member.peer_ur_ls).as_ref() == Ok(&urls)
+            };
+            let is_replaced = members.iter().all(|member| member.id != replacement.old.0);
+            if is_replaced && members.iter().any(is_replacement) {
+                return added(id.0, members);
             }
         }
 
@@ -196,7 +197,7 @@ impl MemberHandle {
             peer_urls: urls,
             promote: true,
         };
-        let ops = vec![op(Op::Remove(wish.old.0)), op(Op::AddLearner(new))];
+        let ops = vec![op(Op::Remove(replacement.old.0)), op(Op::AddLearner(new))];
         let members = self.change(caller, ops).await?;
         added(id.0, members)
     }
@@ -204,67 +205,70 @@ impl MemberHandle {
     /// Transfers leadership to another member.
     ///
     /// # Errors
-    /// Returns an error if this member is not the leader, the other is no voter or did not take over in time, or the
-    /// caller lacks the role root.
+    /// Fails if this member is not the leader, the target is not a voter or did not take over in time, or the caller
+    /// lacks the root role.
     pub async fn move_leader(&self, caller: &AuthInfo, to: MemberId) -> Result<(), Error> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
         let by = caller.user_name().unwrap_or_default();
         self.transfer_leadership(to, by).await
     }
 
-    /// Transfers leadership to another member, for a request that has been authorized. `by` is recorded as the user who
-    /// asked for it.
+    /// Transfers leadership without a permission check. `by` is recorded as the requesting user.
     ///
     /// # Errors
-    /// Returns an error if this member is not the leader, or the other is no voter or did not take over in time.
+    /// Fails if this member is not the leader, or the target is not a voter or did not take over in time.
     pub async fn transfer_leadership(&self, to: MemberId, by: &str) -> Result<(), Error> {
         let by = by.to_owned();
         match self
-            .ask(|id| ReplicaRequest::TransferLeader { id, to, by })
+            .call_replica(|id| ReplicaRequest::TransferLeader { id, to, by })
             .await
         {
             Ok(ReplicaResponse::LeaderTransferred) => Ok(()),
-            Ok(ReplicaResponse::Rejected(e)) => Err(e),
+            Ok(ReplicaResponse::Rejected(error)) => Err(error),
             Ok(_) => Err(Error::Stopped),
             Err(Error::Timeout) => Err(Error::TransferTimeout),
-            Err(e) => Err(e),
+            Err(error) => Err(error),
         }
     }
 
-    /// Transfers leadership to another voter, if one is connected, before this member stops. Returns `true` if this member
-    /// is no longer the leader.
+    /// Transfers leadership to another voter, if one is connected, before this member stops. Returns `true` if this
+    /// member is no longer the leader.
     pub async fn transfer_before_stop(&self) -> bool {
         let own = self.shared.identity.member_id.0;
         let options = &self.shared.options;
-        let begin = Instant::now();
-        let mut offered: Option<Instant> = None;
+        let start = Instant::now();
+        let mut last_attempt: Option<Instant> = None;
         loop {
             match self.leader() {
-                leader if leader != own && (leader != 0 || offered.is_none()) => return true,
-                // The others have stopped, too, as when a whole cluster does.
+                leader if leader != own && (leader != 0 || last_attempt.is_none()) => return true,
+                // The other voters have stopped too, as in a full cluster shutdown.
                 _ if !self.has_successor() => return false,
                 // This member has stepped down, and an election is in progress.
-                0 if offered.is_some_and(|at| at.elapsed() < 2 * options.election_timeout) => {
-                    tokio::time::sleep(HAND_OVER_LOOK).await;
+                0 if last_attempt.is_some_and(|at| at.elapsed() < 2 * options.election_timeout) => {
+                    tokio::time::sleep(LEADER_POLL_INTERVAL).await;
                     continue;
                 }
                 0 => return false,
                 _ => {}
             }
 
-            if begin.elapsed() >= options.request_timeout() {
+            if start.elapsed() >= options.request_timeout() {
                 return false;
             }
 
             // The chosen voter has one election timeout to take over; then the next one is tried.
-            if offered.is_none_or(|at| at.elapsed() >= options.election_timeout) {
-                offered = Some(Instant::now());
-                if self.ask(ReplicaRequest::ResignLeadership).await.is_err() {
+            if last_attempt.is_none_or(|at| at.elapsed() >= options.election_timeout) {
+                last_attempt = Some(Instant::now());
+                if self
+                    .call_replica(ReplicaRequest::ResignLeadership)
+                    .await
+                    .is_err()
+                {
                     return false;
                 }
             }
 
-            tokio::time::sleep(HAND_OVER_LOOK).await;
+            tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
     }
 
@@ -291,24 +295,26 @@ impl MemberHandle {
                 caller: caller.to_wire(),
             })
         };
-        match self.ask(change).await? {
+        match self.call_replica(change).await? {
             ReplicaResponse::Applied(Ok(CommandResult::Members(members))) => Ok(members),
-            ReplicaResponse::Applied(Err(e)) | ReplicaResponse::Rejected(e) => Err(e),
+            ReplicaResponse::Applied(Err(error)) | ReplicaResponse::Rejected(error) => Err(error),
             _ => Err(Error::Stopped),
         }
     }
 
-    /// Validates and normalizes peer URLs. `of` is the member they are for, if it exists.
+    /// Validates and normalizes peer URLs. `owner` is the member that they are for, if it exists.
     pub(crate) fn checked_urls(
         &self,
-        given: &[String],
-        of: Option<MemberId>,
+        requested_urls: &[String],
+        owner: Option<MemberId>,
     ) -> Result<Vec<String>, MembershipError> {
-        let urls = peer_urls(given)?;
+        let urls = peer_urls(requested_urls)?;
         let members = self.members();
-        let others = members.iter().filter(|m| Some(MemberId(m.id)) != of);
-        let theirs: Vec<PeerUrl> = others
-            .flat_map(|m| &m.peer_ur_ls)
+        let others = members
+            .iter()
+            .filter(|member| Some(MemberId(member.id)) != owner);
+        let other_urls: Vec<PeerUrl> = others
+            .flat_map(|member| &member.peer_ur_ls)
             .filter_map(|url| PeerUrl::parse(url).ok())
             .filter(|url| !is_placeholder(url))
             .collect();
@@ -316,9 +322,9 @@ impl MemberHandle {
         for url in &urls {
             let reason = PeerUrl::parse(url)
                 .ok()
-                .and_then(|url| url_conflict(&url, &theirs));
+                .and_then(|url| url_conflict(&url, &other_urls));
             if let Some(reason) = reason {
-                let url = url.chars().take(SHOWN_CHARS).collect();
+                let url = url.chars().take(URL_CHARS_MAX).collect();
                 return Err(MembershipError::Url { url, reason });
             }
         }
@@ -327,22 +333,22 @@ impl MemberHandle {
     }
 }
 
-/// Returns the reason for which a peer URL cannot work with those of the other members.
-fn url_conflict(url: &PeerUrl, theirs: &[PeerUrl]) -> Option<&'static str> {
-    if !url.is_https && !theirs.is_empty() && theirs.iter().all(|u| u.is_https) {
+/// Returns why a peer URL is incompatible with the other members' URLs, if it is.
+fn url_conflict(url: &PeerUrl, other_urls: &[PeerUrl]) -> Option<&'static str> {
+    if !url.is_https && !other_urls.is_empty() && other_urls.iter().all(|u| u.is_https) {
         return Some("is not encrypted, but the members of this cluster use TLS: use https://");
     }
-    if url.is_loopback() && theirs.iter().any(|u| !u.is_loopback()) {
+    if url.is_loopback() && other_urls.iter().any(|u| !u.is_loopback()) {
         return Some(
-            "is a loopback address, but there are members on other machines: use an address that all can reach",
+            "is a loopback address, but there are members on other hosts: use an address that all can reach",
         );
     }
     None
 }
 
 fn added(id: u64, members: Vec<pb::Member>) -> Result<AddedMember, MembershipError> {
-    let member = members.iter().find(|m| m.id == id).cloned();
-    // It was removed again since.
+    let member = members.iter().find(|member| member.id == id).cloned();
+    // The member may have been removed again in the meantime.
     let member = member.ok_or(Error::MemberNotFound)?;
     Ok(AddedMember { member, members })
 }
@@ -352,13 +358,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_that_the_others_cannot_use_are_refused_with_a_reason() {
+    fn rejects_urls_incompatible_with_other_members() {
         let all = |urls: &[&str]| -> Vec<PeerUrl> {
             urls.iter()
                 .map(|u| PeerUrl::parse(u).expect("a URL"))
                 .collect()
         };
-        for (url, theirs, refused) in [
+        for (url, other_urls, conflicts) in [
             ("http://10.0.0.2:2380", &["https://10.0.0.1:2380"][..], true),
             ("https://10.0.0.2:2380", &["https://10.0.0.1:2380"], false),
             ("http://10.0.0.2:2380", &["http://10.0.0.1:2380"], false),
@@ -369,11 +375,11 @@ mod tests {
             ("http://localhost:3380", &["http://localhost:2380"], false),
         ] {
             let parsed = PeerUrl::parse(url).expect("a URL");
-            let found = url_conflict(&parsed, &all(theirs));
+            let found = url_conflict(&parsed, &all(other_urls));
             assert_eq!(
                 found.is_some(),
-                refused,
-                "{url} beside {theirs:?}: {found:?}"
+                conflicts,
+                "{url} with {other_urls:?}: {found:?}"
             );
         }
     }

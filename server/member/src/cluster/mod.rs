@@ -1,4 +1,4 @@
-//! Identity of a member, and how it joins, changes and leaves its cluster.
+//! Member identity, and how a member joins, changes and leaves its cluster.
 //!
 //! Start reading at [`bootstrap`] for the first start and [`membership`] for changes.
 

@@ -1,9 +1,9 @@
-//! Identity of a member before its first start, for its certificate.
+//! Computes a member's identity before its first start, so that its certificate can be issued.
 
 use std::path::Path;
 
 use kvorum_core::MemberId;
-use kvorum_core::membership::peer_urls as plain;
+use kvorum_core::membership::peer_urls as normalize_urls;
 use kvorum_storage::DataDir;
 
 use crate::cluster::bootstrap::BootstrapError;
@@ -13,13 +13,13 @@ use crate::start_error::StartError;
 /// Identity that a member will have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedIdentity {
-    /// Id of the member.
+    /// ID of the member.
     pub member_id: MemberId,
-    /// No other members are listed in its files.
+    /// Whether the data directory lists no other members.
     pub is_alone: bool,
-    /// Peer URLs of this member in its files.
+    /// This member's peer URLs as stored in the data directory.
     pub peer_urls: Vec<String>,
-    /// The member has files already.
+    /// Whether the data directory is already initialized.
     pub has_run: bool,
 }
 
@@ -46,9 +46,8 @@ pub fn planned_identity(
         });
     }
 
-    let urls = plain(peer_urls).map_err(|_| {
-        BootstrapError::InvalidConfig(format!("{peer_urls:?} is no list of peer URLs"))
-    })?;
+    let urls = normalize_urls(peer_urls)
+        .map_err(|_| BootstrapError::InvalidConfig(format!("invalid peer URLs {peer_urls:?}")))?;
     Ok(PlannedIdentity {
         member_id: member_id(&urls, token),
         peer_urls: Vec::new(),
@@ -62,12 +61,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_founder_is_known_before_it_begins() {
-        let dir = std::env::temp_dir().join(format!("kvorum-prospect-{}", std::process::id()));
+    fn computes_id_before_first_start() {
+        let dir = std::env::temp_dir().join(format!("kvorum-planned-{}", std::process::id()));
         let urls = ["http://localhost:2380".to_owned()];
-        let told = planned_identity(&dir, &urls, "etcd-cluster").expect("a new directory");
-        assert_eq!(told.member_id, MemberId(0x8e9e_05c5_2164_694d));
-        assert!(told.is_alone && !told.has_run);
+        let planned = planned_identity(&dir, &urls, "etcd-cluster").expect("a new directory");
+        assert_eq!(planned.member_id, MemberId(0x8e9e_05c5_2164_694d));
+        assert!(planned.is_alone && !planned.has_run);
         let _ = std::fs::remove_dir_all(&dir);
     }
 }

@@ -1,5 +1,7 @@
-//! Data directories rejected by peers. The rejection is stored in the directory, as the leader's knowledge of this
-//! member's log is lost with the next election, while the entries lost by this member stay lost.
+//! Marker for a data directory that peers have rejected because it lost acknowledged entries.
+//!
+//! The rejection must be persisted: the leader forgets this member's log position at the next election, but the entries
+//! stay lost.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -10,13 +12,13 @@ use kvorum_pki::shell_quote;
 use crate::options::MemberOptions;
 use crate::start_error::StartError;
 
-/// File with the reason.
-const MARK: &str = "refused";
+/// File that stores the reason.
+const MARKER_FILE: &str = "refused";
 
-/// Returns the reason with instructions for the operator.
+/// Appends recovery instructions to the reason.
 pub(crate) fn advice(id: u64, options: &MemberOptions, reason: &str) -> String {
     format!(
-        "{reason}. This member must not continue under the same id. Keep this directory: it may hold the only copy of \
+        "{reason}. This member must not continue under the same ID. Keep this directory: it may hold the only copy of \
          some writes. If the original directory of this member exists, put it back. Otherwise check that the other \
          members have your data, run `kvorum member replace {id:x} --name {} --peer-urls {}` on one of them, move this \
          directory aside, and start with --initial-cluster-state existing",
@@ -28,27 +30,24 @@ pub(crate) fn advice(id: u64, options: &MemberOptions, reason: &str) -> String {
 /// Stores the rejection in the data directory.
 pub(crate) fn mark_rejected(dir: &Path, reason: &str) {
     let write = || -> io::Result<()> {
-        let mut file = File::create(dir.join(MARK))?;
+        let mut file = File::create(dir.join(MARKER_FILE))?;
         file.write_all(reason.as_bytes())?;
         file.sync_all()?;
         File::open(dir)?.sync_all()
     };
     if let Err(error) = write() {
-        tracing::error!(%error, "the rejection could not be saved in the data directory");
+        tracing::error!(%error, "failed to persist the data directory rejection");
     }
 }
 
-/// Rejects a data directory that peers have rejected before.
-///
-/// # Errors
-/// Returns an error if it has been rejected.
+/// Fails if peers have previously rejected this data directory.
 pub(crate) fn check_not_rejected(dir: &Path) -> Result<(), StartError> {
-    match fs::read_to_string(dir.join(MARK)) {
+    match fs::read_to_string(dir.join(MARKER_FILE)) {
         Ok(reason) => Err(StartError::Recovery(reason)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(e) => Err(StartError::Recovery(format!(
             "{}: {e}",
-            dir.join(MARK).display()
+            dir.join(MARKER_FILE).display()
         ))),
     }
 }
@@ -58,13 +57,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_remembered() {
+    fn rejection_is_persisted() {
         let dir = std::env::temp_dir().join(format!("kvorum-refused-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("a directory");
         assert!(check_not_rejected(&dir).is_ok());
         mark_rejected(&dir, "an older copy");
-        let refused = check_not_rejected(&dir).expect_err("it was refused");
-        assert_eq!(refused.to_string(), "an older copy");
-        fs::remove_dir_all(&dir).expect("it is ours");
+        let error = check_not_rejected(&dir).expect_err("rejected");
+        assert_eq!(error.to_string(), "an older copy");
+        fs::remove_dir_all(&dir).expect("removes");
     }
 }

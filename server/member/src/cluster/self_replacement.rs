@@ -1,9 +1,9 @@
-//! Automatic replacement of a member with damaged files: moves the files away, requests a new member id from a peer
+//! Automatic replacement of a member with corrupt data: quarantines the files, requests a new member ID from a peer,
 //! and rejoins with it.
 //!
-//! The member must not return under its old id, as the lost files may contain entries that it acknowledged. A marker
-//! file in the data directory records the progress, so that a restart after a crash continues here; it is removed once
-//! the new identity is durable. A member without known peers cannot be replaced and refuses to start.
+//! The member must not return under its old ID, because the lost files may contain entries that it acknowledged. A
+//! marker file records the progress, so that the process resumes after a crash; it is removed once the new identity is
+//! durable. A member without known peers cannot be replaced and fails to start.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -19,32 +19,40 @@ use kvorum_proto::kvorumpb::{
 };
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StorageError, StoredIdentity};
 
-use crate::ca::{ReplacementCert, is_at};
+use crate::ca::{ReplacementCert, has_certificate_for};
 use crate::cluster::identity::known_member;
 use crate::options::MemberOptions;
-use crate::peer::{AskError, LocalMember, PeerIdentity, Peers};
+use crate::peer::{LocalMember, PeerIdentity, PeerRequestError, Peers};
 use crate::runtime::random::random;
 use crate::start_error::StartError;
 
-/// File that marks a data directory as damaged, with the reason.
+/// File that marks a data directory as corrupt, with the reason.
 const MARKER: &str = "rebuild";
 const MARKER_NEW: &str = "rebuild.new";
-/// Subdirectory for damaged files; those of an earlier replacement are deleted.
-const ASIDE: &str = "damaged";
+/// Subdirectory for corrupt files. Files from an earlier replacement are deleted.
+const QUARANTINE_DIR: &str = "damaged";
 const IDENTITY: &str = "member.json";
 /// Files of the log and the state store.
 const FILES: [&str; 2] = ["log", "state.redb"];
-/// Time limit of one round of requests.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// Pause between two rounds.
-const PAUSE: Duration = Duration::from_secs(1);
+/// Timeout for one round of requests.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-const MISMATCH: &str = "the response of a peer does not match the request";
+/// Peer response that does not allow the replacement to proceed.
+#[derive(Debug, thiserror::Error)]
+enum ResponseError {
+    #[error("unexpected response from a peer")]
+    Unexpected,
+    #[error("the cluster has no member at {0}")]
+    UnknownMember(String),
+    #[error("a peer running an older version issued no certificate for the new member ID")]
+    NoCertificate,
+}
 
-/// Contents of the marker file: a line of numbers, the same line again to notice damage, and the reason.
+/// Contents of the marker file: a line of numbers, the same line again to detect corruption, and the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct RebuildMarker {
-    /// Number that is equal in all requests, so that they are applied once.
+    /// Idempotency key shared by all retries of the request.
     attempt: u64,
     /// Old identity of this member, if it was readable.
     old: Option<(ClusterId, MemberId)>,
@@ -69,7 +77,7 @@ impl RebuildMarker {
         })
     }
 
-    /// Loads the marker of a directory. An unreadable marker is still a marker.
+    /// Loads the marker. A corrupt marker still counts as present.
     fn load(data_dir: &Path) -> io::Result<Option<Self>> {
         let text = match fs::read(data_dir.join(MARKER)) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -79,7 +87,7 @@ impl RebuildMarker {
         Ok(Some(marker.unwrap_or(Self {
             attempt: 0,
             old: None,
-            reason: "its marker cannot be read".into(),
+            reason: "the rebuild marker is corrupt".into(),
         })))
     }
 
@@ -98,27 +106,27 @@ impl RebuildMarker {
 /// Removes the marker once the member no longer needs it.
 fn remove_marker(dir: &Path) -> Result<(), StartError> {
     let removed = fs::remove_file(dir.join(MARKER)).and_then(|()| sync(dir));
-    removed.map_err(|e| failed(dir, e))
+    removed.map_err(|e| prepare_error(dir, e))
 }
 
 fn sync(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn failed(path: &Path, error: io::Error) -> StartError {
+fn prepare_error(path: &Path, error: io::Error) -> StartError {
     StartError::System {
-        what: "the data directory cannot be prepared for a new state",
+        what: "failed to prepare the data directory for a rebuild",
         source: io::Error::new(error.kind(), format!("{}: {error}", path.display())),
     }
 }
 
-/// Returns `true` if a directory is marked: its member is being rebuilt.
+/// Returns `true` if the data directory is marked for a rebuild.
 #[must_use]
 pub fn is_marked(data_dir: &Path) -> bool {
     data_dir.join(MARKER).exists()
 }
 
-/// Marks the files in a directory as damaged, so that the next start rebuilds them.
+/// Marks the files in a directory as corrupt, so that the next start rebuilds them.
 pub fn write_rebuild_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
     if is_marked(data_dir) {
         return Ok(());
@@ -137,62 +145,70 @@ pub fn write_rebuild_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
 pub(crate) fn is_recoverable(options: &MemberOptions, peers: &Peers, error: &StartError) -> bool {
     error.is_corruption()
         && peers.has_listener
-        && !others(options, known(&options.data_dir).as_ref()).is_empty()
+        && !other_peer_urls(options, stored(&options.data_dir).as_ref()).is_empty()
 }
 
 /// Returns the identity in a data directory, if it is readable. The directory is locked only briefly.
-fn known(data_dir: &Path) -> Option<StoredIdentity> {
+fn stored(data_dir: &Path) -> Option<StoredIdentity> {
     DataDir::open(data_dir).ok()?.identity().cloned()
 }
 
 /// Returns the peer URLs of all other members in the directory and the settings.
-fn others(options: &MemberOptions, known: Option<&StoredIdentity>) -> Vec<String> {
+fn other_peer_urls(options: &MemberOptions, stored: Option<&StoredIdentity>) -> Vec<String> {
     let own = peer_urls(&options.peer_urls).unwrap_or_default();
-    let told = known.iter().flat_map(|identity| {
+    let stored_urls = stored.iter().flat_map(|identity| {
         let members = identity.members.iter();
         members.filter(|member| member.id != identity.member_id)
     });
-    let told = told.flat_map(|member| &member.peer_urls);
-    let set = options.initial_cluster.iter().flat_map(|m| &m.peer_urls);
-    let others = told.chain(set).filter(|url| !own.contains(url)).cloned();
-    others.collect::<BTreeSet<_>>().into_iter().collect()
+    let stored_urls = stored_urls.flat_map(|member| &member.peer_urls);
+    let configured_urls = options.initial_cluster.iter().flat_map(|m| &m.peer_urls);
+    let other_peer_urls = stored_urls
+        .chain(configured_urls)
+        .filter(|url| !own.contains(url))
+        .cloned();
+    other_peer_urls
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect()
 }
 
-/// Rebuilds this member if its directory is marked: afterwards the directory is empty and belongs to a joining member.
+/// Rebuilds this member if its directory is marked. Afterward, the directory holds only a joining member's identity.
 pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(), StartError> {
     let dir = &options.data_dir;
-    let marker = RebuildMarker::load(dir).map_err(|e| failed(dir, e))?;
+    let marker = RebuildMarker::load(dir).map_err(|e| prepare_error(dir, e))?;
     let Some(mut marker) = marker.filter(|_| peers.has_listener) else {
         return Ok(());
     };
 
-    let mut data_dir = open_without_files(dir)?;
+    let mut data_dir = open_or_quarantine(dir)?;
     let dir = data_dir.path().to_path_buf();
-    let known = data_dir.identity().cloned();
-    let urls = others(options, known.as_ref());
+    let stored = data_dir.identity().cloned();
+    let urls = other_peer_urls(options, stored.as_ref());
     if urls.is_empty() {
-        // Without peers the files stay, and opening them reports the damage.
+        // Without peers, leave the files in place; opening them reports the corruption.
         return remove_marker(&dir);
     }
 
-    quarantine_files(&dir, &FILES).map_err(|e| failed(&dir, e))?;
+    quarantine_files(&dir, &FILES).map_err(|e| prepare_error(&dir, e))?;
     tracing::warn!(
         reason = marker.reason,
-        set_aside = %dir.join(ASIDE).display(),
-        "the files of this member are damaged: requesting its replacement from a peer"
+        quarantine_dir = %dir.join(QUARANTINE_DIR).display(),
+        "member data is corrupt; requesting a replacement from a peer"
     );
-    if is_done(&dir, peers, &marker, known.as_ref())? {
+    if is_done(&dir, peers, &marker, stored.as_ref())? {
         return remove_marker(&dir);
     }
 
-    let signs = peers.has_own_tls();
+    let has_own_tls = peers.has_own_tls();
     if marker.old.is_none() {
         let find = || find_previous_member(options, peers, &urls);
-        add_identity(&mut marker, &dir, known, signs, find)?;
+        add_identity(&mut marker, &dir, stored, has_own_tls, find)?;
     }
 
     let (cluster_id, old) = marker.old.unwrap_or_default();
-    let certificate = signs.then(|| ReplacementCert::of(&dir)).transpose()?;
+    let certificate = has_own_tls
+        .then(|| ReplacementCert::generate(&dir))
+        .transpose()?;
     let csr_der = certificate.as_ref().map(|new| new.csr_der.clone());
     let request = Ask::Replace(PeerReplaceRequest {
         old_member: old.0,
@@ -201,93 +217,101 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         attempt: marker.attempt,
         csr_der: csr_der.unwrap_or_default().into(),
     });
-    let told = replaced(peers, &urls, (cluster_id, old), &request)?;
-    let member_id = MemberId(told.member.map_or(0, |member| member.id));
+    let response = request_replacement(
+        peers,
+        &urls,
+        cluster_id,
+        old,
+        &PeerRequest { ask: Some(request) },
+    )?;
+    let member_id = MemberId(response.member.map_or(0, |member| member.id));
     data_dir.replace_identity(StoredIdentity {
         cluster_id,
         member_id,
         name: options.name.clone(),
         origin: MemberOrigin::Joined,
-        members: told.members.iter().map(known_member).collect(),
+        members: response.members.iter().map(known_member).collect(),
     })?;
     if let Some(certificate) = certificate {
-        certificate.take(&told.chain_der)?;
+        certificate.install(&response.chain_der)?;
     }
 
     remove_marker(&dir)?;
     tracing::info!(
         old = format!("{:x}", old.0),
         member_id = format!("{:x}", member_id.0),
-        "this member was replaced under a new id, and receives its state from a peer"
+        "member was replaced under a new ID; fetching state from a peer"
     );
 
-    if signs {
+    if has_own_tls {
         Err(StartError::MemberReplaced)
     } else {
         Ok(())
     }
 }
 
-/// Adds the old identity of this member to its marker. `find` asks the cluster for it.
+/// Records this member's old identity in the marker. `find` queries the cluster for it.
 fn add_identity(
     marker: &mut RebuildMarker,
     dir: &Path,
-    known: Option<StoredIdentity>,
-    signs: bool,
+    stored: Option<StoredIdentity>,
+    has_own_tls: bool,
     find: impl FnOnce() -> Result<(ClusterId, MemberId), StartError>,
 ) -> Result<(), StartError> {
-    // The marker was damaged. The member may have been replaced before that without learning its new id, which only the
-    // cluster knows. A member with a certificate can only be the one that it names.
-    let is_lost = marker.attempt == 0 && !signs;
-    let known = known.filter(|_| !is_lost);
-    let known = known.map(|identity| (identity.cluster_id, identity.member_id));
-    marker.old = Some(known.map_or_else(find, Ok)?);
+    // If the marker is corrupt, the member may already have been replaced without learning its new ID, which only the
+    // cluster knows. A member with a certificate can only be the member that the certificate names.
+    let is_lost = marker.attempt == 0 && !has_own_tls;
+    let stored = stored.filter(|_| !is_lost);
+    let stored = stored.map(|identity| (identity.cluster_id, identity.member_id));
+    marker.old = Some(stored.map_or_else(find, Ok)?);
     if marker.attempt == 0 {
         // This is a new request.
         marker.attempt = random()?.max(1);
     }
 
     if is_lost {
-        // The id may change again before the next start, which then asks for it once more.
+        // Do not persist the ID: it may change again before the next start, which then queries it again.
         Ok(())
     } else {
-        marker.save(dir).map_err(|e| failed(dir, e))
+        marker.save(dir).map_err(|e| prepare_error(dir, e))
     }
 }
 
-/// Returns `true` if an earlier start has done everything except for removing the marker: the member has its new
-/// certificate and can no longer authenticate as the old one.
+/// Returns `true` if an earlier start completed everything except removing the marker. The member then has its new
+/// certificate and can no longer authenticate as the old member.
 fn is_done(
     dir: &Path,
     peers: &Peers,
     marker: &RebuildMarker,
-    known: Option<&StoredIdentity>,
+    stored: Option<&StoredIdentity>,
 ) -> Result<bool, StartError> {
-    let (Some(known), Some((_, old))) = (known, marker.old) else {
+    let (Some(stored), Some((_, old))) = (stored, marker.old) else {
         return Ok(false);
     };
-    Ok(known.member_id != old && peers.has_own_tls() && is_at(dir, known.member_id)?)
+    Ok(stored.member_id != old
+        && peers.has_own_tls()
+        && has_certificate_for(dir, stored.member_id)?)
 }
 
-/// Opens the directory. If its identity file is damaged, it is moved away.
-fn open_without_files(path: &Path) -> Result<DataDir, StartError> {
+/// Opens the directory, quarantining its files if the identity file is corrupt.
+fn open_or_quarantine(path: &Path) -> Result<DataDir, StartError> {
     match DataDir::open(path) {
         Err(DataDirError::Storage(StorageError::Corrupt { .. })) => {
             let all = [FILES[0], FILES[1], IDENTITY];
-            quarantine_files(path, &all).map_err(|e| failed(path, e))?;
+            quarantine_files(path, &all).map_err(|e| prepare_error(path, e))?;
             Ok(DataDir::open(path)?)
         }
         opened => Ok(opened?),
     }
 }
 
-/// Moves files away and deletes those of an earlier replacement. A missing file or an empty directory replaces nothing.
+/// Moves files into the quarantine directory, replacing older ones. Skips missing files and empty directories.
 fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
-    let aside = dir.join(ASIDE);
-    fs::create_dir_all(&aside)?;
+    let quarantine = dir.join(QUARANTINE_DIR);
+    fs::create_dir_all(&quarantine)?;
     for name in names {
         let from = dir.join(name);
-        let to = aside.join(name);
+        let to = quarantine.join(name);
         let is_empty = from.is_dir() && fs::read_dir(&from)?.next().is_none();
         if !from.exists() || is_empty {
             continue;
@@ -302,45 +326,41 @@ fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
         fs::rename(&from, &to)?;
     }
 
-    sync(&aside)?;
+    sync(&quarantine)?;
     sync(dir)
 }
 
-/// Repeats a request until a peer answers it. Each new error is logged once.
-fn ask<T>(
+/// Retries a request until a peer returns a response that `parse` accepts. Repeated errors are logged once.
+fn request_until_accepted<T>(
     peers: &Peers,
     urls: &[String],
-    ask: &Ask,
-    mut take: impl FnMut(Told) -> Result<T, String>,
+    request: &PeerRequest,
+    mut parse: impl FnMut(Told) -> Result<T, ResponseError>,
 ) -> Result<T, StartError> {
-    let request = || PeerRequest {
-        ask: Some(ask.clone()),
-    };
     let removed = Error::MemberNotFound.to_string();
-    let mut told = String::new();
+    let mut last_logged = String::new();
 
     loop {
-        let answer = match peers.ask(urls, request(), PATIENCE) {
-            Ok(answer) => take(answer),
-            // Between members, refusals travel as text only.
-            Err(AskError::Refused(reason)) if reason.contains(&removed) => {
+        let reason = match peers.request_blocking(urls, request.clone(), REQUEST_TIMEOUT) {
+            Ok(response) => match parse(response) {
+                Ok(value) => return Ok(value),
+                Err(error) => error.to_string(),
+            },
+            // Peers send rejections as text only.
+            Err(PeerRequestError::Rejected(reason)) if reason.contains(&removed) => {
                 return Err(StartError::Recovery(format!(
                     "the cluster no longer knows this member ({reason}): move the data directory aside, add a new \
                      member, and start it with --initial-cluster-state existing"
                 )));
             }
-            Err(error) => Err(error.to_string()),
+            Err(error) => error.to_string(),
         };
-        match answer {
-            Ok(answer) => return Ok(answer),
-            Err(reason) if reason != told => {
-                tracing::warn!(reason, "not replaced yet; trying again");
-                told = reason;
-            }
-            Err(_) => {}
+        if reason != last_logged {
+            tracing::warn!(reason, "failed to request a replacement; retrying");
+            last_logged = reason;
         }
 
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(RETRY_INTERVAL);
     }
 }
 
@@ -351,44 +371,48 @@ fn find_previous_member(
     urls: &[String],
 ) -> Result<(ClusterId, MemberId), StartError> {
     let own = peer_urls(&options.peer_urls).unwrap_or_default();
-    let question = Ask::Members(PeerMembersRequest::default());
-    ask(peers, urls, &question, |told| match told {
+    let request = PeerRequest {
+        ask: Some(Ask::Members(PeerMembersRequest::default())),
+    };
+    request_until_accepted(peers, urls, &request, |response| match response {
         Told::Members(PeerMembersResponse {
             cluster_id,
             members,
             ..
         }) => {
             let mut members = members.iter();
-            let known = members.find(|m| peer_urls(&m.peer_ur_ls).as_ref() == Ok(&own));
-            let known = known.map(|m| (ClusterId(cluster_id), MemberId(m.id)));
-            known.ok_or_else(|| format!("the cluster has no member at {}", own.join(",")))
+            let stored = members.find(|m| peer_urls(&m.peer_ur_ls).as_ref() == Ok(&own));
+            let stored = stored.map(|m| (ClusterId(cluster_id), MemberId(m.id)));
+            stored.ok_or_else(|| ResponseError::UnknownMember(own.join(",")))
         }
-        _ => Err(MISMATCH.to_owned()),
+        _ => Err(ResponseError::Unexpected),
     })
 }
 
 /// Sends the replacement request and returns the response.
-fn replaced(
+fn request_replacement(
     peers: &Peers,
     urls: &[String],
-    (cluster_id, old): (ClusterId, MemberId),
-    question: &Ask,
+    cluster_id: ClusterId,
+    old: MemberId,
+    request: &PeerRequest,
 ) -> Result<PeerReplaceResponse, StartError> {
-    // Only a member may request a replacement. It serves no peers meanwhile.
+    // Only a member may request a replacement, so assume the old identity, but serve no peers.
     let identity = PeerIdentity {
         cluster_id,
         member_id: old,
         boot: random()?,
     };
-    peers.begin(LocalMember::asking(identity));
+    peers.set_local_member(LocalMember::request_only(identity));
 
-    let lacks = |reply: &PeerReplaceResponse| peers.has_own_tls() && reply.chain_der.is_empty();
-    ask(peers, urls, question, |told| match told {
-        Told::Replace(reply) if lacks(&reply) => {
-            Err("a peer of an older version issued no certificate for the new member id".to_owned())
+    let lacks_certificate =
+        |response: &PeerReplaceResponse| peers.has_own_tls() && response.chain_der.is_empty();
+    request_until_accepted(peers, urls, request, |response| match response {
+        Told::Replace(response) if lacks_certificate(&response) => {
+            Err(ResponseError::NoCertificate)
         }
-        Told::Replace(reply) if reply.member.is_some() => Ok(reply),
-        _ => Err(MISMATCH.to_owned()),
+        Told::Replace(response) if response.member.is_some() => Ok(response),
+        _ => Err(ResponseError::Unexpected),
     })
 }
 
@@ -398,7 +422,7 @@ mod tests {
 
     use super::*;
 
-    fn scratch(name: &str) -> PathBuf {
+    fn temp_dir(name: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("kvorum-heal-{}-{name}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
         fs::create_dir_all(&path).expect("a directory");
@@ -406,8 +430,8 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_says_what_it_was_told_and_stays_the_first() {
-        let dir = scratch("marker");
+    fn marker_round_trips_and_is_not_overwritten() {
+        let dir = temp_dir("marker");
         assert_eq!(RebuildMarker::load(&dir).expect("reads"), None);
         write_rebuild_marker(&dir, "state.redb:\nthe checksum is wrong").expect("writes");
         let first = RebuildMarker::load(&dir).expect("reads").expect("is there");
@@ -420,48 +444,49 @@ mod tests {
             Some(first.clone())
         );
 
-        let known = RebuildMarker {
+        let stored = RebuildMarker {
             old: Some((ClusterId(7), MemberId(u64::MAX))),
             ..first
         };
-        known.save(&dir).expect("writes");
+        stored.save(&dir).expect("writes");
         assert_eq!(
             RebuildMarker::load(&dir).expect("reads"),
-            Some(known.clone())
+            Some(stored.clone())
         );
 
-        let numbers = format!("{:x} 7 {:x}", known.attempt, u64::MAX);
+        let numbers = format!("{:x} 7 {:x}", stored.attempt, u64::MAX);
         let flipped = format!("{numbers}\n{}\nreason", numbers.replace(" 7 ", " 5 "));
-        for damaged in [flipped.as_bytes(), &[0xff, 0, 7]] {
-            fs::write(dir.join(MARKER), damaged).expect("writes");
-            let damaged = RebuildMarker::load(&dir)
+        for corrupt in [flipped.as_bytes(), &[0xff, 0, 7]] {
+            fs::write(dir.join(MARKER), corrupt).expect("writes");
+            let corrupt = RebuildMarker::load(&dir)
                 .expect("reads")
-                .expect("is a marker all the same");
-            assert_eq!((damaged.attempt, damaged.old), (0, None));
+                .expect("still a marker");
+            assert_eq!((corrupt.attempt, corrupt.old), (0, None));
         }
 
         fs::remove_dir_all(&dir).expect("removes");
     }
 
     #[test]
-    fn damaged_files_are_set_aside_and_the_last_ones_kept() {
-        let dir = scratch("aside");
+    fn quarantine_keeps_latest_files() {
+        let dir = temp_dir("aside");
         for content in ["first", "second"] {
-            fs::create_dir_all(dir.join("log")).expect("makes");
+            fs::create_dir_all(dir.join("log")).expect("creates");
             fs::write(dir.join("log/1.seg"), content).expect("writes");
             fs::write(dir.join("state.redb"), content).expect("writes");
             quarantine_files(&dir, &FILES).expect("moves");
             assert!(!dir.join("log").exists() && !dir.join("state.redb").exists());
             for name in ["log/1.seg", "state.redb"] {
-                let kept = fs::read_to_string(dir.join(ASIDE).join(name)).expect("is kept");
+                let kept =
+                    fs::read_to_string(dir.join(QUARANTINE_DIR).join(name)).expect("is kept");
                 assert_eq!(kept, content);
             }
         }
 
         // An empty log must not replace the quarantined one.
-        fs::create_dir(dir.join("log")).expect("makes");
+        fs::create_dir(dir.join("log")).expect("creates");
         quarantine_files(&dir, &FILES).expect("moves");
-        assert!(dir.join(ASIDE).join("log/1.seg").exists());
+        assert!(dir.join(QUARANTINE_DIR).join("log/1.seg").exists());
         fs::remove_dir_all(&dir).expect("removes");
     }
 }

@@ -1,4 +1,4 @@
-//! Feature level of a running member's cluster.
+//! Reads and raises the cluster's feature level.
 
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
@@ -17,8 +17,8 @@ impl MemberHandle {
     /// Raises the feature level to the highest one that all members support. Returns the levels before and after.
     ///
     /// # Errors
-    /// Returns `Unhealthy` if a member is not connected, and an error if the caller lacks the role root or the cluster
-    /// is not available.
+    /// Returns `Unhealthy` if a member is not connected, and an error if the caller lacks the root role or the cluster
+    /// is unavailable.
     pub async fn raise_feature_level(
         &self,
         caller: &AuthInfo,
@@ -28,7 +28,7 @@ impl MemberHandle {
         let before = self.feature_level().level;
 
         let request = |id| ReplicaRequest::RaiseFeatureLevel(id, caller.clone());
-        match self.ask(request).await? {
+        match self.call_replica(request).await? {
             ReplicaResponse::Applied(Ok(_)) => Ok((before, self.feature_level().level)),
             ReplicaResponse::Applied(Err(error)) | ReplicaResponse::Rejected(error) => Err(error),
             _ => Err(Error::Stopped),

@@ -13,14 +13,18 @@ use tokio::sync::mpsc;
 
 use crate::handle::MemberHandle;
 use crate::inspect::console_query::ConsoleQuery;
-use crate::peer::{AskError, PeerAsk};
+use crate::peer::{IncomingRequest, PeerRequestError};
 use crate::runtime::state::MemberState;
 
 /// Questions that wait while the console is busy; further ones are refused.
 const WAITING_MAX: usize = 64;
 
 /// Passes a question to the console of this member, which must be asked by another member.
-pub(crate) fn receive(shared: &Arc<MemberState>, request: PeerConsoleRequest, ask: PeerAsk) {
+pub(crate) fn receive(
+    shared: &Arc<MemberState>,
+    request: PeerConsoleRequest,
+    ask: IncomingRequest,
+) {
     let is_member = |id: MemberId| shared.view.read().members.iter().any(|m| m.id == id.0);
     let queries = shared.console_queries.lock().clone();
     match queries {
@@ -29,7 +33,7 @@ pub(crate) fn receive(shared: &Arc<MemberState>, request: PeerConsoleRequest, as
             // A full queue refuses the question, as dropping it does.
             let _refused = queries.try_send(ConsoleQuery::new(query, ask));
         }
-        _ => ask.answer(Told::Refused("this member has no console to ask".into())),
+        _ => ask.respond(Told::Refused("this member has no console to ask".into())),
     }
 }
 
@@ -51,20 +55,23 @@ impl MemberHandle {
         member: MemberId,
         query: Vec<u8>,
         timeout: Duration,
-    ) -> Result<Bytes, AskError> {
+    ) -> Result<Bytes, PeerRequestError> {
         let members = self.members();
         let urls = members.iter().find(|known| known.id == member.0);
         let urls = urls.map(|known| known.peer_ur_ls.clone());
-        let urls = urls.ok_or_else(|| AskError::Refused("there is no such member".into()))?;
+        let urls =
+            urls.ok_or_else(|| PeerRequestError::Rejected("there is no such member".into()))?;
         let request = PeerRequest {
             ask: Some(Ask::Console(PeerConsoleRequest {
                 query: query.into(),
             })),
         };
-        let answer = self.shared.peers.ask_later(&urls, request, timeout).await;
-        match answer.unwrap_or(Err(AskError::Stopping))? {
+        let answer = self.shared.peers.request(&urls, request, timeout).await;
+        match answer.unwrap_or(Err(PeerRequestError::Stopping))? {
             Told::Console(response) => Ok(response.body),
-            _ => Err(AskError::Refused("the answer is no console's".into())),
+            _ => Err(PeerRequestError::Rejected(
+                "the answer is no console's".into(),
+            )),
         }
     }
 }

@@ -3,24 +3,24 @@
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{PeerConsoleResponse, peer_response::Told};
 
-use crate::peer::PeerAsk;
+use crate::peer::IncomingRequest;
 
 /// Question from the console of another member. Dropping it refuses it.
 #[derive(Debug)]
 pub struct ConsoleQuery {
     /// Content of the question.
     pub query: Bytes,
-    ask: PeerAsk,
+    ask: IncomingRequest,
 }
 
 impl ConsoleQuery {
-    pub(crate) const fn new(query: Bytes, ask: PeerAsk) -> Self {
+    pub(crate) const fn new(query: Bytes, ask: IncomingRequest) -> Self {
         Self { query, ask }
     }
 
     /// Sends the answer.
     pub fn answer(self, body: Vec<u8>) {
         self.ask
-            .answer(Told::Console(PeerConsoleResponse { body: body.into() }));
+            .respond(Told::Console(PeerConsoleResponse { body: body.into() }));
     }
 }

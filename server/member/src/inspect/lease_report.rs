@@ -25,7 +25,7 @@ impl MemberHandle {
     ) -> Result<LeaseReport, Error> {
         let ids = ids.map(|ids| ids.into_iter().map(LeaseId).collect());
         let ask = |id| ReplicaRequest::LeaseReport(id, ids, caller.clone());
-        match self.ask(ask).await? {
+        match self.call_replica(ask).await? {
             ReplicaResponse::LeaseReport(report) => Ok(describe(report)),
             ReplicaResponse::Rejected(refused) => Err(refused),
             _ => Err(Error::Stopped),

@@ -180,7 +180,8 @@ impl MemberHandle {
     /// Returns the error for a missing record.
     fn lost(&self, at: i64) -> Error {
         let missing = Err(ReadError::Rejected(Error::Compacted));
-        self.unless_lost::<Error>(at, missing).unwrap_or_else(|e| e)
+        self.check_missing_record::<Error>(at, missing)
+            .unwrap_or_else(|e| e)
     }
 }
 

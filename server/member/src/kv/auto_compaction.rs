@@ -1,8 +1,8 @@
-//! Automatic compaction, by a retention setting or by the size of the store.
+//! Automatic compaction, by retention setting or by store size.
 //!
-//! Without a setting, history is kept while it is cheap. Once the store has passed half of its quota, or is larger than
-//! the free disk space, the older half of the history is compacted every five minutes, but never the last five minutes.
-//! Those yield only at the quota, where the alternative is to reject writes.
+//! Without a setting, history is kept while it is cheap. Once the store exceeds half of its quota or the free disk
+//! space, the older half of the history is compacted every five minutes. The last five minutes are kept unless the
+//! quota is reached, where the alternative is to reject writes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::options::CompactionPolicy;
 
 /// History that compaction by size keeps while the store is below its quota.
 const RECENT: Retention = Retention::Period(5 * 60 * 1000);
-/// Interval at which a write that waits for space checks the size of the store.
+/// How often a write that waits for space checks the size of the store.
 const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Pause after a failed compaction at the quota.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Delay after a failed compaction at the quota.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs the automatic compaction until the member stops.
 pub async fn run(handle: MemberHandle) {
@@ -49,7 +49,7 @@ pub async fn run(handle: MemberHandle) {
                     .published
                     .put_bytes_max
                     .load(Ordering::Relaxed);
-                let is_needed = is_tight(status.db_size, status.quota, free_bytes);
+                let is_needed = needs_compaction(status.db_size, status.quota, free_bytes);
                 (is_needed, halfway(status.compact_revision, status.revision))
             }
             _ => (status.leader == handle.identity().member_id.0, i64::MAX),
@@ -64,8 +64,8 @@ pub async fn run(handle: MemberHandle) {
     }
 }
 
-/// Returns `true` if a store of this size should lose history. All numbers are bytes.
-fn is_tight(size: i64, quota: i64, free_on_disk: u64) -> bool {
+/// Returns `true` if a store of this size should be compacted. All values are in bytes.
+fn needs_compaction(size: i64, quota: i64, free_on_disk: u64) -> bool {
     size > quota / 2 || size.unsigned_abs() > free_on_disk
 }
 
@@ -75,11 +75,11 @@ fn halfway(compacted: i64, current: i64) -> i64 {
 }
 
 impl MemberHandle {
-    /// Compacts until the store is smaller than `size` bytes, if the policy permits that. Returns `false` if it is not
-    /// smaller even without history.
+    /// Compacts until the store is smaller than `size` bytes, if the policy allows it. Returns `false` if the store is
+    /// too large even without history.
     ///
     /// # Errors
-    /// Returns `Timeout` if the compaction takes longer than a request may. It then continues.
+    /// Returns `Timeout` after the request timeout. The compaction continues in the background.
     pub(crate) async fn shrink_below(&self, size: i64) -> Result<bool, Error> {
         let deadline = Instant::now() + self.shared.options.request_timeout();
         let fits = || self.shared.store.read().size().total() < size;
@@ -113,7 +113,7 @@ impl MemberHandle {
             return false;
         }
 
-        // In a task of its own, so that writes continue as soon as the first records are gone.
+        // Use a separate task, so that writes can resume as soon as the first records are removed.
         let handle = self.clone();
         tokio::spawn(async move {
             if !compact(
@@ -123,7 +123,7 @@ impl MemberHandle {
             )
             .await
             {
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
             drop(in_progress);
         });
@@ -131,7 +131,7 @@ impl MemberHandle {
     }
 }
 
-/// Compacts at `revision`. Returns `true` if the history is compacted there now.
+/// Compacts at `revision`. Returns `true` if the history is now compacted to that revision.
 async fn compact(handle: &MemberHandle, revision: i64, physical: bool) -> bool {
     let policy = handle.shared.options.compaction;
     tracing::info!(revision, ?policy, "starting auto compaction");
@@ -143,7 +143,7 @@ async fn compact(handle: &MemberHandle, revision: i64, physical: bool) -> bool {
             true
         }
         Err(error) => {
-            tracing::warn!(revision, %error, "failed auto compaction; it is tried again later");
+            tracing::warn!(revision, %error, "failed auto compaction; will retry later");
             false
         }
     }
@@ -154,23 +154,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn halving_always_advances_and_ends_at_the_current_revision() {
+    fn halving_converges_on_current_revision() {
         for current in [1, 2, 3, 1000, i64::MAX] {
             let mut compacted = -1;
             let mut steps = 0;
             while compacted < current {
                 let next = halfway(compacted, current);
                 assert!(compacted < next && next <= current);
-                (compacted, steps) = (next, steps + 1);
+                compacted = next;
+                steps += 1;
             }
             assert!(steps <= 64);
         }
     }
 
     #[test]
-    fn either_the_quota_or_the_disk_makes_history_expensive() {
-        assert!(!is_tight(50, 100, 1000));
-        assert!(is_tight(51, 100, 1000));
-        assert!(is_tight(50, i64::MAX, 49));
+    fn compacts_when_quota_or_disk_is_low() {
+        assert!(!needs_compaction(50, 100, 1000));
+        assert!(needs_compaction(51, 100, 1000));
+        assert!(needs_compaction(50, i64::MAX, 49));
     }
 }

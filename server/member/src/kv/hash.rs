@@ -13,7 +13,7 @@ use crate::handle::MemberHandle;
 use crate::kv::history::StoreHistory;
 use crate::offline::StoreHash;
 
-/// Maximum number of records per page, and size above which the next page gets fewer.
+/// Maximum number of records per page, and the page size above which the next page is made smaller.
 const PAGE_RECORDS: usize = 4096;
 const PAGE_BYTES: usize = 1 << 20;
 
@@ -22,16 +22,16 @@ impl MemberHandle {
     /// etcd's for the same content. A negative revision hashes nothing.
     ///
     /// # Errors
-    /// Returns an error if the revision is compacted or in the future, or the caller lacks the role root.
+    /// Returns an error if the revision is compacted or in the future, or the caller lacks the root role.
     pub async fn hash_kv(&self, caller: &AuthInfo, revision: i64) -> Result<HashKvResult, Error> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
-        let begin = Instant::now();
-        let hashed = self.hash_at(revision).await;
-        let meters = &self.shared.meters;
-        meters
+        let start = Instant::now();
+        let result = self.hash_at(revision).await;
+        let metrics = &self.shared.metrics;
+        metrics
             .hash_rev_seconds
-            .observe(begin.elapsed().as_secs_f64());
-        hashed
+            .observe(start.elapsed().as_secs_f64());
+        result
     }
 
     /// Returns the hash of the store at a revision, for comparison with a file.
@@ -39,22 +39,22 @@ impl MemberHandle {
     /// # Errors
     /// Returns the errors of `hash_kv`.
     pub async fn store_hash(&self, revision: i64) -> Result<StoreHash, Error> {
-        let hashed = self.hash_at(revision).await?;
+        let result = self.hash_at(revision).await?;
         Ok(StoreHash {
             revision,
-            compact_revision: hashed.compact_revision,
+            compact_revision: result.compact_revision,
             has_keys: self.shared.store.read().has_keys_at(revision),
-            hash: hashed.hash,
+            hash: result.hash,
         })
     }
 
     async fn hash_at(&self, revision: i64) -> Result<HashKvResult, Error> {
         loop {
-            let (current, compact, at, any_key) = {
+            let (current, compact, at, has_keys) = {
                 let store = self.shared.store.read();
                 let at = match revision {
                     0 => store.current(),
-                    given => given,
+                    requested => requested,
                 };
 
                 (
@@ -73,9 +73,10 @@ impl MemberHandle {
             }
 
             let mut hasher = KvHasher::new(compact, at);
-            self.hash_records(&mut hasher, at, any_key).await?;
+            self.hash_records(&mut hasher, at, has_keys).await?;
 
-            // A compaction has removed records before they were read: start again with the new compact revision.
+            // If a compaction ran in the meantime, it may have removed unread records: retry with the new compact
+            // revision.
             if self.shared.store.read().compacted() == compact {
                 return Ok(HashKvResult {
                     hash: hasher.finish(),
@@ -91,7 +92,7 @@ impl MemberHandle {
         &self,
         hasher: &mut KvHasher,
         at: i64,
-        any_key: bool,
+        has_keys: bool,
     ) -> Result<(), Error> {
         let mut from = 1;
         let mut limit = PAGE_RECORDS / 64;
@@ -100,8 +101,8 @@ impl MemberHandle {
                 return Err(Error::Stopped);
             }
 
-            let hashed = self.hash_page(hasher, from, at, any_key, limit);
-            let (next, bytes) = hashed.map_err(|e| self.storage_failed(e))?;
+            let result = self.hash_page(hasher, from, at, has_keys, limit);
+            let (next, bytes) = result.map_err(|e| self.storage_failed(e))?;
             from = next;
             limit = if bytes > PAGE_BYTES {
                 (limit / 4).max(1)
@@ -120,13 +121,13 @@ impl MemberHandle {
         hasher: &mut KvHasher,
         from: i64,
         to: i64,
-        any_key: bool,
+        has_keys: bool,
         limit: usize,
     ) -> Result<(i64, usize), BackendError> {
         let page = StoreHistory(&self.shared).page(from, to, limit)?;
         let store = self.shared.store.read();
         for record in &page.records {
-            hasher.add(record, store.hash_includes(record, to, any_key));
+            hasher.add(record, store.hash_includes(record, to, has_keys));
         }
         let bytes = page.records.iter().map(|record| record.kv.len()).sum();
         Ok((page.complete_to + 1, bytes))
@@ -138,25 +139,25 @@ impl MemberHandle {
     /// Returns the errors of `hash_kv`.
     pub async fn hash(&self, caller: &AuthInfo) -> Result<u32, Error> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
-        let begin = Instant::now();
-        let hashed = self.hash_at(0).await;
-        let meters = &self.shared.meters;
-        meters.hash_seconds.observe(begin.elapsed().as_secs_f64());
-        Ok(hashed?.hash)
+        let start = Instant::now();
+        let result = self.hash_at(0).await;
+        let metrics = &self.shared.metrics;
+        metrics.hash_seconds.observe(start.elapsed().as_secs_f64());
+        Ok(result?.hash)
     }
 
-    /// Succeeds without work: freed pages are reused, and the state file is defragmented automatically.
+    /// Does nothing: freed pages are reused, and the state file is defragmented automatically.
     ///
     /// # Errors
-    /// Returns an error if the member is stopping or the caller lacks the role root.
-    #[allow(clippy::unused_async, reason = "an edge awaits every call alike")]
+    /// Returns an error if the member is stopping or the caller lacks the root role.
+    #[allow(clippy::unused_async, reason = "callers await all requests uniformly")]
     pub async fn defragment(&self, caller: &AuthInfo) -> Result<(), Error> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
         if self.shared.is_stopping() {
             Err(Error::Stopped)
         } else {
-            // Record a defragmentation without duration, as no work is needed.
-            self.shared.meters.disk.defrag.observe(0.0);
+            // Record a zero-duration defragmentation.
+            self.shared.metrics.disk.defrag.observe(0.0);
             Ok(())
         }
     }

@@ -33,14 +33,14 @@ impl StoreHistory<'_> {
         Ok(records.get(revision)?.map(|r| r.kv))
     }
 
-    /// Returns the page unless records are missing from it. This is an error, except shortly after a snapshot has
-    /// replaced the state file and before the store in memory has followed: the page is then empty.
-    fn unless_gap(&self, from: i64, page: HistoryPage) -> Result<HistoryPage, BackendError> {
+    /// Checks that no records are missing from the page. A gap is an error, except just after a snapshot has replaced
+    /// the state file but not yet the in-memory store; in that case, returns an empty page.
+    fn check_gap(&self, from: i64, page: HistoryPage) -> Result<HistoryPage, BackendError> {
         // Compaction updates this revision before it removes records.
         if !page.has_gap(from, self.compacted()) {
             return Ok(page);
         }
-        if self.0.was_replaced_lately() {
+        if self.0.was_recently_replaced() {
             return Ok(HistoryPage {
                 records: Vec::new(),
                 complete_to: from - 1,
@@ -93,7 +93,7 @@ impl HistoryReader for StoreHistory<'_> {
                 let page = read_whole_revisions(from, to.min(flushed), limit, |a, b, n| {
                     records.scan(a, b, n)
                 })?;
-                self.unless_gap(from, page)
+                self.check_gap(from, page)
             }
         }
     }
@@ -109,7 +109,7 @@ impl HistoryReader for StoreHistory<'_> {
         };
 
         let pair = self.load(revision)?;
-        if pair.is_none() && self.compacted() <= at && !self.0.was_replaced_lately() {
+        if pair.is_none() && self.compacted() <= at && !self.0.was_recently_replaced() {
             return Err(missing_history(revision.main, at));
         }
 

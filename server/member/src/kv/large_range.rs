@@ -1,7 +1,7 @@
-//! Range requests of any size: small ones are answered at once, large ones page by page under the memory budget.
+//! Range requests of any size. Small ranges are served directly, large ones page by page under the memory budget.
 //!
-//! A large response is encoded while it is read, into pieces that are freed one by one as they are sent, so that it
-//! needs little more memory than its own size. Only results that must be sorted are collected first.
+//! A large response is encoded while it is read, into chunks that are freed as they are sent, so that it needs little
+//! more memory than its own size. Only results that must be sorted are collected first.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,17 +25,17 @@ use tokio::task::coop::consume_budget;
 use crate::handle::MemberHandle;
 use crate::runtime::memory_budget::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES};
 
-/// Size of the pieces of a large response. A larger key-value pair is a piece of its own.
-const PIECE_BYTES: usize = 64 * 1024;
-/// Rows in the first batch, few because each may have the maximum request size and there is no memory for them yet.
+/// Chunk size of a large response. A larger key-value pair gets its own chunk.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Rows in the first batch. Small, because each row may have the maximum request size and no memory is reserved yet.
 const BATCH_ROWS: usize = 2;
-/// The batch size is doubled while a batch has fewer bytes than this.
+/// Target batch size. The row count is halved above it and doubled below half of it.
 const BATCH_BYTES: usize = 256 * 1024;
-/// Memory per row, beside its key-value pair, while rows are collected for sorting.
+/// Per-row overhead while rows are collected for sorting.
 const ROW_BYTES: usize = 192;
 /// Field number of the pairs in a `RangeResponse`.
-const KVS: u32 = 2;
-/// Restarts of a read of the newest state that compactions overtake.
+const KVS_FIELD: u32 = 2;
+/// Maximum number of times that a read at the latest revision is restarted because of a concurrent compaction.
 const RESTARTS_MAX: usize = 100;
 
 /// Result of a range request.
@@ -52,18 +52,19 @@ pub enum RangeOutput {
 pub struct EncodedRange {
     /// Revision of the store when the range was read.
     pub revision: i64,
-    /// The interval has more keys than the limit.
+    /// Whether the range has more keys than the limit.
     pub more: bool,
-    /// Number of keys in the interval.
+    /// Number of keys in the range.
     pub count: i64,
     /// Encoded key-value pairs, split at any byte.
-    pub pieces: Vec<Bytes>,
-    /// Memory reservation of the pieces.
-    pub hold: MemoryReservation,
+    pub chunks: Vec<Bytes>,
+    /// Memory reserved for the chunks.
+    pub reservation: MemoryReservation,
 }
 
 impl MemberHandle {
-    /// Returns a range of any size, linearizable unless the request is `serializable`. `client` is the budget of the client.
+    /// Returns a range of any size, linearizable unless the request is `serializable`. `client` is the client's memory
+    /// budget.
     ///
     /// # Errors
     /// Returns an error if the request is invalid, the caller may not read the range, the read barrier fails, or no
@@ -79,21 +80,21 @@ impl MemberHandle {
             self.read_barrier().await?;
         }
 
-        let pass = self.begin_read(caller, || required_permissions::range(&request))?;
-        let begin = Instant::now();
-        let mut answer = self.range_once(&request, client).await;
+        let permit = self.begin_read(caller, || required_permissions::range(&request))?;
+        let start = Instant::now();
+        let mut result = self.range_once(&request, client).await;
         for _ in 0..RESTARTS_MAX {
-            if request.revision > 0 || !matches!(answer, Err(Error::Compacted)) {
+            if request.revision > 0 || !matches!(result, Err(Error::Compacted)) {
                 break;
             }
-            answer = self.range_once(&request, client).await;
+            result = self.range_once(&request, client).await;
         }
 
-        let took = begin.elapsed();
-        self.shared.meters.ranged(took, answer.is_ok());
-        self.shared.meters.apply.look_at(took);
-        self.finish_read(caller, pass, || required_permissions::range(&request))?;
-        answer
+        let elapsed = start.elapsed();
+        self.shared.metrics.record_range(elapsed, result.is_ok());
+        self.shared.metrics.apply.count_if_slow(elapsed);
+        self.finish_read(caller, permit, || required_permissions::range(&request))?;
+        result
     }
 
     async fn range_once(
@@ -101,63 +102,63 @@ impl MemberHandle {
         request: &pb::RangeRequest,
         client: &Arc<MemoryBudget>,
     ) -> Result<RangeOutput, Error> {
-        let (reading, more) = {
+        let (scan, more) = {
             let store = self.shared.store.read();
-            let mut reading = RangeScan::new(&store, request)?;
-            let more = reading.page(&store)?;
-            (reading, more)
+            let mut scan = RangeScan::new(&store, request)?;
+            let more = scan.page(&store)?;
+            (scan, more)
         };
-        if !more && is_small(reading.rows()) {
+        if !more && is_small(scan.rows()) {
             let records: Arc<dyn RecordReader> = self.shared.state.clone();
-            return Ok(RangeOutput::Small(self.finish(reading, &records)?));
+            return Ok(RangeOutput::Small(self.finish(scan, &records)?));
         }
 
         // Boxed to keep the futures of small reads small, as those return above.
-        Box::pin(self.range_large(request, reading, more, client)).await
+        Box::pin(self.range_large(request, scan, more, client)).await
     }
 
     async fn range_large(
         &self,
         request: &pb::RangeRequest,
-        mut reading: RangeScan<'_>,
+        mut scan: RangeScan<'_>,
         mut more: bool,
         client: &Arc<MemoryBudget>,
     ) -> Result<RangeOutput, Error> {
         let memory = self.shared.budget.reserve().within(client);
         let mut sink = RangeEncoder::new(request, memory);
         loop {
-            let rows = reading.take_rows();
-            self.fetch_rows(rows, reading.revision(), &mut sink).await?;
+            let rows = scan.take_rows();
+            self.fetch_rows(rows, scan.revision(), &mut sink).await?;
             if !more {
-                return Ok(RangeOutput::Large(sink.finish(&reading)));
+                return Ok(RangeOutput::Large(sink.finish(&scan)));
             }
             tokio::task::yield_now().await;
-            more = reading.page(&self.shared.store.read())?;
+            more = scan.page(&self.shared.store.read())?;
         }
     }
 
-    /// Passes the key-value pairs of `rows` to the sink in batches, each once there is memory for it. Pairs that can
-    /// be read again are released while waiting.
+    /// Passes the key-value pairs of `rows` to the sink in batches, reserving memory for each. While waiting for
+    /// memory, releases the pairs that can be read again.
     async fn fetch_rows(
         &self,
         mut rows: Vec<RangeRow>,
         at: i64,
-        taker: &mut impl RowSink,
+        sink: &mut impl RowSink,
     ) -> Result<(), Error> {
         let mut done = 0;
         let mut batch = BATCH_ROWS;
         while let Some(rest) = rows.get_mut(done..)
             && !rest.is_empty()
         {
-            // Ready again after all other connections had their turn, if this one has read much in its own.
+            // Yield to other connections if this task has used up its scheduler budget.
             consume_budget().await;
             let end = batch.min(rest.len());
             let mut kvs = self.fetch_now(rest.get(..end).unwrap_or_default(), at)?;
-            let cost = taker.cost(&kvs);
-            if !taker.hold().try_grow(cost) {
+            let cost = sink.cost(&kvs);
+            if !sink.reservation().try_grow(cost) {
                 drop(kvs);
                 rest.iter_mut().for_each(RangeRow::release);
-                taker.hold().grow(cost).await?;
+                sink.reservation().grow(cost).await?;
                 let store = self.shared.store.read();
                 rest.iter_mut().for_each(|row| row.load_from_cache(&store));
                 drop(store);
@@ -165,15 +166,15 @@ impl MemberHandle {
             }
 
             let bytes: usize = kvs.iter().map(Bytes::len).sum();
-            taker.take(kvs);
+            sink.push(kvs);
             done += end;
-            for _ in 0..bytes / PIECE_BYTES {
+            for _ in 0..bytes / CHUNK_BYTES {
                 consume_budget().await;
             }
 
             batch = match bytes {
-                more if more > BATCH_BYTES => (batch / 2).max(1),
-                less if less < BATCH_BYTES / 2 => batch * 2,
+                size if size > BATCH_BYTES => (batch / 2).max(1),
+                size if size < BATCH_BYTES / 2 => batch * 2,
                 _ => batch,
             };
         }
@@ -183,17 +184,21 @@ impl MemberHandle {
 
     fn fetch_now(&self, rows: &[RangeRow], at: i64) -> Result<Vec<Bytes>, Error> {
         let records: Arc<dyn RecordReader> = self.shared.state.clone();
-        self.unless_lost(at, fetch(rows, &records))
+        self.check_missing_record(at, fetch(rows, &records))
     }
 
-    /// Converts the error for a missing record. A record may be missing after a compaction above the revision read, or
-    /// after a snapshot has replaced the state; otherwise the state store has lost it, and the member stops.
-    pub(crate) fn unless_lost<T>(&self, at: i64, result: Result<T, ReadError>) -> Result<T, Error> {
+    /// Interprets a missing record. That is expected after a compaction past the read revision, or after a snapshot has
+    /// replaced the state. Otherwise the state store has lost the record, and the member stops.
+    pub(crate) fn check_missing_record<T>(
+        &self,
+        at: i64,
+        result: Result<T, ReadError>,
+    ) -> Result<T, Error> {
         match result {
             Err(ReadError::Rejected(Error::Compacted))
                 if self.shared.store.read().compacted() <= at =>
             {
-                if self.shared.was_replaced_lately() {
+                if self.shared.was_recently_replaced() {
                     return Err(Error::LeaderChanged);
                 }
                 Err(self.storage_failed(BackendError::corrupt(format!(
@@ -219,17 +224,17 @@ impl MemberHandle {
             })?;
         }
 
-        let pass = self.begin_read(caller, || required_permissions::txn(request))?;
-        let begin = Instant::now();
+        let permit = self.begin_read(caller, || required_permissions::txn(request))?;
+        let start = Instant::now();
         let mut restarts = 0;
         loop {
             // An explicitly requested revision is rejected at the start of the next attempt.
             match Box::pin(self.read_txn_once(request, client)).await {
                 Err(Error::Compacted) if restarts < RESTARTS_MAX => restarts += 1,
-                answer => {
-                    self.shared.meters.apply.look_at(begin.elapsed());
-                    self.finish_read(caller, pass, || required_permissions::txn(request))?;
-                    return answer;
+                result => {
+                    self.shared.metrics.apply.count_if_slow(start.elapsed());
+                    self.finish_read(caller, permit, || required_permissions::txn(request))?;
+                    return result;
                 }
             }
         }
@@ -240,24 +245,24 @@ impl MemberHandle {
         request: &pb::TxnRequest,
         client: Option<&Arc<MemoryBudget>>,
     ) -> Result<(pb::TxnResponse, MemoryReservation), Error> {
-        let steps = self.read_result(ReadTxn::new(&self.shared.store.read(), request))?;
-        let mut hold = self.shared.budget.reserve();
+        let read_txn = self.read_result(ReadTxn::new(&self.shared.store.read(), request))?;
+        let mut reservation = self.shared.budget.reserve();
         if let Some(client) = client {
-            hold = hold.within(client);
+            reservation = reservation.within(client);
         }
 
         let mut responses = Vec::new();
-        for (range, mut reading) in steps.range_scans() {
+        for (range, mut scan) in read_txn.range_scans() {
             let mut sink = TxnRangeDecoder {
                 request: range,
                 rows: Vec::new(),
-                hold,
+                reservation,
             };
 
             loop {
-                let more = reading.page(&self.shared.store.read())?;
-                let rows = reading.take_rows();
-                self.fetch_rows(rows, steps.revision, &mut sink).await?;
+                let more = scan.page(&self.shared.store.read())?;
+                let rows = scan.take_rows();
+                self.fetch_rows(rows, read_txn.revision, &mut sink).await?;
                 if !more {
                     break;
                 }
@@ -265,18 +270,18 @@ impl MemberHandle {
             }
 
             let response;
-            (response, hold) = sink.finish(&reading);
+            (response, reservation) = sink.finish(&scan);
             let response = Some(Response::ResponseRange(response));
             responses.push(pb::ResponseOp { response });
         }
 
         let response = pb::TxnResponse {
-            header: Some(self.header(steps.revision)),
-            succeeded: steps.succeeded,
+            header: Some(self.header(read_txn.revision)),
+            succeeded: read_txn.succeeded,
             responses,
         };
-        self.shared.meters.read_txn(&steps.ops);
-        Ok((response, hold))
+        self.shared.metrics.read_txn(&read_txn.ops);
+        Ok((response, reservation))
     }
 }
 
@@ -292,8 +297,8 @@ fn is_small(rows: &[RangeRow]) -> bool {
 /// Receiver of fetched key-value pairs.
 trait RowSink {
     fn cost(&self, kvs: &[Bytes]) -> usize;
-    fn hold(&mut self) -> &mut MemoryReservation;
-    fn take(&mut self, kvs: Vec<Bytes>);
+    fn reservation(&mut self) -> &mut MemoryReservation;
+    fn push(&mut self, kvs: Vec<Bytes>);
 }
 
 /// Returns the encoded size of a key-value pair as a message field.
@@ -306,109 +311,116 @@ fn limit_of(request: &pb::RangeRequest) -> usize {
     limit.unwrap_or(usize::MAX)
 }
 
-/// Key-value pairs of a response: encoded at once, or collected if they must be sorted.
+/// Builds a response's key-value pairs: encodes them immediately, or collects them if they must be sorted.
 struct RangeEncoder<'r> {
     request: &'r pb::RangeRequest,
-    plain: bool,
+    is_unsorted: bool,
     /// Number of pairs that may still be encoded.
-    left: usize,
+    remaining: usize,
     more: bool,
     rows: Vec<Bytes>,
-    pieces: Vec<Bytes>,
-    open: BytesMut,
-    hold: MemoryReservation,
+    chunks: Vec<Bytes>,
+    current_chunk: BytesMut,
+    reservation: MemoryReservation,
 }
 
 impl<'r> RangeEncoder<'r> {
-    fn new(request: &'r pb::RangeRequest, hold: MemoryReservation) -> Self {
+    fn new(request: &'r pb::RangeRequest, reservation: MemoryReservation) -> Self {
         Self {
             request,
-            plain: is_unsorted(request),
-            left: limit_of(request),
+            is_unsorted: is_unsorted(request),
+            remaining: limit_of(request),
             more: false,
             rows: Vec::new(),
-            pieces: Vec::new(),
-            open: BytesMut::new(),
-            hold,
+            chunks: Vec::new(),
+            current_chunk: BytesMut::new(),
+            reservation,
         }
     }
 
-    fn encode(&mut self, mut kv: Bytes, ahead_bytes: usize) {
-        if self.left == 0 {
+    fn encode(&mut self, mut kv: Bytes, upcoming_bytes: usize) {
+        if self.remaining == 0 {
             self.more = !self.request.count_only;
             return;
         }
 
-        self.left -= 1;
+        self.remaining -= 1;
         if self.request.keys_only {
             strip_value(&mut kv);
         }
 
         let field = field_bytes(&kv);
-        if self.open.capacity() - self.open.len() < field {
-            self.close_piece();
-            self.open = BytesMut::with_capacity(ahead_bytes.clamp(field, PIECE_BYTES.max(field)));
+        if self.current_chunk.capacity() - self.current_chunk.len() < field {
+            self.finish_chunk();
+            self.current_chunk =
+                BytesMut::with_capacity(upcoming_bytes.clamp(field, CHUNK_BYTES.max(field)));
         }
 
-        encode_key(KVS, WireType::LengthDelimited, &mut self.open);
-        encode_varint(kv.len() as u64, &mut self.open);
-        self.open.put_slice(&kv);
+        encode_key(
+            KVS_FIELD,
+            WireType::LengthDelimited,
+            &mut self.current_chunk,
+        );
+        encode_varint(kv.len() as u64, &mut self.current_chunk);
+        self.current_chunk.put_slice(&kv);
     }
 
-    fn close_piece(&mut self) {
-        if !self.open.is_empty() {
-            self.pieces.push(std::mem::take(&mut self.open).freeze());
+    fn finish_chunk(&mut self) {
+        if !self.current_chunk.is_empty() {
+            self.chunks
+                .push(std::mem::take(&mut self.current_chunk).freeze());
         }
     }
 
     fn encode_all(&mut self, kvs: Vec<Bytes>) {
-        let mut ahead: usize = kvs.iter().map(|kv| field_bytes(kv)).sum();
+        let mut upcoming: usize = kvs.iter().map(|kv| field_bytes(kv)).sum();
         for kv in kvs {
             let field = field_bytes(&kv);
-            self.encode(kv, ahead);
-            ahead -= field;
+            self.encode(kv, upcoming);
+            upcoming -= field;
         }
     }
 
-    fn finish(mut self, reading: &RangeScan<'_>) -> EncodedRange {
+    fn finish(mut self, scan: &RangeScan<'_>) -> EncodedRange {
         let rows = filter_and_sort(self.request, std::mem::take(&mut self.rows));
         self.encode_all(rows);
-        self.close_piece();
-        let encoded = self.pieces.iter().map(Bytes::len).sum();
-        self.hold.shrink(self.hold.bytes().saturating_sub(encoded));
+        self.finish_chunk();
+        let encoded = self.chunks.iter().map(Bytes::len).sum();
+        self.reservation
+            .shrink(self.reservation.bytes().saturating_sub(encoded));
 
         EncodedRange {
-            revision: reading.header_revision(),
+            revision: scan.header_revision(),
             more: self.more,
-            count: reading.count(),
-            pieces: self.pieces,
-            hold: self.hold,
+            count: scan.count(),
+            chunks: self.chunks,
+            reservation: self.reservation,
         }
     }
 }
 
 impl RowSink for RangeEncoder<'_> {
     fn cost(&self, kvs: &[Bytes]) -> usize {
-        if self.plain {
+        if self.is_unsorted {
             kvs.iter().map(|kv| field_bytes(kv)).sum()
         } else {
-            let wanted = kvs.iter().filter(|kv| matches_filters(self.request, kv));
-            wanted.map(|kv| kv.len() + ROW_BYTES).sum()
+            let matching = kvs.iter().filter(|kv| matches_filters(self.request, kv));
+            matching.map(|kv| kv.len() + ROW_BYTES).sum()
         }
     }
 
-    fn hold(&mut self) -> &mut MemoryReservation {
-        &mut self.hold
+    fn reservation(&mut self) -> &mut MemoryReservation {
+        &mut self.reservation
     }
 
-    fn take(&mut self, kvs: Vec<Bytes>) {
-        if self.plain {
+    fn push(&mut self, kvs: Vec<Bytes>) {
+        if self.is_unsorted {
             return self.encode_all(kvs);
         }
-        // Copied, as a slice would keep its neighbors in memory, too.
-        let wanted = kvs.iter().filter(|kv| matches_filters(self.request, kv));
+        // Copy, because a slice would keep the entire underlying buffer alive.
+        let matching = kvs.iter().filter(|kv| matches_filters(self.request, kv));
         self.rows
-            .extend(wanted.map(|kv| Bytes::copy_from_slice(kv)));
+            .extend(matching.map(|kv| Bytes::copy_from_slice(kv)));
     }
 }
 
@@ -416,11 +428,11 @@ impl RowSink for RangeEncoder<'_> {
 struct TxnRangeDecoder<'r> {
     request: &'r pb::RangeRequest,
     rows: Vec<Bytes>,
-    hold: MemoryReservation,
+    reservation: MemoryReservation,
 }
 
 impl TxnRangeDecoder<'_> {
-    fn finish(self, reading: &RangeScan<'_>) -> (pb::RangeResponse, MemoryReservation) {
+    fn finish(self, scan: &RangeScan<'_>) -> (pb::RangeResponse, MemoryReservation) {
         let mut rows = filter_and_sort(self.request, self.rows);
         let limit = limit_of(self.request);
         let more = !self.request.count_only && rows.len() > limit;
@@ -430,7 +442,7 @@ impl TxnRangeDecoder<'_> {
         }
 
         let header = pb::ResponseHeader {
-            revision: reading.header_revision(),
+            revision: scan.header_revision(),
             ..Default::default()
         };
         let response = pb::RangeResponse {
@@ -440,30 +452,30 @@ impl TxnRangeDecoder<'_> {
                 .filter_map(|kv| KeyValue::decode(kv).ok())
                 .collect(),
             more,
-            count: reading.count(),
+            count: scan.count(),
         };
-        (response, self.hold)
+        (response, self.reservation)
     }
 }
 
 impl RowSink for TxnRangeDecoder<'_> {
     /// Returns twice the size of the pairs, as they are copied when the response is encoded.
     fn cost(&self, kvs: &[Bytes]) -> usize {
-        let wanted = kvs.iter().filter(|kv| matches_filters(self.request, kv));
-        wanted.map(|kv| 2 * kv.len() + ROW_BYTES).sum()
+        let matching = kvs.iter().filter(|kv| matches_filters(self.request, kv));
+        matching.map(|kv| 2 * kv.len() + ROW_BYTES).sum()
     }
 
-    fn hold(&mut self) -> &mut MemoryReservation {
-        &mut self.hold
+    fn reservation(&mut self) -> &mut MemoryReservation {
+        &mut self.reservation
     }
 
-    fn take(&mut self, kvs: Vec<Bytes>) {
-        let copies = self.hold.is_large();
-        let wanted = kvs
+    fn push(&mut self, kvs: Vec<Bytes>) {
+        let should_copy = self.reservation.is_large();
+        let matching = kvs
             .into_iter()
             .filter(|kv| matches_filters(self.request, kv));
-        self.rows.extend(wanted.map(|kv| {
-            if copies {
+        self.rows.extend(matching.map(|kv| {
+            if should_copy {
                 Bytes::copy_from_slice(&kv)
             } else {
                 kv

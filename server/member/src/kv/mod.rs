@@ -1,4 +1,4 @@
-//! Requests for keys and leases: writes, reads, watches, hashes and compaction.
+//! Key and lease requests: writes, reads, watches, hashes and compaction.
 //!
 //! Start reading at [`proposals`] for writes and [`reads`] for reads.
 

@@ -1,4 +1,4 @@
-//! Write requests: validated, proposed, and answered once applied.
+//! Write requests. Each is validated and proposed, and its response is returned once it has been applied.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,10 +19,10 @@ use crate::runtime::free_space;
 use crate::runtime::memory_budget::{MemoryBudget, MemoryReservation};
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
 
-/// Takes the response out of a result, and adds cluster id, member id and term to the revision in its header.
-macro_rules! expect_reply {
-    ($self:expr, $reply:expr, $kind:ident) => {
-        match $reply {
+/// Extracts the response from a command result and completes its header with the cluster ID, member ID and term.
+macro_rules! expect_response {
+    ($self:expr, $result:expr, $kind:ident) => {
+        match $result {
             CommandResult::$kind(mut response) => {
                 let revision = response.header.map_or(0, |header| header.revision);
                 response.header = Some($self.header(revision));
@@ -38,26 +38,26 @@ impl MemberHandle {
     /// Puts a key.
     ///
     /// # Errors
-    /// Returns an error if the request is invalid or the cluster is not available.
+    /// Returns an error if the request is invalid or the cluster is unavailable.
     pub fn put(
         &self,
         caller: &AuthInfo,
         request: pb::PutRequest,
     ) -> impl Future<Output = Result<pb::PutResponse, Error>> {
-        let checked = validate::put(&request);
-        // An async function would keep the request twice.
+        let validation = validate::put(&request);
+        // An `async fn` would store the request twice in its future.
         let op = Op::Put(request);
         async move {
-            checked?;
+            validation?;
             self.check_quota(caller, &op).await?;
-            expect_reply!(self, self.propose(caller, op).await?, Put)
+            expect_response!(self, self.propose(caller, op).await?, Put)
         }
     }
 
     /// Deletes a range of keys.
     ///
     /// # Errors
-    /// Returns an error if the key is empty or the cluster is not available.
+    /// Returns an error if the key is empty or the cluster is unavailable.
     pub async fn delete_range(
         &self,
         caller: &AuthInfo,
@@ -65,19 +65,19 @@ impl MemberHandle {
     ) -> Result<pb::DeleteRangeResponse, Error> {
         validate::delete_range(&request)?;
         let op = Op::DeleteRange(request);
-        expect_reply!(self, self.propose(caller, op).await?, DeleteRange)
+        expect_response!(self, self.propose(caller, op).await?, DeleteRange)
     }
 
     /// Executes a transaction. A read-only one does not use the log.
     ///
     /// # Errors
-    /// Returns an error if the request is invalid or the cluster is not available.
+    /// Returns an error if the request is invalid or the cluster is unavailable.
     pub async fn txn(
         &self,
         caller: &AuthInfo,
         request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Error> {
-        Ok(self.txn_answer(caller, request, None).await?.0)
+        Ok(self.txn_with_reservation(caller, request, None).await?.0)
     }
 
     /// Returns the maximum number of operations in a transaction.
@@ -86,12 +86,12 @@ impl MemberHandle {
         self.shared.options.max_txn_ops
     }
 
-    /// Executes a transaction whose response may be large, and returns it with its memory reservation. `client` is the budget
-    /// of the client.
+    /// Executes a transaction whose response may be large, and returns the response with its memory reservation.
+    /// `client` is the client's memory budget.
     ///
     /// # Errors
     /// Returns the errors of `txn`, and an error if there is no memory for the response.
-    pub async fn txn_answer(
+    pub async fn txn_with_reservation(
         &self,
         caller: &AuthInfo,
         request: pb::TxnRequest,
@@ -103,31 +103,33 @@ impl MemberHandle {
         }
         let op = Op::Txn(request);
         self.check_quota(caller, &op).await?;
-        let response = expect_reply!(self, self.propose(caller, op).await?, Txn)?;
-        let hold = self.hold_applied(response.encoded_len(), client).await?;
-        Ok((response, hold))
+        let response = expect_response!(self, self.propose(caller, op).await?, Txn)?;
+        let reservation = self
+            .reserve_for_response(response.encoded_len(), client)
+            .await?;
+        Ok((response, reservation))
     }
 
-    /// Reserves memory for the encoded response to a write. `client` is the budget of the client.
+    /// Reserves memory for the encoded response to a write. `client` is the client's memory budget.
     ///
     /// # Errors
-    /// Returns `Timeout` if no memory becomes available in time: clients know that such a write may be applied, and do not
-    /// repeat it.
-    pub async fn hold_applied(
+    /// Returns `Timeout` if no memory becomes available in time. The write has been applied, and `Timeout` tells
+    /// clients that it is not safe to retry.
+    pub async fn reserve_for_response(
         &self,
         response_bytes: usize,
         client: Option<&Arc<MemoryBudget>>,
     ) -> Result<MemoryReservation, Error> {
-        let mut hold = self.shared.budget.reserve();
+        let mut reservation = self.shared.budget.reserve();
         let bytes = 2 * response_bytes;
         if let Some(client) = client.filter(|client| bytes > client.free_bytes()) {
-            hold = hold.within(client);
+            reservation = reservation.within(client);
         }
-        hold.grow(bytes).await.map_err(|_| Error::Timeout)?;
-        Ok(hold)
+        reservation.grow(bytes).await.map_err(|_| Error::Timeout)?;
+        Ok(reservation)
     }
 
-    /// Compacts the history. A `physical` compaction is answered once this member has removed the old records.
+    /// Compacts the history. A `physical` compaction returns once this member has removed the old records.
     ///
     /// # Errors
     /// Returns an error if the revision is already compacted or in the future.
@@ -140,7 +142,7 @@ impl MemberHandle {
         let revision = request.revision;
         self.check_auth_revision(caller)?;
         let op = Op::Compaction(request);
-        let response = expect_reply!(self, self.propose(caller, op).await?, Compaction)?;
+        let response = expect_response!(self, self.propose(caller, op).await?, Compaction)?;
 
         if physical {
             let mut done = self.shared.compacted.subscribe();
@@ -153,25 +155,25 @@ impl MemberHandle {
         Ok(response)
     }
 
-    /// Grants a lease; with id 0 the member chooses one.
+    /// Grants a lease; with ID 0 the member chooses one.
     ///
     /// # Errors
-    /// Returns an error if the id is in use or the TTL is too large.
+    /// Returns an error if the ID is in use or the TTL is too large.
     pub async fn lease_grant(
         &self,
         caller: &AuthInfo,
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
         self.check_quota(caller, &Op::LeaseGrant(request)).await?;
-        let chosen = request.id != 0;
+        let has_requested_id = request.id != 0;
         request.ttl = request.ttl.max(self.shared.options.lease_ttl_min_s());
         loop {
-            if !chosen {
+            if !has_requested_id {
                 request.id = random_lease_id()?;
             }
             match self.propose(caller, Op::LeaseGrant(request)).await {
-                Err(Error::LeaseExists) if !chosen => {}
-                reply => return expect_reply!(self, reply?, LeaseGrant),
+                Err(Error::LeaseExists) if !has_requested_id => {}
+                result => return expect_response!(self, result?, LeaseGrant),
             }
         }
     }
@@ -186,10 +188,10 @@ impl MemberHandle {
         request: pb::LeaseRevokeRequest,
     ) -> Result<pb::LeaseRevokeResponse, Error> {
         let op = Op::LeaseRevoke(request);
-        expect_reply!(self, self.propose(caller, op).await?, LeaseRevoke)
+        expect_response!(self, self.propose(caller, op).await?, LeaseRevoke)
     }
 
-    /// Renews a lease for a client, which administrators see. The TTL is 0 if the lease does not exist.
+    /// Renews a lease and records the client for the console. The TTL is 0 if the lease does not exist.
     ///
     /// # Errors
     /// Returns an error if no leader can renew the lease.
@@ -201,8 +203,8 @@ impl MemberHandle {
     ) -> Result<pb::LeaseKeepAliveResponse, Error> {
         // As in etcd, the header is from before the renewal.
         let header = Some(self.header(0));
-        let ask = |id| ReplicaRequest::KeepAlive(id, LeaseId(request.id), caller.clone());
-        let ttl = match self.ask(ask).await? {
+        let keep_alive = |id| ReplicaRequest::KeepAlive(id, LeaseId(request.id), caller.clone());
+        let ttl = match self.call_replica(keep_alive).await? {
             ReplicaResponse::Renewed(ttl) => ttl,
             ReplicaResponse::Rejected(error) => return Err(error),
             _ => return Err(Error::Stopped),
@@ -225,12 +227,12 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
-        let ask = |id| {
+        let query = |id| {
             ReplicaRequest::LeaseTimeToLive(id, LeaseId(request.id), request.keys, caller.clone())
         };
-        let left = match self.ask(ask).await? {
-            ReplicaResponse::LeaseTimeToLive(left) => left,
-            ReplicaResponse::Rejected(refused) => return Err(refused),
+        let time_to_live = match self.call_replica(query).await? {
+            ReplicaResponse::LeaseTimeToLive(time_to_live) => time_to_live,
+            ReplicaResponse::Rejected(error) => return Err(error),
             _ => return Err(Error::Stopped),
         };
 
@@ -240,10 +242,14 @@ impl MemberHandle {
             ttl: -1,
             ..Default::default()
         };
-        if let Some(left) = left {
-            response.ttl = left.remaining_s;
-            response.granted_ttl = left.granted_s;
-            response.keys = left.keys.into_iter().map(|k| Vec::from(k).into()).collect();
+        if let Some(time_to_live) = time_to_live {
+            response.ttl = time_to_live.remaining_s;
+            response.granted_ttl = time_to_live.granted_s;
+            response.keys = time_to_live
+                .keys
+                .into_iter()
+                .map(|k| Vec::from(k).into())
+                .collect();
         }
 
         Ok(response)
@@ -255,11 +261,11 @@ impl MemberHandle {
     /// Returns an error if the member is stopping.
     pub async fn lease_leases(&self, caller: &AuthInfo) -> Result<pb::LeaseLeasesResponse, Error> {
         let ids = match self
-            .ask(|id| ReplicaRequest::Leases(id, caller.clone()))
+            .call_replica(|id| ReplicaRequest::Leases(id, caller.clone()))
             .await?
         {
             ReplicaResponse::Leases(ids) => ids,
-            ReplicaResponse::Rejected(refused) => return Err(refused),
+            ReplicaResponse::Rejected(error) => return Err(error),
             _ => return Err(Error::Stopped),
         };
         let leases = ids
@@ -276,7 +282,7 @@ impl MemberHandle {
     /// Lists, raises or clears alarms. All three go through the log.
     ///
     /// # Errors
-    /// Returns an error if the type or action is unknown or the cluster is not available.
+    /// Returns an error if the type or action is unknown or the cluster is unavailable.
     pub async fn alarm(
         &self,
         caller: &AuthInfo,
@@ -286,14 +292,15 @@ impl MemberHandle {
         if required_permissions::alarm(&request) == RequiredPermission::RootRole {
             self.check_auth_revision(caller)?;
         }
-        expect_reply!(self, self.propose(caller, Op::Alarm(request)).await?, Alarm)
+        expect_response!(self, self.propose(caller, Op::Alarm(request)).await?, Alarm)
     }
 
-    /// Rejects a write beyond the quota and raises the alarm, unless a compaction makes space for it. (etcd: api/v3rpc/quota.go)
+    /// Rejects a write that exceeds the quota and raises the alarm, unless compaction frees enough space. (etcd:
+    /// api/v3rpc/quota.go)
     async fn check_quota(&self, caller: &AuthInfo, op: &Op) -> Result<(), Error> {
         let cost = match op {
-            Op::Put(r) => alarm::put_cost(r),
-            Op::Txn(r) => alarm::txn_cost(r),
+            Op::Put(request) => alarm::put_cost(request),
+            Op::Txn(request) => alarm::txn_cost(request),
             _ => alarm::lease_cost(),
         };
         if let Ok(bytes @ 1..) = usize::try_from(cost) {
@@ -308,11 +315,11 @@ impl MemberHandle {
         self.reject_anonymous(caller).await?;
         // Check permissions first, so that clients without them cannot trigger the quota alarm. Leases are checked
         // when the command is applied.
-        let mut needs = required_permissions::command(op);
-        needs.retain(|need| !matches!(need, RequiredPermission::LeaseWrite(_)));
-        self.authorize(caller, &needs)?;
+        let mut required = required_permissions::command(op);
+        required.retain(|permission| !matches!(permission, RequiredPermission::LeaseWrite(_)));
+        self.authorize(caller, &required)?;
 
-        // Boxed, as few calls come here, and all would have room for it.
+        // Boxed to keep this rarely taken path out of every write's future.
         let size_max = self.shared.options.quota_bytes() - cost;
         if size_max > 0 && Box::pin(self.shrink_below(size_max)).await? {
             return Ok(());
@@ -340,12 +347,12 @@ impl MemberHandle {
             "database quota exceeded; writes are rejected until keys are deleted or the history is compacted"
         );
 
-        let raise = pb::AlarmRequest {
+        let request = pb::AlarmRequest {
             action: AlarmAction::Activate as i32,
             member_id: self.shared.identity.member_id.0,
             alarm: pb::AlarmType::Nospace as i32,
         };
-        self.alarm(&AuthInfo::internal(), raise).await.map(drop)
+        self.alarm(&AuthInfo::internal(), request).await.map(drop)
     }
 
     /// Proposes a command and waits for its result.
@@ -355,7 +362,7 @@ impl MemberHandle {
             request_id: 0,
             op: Some(op),
             stamp: None,
-            // Also while authentication is disabled, as it may be enabled before this command is applied.
+            // Included even while authentication is disabled, because it may be enabled before this command is applied.
             caller: caller.to_wire(),
         };
         if command.encoded_len() > self.shared.options.max_request_bytes {
@@ -366,10 +373,10 @@ impl MemberHandle {
             command.op,
             Some(Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_))
         );
-        let arrived = Instant::now();
-        let pending = self.port.pending();
-        let answer = self
-            .ask(|id| {
+        let start = Instant::now();
+        let pending = self.channel.pending();
+        let result = self
+            .call_replica(|id| {
                 ReplicaRequest::Propose(Command {
                     request_id: id.0,
                     ..command
@@ -378,35 +385,36 @@ impl MemberHandle {
             .await;
         drop(pending);
 
-        match answer.inspect_err(|_| self.shared.meters.proposals_failed.inc())? {
+        match result.inspect_err(|_| self.shared.metrics.proposals_failed.inc())? {
             ReplicaResponse::Applied(result) => {
                 if is_write {
-                    self.shared.meters.commits.total.record(arrived.elapsed());
+                    self.shared.metrics.commits.total.record(start.elapsed());
                 }
                 result
             }
-            ReplicaResponse::Rejected(e) => Err(e),
+            ReplicaResponse::Rejected(error) => Err(error),
             _ => Err(Error::Stopped),
         }
     }
 
-    pub(crate) async fn ask(
+    /// Sends a request to the replica and waits for its response.
+    pub(crate) async fn call_replica(
         &self,
-        ask: impl FnOnce(kvorum_core::RequestId) -> ReplicaRequest,
+        build: impl FnOnce(kvorum_core::RequestId) -> ReplicaRequest,
     ) -> Result<ReplicaResponse, Error> {
         if self.shared.is_stopping() {
             return Err(Error::Stopped);
         }
-        // The request is dropped when it times out.
-        self.port.ask(ask).await.map_err(|_| Error::Timeout)
+        // The channel drops the sender when the request times out.
+        self.channel.send(build).await.map_err(|_| Error::Timeout)
     }
 }
 
-/// Returns a random positive 63-bit id. (etcd: LeaseGrant in v3_server.go)
+/// Returns a random positive 63-bit ID. (etcd: LeaseGrant in v3_server.go)
 fn random_lease_id() -> Result<i64, Error> {
     let mut bytes = [0; 8];
-    getrandom::fill(&mut bytes).map_err(|e| {
-        tracing::error!(error = %e, "the system provides no random numbers");
+    getrandom::fill(&mut bytes).map_err(|error| {
+        tracing::error!(%error, "failed to get random numbers");
         Error::Stopped
     })?;
     let id = i64::from_be_bytes(bytes) & i64::MAX;

@@ -1,4 +1,4 @@
-//! Range result in chunks of one revision, for results that are too large to be held in memory.
+//! Streams a range in chunks at a single revision, for results that are too large to hold in memory.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,12 +16,12 @@ use prost::Message;
 use crate::auth::permissions::ReadPermit;
 use crate::handle::MemberHandle;
 
-/// Key-value pairs in the first chunk, few so that it arrives early. (etcd 3.7: initialStreamChunkLimit)
+/// Key-value pairs in the first chunk. Small, so that it arrives quickly. (etcd 3.7: initialStreamChunkLimit)
 const FIRST_PAIRS: i64 = 10;
-/// Key-value pairs read at once. Their sizes are known only afterwards, and each may have the maximum request size.
+/// Key-value pairs per read. Their sizes are unknown in advance, and each may have the maximum request size.
 const PAIRS: i64 = 16;
-/// Reads after which other tasks of the thread get a turn.
-const READS_PER_TURN: u32 = 64;
+/// Number of reads after which the task yields.
+const READS_PER_YIELD: u32 = 64;
 
 /// Part of a range result.
 #[derive(Clone, Debug)]
@@ -37,9 +37,9 @@ pub struct RangeChunk {
 pub struct RangeSummary {
     /// Revision of the store at the start of the request.
     pub revision: i64,
-    /// The interval has more keys than `limit`.
+    /// Whether the range has more keys than `limit`.
     pub more: bool,
-    /// Number of keys in the interval, regardless of the limit.
+    /// Number of keys in the range, regardless of the limit.
     pub count: i64,
 }
 
@@ -48,36 +48,36 @@ pub struct RangeSummary {
 pub struct RangeStream {
     handle: MemberHandle,
     caller: AuthInfo,
-    pass: ReadPermit,
-    /// Requested interval.
-    asked: (Bytes, Bytes),
+    permit: ReadPermit,
+    /// Requested key and range end.
+    range: (Bytes, Bytes),
     /// Part of the request that remains to be read.
-    rest: pb::RangeRequest,
+    request: pb::RangeRequest,
     revision: i64,
-    piece_bytes: usize,
+    chunk_bytes: usize,
     /// Number of pairs that the limit still permits.
-    left: i64,
+    remaining: i64,
     sent: i64,
 }
 
 impl MemberHandle {
-    /// Starts a range request that is answered in chunks of about `piece_bytes`, in key order. Callers must reject
+    /// Starts a range request that is returned in chunks of about `chunk_bytes`, in key order. Callers must reject
     /// sort options and revision filters. Linearizable unless the request is `serializable`.
     ///
     /// # Errors
     /// Returns an error if the key is empty, the caller may not read the range, or the read barrier fails.
-    pub async fn range_pieces(
+    pub async fn range_stream(
         &self,
         caller: &AuthInfo,
         request: pb::RangeRequest,
-        piece_bytes: usize,
+        chunk_bytes: usize,
     ) -> Result<RangeStream, Error> {
         validate::range(&request)?;
         if !request.serializable {
             self.read_barrier().await?;
         }
 
-        let pass = self.begin_read(caller, || required_permissions::range(&request))?;
+        let permit = self.begin_read(caller, || required_permissions::range(&request))?;
         let current = self.shared.store.read().current();
         let pinned = if request.revision <= 0 {
             current
@@ -89,13 +89,13 @@ impl MemberHandle {
         Ok(RangeStream {
             handle: self.clone(),
             caller: caller.clone(),
-            pass,
-            asked: (request.key.clone(), request.range_end.clone()),
+            permit,
+            range: (request.key.clone(), request.range_end.clone()),
             revision: current,
-            piece_bytes,
-            left: if unlimited { i64::MAX } else { request.limit },
+            chunk_bytes,
+            remaining: if unlimited { i64::MAX } else { request.limit },
             sent: 0,
-            rest: pb::RangeRequest {
+            request: pb::RangeRequest {
                 revision: pinned,
                 sort_order: 0,
                 sort_target: 0,
@@ -112,44 +112,44 @@ impl RangeStream {
     /// Returns an error if the revision is in the future or was compacted, perhaps after some chunks, or if users or
     /// roles have changed.
     pub async fn next(&mut self) -> Result<RangeChunk, Error> {
-        let piece = self.next_piece().await?;
-        let (key, range_end) = &self.asked;
-        self.handle.finish_read(&self.caller, self.pass, || {
+        let chunk = self.next_chunk().await?;
+        let (key, range_end) = &self.range;
+        self.handle.finish_read(&self.caller, self.permit, || {
             vec![RequiredPermission::read(key, range_end)]
         })?;
-        Ok(piece)
+        Ok(chunk)
     }
 
-    async fn next_piece(&mut self) -> Result<RangeChunk, Error> {
-        if self.rest.count_only {
+    async fn next_chunk(&mut self) -> Result<RangeChunk, Error> {
+        if self.request.count_only {
             let count = self.count().await?;
-            return Ok(self.end(Vec::new(), false, count));
+            return Ok(self.last_chunk(Vec::new(), false, count));
         }
 
         let mut kvs = Vec::new();
         let mut bytes = 0;
         for reads in 1_u32.. {
             let first = self.sent == 0;
-            self.rest.limit = if first { FIRST_PAIRS } else { PAIRS }.min(self.left);
-            let reply = self.read(false).await?;
-            let pairs = i64::try_from(reply.kvs.len()).unwrap_or(i64::MAX);
+            self.request.limit = if first { FIRST_PAIRS } else { PAIRS }.min(self.remaining);
+            let result = self.read(false).await?;
+            let pairs = i64::try_from(result.kvs.len()).unwrap_or(i64::MAX);
             self.sent += pairs;
-            self.left -= pairs;
-            bytes += reply.kvs.iter().map(Bytes::len).sum::<usize>();
-            if let Some(pair) = reply.kvs.last() {
-                self.rest.key = self.key_after(pair)?;
+            self.remaining -= pairs;
+            bytes += result.kvs.iter().map(Bytes::len).sum::<usize>();
+            if let Some(pair) = result.kvs.last() {
+                self.request.key = self.key_after(pair)?;
             }
 
-            kvs.extend(reply.kvs);
-            if !reply.more || self.left == 0 {
-                let beyond = if reply.more { self.count().await? } else { 0 };
-                return Ok(self.end(kvs, reply.more, self.sent + beyond));
+            kvs.extend(result.kvs);
+            if !result.more || self.remaining == 0 {
+                let excess = if result.more { self.count().await? } else { 0 };
+                return Ok(self.last_chunk(kvs, result.more, self.sent + excess));
             }
-            if first || bytes >= self.piece_bytes {
+            if first || bytes >= self.chunk_bytes {
                 break;
             }
 
-            if reads % READS_PER_TURN == 0 {
+            if reads % READS_PER_YIELD == 0 {
                 tokio::task::yield_now().await;
             }
         }
@@ -157,7 +157,7 @@ impl RangeStream {
         Ok(RangeChunk { kvs, last: None })
     }
 
-    const fn end(&self, kvs: Vec<Bytes>, more: bool, count: i64) -> RangeChunk {
+    const fn last_chunk(&self, kvs: Vec<Bytes>, more: bool, count: i64) -> RangeChunk {
         let last = RangeSummary {
             revision: self.revision,
             more,
@@ -171,38 +171,38 @@ impl RangeStream {
 
     /// Returns the number of remaining keys.
     async fn count(&mut self) -> Result<i64, Error> {
-        self.rest.count_only = true;
+        self.request.count_only = true;
         Ok(self.read(true).await?.count)
     }
 
-    async fn read(&self, counted: bool) -> Result<RangeResult, Error> {
-        let begin = Instant::now();
-        let read = self.read_pairs(counted).await;
+    async fn read(&self, with_count: bool) -> Result<RangeResult, Error> {
+        let start = Instant::now();
+        let read = self.read_pairs(with_count).await;
         self.handle
             .shared
-            .meters
-            .ranged(begin.elapsed(), read.is_ok());
+            .metrics
+            .record_range(start.elapsed(), read.is_ok());
         read
     }
 
-    async fn read_pairs(&self, counted: bool) -> Result<RangeResult, Error> {
+    async fn read_pairs(&self, with_count: bool) -> Result<RangeResult, Error> {
         let shared = &self.handle.shared;
         let records: Arc<dyn RecordReader> = shared.state.clone();
-        let mut reading = RangeScan::new(&shared.store.read(), &self.rest)?;
-        if !counted {
-            reading = reading.without_count();
+        let mut scan = RangeScan::new(&shared.store.read(), &self.request)?;
+        if !with_count {
+            scan = scan.without_count();
         }
 
-        while reading.page(&shared.store.read())? {
+        while scan.page(&shared.store.read())? {
             tokio::task::yield_now().await;
         }
-        self.handle.finish(reading, &records)
+        self.handle.finish(scan, &records)
     }
 
     fn key_after(&self, pair: &Bytes) -> Result<Bytes, Error> {
         let pair = KeyValue::decode(pair.clone()).map_err(|error| {
             self.handle.storage_failed(BackendError::corrupt(format!(
-                "a stored pair does not decode: {error}"
+                "failed to decode a stored key-value pair: {error}"
             )))
         })?;
         let mut key = Vec::with_capacity(pair.key.len() + 1);

@@ -14,7 +14,7 @@ use kvorum_proto::etcdserverpb as pb;
 use crate::handle::MemberHandle;
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
 
-/// Wait for a ReadIndex result that counts as slow. (etcd retries after this time)
+/// A ReadIndex request that takes longer than this counts as slow. etcd retries after this time.
 const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
 
 impl MemberHandle {
@@ -24,23 +24,29 @@ impl MemberHandle {
     /// Returns an error if no leader confirms the read index.
     pub async fn read_barrier(&self) -> Result<(), Error> {
         // The only voter acknowledges writes after applying them, so its state is always current.
-        if self.shared.published.reads_freely.load(Ordering::SeqCst) && !self.shared.is_stopping() {
+        if self
+            .shared
+            .published
+            .skips_read_index
+            .load(Ordering::SeqCst)
+            && !self.shared.is_stopping()
+        {
             return Ok(());
         }
 
-        let meters = &self.shared.meters;
-        let begin = Instant::now();
-        let answer = self.ask(ReplicaRequest::ReadIndex).await;
-        if begin.elapsed() > SLOW_READ_INDEX {
-            meters.slow_read_indexes.inc();
+        let metrics = &self.shared.metrics;
+        let start = Instant::now();
+        let response = self.call_replica(ReplicaRequest::ReadIndex).await;
+        if start.elapsed() > SLOW_READ_INDEX {
+            metrics.slow_read_indexes.inc();
         }
 
-        let result = match answer {
+        let result = match response {
             Ok(ReplicaResponse::ReadReady) => Ok(()),
-            Ok(ReplicaResponse::Rejected(e)) | Err(e) => Err(e),
+            Ok(ReplicaResponse::Rejected(error)) | Err(error) => Err(error),
             Ok(_) => Err(Error::Stopped),
         };
-        result.inspect_err(|_| meters.read_indexes_failed.inc())
+        result.inspect_err(|_| metrics.read_indexes_failed.inc())
     }
 
     /// Returns a range of moderate size, linearizable unless the request is `serializable`. The response needs no
@@ -58,47 +64,47 @@ impl MemberHandle {
             self.read_barrier().await?;
         }
 
-        let pass = self.begin_read(caller, || required_permissions::range(&request))?;
-        let begin = Instant::now();
+        let permit = self.begin_read(caller, || required_permissions::range(&request))?;
+        let start = Instant::now();
         let result = self.read_range(&request).await;
-        let took = begin.elapsed();
-        self.shared.meters.ranged(took, result.is_ok());
-        self.shared.meters.apply.look_at(took);
-        self.finish_read(caller, pass, || required_permissions::range(&request))?;
+        let elapsed = start.elapsed();
+        self.shared.metrics.record_range(elapsed, result.is_ok());
+        self.shared.metrics.apply.count_if_slow(elapsed);
+        self.finish_read(caller, permit, || required_permissions::range(&request))?;
         result
     }
 
     async fn read_range(&self, request: &pb::RangeRequest) -> Result<RangeResult, Error> {
         let records: Arc<dyn RecordReader> = self.shared.state.clone();
-        let mut reading = {
+        let mut scan = {
             let store = self.shared.store.read();
-            let mut reading = RangeScan::new(&store, request)?;
-            if !reading.page(&store)? {
+            let mut scan = RangeScan::new(&store, request)?;
+            if !scan.page(&store)? {
                 drop(store);
-                return self.finish(reading, &records);
+                return self.finish(scan, &records);
             }
-            reading
+            scan
         };
-        while reading.page(&self.shared.store.read())? {
+        while scan.page(&self.shared.store.read())? {
             tokio::task::yield_now().await;
         }
 
-        self.finish(reading, &records)
+        self.finish(scan, &records)
     }
 
     pub(crate) fn finish(
         &self,
-        reading: RangeScan<'_>,
+        scan: RangeScan<'_>,
         records: &Arc<dyn RecordReader>,
     ) -> Result<RangeResult, Error> {
-        let at = reading.revision();
-        self.unless_lost(at, reading.finish(records))
+        let at = scan.revision();
+        self.check_missing_record(at, scan.finish(records))
     }
 
     pub(crate) fn read_result<T>(&self, result: Result<T, ReadError>) -> Result<T, Error> {
-        result.map_err(|e| match e {
-            ReadError::Rejected(e) => e,
-            ReadError::Backend(e) => self.storage_failed(e),
+        result.map_err(|error| match error {
+            ReadError::Rejected(error) => error,
+            ReadError::Backend(error) => self.storage_failed(error),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Watch hub of an I/O thread, supplied by the transfer task of its handle.
+//! Watch hub of an I/O thread, fed by the dispatch task of its handle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,16 +16,15 @@ use crate::inspect::recent_watches::RecentWatches;
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::replica_channel::ReplicaChannel;
 
-/// Stream of a client.
 #[derive(Debug)]
 struct OpenStream {
     wake: Arc<Notify>,
     client: Arc<ClientOrigin>,
-    /// The same client without port, for counting.
+    /// The client without its port, so that all of its connections are counted together.
     counted_as: Arc<ClientOrigin>,
 }
 
-/// Watch hub with what the member knows of its streams.
+/// Watch hub and the member's metadata about its streams.
 #[derive(Debug)]
 pub(crate) struct HubWithStreams {
     pub(crate) hub: WatchHub,
@@ -45,16 +44,20 @@ impl HubWithStreams {
     /// Returns the client of a stream.
     pub(crate) fn client(&self, id: StreamId) -> Arc<ClientOrigin> {
         let stream = self.open.get(&id);
-        stream.map(|it| it.client.clone()).unwrap_or_default()
+        stream
+            .map(|stream| stream.client.clone())
+            .unwrap_or_default()
     }
 
-    /// Returns the client of a stream without its port, so that all its connections are the same.
+    /// Returns the client of a stream without its port.
     pub(crate) fn counted_client(&self, id: StreamId) -> Arc<ClientOrigin> {
         let stream = self.open.get(&id);
-        stream.map(|it| it.counted_as.clone()).unwrap_or_default()
+        stream
+            .map(|stream| stream.counted_as.clone())
+            .unwrap_or_default()
     }
 
-    /// Counts a new watch of a client, whose user was authenticated for it.
+    /// Records a new watch, and the user who was authenticated for it.
     pub(crate) fn record_watch(&mut self, id: StreamId, auth_info: &AuthInfo, now_ms: u64) {
         let Some(stream) = self.open.get_mut(&id) else {
             return;
@@ -80,11 +83,11 @@ impl HubWithStreams {
 #[derive(Debug)]
 pub(crate) struct WatchService {
     pub(crate) streams: Mutex<HubWithStreams>,
-    /// Channel that brings the events.
+    /// Channel that delivers the events.
     channel: Arc<ReplicaChannel>,
     pub(crate) closed: AtomicBool,
-    /// Number of the auth tables that the watchers were last checked against.
-    auth_number: AtomicU64,
+    /// Auth store generation that the watchers were last checked against.
+    auth_generation: AtomicU64,
 }
 
 impl WatchService {
@@ -105,7 +108,7 @@ impl WatchService {
             streams,
             channel,
             closed: AtomicBool::new(false),
-            auth_number: AtomicU64::new(auth.number()),
+            auth_generation: AtomicU64::new(auth.generation()),
         }
     }
 
@@ -126,7 +129,7 @@ impl WatchService {
         id
     }
 
-    /// Updates the number of watchers, without which the thread receives no events.
+    /// Publishes the watcher count. The replica sends events only to threads with watchers.
     pub(crate) fn count_watchers(&self, streams: &HubWithStreams) {
         let watchers = streams.hub.watchers();
         self.channel.watchers.store(watchers, Ordering::SeqCst);
@@ -148,24 +151,25 @@ impl WatchService {
         Ok(())
     }
 
-    /// Cancels the watchers without permission. Returns the number of remaining ones, or `None` if the permissions had
-    /// not changed. Must be called before `publish`, as the events of a batch were written under these permissions or
-    /// older ones.
+    /// Cancels watchers that have lost their permission. Returns the number of remaining watchers, or `None` if the
+    /// permissions have not changed.
+    ///
+    /// Must be called before `publish`, because a batch's events may have been written after a permission was revoked.
     pub(crate) fn cancel_unauthorized(
         &self,
         auth: &SharedAuthStore,
         store: &RwLock<MvccStore>,
     ) -> Option<usize> {
-        let number = auth.number();
-        if self.auth_number.load(Ordering::Relaxed) == number {
+        let generation = auth.generation();
+        if self.auth_generation.load(Ordering::Relaxed) == generation {
             return None;
         }
 
-        // Only the transfer task of this thread calls this.
-        self.auth_number.store(number, Ordering::Relaxed);
+        // Only this thread's dispatch task calls this method, so there is no race.
+        self.auth_generation.store(generation, Ordering::Relaxed);
         let current = store.read().current();
         let mut streams = self.streams.lock();
-        streams.hub.cancel_unauthorized(&auth.tables(), current);
+        streams.hub.cancel_unauthorized(&auth.current(), current);
         streams.wake();
         Some(streams.hub.watchers())
     }
@@ -181,12 +185,12 @@ impl WatchService {
         Ok(more)
     }
 
-    /// Calls `look` with the hub, for metrics.
-    pub(crate) fn look(&self, look: impl FnOnce(&WatchHub)) {
-        look(&self.streams.lock().hub);
+    /// Calls `visit` with the hub, for metrics.
+    pub(crate) fn with_hub(&self, visit: impl FnOnce(&WatchHub)) {
+        visit(&self.streams.lock().hub);
     }
 
-    /// Marks the current revision, by which later calls tell who is late.
+    /// Records the current revision, against which later calls detect lagging watchers.
     pub(crate) fn tick_lag(&self) {
         self.streams.lock().hub.tick_lag();
     }
@@ -200,6 +204,9 @@ impl WatchService {
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
         let streams = self.streams.lock();
-        streams.open.values().for_each(|it| it.wake.notify_one());
+        streams
+            .open
+            .values()
+            .for_each(|stream| stream.wake.notify_one());
     }
 }

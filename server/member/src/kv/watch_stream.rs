@@ -1,4 +1,4 @@
-//! Watch streams of clients.
+//! Client watch streams.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::handle::MemberHandle;
 use crate::net::client_origin::ClientOrigin;
 
-/// Watch stream of a client: takes requests and returns encoded responses.
+/// A client's watch stream: accepts requests and returns encoded responses.
 #[derive(Debug)]
 pub struct WatchStream {
     handle: MemberHandle,
@@ -25,7 +25,9 @@ impl MemberHandle {
     #[must_use]
     pub fn watch(&self, client: ClientOrigin, fragment_bytes: usize) -> WatchStream {
         let wake = Arc::new(Notify::new());
-        let id: StreamId = self.watching.open(client, fragment_bytes, wake.clone());
+        let id: StreamId = self
+            .watch_service
+            .open(client, fragment_bytes, wake.clone());
         WatchStream::new(self.clone(), id, wake)
     }
 }
@@ -35,24 +37,24 @@ impl WatchStream {
         Self { handle, id, wake }
     }
 
-    /// Handles one request of the client. Never blocks; `next` returns the response, also if the caller lacks the
-    /// permission. A watcher is canceled when its caller loses the permission.
+    /// Handles a client request without blocking. `next` returns the response, including a permission error. A watcher
+    /// is canceled when its caller loses the permission.
     pub fn request(&mut self, caller: &AuthInfo, request: pb::WatchRequest) {
-        self.take(Ok(caller), request);
+        self.process(Ok(caller), request);
     }
 
-    /// Handles a request of a client whose credentials were rejected: it creates no watcher, and the stream continues.
-    pub fn request_refused(&mut self, refused: Error, request: pb::WatchRequest) {
-        self.take(Err(refused), request);
+    /// Handles a request whose credentials were rejected. No watcher is created, and the stream stays open.
+    pub fn request_unauthenticated(&mut self, error: Error, request: pb::WatchRequest) {
+        self.process(Err(error), request);
     }
 
-    fn take(&mut self, caller: Result<&AuthInfo, Error>, request: pb::WatchRequest) {
-        let watching = &self.handle.watching;
-        let mut streams = watching.streams.lock();
+    fn process(&mut self, caller: Result<&AuthInfo, Error>, request: pb::WatchRequest) {
+        let watch_service = &self.handle.watch_service;
+        let mut streams = watch_service.streams.lock();
 
         // The replica thread sends events only to threads with watchers. The watcher is counted before the revision is
         // read, so that no event is lost in between.
-        self.handle.port.watchers.fetch_add(1, Ordering::SeqCst);
+        self.handle.channel.watchers.fetch_add(1, Ordering::SeqCst);
         let (current, term) = {
             let store = self.handle.shared.store.read();
             (
@@ -67,7 +69,7 @@ impl WatchStream {
         let watchers_before = streams.hub.created_watchers();
 
         // Read after the revision, so that no watcher receives events written under newer permissions.
-        let auth = self.handle.shared.auth.tables();
+        let auth = self.handle.shared.auth.current();
         match caller {
             Ok(caller) => {
                 streams
@@ -77,17 +79,17 @@ impl WatchStream {
                     streams.record_watch(self.id, caller, now_ms);
                 }
             }
-            Err(refused) => {
+            Err(error) => {
                 streams
                     .hub
-                    .handle_unauthenticated(refused, self.id, request, current);
+                    .handle_unauthenticated(error, self.id, request, current);
             }
         }
 
-        watching.count_watchers(&streams);
+        watch_service.count_watchers(&streams);
         streams.wake();
         if streams.hub.has_unsynced() {
-            self.handle.port.carrier.notify_one();
+            self.handle.channel.wakeup.notify_one();
         }
     }
 
@@ -97,7 +99,7 @@ impl WatchStream {
             if let Some(frame) = self.try_next() {
                 return Some(frame);
             }
-            if self.handle.watching.closed.load(Ordering::SeqCst)
+            if self.handle.watch_service.closed.load(Ordering::SeqCst)
                 || self.handle.shared.is_stopping()
             {
                 return None;
@@ -108,15 +110,19 @@ impl WatchStream {
 
     /// Returns the next response if one is available, so that several can be sent in one write.
     pub fn try_next(&mut self) -> Option<WatchFrame> {
-        let mut streams = self.handle.watching.streams.lock();
+        let mut streams = self.handle.watch_service.streams.lock();
         let frame = streams.hub.take_response(self.id);
         if let Some(frame) = &frame {
-            self.handle.shared.meters.events.inc_by(frame.events as u64);
+            self.handle
+                .shared
+                .metrics
+                .events
+                .inc_by(frame.events as u64);
         }
 
         if streams.hub.has_unsynced() {
-            // Wakes the task for watchers that wait for space.
-            self.handle.port.carrier.notify_one();
+            // Taking a response may have freed buffer space for unsynced watchers, so wake the dispatch task.
+            self.handle.channel.wakeup.notify_one();
         }
 
         frame
@@ -125,8 +131,8 @@ impl WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        let mut streams = self.handle.watching.streams.lock();
+        let mut streams = self.handle.watch_service.streams.lock();
         streams.close(self.id);
-        self.handle.watching.count_watchers(&streams);
+        self.handle.watch_service.count_watchers(&streams);
     }
 }

@@ -42,14 +42,14 @@ const NAMES: [&str; 27] = [
     "FeatureLevel",
 ];
 
-/// Apply duration histograms. A series exists from its first command on, as in etcd.
+/// Apply duration histograms. As in etcd, a series is created by its first command.
 pub(crate) struct ApplyMetrics {
     family: HistogramVec,
     series: [[OnceLock<Histogram>; 2]; NAMES.len()],
     slow: IntCounter,
 }
 
-const fn place(op: &Op) -> usize {
+const fn name_index(op: &Op) -> usize {
     match op {
         Op::Put(_) => 0,
         Op::DeleteRange(_) => 1,
@@ -63,7 +63,7 @@ const fn place(op: &Op) -> usize {
         Op::ClusterVersion(_) => 9,
         Op::MemberUpdate(_) => 10,
         Op::DigestCheck(_) => 11,
-        Op::Auth(op) => 12 + auth_place(op.op.as_ref()),
+        Op::Auth(op) => 12 + auth_index(op.op.as_ref()),
         Op::Trust(_) => 24,
         Op::Console(_) => 25,
         Op::FeatureLevel(_) => 26,
@@ -71,7 +71,7 @@ const fn place(op: &Op) -> usize {
 }
 
 /// Returns the index of an auth command's name. Unknown commands of later versions count as the last one.
-const fn auth_place(op: Option<&auth_op::Op>) -> usize {
+const fn auth_index(op: Option<&auth_op::Op>) -> usize {
     match op {
         Some(auth_op::Op::Enable(_)) => 0,
         Some(auth_op::Op::Disable(_)) => 1,
@@ -89,27 +89,27 @@ const fn auth_place(op: Option<&auth_op::Op>) -> usize {
 }
 
 impl ApplyMetrics {
-    pub(crate) fn new(r: &Registry) -> Self {
+    pub(crate) fn new(registry: &Registry) -> Self {
         Self {
             family: histograms(
-                r,
+                registry,
                 "etcd_server_apply_duration_seconds",
-                "How long commands took to apply.",
+                "Latency of applying commands.",
                 ExponentialBuckets(0.0001, 20).bounds(),
                 &["version", "op", "success"],
             ),
             series: Default::default(),
             slow: counter(
-                r,
+                registry,
                 "etcd_server_slow_apply_total",
                 "Commands and reads that took longer than 100 ms.",
             ),
         }
     }
 
-    pub(crate) fn record(&self, op: &Op, ok: bool, took: Duration) {
-        let place = place(op);
-        let (Some(series), Some(name)) = (self.series.get(place), NAMES.get(place)) else {
+    pub(crate) fn record(&self, op: &Op, ok: bool, elapsed: Duration) {
+        let index = name_index(op);
+        let (Some(series), Some(name)) = (self.series.get(index), NAMES.get(index)) else {
             return;
         };
 
@@ -119,13 +119,13 @@ impl ApplyMetrics {
             let success = if ok { "true" } else { "false" };
             self.family.with_label_values(&["v3", name, success])
         });
-        histogram.observe(took.as_secs_f64());
-        self.look_at(took);
+        histogram.observe(elapsed.as_secs_f64());
+        self.count_if_slow(elapsed);
     }
 
     /// Counts a command that took longer than `SLOW`.
-    pub(crate) fn look_at(&self, took: Duration) {
-        if took > SLOW {
+    pub(crate) fn count_if_slow(&self, elapsed: Duration) {
+        if elapsed > SLOW {
             self.slow.inc();
         }
     }

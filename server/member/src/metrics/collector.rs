@@ -13,8 +13,8 @@ pub(crate) struct MetricsSnapshot {
     pub(crate) member_id: MemberId,
     pub(crate) members: Vec<pb::Member>,
     pub(crate) status: MemberStatus,
-    pub(crate) quota_told: i64,
-    pub(crate) leads: bool,
+    pub(crate) quota_bytes: i64,
+    pub(crate) is_leader: bool,
     pub(crate) is_learner: bool,
     pub(crate) auth_revision: u64,
     pub(crate) pending: usize,
@@ -28,7 +28,7 @@ pub(crate) struct WatchCounts {
     streams: usize,
     watchers: usize,
     unsynced: usize,
-    waiting_events: usize,
+    pending_events: usize,
 }
 
 impl WatchCounts {
@@ -36,102 +36,108 @@ impl WatchCounts {
         self.streams += hub.streams();
         self.watchers += hub.watchers();
         self.unsynced += hub.unsynced();
-        self.waiting_events += hub.buffered_events();
+        self.pending_events += hub.buffered_events();
     }
 }
 
 type GaugeFn = fn(&MetricsSnapshot) -> i64;
 
 /// Name, help text and source of each gauge.
-const LOOKED_UP: &[(&str, &str, GaugeFn)] = &[
+const SCRAPED_GAUGES: &[(&str, &str, GaugeFn)] = &[
     (
         "etcd_debugging_auth_revision",
-        "Changes of users and roles, counted from 1.",
-        |f| signed(f.auth_revision),
+        "Current auth revision.",
+        |snapshot| signed(snapshot.auth_revision),
     ),
     (
         "etcd_debugging_mvcc_compact_revision",
-        "The revision of the last compaction, -1 without one.",
-        |f| f.status.compact_revision,
+        "Revision of the last compaction, or -1 if there was none.",
+        |snapshot| snapshot.status.compact_revision,
     ),
     (
         "etcd_debugging_mvcc_current_revision",
-        "The revision of the store.",
-        |f| f.status.revision,
+        "Current revision of the store.",
+        |snapshot| snapshot.status.revision,
     ),
-    ("etcd_debugging_mvcc_keys_total", "Keys that exist.", |f| {
-        signed(f.status.keys)
-    }),
+    (
+        "etcd_debugging_mvcc_keys_total",
+        "Total number of keys.",
+        |snapshot| signed(snapshot.status.keys),
+    ),
     (
         "etcd_debugging_mvcc_pending_events_total",
-        "Events that wait to be sent to watchers.",
-        |f| count(f.hubs.waiting_events),
+        "Number of events waiting to be sent to watchers.",
+        |snapshot| count(snapshot.hubs.pending_events),
     ),
     (
         "etcd_debugging_mvcc_slow_watcher_total",
-        "Watchers that have not got everything yet.",
-        |f| count(f.hubs.unsynced),
+        "Number of unsynced watchers.",
+        |snapshot| count(snapshot.hubs.unsynced),
     ),
     (
         "etcd_debugging_mvcc_watch_stream_total",
         "Open watch streams.",
-        |f| count(f.hubs.streams),
+        |snapshot| count(snapshot.hubs.streams),
     ),
     (
         "etcd_debugging_mvcc_watcher_total",
         "Watchers on all streams.",
-        |f| count(f.hubs.watchers),
+        |snapshot| count(snapshot.hubs.watchers),
     ),
     (
         "etcd_mvcc_db_open_read_transactions",
-        "Read transactions of the state store that are open.",
-        |f| count(f.open_reads),
+        "Number of open read transactions on the state store.",
+        |snapshot| count(snapshot.open_reads),
     ),
     (
         "etcd_mvcc_db_total_size_in_bytes",
-        "Size of what is stored, with what a compaction has freed.",
-        |f| f.status.db_size,
+        "Total size of the database in bytes, including space freed by compaction.",
+        |snapshot| snapshot.status.db_size,
     ),
     (
         "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "Size of what is stored and can still be read.",
-        |f| f.status.db_size_in_use,
+        "Size of the database in use, in bytes.",
+        |snapshot| snapshot.status.db_size_in_use,
     ),
-    ("etcd_server_has_leader", "1 if there is a leader.", |f| {
-        i64::from(f.status.leader != 0)
-    }),
-    ("etcd_server_is_leader", "1 if this member leads.", |f| {
-        i64::from(f.leads)
-    }),
+    (
+        "etcd_server_has_leader",
+        "1 if there is a leader.",
+        |snapshot| i64::from(snapshot.status.leader != 0),
+    ),
+    (
+        "etcd_server_is_leader",
+        "1 if this member is the leader.",
+        |snapshot| i64::from(snapshot.is_leader),
+    ),
     (
         "etcd_server_is_learner",
-        "1 if this member has no vote.",
-        |f| i64::from(f.is_learner),
+        "1 if this member is a learner.",
+        |snapshot| i64::from(snapshot.is_learner),
     ),
     (
         "etcd_server_proposals_applied_total",
         "Index of the last applied entry.",
-        |f| signed(f.status.applied),
+        |snapshot| signed(snapshot.status.applied),
     ),
     (
         "etcd_server_proposals_committed_total",
         "Index of the last committed entry.",
-        |f| signed(f.status.committed),
+        |snapshot| signed(snapshot.status.committed),
     ),
     (
         "etcd_server_proposals_pending",
-        "Proposals that wait for their answer.",
-        |f| count(f.pending),
+        "Number of pending proposals.",
+        |snapshot| count(snapshot.pending),
     ),
     (
         "etcd_server_quota_backend_bytes",
-        "Size from which writes are refused.",
-        |f| f.quota_told,
+        "Backend quota in bytes.",
+        |snapshot| snapshot.quota_bytes,
     ),
 ];
 
-/// etcd's feature gates with the behavior of kvorum: the remaining TTL of leases is always replicated, and
-/// transactions never copy the data they read.
+/// etcd's feature gates, set to match kvorum's behavior: remaining lease TTLs are always replicated, and transactions
+/// never copy the data they read.
 const FEATURES: &[(&str, &str, bool)] = &[
     ("AllAlpha", "ALPHA", false),
     ("AllBeta", "BETA", false),
@@ -146,7 +152,7 @@ const FEATURES: &[(&str, &str, bool)] = &[
 
 /// Gauges with the sources of their values.
 pub(crate) struct MetricsCollector {
-    looked_up: Vec<(IntGauge, GaugeFn)>,
+    scraped: Vec<(IntGauge, GaugeFn)>,
     cluster_version: GaugeVec,
     alarms: GaugeVec,
     known_peers: GaugeVec,
@@ -154,51 +160,51 @@ pub(crate) struct MetricsCollector {
 
 impl std::fmt::Debug for MetricsCollector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Gauges").finish_non_exhaustive()
+        f.debug_struct("MetricsCollector").finish_non_exhaustive()
     }
 }
 
 impl MetricsCollector {
-    pub(crate) fn new(r: &Registry, member: MemberId) -> Self {
+    pub(crate) fn new(registry: &Registry, member: MemberId) -> Self {
         let id = format!("{:x}", member.0);
         let server_id = gauges(
-            r,
+            registry,
             "etcd_server_id",
-            "1 for this member's id.",
+            "1 for this member's ID.",
             &["server_id"],
         );
         server_id.with_label_values(&[&id]).set(1.0);
 
         let features = gauges(
-            r,
+            registry,
             "etcd_server_feature_enabled",
-            "1 for each feature of etcd that is on.",
+            "1 for each etcd feature gate that is enabled.",
             &["name", "stage"],
         );
-        for (name, stage, on) in FEATURES {
-            let value = f64::from(u8::from(*on));
+        for (name, stage, enabled) in FEATURES {
+            let value = f64::from(u8::from(*enabled));
             features.with_label_values(&[*name, *stage]).set(value);
         }
 
-        let looked_up = LOOKED_UP
+        let scraped = SCRAPED_GAUGES
             .iter()
-            .map(|(name, help, look)| (gauge(r, name, help), *look));
+            .map(|(name, help, read)| (gauge(registry, name, help), *read));
         Self {
-            looked_up: looked_up.collect(),
+            scraped: scraped.collect(),
             cluster_version: gauges(
-                r,
+                registry,
                 "etcd_cluster_version",
                 "1 for the version that the cluster has agreed on.",
                 &["cluster_version"],
             ),
             alarms: gauges(
-                r,
+                registry,
                 "etcd_debugging_server_alarms",
                 "1 for each raised alarm.",
                 &["server_id", "alarm_type"],
             ),
             known_peers: gauges(
-                r,
+                registry,
                 "etcd_network_known_peers",
                 "1 for each member of the cluster.",
                 &["Local", "Remote"],
@@ -206,20 +212,22 @@ impl MetricsCollector {
         }
     }
 
-    pub(crate) fn refresh(&self, figures: &MetricsSnapshot) {
-        for (gauge, look) in &self.looked_up {
-            gauge.set(look(figures));
+    pub(crate) fn refresh(&self, snapshot: &MetricsSnapshot) {
+        for (gauge, read) in &self.scraped {
+            gauge.set(read(snapshot));
         }
 
         self.cluster_version.reset();
-        if let Some(version) = &figures.status.cluster_version {
+        if let Some(version) = &snapshot.status.cluster_version {
             // Major and minor version only.
-            let line = version.rsplit_once('.').map_or(version.as_str(), |v| v.0);
-            self.cluster_version.with_label_values(&[line]).set(1.0);
+            let major_minor = version.rsplit_once('.').map_or(version.as_str(), |v| v.0);
+            self.cluster_version
+                .with_label_values(&[major_minor])
+                .set(1.0);
         }
 
         self.alarms.reset();
-        for alarm in &figures.status.alarms {
+        for alarm in &snapshot.status.alarms {
             let member = format!("{:x}", alarm.member_id);
             let kind = alarm.alarm().as_str_name();
             self.alarms
@@ -228,8 +236,8 @@ impl MetricsCollector {
         }
 
         self.known_peers.reset();
-        let local = format!("{:x}", figures.member_id.0);
-        for member in &figures.members {
+        let local = format!("{:x}", snapshot.member_id.0);
+        for member in &snapshot.members {
             let remote = format!("{:x}", member.id);
             self.known_peers
                 .with_label_values(&[&local, &remote])

@@ -1,4 +1,4 @@
-//! Times at which the log batches of this member pass the stages of a commit, for percentiles and slow requests.
+//! Tracks when each log batch passes the stages of a commit, for latency percentiles and slow request reports.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -11,10 +11,10 @@ use kvorum_proto::kvorumpb::{ForwardedRequest, PeerMessage};
 
 use crate::metrics::latency::LatencyHistogram;
 
-/// Number of applied batches that slow requests are looked up in.
+/// Number of applied batches that are kept for explaining slow requests.
 const RECENT: usize = 4096;
 
-/// Latencies of writes.
+/// Write latencies.
 #[derive(Debug, Default)]
 pub(crate) struct CommitMetrics {
     /// From the proposal to its result.
@@ -22,29 +22,29 @@ pub(crate) struct CommitMetrics {
     pub(crate) stages: CommitStages<LatencyHistogram>,
 }
 
-/// Log batch on its way.
+/// Timestamps of an in-flight log batch.
 #[derive(Clone, Copy, Debug)]
 struct BatchTimes {
     number: u64,
     last_index: u64,
-    /// Arrival of the first request in it, if this member leads.
+    /// Arrival of the batch's first request, if this member is the leader.
     requested: Option<Instant>,
-    handed: Instant,
+    submitted: Instant,
     synced: Option<Instant>,
     committed: Option<Instant>,
 }
 
-/// Log batch that is applied.
+/// Stage durations of an applied log batch.
 #[derive(Clone, Copy, Debug)]
 struct AppliedBatch {
-    handed: Instant,
+    submitted: Instant,
     applied: Instant,
     log_sync: Duration,
     replication: Duration,
     apply: Duration,
 }
 
-/// The batches that were applied last.
+/// Most recently applied batches.
 #[derive(Debug, Default)]
 pub(crate) struct RecentCommits(VecDeque<AppliedBatch>);
 
@@ -56,20 +56,20 @@ impl RecentCommits {
         self.0.push_back(batch);
     }
 
-    /// Returns the stages of a write that arrived and was answered at these times, milliseconds; `None` if it is too
-    /// long ago or was not written.
-    pub(crate) fn stages(&self, arrived: Instant, answered: Instant) -> Option<CommitStages<f64>> {
-        // It is in the first batch that left after its arrival.
-        let place = self.0.partition_point(|batch| batch.handed < arrived);
-        let batch = self.0.get(place)?;
+    /// Returns the stage durations in milliseconds of a write that arrived and completed at these times, or `None` if
+    /// it is too old or was never written.
+    pub(crate) fn stages(&self, arrived: Instant, completed: Instant) -> Option<CommitStages<f64>> {
+        // The write is in the first batch submitted after its arrival.
+        let index = self.0.partition_point(|batch| batch.submitted < arrived);
+        let batch = self.0.get(index)?;
 
-        // Without an older batch, its own may have been dropped.
-        let is_complete = place > 0 || self.0.len() < RECENT;
-        if !is_complete || batch.applied > answered {
+        // If no older batch remains, the write's own batch may have been evicted.
+        let is_complete = index > 0 || self.0.len() < RECENT;
+        if !is_complete || batch.applied > completed {
             return None;
         }
 
-        let waiting = batch.handed.checked_duration_since(arrived)?;
+        let waiting = batch.submitted.checked_duration_since(arrived)?;
         let milliseconds = |duration: Duration| duration.as_secs_f64() * 1000.0;
         Some(CommitStages {
             waiting: milliseconds(waiting),
@@ -80,7 +80,16 @@ impl RecentCommits {
     }
 }
 
-/// The batches that are not applied yet.
+/// Timing and outcome of one pass of the replica.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReplicaPass {
+    pub(crate) start: Instant,
+    pub(crate) end: Instant,
+    pub(crate) committed_index: u64,
+    pub(crate) applied_index: u64,
+}
+
+/// Batches that have not been applied yet.
 #[derive(Debug, Default)]
 pub(crate) struct CommitTimeline {
     open: VecDeque<BatchTimes>,
@@ -93,9 +102,9 @@ impl CommitTimeline {
         self.first_request.get_or_insert(at);
     }
 
-    /// Records proposals that a follower has forwarded, if the message has any. Their way to this member does not count.
+    /// Records proposals forwarded by a follower, if the message has any. Forwarding time is not counted.
     pub(crate) fn received(&mut self, message: &PeerMessage) {
-        let is_proposal = |it: &ForwardedRequest| matches!(it.ask, Some(Ask::Propose(_)));
+        let is_proposal = |request: &ForwardedRequest| matches!(request.ask, Some(Ask::Propose(_)));
         if let Some(Body::Forward(forward)) = &message.body
             && forward.asks.iter().any(is_proposal)
         {
@@ -103,25 +112,25 @@ impl CommitTimeline {
         }
     }
 
-    /// Forgets proposals that led to no batch.
+    /// Discards the arrival time of proposals that produced no batch.
     pub(crate) fn forget_requests(&mut self) {
         self.first_request = None;
     }
 
-    /// Records that a batch is handed to the log.
-    pub(crate) fn handed(&mut self, batch: &LogBatch, is_leader: bool) {
+    /// Records that a batch was submitted to the log.
+    pub(crate) fn submitted(&mut self, batch: &LogBatch, is_leader: bool) {
         if let [first, .., last] | [first @ last] = batch.entries.as_slice() {
             // A new leader replaces entries that were never committed.
             while self
                 .open
-                .pop_back_if(|b| b.last_index >= first.index)
+                .pop_back_if(|batch| batch.last_index >= first.index)
                 .is_some()
             {}
             self.open.push_back(BatchTimes {
                 number: batch.number,
                 last_index: last.index,
                 requested: self.first_request.take().filter(|_| is_leader),
-                handed: Instant::now(),
+                submitted: Instant::now(),
                 synced: None,
                 committed: None,
             });
@@ -134,36 +143,48 @@ impl CommitTimeline {
             return;
         }
         let now = Instant::now();
-        for batch in self.open.iter_mut().filter(|b| b.number <= number) {
+        for batch in self.open.iter_mut().filter(|batch| batch.number <= number) {
             batch.synced.get_or_insert(now);
         }
     }
 
-    /// Records a pass that began and ended at these times, and after which these indexes were committed and applied.
+    /// Advances the batches that a pass has committed or applied.
     pub(crate) fn advance(
         &mut self,
-        (began, ended): (Instant, Instant),
-        (committed, applied): (u64, u64),
+        pass: ReplicaPass,
         metrics: &CommitMetrics,
         recent: &parking_lot::Mutex<RecentCommits>,
     ) {
-        for batch in self.open.iter_mut().filter(|b| b.last_index <= committed) {
-            batch.committed.get_or_insert(began);
+        let ReplicaPass {
+            start,
+            end,
+            committed_index,
+            applied_index,
+        } = pass;
+        for batch in self
+            .open
+            .iter_mut()
+            .filter(|batch| batch.last_index <= committed_index)
+        {
+            batch.committed.get_or_insert(start);
         }
-        while let Some(batch) = self.open.pop_front_if(|b| b.last_index <= applied) {
-            let committed = batch.committed.unwrap_or(began);
+        while let Some(batch) = self
+            .open
+            .pop_front_if(|batch| batch.last_index <= applied_index)
+        {
+            let committed = batch.committed.unwrap_or(start);
             let synced = batch.synced.unwrap_or(committed);
             let done = AppliedBatch {
-                handed: batch.handed,
-                applied: ended,
-                log_sync: synced.saturating_duration_since(batch.handed),
+                submitted: batch.submitted,
+                applied: end,
+                log_sync: synced.saturating_duration_since(batch.submitted),
                 replication: committed.saturating_duration_since(synced),
-                apply: ended.saturating_duration_since(committed.max(synced)),
+                apply: end.saturating_duration_since(committed.max(synced)),
             };
 
             let stages = &metrics.stages;
             if let Some(requested) = batch.requested {
-                let waited = batch.handed.saturating_duration_since(requested);
+                let waited = batch.submitted.saturating_duration_since(requested);
                 stages.waiting.record(waited);
             }
 
@@ -182,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_forwarded_proposals_wait_for_the_log() {
+    fn only_forwarded_proposals_start_timer() {
         let forward = |ask| {
             let request = ForwardedRequest {
                 ask: Some(ask),

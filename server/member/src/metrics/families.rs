@@ -1,4 +1,4 @@
-//! Constructors for Prometheus metrics, so that every crate registers them alike.
+//! Constructors that register Prometheus metrics the same way in every crate.
 
 use prometheus::core::Collector;
 use prometheus::{
@@ -6,11 +6,14 @@ use prometheus::{
     Registry, exponential_buckets,
 };
 
-/// Metric names are constants in the source, so that an invalid or repeated one is a bug.
+/// Metric names are constants, so an invalid or duplicate name is a bug.
 const VALID: &str = "families have valid names, each used once";
 
-fn register<C: Collector + Clone + 'static>(registry: &Registry, made: prometheus::Result<C>) -> C {
-    let family = made.expect(VALID);
+fn register<C: Collector + Clone + 'static>(
+    registry: &Registry,
+    created: prometheus::Result<C>,
+) -> C {
+    let family = created.expect(VALID);
     registry.register(Box::new(family.clone())).expect(VALID);
     family
 }

@@ -1,7 +1,7 @@
-//! Metrics of a member: those of etcd for Prometheus, and the statistics of the console.
+//! Member metrics: etcd's Prometheus metrics and the console's statistics.
 //!
-//! A measurement is a few relaxed atomic additions and never waits. Values that are part of the member's state are not
-//! stored here but read when metrics are scraped: see `metrics_collector`.
+//! Recording a measurement is a few relaxed atomic additions and never blocks. Values that are part of the member's
+//! state are not stored here but read at scrape time; see [`super::collector`].
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +26,7 @@ pub(crate) struct MemberMetrics {
     pub(crate) apply: ApplyMetrics,
     pub(crate) ops: OpMetrics,
     pub(crate) disk: DiskMetrics,
-    pub(crate) room: FreeSpaceMetrics,
+    pub(crate) free_space: FreeSpaceMetrics,
     pub(crate) leases: LeaseMetrics,
     pub(crate) compaction: CompactionMetrics,
     range_seconds: RangeMetrics,
@@ -41,79 +41,78 @@ pub(crate) struct MemberMetrics {
 
 impl std::fmt::Debug for MemberMetrics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Meters").finish_non_exhaustive()
+        f.debug_struct("MemberMetrics").finish_non_exhaustive()
     }
 }
 
 impl MemberMetrics {
     /// Registers the metrics in a registry that may already contain others.
-    pub(crate) fn new(registry: Registry) -> Self {
-        let r = &registry;
-        idle_families(r);
+    pub(crate) fn new(registry: &Registry) -> Self {
+        register_placeholder_metrics(registry);
         Self {
             writes: AtomicU64::new(0),
             reads: AtomicU64::new(0),
             sync: LatencyHistogram::default(),
             commits: CommitMetrics::default(),
-            apply: ApplyMetrics::new(r),
-            ops: OpMetrics::new(r),
-            disk: DiskMetrics::new(r),
-            room: FreeSpaceMetrics::new(r),
-            leases: LeaseMetrics::new(r),
-            compaction: CompactionMetrics::new(r),
-            range_seconds: RangeMetrics::new(r),
+            apply: ApplyMetrics::new(registry),
+            ops: OpMetrics::new(registry),
+            disk: DiskMetrics::new(registry),
+            free_space: FreeSpaceMetrics::new(registry),
+            leases: LeaseMetrics::new(registry),
+            compaction: CompactionMetrics::new(registry),
+            range_seconds: RangeMetrics::new(registry),
             hash_seconds: histogram(
-                r,
+                registry,
                 "etcd_mvcc_hash_duration_seconds",
-                "How long hashes of the whole store took.",
+                "Latency of hashing the entire store.",
                 ExponentialBuckets(0.01, 15),
             ),
             hash_rev_seconds: histogram(
-                r,
+                registry,
                 "etcd_mvcc_hash_rev_duration_seconds",
-                "How long hashes of the store at a revision took.",
+                "Latency of hashing the store at a revision.",
                 ExponentialBuckets(0.01, 15),
             ),
             proposals_failed: counter(
-                r,
+                registry,
                 "etcd_server_proposals_failed_total",
-                "Proposals that were refused or not answered in time.",
+                "Total number of failed proposals.",
             ),
             leader_changes: counter(
-                r,
+                registry,
                 "etcd_server_leader_changes_seen_total",
-                "Changes of the leader that this member has seen.",
+                "Total number of leader changes seen.",
             ),
             slow_read_indexes: counter(
-                r,
+                registry,
                 "etcd_server_slow_read_indexes_total",
-                "Linearizable reads that waited long for their turn.",
+                "Total number of slow read index requests.",
             ),
             read_indexes_failed: counter(
-                r,
+                registry,
                 "etcd_server_read_indexes_failed_total",
-                "Linearizable reads that never got their turn.",
+                "Total number of failed read index requests.",
             ),
             events: counter(
-                r,
+                registry,
                 "etcd_debugging_mvcc_events_total",
-                "Events handed to watch streams for sending.",
+                "Total number of events sent to watch streams.",
             ),
-            registry,
+            registry: registry.clone(),
         }
     }
 
-    pub(crate) fn wal_synced(&self, took: Duration, stats: &AppendStats) {
-        self.sync.record(took);
+    pub(crate) fn wal_synced(&self, elapsed: Duration, stats: &AppendStats) {
+        self.sync.record(elapsed);
         self.disk.wal_fsync.observe(stats.syncing.as_secs_f64());
         self.disk.wal_write.observe(stats.encoding.as_secs_f64());
         let bytes = i64::try_from(stats.bytes).unwrap_or(i64::MAX);
         self.disk.wal_bytes.add(bytes);
     }
 
-    pub(crate) fn flushed(&self, took: Duration, stats: &FlushStats) {
+    pub(crate) fn flushed(&self, elapsed: Duration, stats: &FlushStats) {
         let disk = &self.disk;
-        disk.commit.observe(took.as_secs_f64());
+        disk.commit.observe(elapsed.as_secs_f64());
         disk.commit_spill.observe(stats.changing.as_secs_f64());
         disk.commit_write.observe(stats.committing.as_secs_f64());
     }
@@ -124,8 +123,8 @@ impl MemberMetrics {
     }
 
     /// Records a range request.
-    pub(crate) fn ranged(&self, took: Duration, ok: bool) {
-        self.range_seconds.record(took, ok);
+    pub(crate) fn record_range(&self, elapsed: Duration, ok: bool) {
+        self.range_seconds.record(elapsed, ok);
         self.reads.fetch_add(1, Ordering::Relaxed);
         self.ops.ranges.inc();
     }
@@ -137,36 +136,36 @@ impl MemberMetrics {
     }
 }
 
-/// Range duration histograms. A series exists from its first request on, as in etcd.
+/// Range duration histograms. As in etcd, a series is created by its first request.
 struct RangeMetrics {
     family: HistogramVec,
-    refused: OnceLock<Histogram>,
-    answered: OnceLock<Histogram>,
+    failed: OnceLock<Histogram>,
+    succeeded: OnceLock<Histogram>,
 }
 
 impl RangeMetrics {
-    fn new(r: &Registry) -> Self {
+    fn new(registry: &Registry) -> Self {
         Self {
             family: histograms(
-                r,
+                registry,
                 "etcd_server_range_duration_seconds",
-                "How long ranges took on this member, without the wait for their turn.",
+                "Latency of range requests on this member, excluding the read index wait.",
                 ExponentialBuckets(0.0001, 20).bounds(),
                 &["success"],
             ),
-            refused: OnceLock::new(),
-            answered: OnceLock::new(),
+            failed: OnceLock::new(),
+            succeeded: OnceLock::new(),
         }
     }
 
-    fn record(&self, took: Duration, ok: bool) {
+    fn record(&self, elapsed: Duration, ok: bool) {
         let (cell, success) = if ok {
-            (&self.answered, "true")
+            (&self.succeeded, "true")
         } else {
-            (&self.refused, "false")
+            (&self.failed, "false")
         };
         cell.get_or_init(|| self.family.with_label_values(&[success]))
-            .observe(took.as_secs_f64());
+            .observe(elapsed.as_secs_f64());
     }
 }
 
@@ -180,20 +179,24 @@ pub(crate) struct OpMetrics {
 }
 
 impl OpMetrics {
-    fn new(r: &Registry) -> Self {
+    fn new(registry: &Registry) -> Self {
         Self {
-            ranges: counter(r, "etcd_mvcc_range_total", "Ranges on this member."),
-            puts: counter(r, "etcd_mvcc_put_total", "Puts on this member."),
-            deletes: counter(r, "etcd_mvcc_delete_total", "Deletes on this member."),
+            ranges: counter(registry, "etcd_mvcc_range_total", "Ranges on this member."),
+            puts: counter(registry, "etcd_mvcc_put_total", "Puts on this member."),
+            deletes: counter(
+                registry,
+                "etcd_mvcc_delete_total",
+                "Deletes on this member.",
+            ),
             txns: counter(
-                r,
+                registry,
                 "etcd_mvcc_txn_total",
-                "Groups of more than one operation on this member.",
+                "Transactions with more than one operation on this member.",
             ),
             put_bytes: gauge(
-                r,
+                registry,
                 "etcd_debugging_mvcc_total_put_size_in_bytes",
-                "Bytes of all keys and values that were put on this member.",
+                "Total size of the keys and values put on this member.",
             ),
         }
     }
@@ -229,45 +232,45 @@ pub(crate) struct DiskMetrics {
 }
 
 impl DiskMetrics {
-    fn new(r: &Registry) -> Self {
+    fn new(registry: &Registry) -> Self {
         let milliseconds =
-            |name: &str, help: &str| histogram(r, name, help, ExponentialBuckets(0.001, 14));
+            |name: &str, help: &str| histogram(registry, name, help, ExponentialBuckets(0.001, 14));
         Self {
             wal_fsync: milliseconds(
                 "etcd_disk_wal_fsync_duration_seconds",
-                "How long the log took to make what was written durable.",
+                "Latency of WAL fsync.",
             ),
             wal_write: milliseconds(
                 "etcd_disk_wal_write_duration_seconds",
-                "How long the log took to prepare what is written.",
+                "Latency of encoding WAL writes.",
             ),
             wal_bytes: gauge(
-                r,
+                registry,
                 "etcd_disk_wal_write_bytes_total",
                 "Bytes written to the log.",
             ),
             commit: milliseconds(
                 "etcd_disk_backend_commit_duration_seconds",
-                "How long the state store took to take in what had been applied.",
+                "Latency of state store commits.",
             ),
             commit_spill: milliseconds(
                 "etcd_debugging_disk_backend_commit_spill_duration_seconds",
-                "The part of a commit that changes the tree in memory.",
+                "Latency of the in-memory phase of state store commits.",
             ),
             commit_write: milliseconds(
                 "etcd_debugging_disk_backend_commit_write_duration_seconds",
-                "The part of a commit that makes the change durable.",
+                "Latency of the write phase of state store commits.",
             ),
             defrag: histogram(
-                r,
+                registry,
                 "etcd_disk_backend_defrag_duration_seconds",
-                "How long defragmentations took.",
+                "Latency of defragmentation.",
                 ExponentialBuckets(0.1, 13),
             ),
             snapshot: histogram(
-                r,
+                registry,
                 "etcd_disk_backend_snapshot_duration_seconds",
-                "How long snapshots for clients took.",
+                "Latency of client snapshots.",
                 ExponentialBuckets(0.01, 17),
             ),
         }
@@ -284,28 +287,32 @@ pub(crate) struct LeaseMetrics {
 }
 
 impl LeaseMetrics {
-    fn new(r: &Registry) -> Self {
+    fn new(registry: &Registry) -> Self {
         Self {
-            granted: counter(r, "etcd_debugging_lease_granted_total", "Leases granted."),
+            granted: counter(
+                registry,
+                "etcd_debugging_lease_granted_total",
+                "Leases granted.",
+            ),
             revoked: counter(
-                r,
+                registry,
                 "etcd_debugging_lease_revoked_total",
-                "Leases that ended, by a request or by time.",
+                "Leases revoked or expired.",
             ),
             renewed: counter(
-                r,
+                registry,
                 "etcd_debugging_lease_renewed_total",
                 "Renewals, as seen by the leader.",
             ),
             expired: counter(
-                r,
+                registry,
                 "etcd_debugging_server_lease_expired_total",
-                "Leases that ended by time.",
+                "Leases expired.",
             ),
             ttl: histogram(
-                r,
+                registry,
                 "etcd_debugging_lease_ttl_total",
-                "Times to live of granted leases, seconds.",
+                "TTLs of granted leases, in seconds.",
                 ExponentialBuckets(1.0, 24),
             ),
         }
@@ -322,129 +329,129 @@ pub(crate) struct CompactionMetrics {
 }
 
 impl CompactionMetrics {
-    fn new(r: &Registry) -> Self {
+    fn new(registry: &Registry) -> Self {
         Self {
             keys: counter(
-                r,
+                registry,
                 "etcd_debugging_mvcc_db_compaction_keys_total",
-                "Records that compactions removed.",
+                "Records removed by compaction.",
             ),
             last: gauge(
-                r,
+                registry,
                 "etcd_debugging_mvcc_db_compaction_last",
-                "When the last compaction ended, seconds since 1970.",
+                "Unix time of the last compaction.",
             ),
             index_pause: histogram(
-                r,
+                registry,
                 "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
-                "How long a compaction kept the index to itself at a time.",
+                "Duration of each index lock during compaction.",
                 ExponentialBuckets(0.5, 14),
             ),
             db_pause: histogram(
-                r,
+                registry,
                 "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-                "How long a compaction kept the state store to itself at a time.",
+                "Duration of each state store pause during compaction.",
                 ExponentialBuckets(1.0, 13),
             ),
             total: histogram(
-                r,
+                registry,
                 "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-                "How long compactions took from beginning to end.",
+                "Total duration of compactions.",
                 ExponentialBuckets(100.0, 14),
             ),
         }
     }
 }
 
-/// Registers metrics that etcd exports from the start and that have no counterpart here yet, with the value 0.
-fn idle_families(r: &Registry) {
+/// Registers metrics that etcd always exports but kvorum does not record yet. They stay at 0.
+fn register_placeholder_metrics(registry: &Registry) {
     for (name, help) in [
         (
             "etcd_server_heartbeat_send_failures_total",
-            "Heartbeats that left late because the leader was busy.",
+            "Heartbeats sent late because the leader was overloaded.",
         ),
         (
             "etcd_server_learner_promote_successes",
-            "Learners promoted while this member led.",
+            "Learners promoted while this member was the leader.",
         ),
     ] {
-        let _zero = counter(r, name, help);
+        let _ = counter(registry, name, help);
     }
 
     for (name, help) in [
         (
             "etcd_server_snapshot_apply_in_progress_total",
-            "1 while a snapshot of the leader is being taken in.",
+            "1 while a snapshot from the leader is being applied.",
         ),
         (
             "etcd_disk_defrag_inflight",
             "1 while the state store is being rewritten.",
         ),
     ] {
-        let _zero = gauge(r, name, help);
+        let _ = gauge(registry, name, help);
     }
 
     for (name, help, first, count) in [
         (
             "etcd_debugging_disk_backend_commit_rebalance_duration_seconds",
-            "The part of a commit that rebalances the tree, where that is a part.",
+            "Latency of the rebalance phase of state store commits.",
             0.001,
             14,
         ),
         (
             "etcd_debugging_snap_save_marshalling_duration_seconds",
-            "How long encoding a snapshot file took.",
+            "Latency of encoding a snapshot file.",
             0.001,
             14,
         ),
         (
             "etcd_debugging_snap_save_total_duration_seconds",
-            "How long saving a snapshot file took.",
+            "Latency of saving a snapshot file.",
             0.001,
             14,
         ),
         (
             "etcd_snap_fsync_duration_seconds",
-            "How long making a snapshot file durable took.",
+            "Latency of snapshot file fsync.",
             0.001,
             14,
         ),
         (
             "etcd_snap_db_fsync_duration_seconds",
-            "How long making a snapshot of the leader durable took.",
+            "Latency of fsync for a snapshot received from the leader.",
             0.001,
             14,
         ),
         (
             "etcd_snap_db_save_total_duration_seconds",
-            "How long saving a snapshot of the leader took.",
+            "Latency of saving a snapshot received from the leader.",
             0.1,
             10,
         ),
     ] {
-        let _zero = histogram(r, name, help, ExponentialBuckets(first, count));
+        let _ = histogram(registry, name, help, ExponentialBuckets(first, count));
     }
 }
 
 /// Metrics of disk space and quota.
 #[derive(Debug)]
 pub(crate) struct FreeSpaceMetrics {
-    pub(crate) soft: IntGauge,
-    pub(crate) full: IntGauge,
+    pub(crate) quota_warning: IntGauge,
+    pub(crate) disk_full: IntGauge,
 }
 
 impl FreeSpaceMetrics {
-    pub(crate) fn new(r: &Registry) -> Self {
+    pub(crate) fn new(registry: &Registry) -> Self {
         Self {
-            soft: gauge(
-                r,
+            quota_warning: gauge(
+                registry,
                 "kvorum_quota_warning",
-                "1 from four fifths of the quota on.",
+                "1 if the database has reached 80% of its quota.",
             ),
-            full: gauge(
-                r,
+            disk_full: gauge(
+                registry,
                 "kvorum_disk_full",
-                "1 while writes are refused because the disk has no room.",
+                "1 while writes are rejected because the disk is full.",
             ),
         }
     }

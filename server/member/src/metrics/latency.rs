@@ -1,4 +1,4 @@
-//! Histograms of latencies, as fine as percentiles need them.
+//! Latency histograms with enough resolution for percentiles.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -8,11 +8,11 @@ use kvorum_console_api::LatencyQuantiles;
 /// Buckets per doubling, as a power of two.
 const FINE_BITS: u32 = 3;
 const BUCKETS: usize = 40 << FINE_BITS;
-/// Places of `LatencyCounts::by_doubling`, and the upper bound of the first, nanoseconds.
+/// Number of buckets in `LatencyCounts::by_doubling`, and the upper bound of the first.
 pub(crate) const DOUBLINGS: usize = 16;
 const FIRST_DOUBLING_NS: f64 = 64_000.0;
 
-/// Histogram that threads add to: log-linear buckets over nanoseconds, eight per doubling.
+/// Concurrent histogram with log-linear nanosecond buckets, eight per doubling.
 #[derive(Debug)]
 pub(crate) struct LatencyHistogram {
     buckets: [AtomicU32; BUCKETS],
@@ -33,7 +33,7 @@ fn bucket(ns: u64) -> usize {
     (((exponent - FINE_BITS) as usize) << FINE_BITS) + usize::try_from(fine).unwrap_or(0)
 }
 
-/// Returns the upper bound of a bucket, ns.
+/// Returns the upper bound of a bucket in nanoseconds.
 fn upper(bucket: usize) -> f64 {
     let exponent = (bucket >> FINE_BITS) as f64;
     let fine = (bucket & ((1 << FINE_BITS) - 1)) as f64;
@@ -41,8 +41,8 @@ fn upper(bucket: usize) -> f64 {
 }
 
 impl LatencyHistogram {
-    pub(crate) fn record(&self, took: Duration) {
-        let ns = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+    pub(crate) fn record(&self, elapsed: Duration) {
+        let ns = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
         if let Some(b) = self.buckets.get(bucket(ns).min(BUCKETS - 1)) {
             b.fetch_add(1, Ordering::Relaxed);
         }
@@ -68,7 +68,7 @@ impl LatencyCounts {
         }
     }
 
-    /// Returns the quantiles; `None` without latencies.
+    /// Returns the quantiles, or `None` if there are no samples.
     pub(crate) fn quantiles(&self) -> Option<LatencyQuantiles> {
         let total: u64 = self.0.iter().copied().map(u64::from).sum();
         let quantile = |q: f64| {
@@ -86,13 +86,13 @@ impl LatencyCounts {
         })
     }
 
-    /// Returns the number of latencies up to 64 µs, 128 µs and so on; the last place has all longer ones.
+    /// Returns the sample counts up to 64 µs, 128 µs and so on. The last bucket also counts all longer samples.
     pub(crate) fn by_doubling(&self) -> [u32; DOUBLINGS] {
         let mut counts = [0u32; DOUBLINGS];
         for (bucket, count) in self.0.iter().enumerate() {
             let doubling = (upper(bucket) / FIRST_DOUBLING_NS).log2().ceil().max(0.0) as usize;
-            if let Some(place) = counts.get_mut(doubling.min(DOUBLINGS - 1)) {
-                *place = place.saturating_add(*count);
+            if let Some(total) = counts.get_mut(doubling.min(DOUBLINGS - 1)) {
+                *total = total.saturating_add(*count);
             }
         }
         counts
@@ -104,19 +104,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_within_a_bucket_of_the_truth() {
-        let meter = LatencyHistogram::default();
+    fn quantiles_are_accurate_to_one_bucket() {
+        let histogram = LatencyHistogram::default();
         for us in 1..=1000 {
-            meter.record(Duration::from_micros(us));
+            histogram.record(Duration::from_micros(us));
         }
 
         let mut counts = LatencyCounts::default();
-        counts.add(&meter.take());
-        counts.add(&meter.take());
+        counts.add(&histogram.take());
+        counts.add(&histogram.take());
         let latency = counts.quantiles().expect("there were some");
         assert!((0.5..0.5 * 1.13).contains(&latency.p50_ms), "{latency:?}");
         assert!((0.99..0.99 * 1.13).contains(&latency.p99_ms), "{latency:?}");
-        assert_eq!(meter.take().quantiles(), None);
+        assert_eq!(histogram.take().quantiles(), None);
 
         let doublings = counts.by_doubling();
         assert_eq!(doublings.iter().sum::<u32>(), 1000);

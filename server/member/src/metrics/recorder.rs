@@ -1,6 +1,8 @@
-//! Figures of this member over time, for the console: every second for ten minutes, every ten seconds for six hours, and
-//! every minute for two weeks; and the last leader changes. They are in memory and in a file of fixed size, so that a
-//! restart loses nothing but the time that it takes. No figure is ever a reason for a member not to start.
+//! Metrics history for the console: one point per second for ten minutes, per ten seconds for six hours, and per minute
+//! for two weeks, plus the recent leader changes.
+//!
+//! The history is kept in memory and in a fixed-size file, so a restart leaves only a gap for the downtime. Errors in
+//! that file never prevent the member from starting.
 
 mod election_slot;
 mod interval;
@@ -38,14 +40,14 @@ const TIERS: [Tier; 3] = [
         points: 20_160,
     },
 ];
-/// The slots after those of the points are for elections, by their term.
+/// Election slots follow the point slots and are indexed by term.
 const FIRST_ELECTION: usize = 22_976;
 const ELECTIONS: usize = 512;
 const SLOTS: usize = FIRST_ELECTION + ELECTIONS;
 
 const FILE: &str = "history";
 const MAGIC: [u8; 8] = *b"KVHIST\0\x01";
-/// Number of points in an answer, above which neighbors are merged.
+/// Maximum number of points in a response. Above it, adjacent points are merged.
 const POINTS_MAX: u64 = 360;
 
 #[derive(Clone, Copy)]
@@ -67,7 +69,7 @@ impl Tier {
     }
 }
 
-/// Recorded figures and elections.
+/// Recorded metrics and elections.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     slots: Vec<SlotData>,
@@ -81,30 +83,27 @@ pub(crate) struct Recorder {
 }
 
 impl Recorder {
-    /// Opens the file of the last run. Without one, or if it is damaged, the recording begins anew.
+    /// Opens the history file. If it is missing or corrupt, starts with an empty history.
     pub(crate) fn open(disk: &Arc<dyn Disk>) -> (Self, Option<SlotFile>) {
         let opened = SlotFile::open(&**disk, FILE, MAGIC, SLOTS);
         let (slots, file) = match opened {
             Ok(opened) => {
                 if opened.is_reset {
-                    tracing::warn!(
-                        file = FILE,
-                        "the recorded figures of the console were unreadable: they begin anew"
-                    );
+                    tracing::warn!(file = FILE, "metrics history is corrupt; resetting it");
                 }
 
                 if opened.corrupt > 0 {
                     tracing::warn!(
                         file = FILE,
-                        damaged = opened.corrupt,
-                        "some recorded figures of the console were damaged and are left out"
+                        corrupt = opened.corrupt,
+                        "skipped corrupt metrics history entries"
                     );
                 }
 
                 (opened.slots, Some(opened.file))
             }
             Err(error) => {
-                tracing::warn!(%error, "the figures of the console are kept in memory only");
+                tracing::warn!(%error, "failed to open metrics history; keeping it in memory only");
                 (vec![[0; SLOT_DATA_BYTES]; SLOTS], None)
             }
         };
@@ -120,13 +119,13 @@ impl Recorder {
         (recorder, file)
     }
 
-    /// Records the intervals that the last run has not finished, as far as it came.
+    /// Records the partial intervals that the previous run left unfinished.
     fn close_intervals(&mut self) {
         for (finer, tier) in TIERS.into_iter().zip(TIERS.into_iter().skip(1)) {
             let slots = self.slots.iter().skip(finer.first).take(finer.points);
-            let newest = slots.map(point_slot::unix_s).max().unwrap_or_default();
-            let end = newest.next_multiple_of(tier.step_s.into());
-            if newest > 0 && !self.is_recorded(tier, end) {
+            let latest = slots.map(point_slot::unix_s).max().unwrap_or_default();
+            let end = latest.next_multiple_of(tier.step_s.into());
+            if latest > 0 && !self.is_recorded(tier, end) {
                 self.merge_finer(finer, tier, end);
             }
         }
@@ -146,13 +145,13 @@ impl Recorder {
     }
 
     fn record(&mut self, slot: usize, point: &HistoryPoint) {
-        if let Some(place) = self.slots.get_mut(slot) {
-            *place = point_slot::encode(point);
+        if let Some(stored) = self.slots.get_mut(slot) {
+            *stored = point_slot::encode(point);
             self.unwritten.insert(slot);
         }
     }
 
-    /// Adds what happened until `unix_s`, which is one second unless the member was paused.
+    /// Adds the sample that ends at `unix_s`. It covers one second unless the process was paused.
     pub(crate) fn push(&mut self, unix_s: u64, second: &SecondTotals, gauges: &Gauges) {
         let before = match std::mem::replace(&mut self.pushed_unix_s, unix_s) {
             0 => unix_s.saturating_sub(1),
@@ -175,7 +174,7 @@ impl Recorder {
             let end = unix_s / step_s * step_s;
             let point = std::mem::take(open).finish(end, gauges);
             match finer {
-                // The last run has begun this interval.
+                // The previous run recorded the start of this interval.
                 Some(finer) if self.is_recorded(tier, end) => self.merge_finer(finer, tier, end),
                 _ => self.record(tier.slot(end), &point),
             }
@@ -186,14 +185,14 @@ impl Recorder {
         }
     }
 
-    /// Adds the election of a leader. Returns `false` if it is known.
+    /// Records a leader election. Returns `false` if it is already recorded.
     pub(crate) fn push_election(&mut self, election: &RecordedElection) -> bool {
         let number = usize::try_from(election.term % ELECTIONS as u64).unwrap_or(0);
-        if let Some(place) = self.slots.get_mut(FIRST_ELECTION + number)
-            // After a restart the leader tells it again, and a name may be unknown then.
-            && election_slot::decode(place).is_none_or(|known| known.term != election.term)
+        if let Some(stored) = self.slots.get_mut(FIRST_ELECTION + number)
+            // After a restart the leader reports the election again, possibly before the member names are known.
+            && election_slot::decode(stored).is_none_or(|known| known.term != election.term)
         {
-            *place = election_slot::encode(election);
+            *stored = election_slot::encode(election);
             return self.unwritten.insert(FIRST_ELECTION + number);
         }
         false
@@ -207,13 +206,12 @@ impl Recorder {
         elections
     }
 
-    /// Returns the figures of the last full second.
+    /// Returns the metrics of the last full second.
     pub(crate) fn latest(&self) -> &HistoryPoint {
         &self.latest
     }
 
-    /// Returns the points of the last `span_s` seconds before `end_unix_s`, oldest first, and the seconds from one to
-    /// the next.
+    /// Returns the step in seconds and the points of the `span_s` seconds before `end_unix_s`, oldest first.
     pub(crate) fn history(&self, end_unix_s: u64, span_s: u64) -> (u32, Vec<HistoryPoint>) {
         let [seconds, tens, minutes] = TIERS;
         let tier = match span_s {
@@ -226,10 +224,10 @@ impl Recorder {
         let mut points = self.points(tier, end_unix_s.saturating_sub(span_s)..=end_unix_s);
         points.sort_by_key(|point| point.unix_s);
 
-        // Aligned to the clock, so that the points of all members fit together.
+        // Aligned to the clock, so that the points of all members line up.
         let merged = points
             .chunk_by(|a, b| a.unix_s.div_ceil(step_s) == b.unix_s.div_ceil(step_s))
-            .map(|same| merge(same, step_s));
+            .map(|group| merge(group, step_s));
         (u32::try_from(step_s).unwrap_or(u32::MAX), merged.collect())
     }
 
@@ -242,15 +240,15 @@ impl Recorder {
             .collect()
     }
 
-    /// Returns the times at which existing revisions were written, seconds since 1970, as exactly as they are recorded;
-    /// `None` if the member was off then or it is too long ago.
+    /// Returns the Unix time at which each revision was written, at the resolution of the history, or `None` if the
+    /// member was down then or the revision is too old.
     pub(crate) fn revision_times(&self, now_unix_s: u64, revisions: &[i64]) -> Vec<Option<u64>> {
         let known = TIERS.map(|tier| {
             let slots = self.slots.get(tier.first..tier.first + tier.points);
             let slots = slots.unwrap_or_default().iter();
             let known = slots.filter_map(point_slot::revision);
             let mut known: Vec<_> = known.filter(|(at, _)| *at < now_unix_s).collect();
-            // Every revision exists now; the newest ones are in no point yet.
+            // The latest revisions are not in any point yet, but all of them exist now.
             known.push((now_unix_s, i64::MAX));
             known.sort_unstable();
             (u64::from(tier.step_s), known)
@@ -266,7 +264,7 @@ impl Recorder {
         revisions.iter().map(|revision| time(*revision)).collect()
     }
 
-    /// Takes what is not in the file yet, as series of slots with the number of the first.
+    /// Takes the unwritten slots as runs of consecutive slots, each with the index of its first slot.
     pub(crate) fn take_unwritten(&mut self) -> Vec<(usize, Vec<SlotData>)> {
         let mut series: Vec<(usize, Vec<SlotData>)> = Vec::new();
         for number in std::mem::take(&mut self.unwritten) {

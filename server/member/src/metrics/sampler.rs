@@ -1,4 +1,4 @@
-//! The thread that reads the figures of every second, and their way into the file.
+//! Samples the metrics every second and writes the history to its file.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,26 +12,26 @@ use crate::runtime::state::MemberState;
 
 /// Interval between writes to the file on an idle member. Each rewrites seven or eight disk pages: 850 KB in an hour.
 const IDLE_INTERVAL: Duration = Duration::from_secs(128);
-/// The same on a member that applies writes.
+/// Interval between writes to the file on a member that is applying writes.
 const BUSY_INTERVAL: Duration = Duration::from_secs(8);
 
 /// Time after which a follower of a new leader counts as up to date.
-const CATCH_UP: Duration = Duration::from_secs(10);
+const CATCH_UP_TIME: Duration = Duration::from_secs(10);
 
-/// Reads the figures at every full second until the member stops. Has its own thread, as the others may wait for a disk
-/// when the figures are most interesting.
+/// Samples the metrics every second until the member stops. Runs on its own thread, because the other threads may be
+/// blocked on the disk just when the metrics matter most.
 pub(crate) fn run(shared: &Arc<MemberState>) {
     let mut written = written_bytes();
     let mut puts = 0;
     let mut gets = 0;
-    let mut led_by = 0;
-    let mut led_since = Instant::now();
+    let mut last_leader = 0;
+    let mut leader_since = Instant::now();
 
     while !shared.is_stopping() {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default();
 
-        // Ends early when the member stops.
+        // Returns early when the member stops.
         std::thread::park_timeout(Duration::from_secs(now.as_secs() + 1).saturating_sub(now));
         let end = SystemTime::now().duration_since(UNIX_EPOCH);
         let end = end.unwrap_or_default().as_secs();
@@ -39,13 +39,13 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
             continue;
         }
 
-        let meters = &shared.meters;
+        let metrics = &shared.metrics;
         let before = (written, puts, gets);
         written = written_bytes();
-        puts = meters.writes.load(Ordering::Relaxed);
-        gets = meters.reads.load(Ordering::Relaxed);
+        puts = metrics.writes.load(Ordering::Relaxed);
+        gets = metrics.reads.load(Ordering::Relaxed);
 
-        let commits = &meters.commits;
+        let commits = &metrics.commits;
         let second = SecondTotals {
             written_bytes: written.saturating_sub(before.0),
             puts: puts - before.1,
@@ -57,17 +57,18 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
                 replication: commits.stages.replication.take(),
                 apply: commits.stages.apply.take(),
             },
-            sync: meters.sync.take(),
+            sync: metrics.sync.take(),
         };
 
         let leader = shared.published.leader.load(Ordering::Relaxed);
-        if leader != led_by {
-            (led_by, led_since) = (leader, Instant::now());
+        if leader != last_leader {
+            last_leader = leader;
+            leader_since = Instant::now();
         }
 
         let mut gauges = gauges(shared, leader);
-        // Behind a new leader the member may still be catching up, and its revisions would get wrong times.
-        if leader == 0 || !gauges.is_leader && led_since.elapsed() < CATCH_UP {
+        // After a leader change the member may still be catching up, which would give its revisions wrong timestamps.
+        if leader == 0 || !gauges.is_leader && leader_since.elapsed() < CATCH_UP_TIME {
             gauges.revision = 0;
         }
 
@@ -76,12 +77,12 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
 }
 
 fn gauges(shared: &MemberState, leader: u64) -> Gauges {
-    let ports = shared.ports.read();
-    let watchers: usize = ports
+    let channels = shared.channels.read();
+    let watchers: usize = channels
         .iter()
-        .map(|port| port.watchers.load(Ordering::Relaxed))
+        .map(|channel| channel.watchers.load(Ordering::Relaxed))
         .sum();
-    drop(ports);
+    drop(channels);
 
     let store = shared.store.read();
     let revision = store.current();
@@ -99,17 +100,17 @@ fn gauges(shared: &MemberState, leader: u64) -> Gauges {
     }
 }
 
-/// Writes the recorded figures to their file, from the thread that writes the state store.
+/// Writes the metrics history to its file. Runs on the store thread.
 #[derive(Debug)]
-pub(crate) struct FileWriter {
+pub(crate) struct HistoryWriter {
     file: Option<SlotFile>,
     written: Instant,
-    /// Writes that were applied at the last look.
+    /// Number of applied writes when the file was last written.
     puts: u64,
     has_failed: bool,
 }
 
-impl FileWriter {
+impl HistoryWriter {
     pub(crate) fn new(file: Option<SlotFile>) -> Self {
         Self {
             file,
@@ -119,10 +120,10 @@ impl FileWriter {
         }
     }
 
-    /// Writes what is due; everything if the member stops. A failure is logged once and costs only the figures.
-    pub(crate) fn turn(&mut self, shared: &MemberState) {
+    /// Writes pending slots if they are due or the member is stopping. A failure is logged once and is not fatal.
+    pub(crate) fn tick(&mut self, shared: &MemberState) {
         let Some(file) = &self.file else { return };
-        let puts = shared.meters.writes.load(Ordering::Relaxed);
+        let puts = shared.metrics.writes.load(Ordering::Relaxed);
         let interval = if puts == self.puts {
             IDLE_INTERVAL
         } else {
@@ -137,14 +138,15 @@ impl FileWriter {
 
         let series = recorder.take_unwritten();
         drop(recorder);
-        (self.written, self.puts) = (Instant::now(), puts);
+        self.written = Instant::now();
+        self.puts = puts;
         let result = series
             .iter()
             .try_for_each(|(first, slots)| file.write(*first, slots));
         if let Err(error) = &result
             && !self.has_failed
         {
-            tracing::warn!(%error, "the figures of the console cannot be written to their file");
+            tracing::warn!(%error, "failed to write metrics history");
         }
 
         self.has_failed = result.is_err();

@@ -1,10 +1,10 @@
-//! Origin of a client's requests, for administrators.
+//! Origin of a client's requests, as shown to administrators.
 
 use std::net::{IpAddr, SocketAddr};
 
 use kvorum_core::auth::AuthInfo;
 
-/// Client that sent a request, as far as it is known. It decides on nothing.
+/// Known details of the client that sent a request. Informational only; never used for authorization.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientOrigin {
     /// IP address; `None` for requests from within the member.
@@ -30,7 +30,7 @@ impl ClientOrigin {
         }
     }
 
-    /// Returns what the connections of one client have in common: everything except for the port.
+    /// Clears the port, so that all connections of one client compare equal.
     #[must_use]
     pub fn without_port(&self) -> Self {
         Self {

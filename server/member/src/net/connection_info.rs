@@ -1,4 +1,4 @@
-//! Client of a connection to the console.
+//! Client details of a console connection.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -17,8 +17,8 @@ pub struct ConnectionInfo {
     /// Address of the client.
     pub address: IpAddr,
     /// Local address that the client connected to.
-    pub reached: Option<IpAddr>,
-    /// Administrator of its client certificate, if it has presented one.
+    pub local_address: Option<IpAddr>,
+    /// Administrator identity from the client certificate, if one was presented.
     pub admin: Option<AdminIdentity>,
 }
 
@@ -26,7 +26,7 @@ impl Default for ConnectionInfo {
     fn default() -> Self {
         Self {
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
-            reached: None,
+            local_address: None,
             admin: None,
         }
     }
@@ -43,8 +43,8 @@ impl ConnectionInfo {
     }
 }
 
-/// Returns what the addresses of one client have in common: an IPv4 address, or the /64 prefix of an IPv6 address, as
-/// clients choose the rest of it themselves.
+/// Returns the prefix that identifies a client: the full IPv4 address, or the /64 of an IPv6 address, because clients
+/// choose the remaining bits themselves.
 #[must_use]
 pub fn address_prefix(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_with_many_addresses_is_one_source() {
+    fn rate_limit_key_groups_addresses_of_one_host() {
         let source = |address: &str| {
             let address = address.parse().expect("an address");
             ConnectionInfo {

@@ -1,7 +1,7 @@
-//! Stream sockets of the families TCP and Unix behind one type.
+//! TCP and Unix stream sockets behind one type.
 //!
-//! Only addresses and TCP options tell the two apart, so a Unix socket is held in a `TcpListener` or `TcpStream`, and
-//! those operations go through this module. Its clients count as clients on loopback.
+//! The two differ only in addresses and TCP options, so a Unix socket is stored in a `TcpListener` or `TcpStream`, and
+//! those operations go through this module. Unix clients are treated as loopback clients.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,9 +20,6 @@ pub fn from_unix_listener(listener: UnixListener) -> std::net::TcpListener {
 }
 
 /// Connects to a Unix socket.
-///
-/// # Errors
-/// Returns the error of the system.
 pub async fn connect_unix(path: &str) -> io::Result<TcpStream> {
     let socket = tokio::net::UnixStream::connect(path).await?.into_std()?;
     TcpStream::from_std(OwnedFd::from(socket).into())
@@ -33,31 +30,28 @@ pub fn is_unix(socket: impl AsFd) -> bool {
     sockopt::socket_domain(socket) == Ok(AddressFamily::UNIX)
 }
 
-/// Turns off Nagle's algorithm, where there is one.
-///
-/// # Errors
-/// Returns the error of the system.
+/// Disables Nagle's algorithm. Does nothing on a Unix socket.
 pub fn set_nodelay(socket: &TcpStream) -> io::Result<()> {
     socket
         .set_nodelay(true)
-        .or_else(|error| unless_unix(socket, error, ()))
+        .or_else(|error| ignore_if_unix(socket, error, ()))
 }
 
-/// Returns the addresses of the other side and of this one. IPv4 on a dual-stack socket is returned as IPv4.
+/// Returns the remote and local addresses. IPv4-mapped addresses are converted to IPv4.
 ///
 /// # Errors
-/// Returns an error if the other side has disconnected.
+/// Fails if the peer has disconnected.
 pub fn addresses(socket: &TcpStream) -> io::Result<(SocketAddr, SocketAddr)> {
     let canonical =
         |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
     match socket.peer_addr() {
         Ok(remote) => Ok((canonical(remote), canonical(socket.local_addr()?))),
-        Err(error) => unless_unix(socket, error, (UNIX_ADDRESS, UNIX_ADDRESS)),
+        Err(error) => ignore_if_unix(socket, error, (UNIX_ADDRESS, UNIX_ADDRESS)),
     }
 }
 
-fn unless_unix<T>(socket: &TcpStream, error: io::Error, instead: T) -> io::Result<T> {
-    is_unix(socket).then_some(instead).ok_or(error)
+fn ignore_if_unix<T>(socket: &TcpStream, error: io::Error, fallback: T) -> io::Result<T> {
+    is_unix(socket).then_some(fallback).ok_or(error)
 }
 
 /// Listener that is registered with the current runtime.
@@ -71,9 +65,6 @@ pub enum Acceptor {
 
 impl Acceptor {
     /// Registers a listener.
-    ///
-    /// # Errors
-    /// Returns the error of the system.
     pub fn new(listener: std::net::TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         if is_unix(&listener) {
@@ -84,9 +75,6 @@ impl Acceptor {
     }
 
     /// Returns the next connection, non-blocking and not registered with any runtime, with its source address.
-    ///
-    /// # Errors
-    /// Returns the error of the system.
     pub async fn accept(&self) -> io::Result<(std::net::TcpStream, SocketAddr)> {
         match self {
             Self::Tcp(listener) => {

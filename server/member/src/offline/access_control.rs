@@ -27,7 +27,7 @@ impl MemberHandle {
     /// Returns the current users, roles and CA state, as far as a restored cluster uses them.
     #[must_use]
     pub fn access_rows(&self) -> AccessRows {
-        let ca = self.shared.trust.borrow().clone();
+        let ca = self.shared.ca_state.borrow().clone();
         let mut writes = self.auth().to_metadata_writes();
         writes.extend(ca.for_restored_cluster().to_metadata_writes());
 

@@ -1,8 +1,8 @@
 //! URLs at which a peer is dialed.
 //!
-//! The member list can only change with a quorum, and a quorum may need the member that has moved. So an address that
-//! is learned in another way is used at once, as a *hint*. The certificate is the identity: a false hint only fails a
-//! handshake.
+//! The member list can only change with a quorum, and the quorum may depend on the member that has moved. An address
+//! that is learned in another way is therefore used immediately, as a *hint*. This is safe because peers are identified
+//! by their certificates: a wrong hint only fails a handshake.
 
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
@@ -10,8 +10,7 @@ use kvorum_core::membership::PeerUrl;
 /// Maximum number of URLs in a hint, as each may cost a connection timeout.
 const HINT_URLS_MAX: usize = 8;
 
-/// Returns the URL that stands in the member list for a member whose address another one has taken. It never resolves
-/// (RFC 2606).
+/// Returns the URL that is listed for a member whose address another member has taken. It never resolves (RFC 2606).
 pub(crate) fn placeholder_url(id: MemberId) -> String {
     format!("https://moved-{:x}.invalid:2380", id.0)
 }
@@ -25,9 +24,9 @@ pub(crate) fn is_placeholder(url: &PeerUrl) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct PeerAddresses {
     listed: Vec<PeerUrl>,
-    /// Empty unless the peer is known to be elsewhere than the member list says.
+    /// Empty unless the peer is known to be at a different address than the listed one.
     hint: Vec<PeerUrl>,
-    /// The hint is the peer's own announcement.
+    /// Whether the peer announced the hint itself.
     pub(crate) is_announced: bool,
 }
 
@@ -42,16 +41,16 @@ impl PeerAddresses {
         self.listed = listed;
     }
 
-    /// Records where the peer is. Returns `true` if that is news.
+    /// Records the peer's current address. Returns `true` if the hint is new.
     pub(crate) fn set_hint(&mut self, urls: &[String]) -> bool {
         let mut hint = parse(urls.get(..HINT_URLS_MAX).unwrap_or(urls));
         if hint.iter().all(|url| self.listed.contains(url)) {
             hint.clear();
         }
-        let is_news = !hint.is_empty() && hint != self.hint;
-        self.is_announced &= !is_news;
+        let is_new = !hint.is_empty() && hint != self.hint;
+        self.is_announced &= !is_new;
         self.hint = hint;
-        is_news
+        is_new
     }
 
     /// Returns the URLs that the peer has announced, if they differ from those in the member list.
@@ -71,7 +70,7 @@ impl PeerAddresses {
     }
 }
 
-/// Parses URLs. Invalid ones are logged and left out.
+/// Parses URLs, logging and skipping invalid ones.
 fn parse(urls: &[String]) -> Vec<PeerUrl> {
     let parse = |url: &String| {
         let invalid = |_: &_| tracing::warn!(url, "invalid peer URL");
@@ -85,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_comes_first_until_the_list_has_a_new_address() {
+    fn hint_takes_precedence_until_list_changes() {
         let url = |host: &str| [format!("https://{host}:2380")];
         let hosts = |peer: &PeerAddresses| -> Vec<String> {
             peer.candidates().into_iter().map(|url| url.host).collect()

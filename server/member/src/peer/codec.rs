@@ -1,8 +1,8 @@
-//! Codec of the calls between members: protobuf with a checksum, which finds damage that TCP misses where there is no
-//! TLS.
+//! gRPC codec for peer traffic: protobuf with a checksum, which detects corruption that TCP misses on plaintext
+//! connections.
 //!
-//! The checksum (CRC-32C) follows the message. It covers the number of the message on its stream, so that it also finds
-//! messages that are lost, repeated or moved.
+//! A CRC-32C follows each message. It also covers the message's sequence number on the stream, so it detects lost,
+//! duplicated and reordered messages.
 
 use std::marker::PhantomData;
 
@@ -12,13 +12,13 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 const CHECKSUM_BYTES: usize = 4;
-/// Waiting messages are combined up to this size, to leave in one write.
+/// Queued messages are coalesced into one write up to this size.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// Codec for messages of type `E` in one direction and `D` in the other, and the state of one direction.
+/// Codec that encodes `E` and decodes `D`. Also serves as the encoder or decoder of one direction.
 #[derive(Debug)]
 pub(crate) struct ChecksumCodec<E, D> {
-    /// Number of the next message.
+    /// Sequence number of the next message.
     next: u64,
     messages: PhantomData<(E, D)>,
 }
@@ -80,7 +80,7 @@ impl<E, D: Message + Default> Decoder for ChecksumCodec<E, D> {
         let end = message.len().checked_sub(CHECKSUM_BYTES);
         let checksum = end.map(|end| message.split_off(end).get_u32());
         if checksum != Some(self.checksum(&message)) {
-            return Err(Status::data_loss("a message fails its checksum"));
+            return Err(Status::data_loss("message checksum mismatch"));
         }
         let invalid = |error: prost::DecodeError| Status::data_loss(error.to_string());
         D::decode(message).map(Some).map_err(invalid)

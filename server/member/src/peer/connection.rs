@@ -1,4 +1,4 @@
-//! Calls to members. Each has a connection of its own, which is closed when its response is dropped.
+//! Outbound gRPC calls to members. Each call has its own connection, which is closed when the response is dropped.
 
 use std::future::Future;
 use std::time::Duration;
@@ -25,13 +25,14 @@ use tonic::{Request, Response, Status};
 use tower::Service as _;
 use tower::util::BoxService;
 
+use super::error::{TransportError, describe};
 use super::generated::peer_transport_client::PeerTransportClient;
 use super::tls::{PresentedCertificate, describe_dial_error};
 use super::transport_state::{RemotePeer, TransportState};
 
-/// Longest message: the largest request that a member may be configured to accept, and room around it.
+/// Maximum message size: the largest configurable request size plus overhead.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 72 << 20;
-/// Interval of pings while a call has nothing to send.
+/// HTTP/2 ping interval on an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// TCP, or TLS over it.
@@ -50,38 +51,38 @@ pub(crate) struct Call<R> {
     _connection: DropGuard,
 }
 
-/// Calls a peer at the first of its URLs at which that works. The response must begin at once.
+/// Calls a peer, trying each of its URLs in turn. The response must start within the handshake timeout.
 pub(crate) async fn call_peer<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     state: &TransportState,
     peer: &RemotePeer,
     message: impl Fn() -> Q,
-    make: impl Fn(PeerClient, Request<Q>) -> F,
+    invoke: impl Fn(PeerClient, Request<Q>) -> F,
 ) -> Result<Call<R>, Status> {
     let mut failure = Status::unavailable("the member has no valid peer URL");
     let urls = peer.addresses.lock().candidates();
     for url in &urls {
-        let calling = call(state, url, Some(peer.id), message(), &make);
-        match timeout(state.handshake_limit(), calling).await {
+        let calling = call(state, url, Some(peer.id), message(), &invoke);
+        match timeout(state.handshake_timeout(), calling).await {
             Ok(Ok(call)) => return Ok(call),
             Ok(Err(error)) => failure = error,
-            Err(_) => failure = Status::unavailable(format!("{url}: no answer in time")),
+            Err(_) => failure = Status::unavailable(format!("{url}: timed out")),
         }
     }
 
     Err(failure)
 }
 
-/// Connects to a member and makes a call. `None` calls whoever responds.
+/// Connects to a member and makes a call. If `to` is `None`, any member at the URL is accepted.
 pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     state: &TransportState,
     url: &PeerUrl,
     to: Option<MemberId>,
     message: Q,
-    make: impl FnOnce(PeerClient, Request<Q>) -> F,
+    invoke: impl FnOnce(PeerClient, Request<Q>) -> F,
 ) -> Result<Call<R>, Status> {
-    let connecting = timeout(state.handshake_limit(), connect(state, url)).await;
+    let connecting = timeout(state.handshake_timeout(), connect(state, url)).await;
     let (io, certificate) = connecting
-        .unwrap_or_else(|_| Err("no answer in time".into()))
+        .unwrap_or(Err(TransportError::Timeout))
         .map_err(|reason| Status::unavailable(format!("{url}: {reason}")))?;
     let certified = certificate.as_ref().and_then(|presented| presented.member);
     if let (Some(to), Some(other)) = (to, certified)
@@ -90,7 +91,7 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
         state.found_at(other, to, url.to_string());
         let to = to.0;
         let other = other.0;
-        let text = format!("{url}: {other:x} answers where {to:x} was expected");
+        let text = format!("{url}: expected member {to:x}, found {other:x}");
         return Err(Status::unavailable(text));
     }
 
@@ -100,7 +101,7 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     let metadata = request.metadata_mut();
     metadata.insert_bin("kvorum-handshake-bin", hello);
 
-    let response = make(client, request).await?;
+    let response = invoke(client, request).await?;
     Ok(Call {
         response: response.into_inner(),
         certificate,
@@ -108,52 +109,35 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     })
 }
 
-/// Returns the reason for which a member has rejected a call; unspecified for other errors.
+/// Returns the handshake rejection in a status, or `Unspecified` for other errors.
 pub(crate) fn rejection(status: &Status) -> HandshakeRejection {
     let number = status.metadata().get("kvorum-rejection");
     let number = number.and_then(|number| number.to_str().ok()?.parse::<i32>().ok());
     HandshakeRejection::try_from(number.unwrap_or_default()).unwrap_or_default()
 }
 
-/// Describes an error by its first cause, which HTTP/2 errors hide.
-pub(crate) fn describe(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut cause = error;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    let status = cause.downcast_ref::<Status>();
-    status.map_or_else(|| cause.to_string(), |status| status.message().to_owned())
-}
-
 /// Sends a join request to a member whose root certificate the join token pins.
-///
-/// # Errors
-/// Returns the reason for which there is no response.
 pub async fn send_join_request(
     stream: TlsStream<TcpStream>,
     request: JoinRequest,
-) -> Result<JoinResponse, String> {
-    // With TLS 1.3, only the first bytes tell whether the member accepts a client certificate.
+) -> Result<JoinResponse, TransportError> {
+    // With TLS 1.3, a rejected client certificate is only reported on the first read.
     let mut stream = BufReader::with_capacity(1, stream);
     stream
         .fill_buf()
         .await
-        .map_err(|error| kvorum_pki::tls::describe_io_error(&error))?;
+        .map_err(|error| TransportError::tls(&error))?;
 
-    let (mut client, _connection) = start_http(Box::new(stream))
-        .await
-        .map_err(|e| describe(&e))?;
-    let joined = client.join(request).await.map(Response::into_inner);
-    joined.map_err(|error| describe(&error))
+    let (mut client, _connection) = start_http(Box::new(stream)).await?;
+    Ok(client.join(request).await?.into_inner())
 }
 
 async fn connect(
     state: &TransportState,
     url: &PeerUrl,
-) -> Result<(BoxedPeerIo, Option<PresentedCertificate>), String> {
+) -> Result<(BoxedPeerIo, Option<PresentedCertificate>), TransportError> {
     if !url.is_https && !url.is_unix && !state.options.allow_plain {
-        let text = "plain HTTP to peers is not allowed: use https:// peer URLs, or set peer-allow-plain on every member";
-        return Err(text.into());
+        return Err(TransportError::PlaintextDisabled);
     }
 
     let socket = dial(state, url).await?;
@@ -162,33 +146,34 @@ async fn connect(
     }
 
     let (stream, certificate) = state.tls.connect(url.server_name(), socket).await?;
-    // With TLS 1.3, only the first bytes tell whether the other side accepts this member's certificate.
+    // With TLS 1.3, a rejection of this member's certificate is only reported on the first read.
     let mut stream = BufReader::with_capacity(1, stream);
     let first = stream.fill_buf().await;
-    match first.map_err(|error| describe_dial_error(&error))? {
-        [] => Err("it closed the connection; its log says why".into()),
+    match first.map_err(|error| TransportError::Tls(describe_dial_error(&error)))? {
+        [] => Err(TransportError::ClosedDuringHandshake),
         _ => Ok((Box::new(stream), certificate)),
     }
 }
 
-async fn dial(state: &TransportState, url: &PeerUrl) -> Result<TcpStream, String> {
+async fn dial(state: &TransportState, url: &PeerUrl) -> Result<TcpStream, TransportError> {
     if url.is_unix {
-        let connected = crate::net::stream_socket::connect_unix(&url.host).await;
-        return connected.map_err(|error| error.to_string());
+        return Ok(crate::net::stream_socket::connect_unix(&url.host).await?);
     }
 
     let mut connector = HttpConnector::new();
     connector.enforce_http(false);
     connector.set_nodelay(true);
 
-    // Shared by the addresses of the host, so that one that does not respond leaves time for the next.
-    connector.set_connect_timeout(Some(state.handshake_limit()));
+    // The timeout is divided among the host's addresses, so that an unresponsive one leaves time for the next.
+    connector.set_connect_timeout(Some(state.handshake_timeout()));
 
-    // Lets the kernel notice a peer that acknowledges nothing.
-    connector.set_tcp_user_timeout(Some(state.silence_limit()));
-    let uri = Uri::try_from(url.to_string()).map_err(|error| error.to_string())?;
+    // Lets the kernel detect a peer that stops acknowledging data.
+    connector.set_tcp_user_timeout(Some(state.idle_timeout()));
+    let uri = Uri::try_from(url.to_string()).map_err(|_| TransportError::InvalidUrl)?;
     let connected = connector.call(uri).await;
-    Ok(connected.map_err(|error| describe(&error))?.into_inner())
+    Ok(connected
+        .map_err(|error| TransportError::Connection(describe(&error)))?
+        .into_inner())
 }
 
 /// Runs the tasks of a connection until its guard is dropped.
@@ -227,7 +212,7 @@ pub(crate) async fn start_http(io: BoxedPeerIo) -> Result<(PeerClient, DropGuard
     Ok((client.max_decoding_message_size(MESSAGE_BYTES_MAX), guard))
 }
 
-/// Details of a gRPC status, which are not used, and on which tonic panics if they are not in base64.
+/// Header with gRPC status details. It is stripped, because it is unused and tonic panics if it is not valid base64.
 const STATUS_DETAILS: &str = "grpc-status-details-bin";
 
 fn without_details(mut frame: Frame<Bytes>) -> Frame<Bytes> {

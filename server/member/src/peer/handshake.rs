@@ -1,4 +1,4 @@
-//! Handshake of a call between members: checks, and the text of each rejection.
+//! Handshake of a peer call: validation and rejection messages.
 
 use std::collections::BTreeSet;
 
@@ -25,11 +25,11 @@ pub fn own_build() -> PeerBuild {
 /// Identity of this member, known after its bootstrap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerIdentity {
-    /// Cluster id.
+    /// Cluster ID.
     pub cluster_id: ClusterId,
-    /// Member id.
+    /// Member ID.
     pub member_id: MemberId,
-    /// Id of the process.
+    /// Random ID of this process.
     pub boot: u64,
 }
 
@@ -43,10 +43,10 @@ pub(crate) enum CallKind {
     Join,
 }
 
-/// Checks a handshake, and returns the sender; `None` if it has no cluster yet.
+/// Validates a handshake and returns the sender, or `None` if the sender has no cluster yet.
 ///
-/// An unknown sender is accepted if it knows the cluster: it may have been added while this member was down, which only
-/// the log that it sends will tell.
+/// An unknown sender with the right cluster ID is accepted: it may have been added while this member was down, which
+/// this member can only learn from the log entries that it sends.
 pub(crate) fn check(
     hello: &HandshakeRequest,
     kind: CallKind,
@@ -70,7 +70,7 @@ pub(crate) fn check(
     } else if from == local.member_id {
         Err(Reason::Self_)
     } else if removed.contains(&from) && !is_request {
-        // A removed member may still send requests, as the response that told it so may have been lost.
+        // A removed member may still send requests, because the response that reported its removal may have been lost.
         Err(Reason::Removed)
     } else if hello.to != local.member_id.0 && hello.to != 0 {
         Err(Reason::WrongMember)
@@ -79,7 +79,7 @@ pub(crate) fn check(
     }
 }
 
-/// Describes a rejection to the sender: both sides, and what to check.
+/// Formats a rejection for the sender, naming both sides and what to check.
 pub(crate) fn describe(
     reason: Reason,
     hello: &HandshakeRequest,
@@ -91,21 +91,21 @@ pub(crate) fn describe(
     match reason {
         Reason::Unspecified => "rejected without a reason".into(),
         Reason::WrongCluster => format!(
-            "the peer belongs to another cluster: {cluster:x}, not {:x}; look at peer URLs and data directories",
+            "the peer belongs to another cluster: {cluster:x}, not {:x}; check peer URLs and data directories",
             hello.cluster_id
         ),
         Reason::WrongMember => format!(
-            "another member lives at this address: {member:x}, not {:x}; look at peer URLs and data directories",
+            "a different member is at this address: {member:x}, not {:x}; check peer URLs and data directories",
             hello.to
         ),
         Reason::Removed => "the member has been permanently removed from the cluster".into(),
         Reason::Protocol => format!(
-            "the peer speaks another version of the protocol: it ({SERVER_VERSION}) speaks {PROTOCOL_MIN} to \
-             {PROTOCOL}, this member ({:.64}) {} to {}; update the older one",
+            "incompatible peer protocol version: the peer ({SERVER_VERSION}) supports {PROTOCOL_MIN} to {PROTOCOL}, this \
+             member ({:.64}) {} to {}; update the older one",
             hello.server_version, hello.protocol_min, hello.protocol
         ),
         Reason::Self_ => format!(
-            "the address leads back to member {member:x}, or its data directory was copied; look at the peer URLs"
+            "the address leads back to member {member:x}, or its data directory was copied; check the peer URLs"
         ),
         Reason::Duplicate => format!(
             "another process is connected as member {:x}; unless this member has just restarted, its data directory \
@@ -113,9 +113,9 @@ pub(crate) fn describe(
             hello.from
         ),
         Reason::Starting => "the peer is still starting".into(),
-        Reason::Busy => "the peer has no room for another connection".into(),
+        Reason::Busy => "peer connection limit reached".into(),
         Reason::Malformed => {
-            "the handshake is invalid, or the certificate is another member's".into()
+            "invalid handshake, or the certificate belongs to another member".into()
         }
     }
 }
@@ -154,16 +154,16 @@ mod tests {
     }
 
     #[test]
-    fn members_are_accepted_even_if_unknown() {
+    fn accepts_unknown_members() {
         for from in [2, 12_345] {
             let accepted = checked(CallKind::Append, |hello| hello.from = from);
             assert_eq!(accepted, Ok(Some(MemberId(from))));
         }
-        checked(CallKind::Control, |h| h.protocol = 9).expect("it speaks ours, too");
+        checked(CallKind::Control, |h| h.protocol = 9).expect("the version ranges overlap");
     }
 
     #[test]
-    fn each_wrong_handshake_has_its_reason() {
+    fn rejects_invalid_handshakes() {
         type Change = fn(&mut HandshakeRequest);
 
         let cases: [(Change, Reason); 10] = [
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_without_a_cluster_and_removed_members_may_only_send_requests() {
+    fn non_members_may_only_send_requests() {
         let outsider = |h: &mut HandshakeRequest| (h.cluster_id, h.from, h.to) = (0, 0, 0);
         assert_eq!(checked(CallKind::Request, outsider), Ok(None));
         let removed = checked(CallKind::Request, |h| h.from = 9);

@@ -1,4 +1,4 @@
-//! Connections from other members and joining machines: few at a time before their call, and each only for a while.
+//! Inbound connections from members and joining hosts. Unauthenticated connections are limited in number and duration.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,8 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt as _;
 
-use super::connection::{BoxedPeerIo, MESSAGE_BYTES_MAX, describe};
+use super::connection::{BoxedPeerIo, MESSAGE_BYTES_MAX};
+use super::error::{TransportError, describe};
 use super::generated::peer_transport_server::{PeerTransport, PeerTransportServer};
 use super::handshake::{self, CallKind, SERVER_VERSION};
 use super::metrics::label;
@@ -44,23 +45,24 @@ use crate::clocks::monotonic::system_unix_ms;
 use crate::net::connection_info::address_prefix;
 use crate::net::stream_socket::{Acceptor, set_nodelay};
 
-/// Maximum number of connections of strangers: those without an accepted call, and those of joining machines.
+/// Maximum number of unauthenticated connections: those without an accepted call, and those of joining hosts.
 const PENDING_MAX: usize = 64;
-/// Maximum number of calls of one kind from one member, without message streams.
+/// Maximum number of concurrent calls of one kind from one member, excluding message streams.
 const CALLS_MAX: usize = 8;
-/// Longest message of a joining machine.
+/// Maximum message size for a joining host.
 const JOIN_BYTES_MAX: usize = 64 << 10;
-/// Longest request. tonic reads it before its handshake is checked, so any stranger can make a member allocate this much.
+/// Maximum request size. tonic reads the request before its handshake is checked, so any client can make a member
+/// allocate this much.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Longest text of a stranger in the log.
+/// Maximum length of untrusted text in a log line.
 const LOGGED_BYTES_MAX: usize = 256;
-/// Silence after which a connection without a message stream is closed.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Unread bytes of a connection, and longest HTTP/2 frame. Each frame is written by itself, so that a batch of messages
-/// should fit into one.
+/// Minimum idle timeout of a connection without a message stream.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// HTTP/2 flow control window and maximum frame size. Each frame is a separate write, so a batch of messages should fit
+/// in one.
 const WINDOW_BYTES: u32 = 16 << 20;
 const FRAME_BYTES: u32 = 1 << 20;
-/// Pause if no connection can be accepted, as when there are no file descriptors left.
+/// Delay after `accept` fails, for example because file descriptors are exhausted.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// Call on a connection. The member is 0 if it is unknown.
@@ -68,7 +70,7 @@ type AcceptedCall = (MemberId, CallKind);
 
 struct InboundConnection {
     number: u64,
-    /// Address of the other side, or its IPv6 network.
+    /// Remote IPv4 address or IPv6 network.
     source: IpAddr,
     /// `None` until a call was accepted.
     call: Option<AcceptedCall>,
@@ -76,7 +78,7 @@ struct InboundConnection {
 }
 
 impl InboundConnection {
-    fn is_stranger(&self) -> bool {
+    fn is_unauthenticated(&self) -> bool {
         self.call.is_none_or(|(_, kind)| kind == CallKind::Join)
     }
 }
@@ -89,20 +91,20 @@ pub(crate) struct InboundConnections {
 }
 
 impl InboundConnections {
-    /// Adds a connection. If there are too many of strangers, the address with the most loses its oldest one: members make
-    /// their call at once, and a flood from elsewhere does not interrupt them.
+    /// Adds a connection. At the limit of unauthenticated connections, evicts the oldest one from the address that has
+    /// the most. Members make their call immediately, so a flood from another address does not affect them.
     fn open(&mut self, from: IpAddr, serve: impl FnOnce(u64) -> AbortHandle) {
         self.open.retain(|other| !other.task.is_finished());
-        let strangers = self.open.iter().enumerate();
-        let strangers = strangers.filter(|(_, other)| other.is_stranger());
+        let unauthenticated = self.open.iter().enumerate();
+        let unauthenticated = unauthenticated.filter(|(_, other)| other.is_unauthenticated());
         let mut counts = BTreeMap::<IpAddr, usize>::new();
-        for (_, other) in strangers.clone() {
+        for (_, other) in unauthenticated.clone() {
             *counts.entry(other.source).or_default() += 1;
         }
 
         if counts.values().sum::<usize>() >= PENDING_MAX
             && let Some((index, _)) =
-                strangers.min_by_key(|(_, other)| Reverse(counts.get(&other.source)))
+                unauthenticated.min_by_key(|(_, other)| Reverse(counts.get(&other.source)))
         {
             self.open.remove(index).task.abort();
         }
@@ -123,7 +125,8 @@ impl InboundConnections {
         let others = others.filter(|other| !other.task.is_finished());
         match call.1 {
             CallKind::Control | CallKind::Append => others.for_each(|other| other.task.abort()),
-            // Limited as strangers: if the last one were refused, anybody could keep all machines out.
+            // Already limited as unauthenticated connections. Rejecting the latest would let any client lock out all
+            // joining hosts.
             CallKind::Join => {}
             _ if others.count() >= CALLS_MAX => return Err(Reason::Busy),
             _ => {}
@@ -150,7 +153,7 @@ impl InboundConnections {
 pub(crate) async fn accept(state: Arc<TransportState>, listener: Acceptor, is_tls: bool) {
     loop {
         let accepted = listener.accept().await.and_then(|(socket, remote)| {
-            // The thread of the message streams polls the socket.
+            // Register the socket with the runtime that runs the message streams.
             let _context = state.runtime.enter();
             Ok((TcpStream::from_std(socket)?, remote))
         });
@@ -158,7 +161,7 @@ pub(crate) async fn accept(state: Arc<TransportState>, listener: Acceptor, is_tl
             Ok((socket, remote)) if is_tls => serve(&state, NewConnection::Tls(socket), remote),
             Ok((socket, remote)) => serve(&state, NewConnection::Plain(socket), remote),
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a peer connection");
+                tracing::warn!(%error, "failed to accept a peer connection");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         }
@@ -169,7 +172,7 @@ pub(crate) async fn accept(state: Arc<TransportState>, listener: Acceptor, is_tl
 pub(super) enum NewConnection {
     Plain(TcpStream),
     Tls(TcpStream),
-    /// Accepted on the client port, and has asked for the join protocol.
+    /// Accepted on the client port, and negotiated the join protocol.
     Enrollment(Box<StartHandshake<TcpStream>>),
 }
 
@@ -197,22 +200,22 @@ struct PeerService {
     remote: SocketAddr,
     caller: Caller,
     is_client_port: bool,
-    /// Receives the call; `None` once there was one.
+    /// Reports the accepted call; `None` once a call has been accepted.
     accepted: Mutex<Option<oneshot::Sender<AcceptedCall>>>,
 }
 
 impl PeerService {
-    /// Accepts TLS in this thread, and serves a member in that of the message streams.
+    /// Completes the TLS handshake on this thread, then serves a member's call on the message stream thread.
     async fn serve(mut self, connection: NewConnection) {
         let state = self.state.clone();
         let remote = self.remote;
-        let deadline = Instant::now() + state.handshake_limit();
+        let deadline = Instant::now() + state.handshake_timeout();
         let accepted = timeout_at(deadline, self.accept_io(connection)).await;
-        let served = match accepted.unwrap_or_else(|_| Err(late())) {
-            Ok(io) if self.joins() => self.serve_call(io, deadline).await,
+        let served = match accepted.unwrap_or(Err(TransportError::HandshakeTimeout)) {
+            Ok(io) if self.is_join_only() => self.serve_call(io, deadline).await,
             Ok(io) => {
                 let serving = state.runtime.spawn(self.serve_call(io, deadline));
-                // An error means that this member stops.
+                // A join error means that this member is stopping.
                 AbortOnDropHandle::new(serving).await.unwrap_or(Ok(()))
             }
             Err(reason) => Err(reason),
@@ -220,12 +223,12 @@ impl PeerService {
         if let Err(reason) = served
             && state.should_log(format!("{} {reason}", remote.ip()))
         {
-            tracing::warn!(%remote, reason, "rejected connection on peer endpoint");
+            tracing::warn!(%remote, %reason, "rejected connection on peer endpoint");
         }
     }
 
-    /// Serves the only call of a connection. The error is a reason for which there was none.
-    async fn serve_call(self, io: BoxedPeerIo, deadline: Instant) -> Result<(), String> {
+    /// Serves the connection's only call. Fails if no call was accepted.
+    async fn serve_call(self, io: BoxedPeerIo, deadline: Instant) -> Result<(), TransportError> {
         let state = self.state.clone();
         let received = Arc::new(AtomicU64::new(0));
         let counter = received.clone();
@@ -236,11 +239,11 @@ impl PeerService {
         *self.accepted.lock() = Some(accepted);
 
         let certificate = self.certificate().cloned();
-        let joins = self.joins();
+        let is_join_only = self.is_join_only();
         let server = PeerTransportServer::new(self);
         let service = service_fn(move |request: http::Request<Incoming>| {
             let bytes_max = match request.uri().path().rsplit('/').next() {
-                _ if joins => JOIN_BYTES_MAX,
+                _ if is_join_only => JOIN_BYTES_MAX,
                 Some("Control" | "Append" | "Snapshot") => MESSAGE_BYTES_MAX,
                 _ => REQUEST_BYTES_MAX,
             };
@@ -258,30 +261,34 @@ impl PeerService {
             .serve_connection(TokioIo::new(io), service);
         let mut http = pin!(http);
         let (from, kind) = tokio::select! {
-            ended = &mut http => return ended.map_err(|error| describe(&error)),
+            result = &mut http => return Ok(result?),
             Ok(call) = call => call,
-            () = tokio::time::sleep_until(deadline) => return Err(late()),
+            () = tokio::time::sleep_until(deadline) => return Err(TransportError::HandshakeTimeout),
         };
 
         // The connection ends with its call.
         http.as_mut().graceful_shutdown();
         let reason = tokio::select! {
-            ended = http => ended.err().map(|error| describe(&error)),
-            reason = wait_silence(&state, from, kind, &received) => Some(reason),
+            result = http => result.err().map(TransportError::from),
+            reason = wait_idle(&state, from, kind, &received) => Some(reason),
             reason = wait_revoked(certificate.as_ref()) => Some(reason),
         };
 
         let peer = format!("{:x}", from.0);
-        tracing::debug!(peer, ?kind, reason, "a connection from a peer has ended");
+        let reason = reason.map(|reason| reason.to_string());
+        tracing::debug!(peer, ?kind, reason, "inbound peer connection closed");
         Ok(())
     }
 
     /// Accepts TLS and checks the protocol.
-    async fn accept_io(&mut self, connection: NewConnection) -> Result<BoxedPeerIo, String> {
+    async fn accept_io(
+        &mut self,
+        connection: NewConnection,
+    ) -> Result<BoxedPeerIo, TransportError> {
         let hello = match connection {
             NewConnection::Plain(socket) => return Self::accept_plain(socket).await,
             NewConnection::Tls(socket) => {
-                set_nodelay(&socket).map_err(|error| error.to_string())?;
+                set_nodelay(&socket)?;
                 PeerTls::read_hello(socket).await?
             }
             NewConnection::Enrollment(hello) => *hello,
@@ -293,7 +300,7 @@ impl PeerService {
     }
 
     /// Returns `true` if the connection can only be used for the join protocol.
-    fn joins(&self) -> bool {
+    fn is_join_only(&self) -> bool {
         matches!(self.caller, Caller::Joining(_))
     }
 
@@ -304,23 +311,23 @@ impl PeerService {
         }
     }
 
-    async fn accept_plain(socket: TcpStream) -> Result<BoxedPeerIo, String> {
-        let failed = |error: std::io::Error| error.to_string();
-        set_nodelay(&socket).map_err(failed)?;
+    async fn accept_plain(socket: TcpStream) -> Result<BoxedPeerIo, TransportError> {
+        set_nodelay(&socket)?;
         let mut first = [0];
-        socket.peek(&mut first).await.map_err(failed)?;
+        socket.peek(&mut first).await?;
         match first {
             // HTTP/2 begins with "PRI".
             [b'P'] => Ok(Box::new(socket)),
-            [0x16] => Err("it uses TLS, and this peer address is plain HTTP".into()),
-            _ => Err("it is no member: something else uses the peer address".into()),
+            [0x16] => Err(TransportError::UnexpectedTls),
+            _ => Err(TransportError::UnknownProtocol),
         }
     }
 
-    /// Accepts the call, unless it is the second one, the machine may only join, or the member has too many.
+    /// Accepts a call. Fails if the connection already had one, the call does not match the negotiated protocol, or the
+    /// member has too many calls.
     fn accept(&self, call: AcceptedCall) -> Result<(), Reason> {
         let mut accepted = self.accepted.lock();
-        if accepted.is_none() || self.joins() != (call.1 == CallKind::Join) {
+        if accepted.is_none() || self.is_join_only() != (call.1 == CallKind::Join) {
             return Err(Reason::Malformed);
         }
         self.state.inbound.lock().accept(self.number, call)?;
@@ -328,12 +335,12 @@ impl PeerService {
         accepted.send(call).map_err(|_| Reason::Busy)
     }
 
-    /// Returns the member that a certificate of the cluster's own CA names.
+    /// Returns the member named by the peer's certificate, if it is from the cluster CA.
     fn certified_member(&self) -> Option<MemberId> {
         self.certificate()?.member
     }
 
-    /// Checks the handshake of a call, and returns the sender; `None` for a machine without a cluster.
+    /// Checks the handshake of a call, and returns the sender; `None` for a host without a cluster.
     fn check(&self, metadata: &MetadataMap, kind: CallKind) -> Result<Option<MemberId>, Status> {
         let hello = metadata.get_bin("kvorum-handshake-bin");
         let hello = hello.and_then(|hello| HandshakeRequest::decode(hello.to_bytes().ok()?).ok());
@@ -342,7 +349,7 @@ impl PeerService {
         let identity = self.state.identity();
         let removed = self.state.removed.read().clone();
         let checked = handshake::check(&hello, kind, identity, &removed).and_then(|from| {
-            // A removed member that does not say who it is gets no more than one that does.
+            // A removed member must not gain access by omitting its ID from the handshake.
             let from = from.or(certified.filter(|id| removed.contains(id)));
             if certified.is_some() && from.is_some() && certified != from {
                 return Err(Reason::Malformed);
@@ -365,14 +372,20 @@ impl PeerService {
             if reason != Reason::Starting && self.state.should_log(format!("{from} {text}")) {
                 let urls = &urls[..urls.floor_char_boundary(LOGGED_BYTES_MAX)];
                 match reason {
-                    // etcd's text, for which scripts wait.
+                    // Scripts wait for this etcd log message.
                     Reason::WrongMember => tracing::warn!(
                         from,
                         urls,
                         detail = text,
                         "ignored streaming request; ID mismatch"
                     ),
-                    _ => tracing::warn!(from, urls, ?reason, "refused a peer, and told it: {text}"),
+                    _ => tracing::warn!(
+                        from,
+                        urls,
+                        ?reason,
+                        detail = text,
+                        "rejected peer handshake"
+                    ),
                 }
             }
 
@@ -383,10 +396,10 @@ impl PeerService {
         })
     }
 
-    /// Receives messages while the response is read.
+    /// Receives messages for as long as the response stream is polled.
     fn receive(&self, request: Request<Streaming<PeerMessage>>, kind: CallKind) -> Pongs {
         let from = self.check(request.metadata(), kind)?.unwrap_or_default();
-        let ticks = ping_ticks(self.state.silence_limit());
+        let ticks = ping_ticks(self.state.idle_timeout());
         let receiver = (self.state.clone(), request.into_inner(), ticks);
         let pongs = stream::unfold(receiver, move |mut receiver| async move {
             let (state, messages, ticks) = &mut receiver;
@@ -397,15 +410,11 @@ impl PeerService {
     }
 }
 
-fn late() -> String {
-    "it did not complete the handshake in time".to_owned()
-}
-
 type ResponseStream<T> = BoxStream<'static, Result<T, Status>>;
 type Pongs = Result<Response<ResponseStream<PeerPong>>, Status>;
 
-/// Passes messages on until there is something to send: the echo of a ping, or a sign of life. The echo alone would not
-/// do, as a ping may wait behind large messages.
+/// Forwards messages until there is a pong to send: the echo of a ping, or a periodic keep-alive. Echoes alone are not
+/// enough, because a ping may be queued behind large messages.
 async fn next_pong(
     state: &TransportState,
     from: MemberId,
@@ -431,14 +440,14 @@ async fn next_pong(
             Ok(PeerMessage { body: None }) => return Some(Ok(pong(true))),
             Ok(message) => message,
             Err(status) => {
-                // A lost connection is nothing unreadable.
+                // A lost connection does not count as a receive failure.
                 let lost = [Code::Unknown, Code::Unavailable, Code::Cancelled];
                 if !lost.contains(&status.code()) {
                     let failures = &state.metrics.received_failures;
                     failures.with_label_values(&label(from)).inc();
                     let peer = format!("{:x}", from.0);
                     let error = describe(&status);
-                    tracing::warn!(peer, error, "a peer's connection is unreadable");
+                    tracing::warn!(peer, error, "failed to read from peer");
                 }
 
                 return Some(Err(status));
@@ -448,29 +457,29 @@ async fn next_pong(
     }
 }
 
-/// Counts the bytes from a peer, and returns the reason once none have come for too long. Counts ticks rather than time:
-/// a process that was stopped has not listened, and must not take that for silence.
-async fn wait_silence(
+/// Counts the bytes received from a peer and returns once the connection has been idle for too long. Counts ticks
+/// instead of elapsed time, so that a pause of this process is not mistaken for an unresponsive peer.
+async fn wait_idle(
     state: &TransportState,
     from: MemberId,
     kind: CallKind,
     received: &AtomicU64,
-) -> String {
+) -> TransportError {
     let limit = match kind {
-        CallKind::Control | CallKind::Append => state.silence_limit(),
-        _ => state.silence_limit().max(SILENCE_MAX),
+        CallKind::Control | CallKind::Append => state.idle_timeout(),
+        _ => state.idle_timeout().max(IDLE_TIMEOUT),
     };
     let total = state.metrics.received_bytes.with_label_values(&label(from));
     let mut ticks = ping_ticks(limit);
-    let mut silent_ticks = 0;
-    while silent_ticks <= PINGS {
+    let mut idle_ticks = 0;
+    while idle_ticks <= PINGS {
         ticks.tick().await;
         let bytes = received.swap(0, Ordering::Relaxed);
         total.inc_by(bytes);
-        silent_ticks = if bytes == 0 { silent_ticks + 1 } else { 0 };
+        idle_ticks = if bytes == 0 { idle_ticks + 1 } else { 0 };
     }
 
-    format!("nothing came for {} ms", limit.as_millis())
+    TransportError::Unresponsive(limit)
 }
 
 #[tonic::async_trait]
@@ -504,7 +513,7 @@ impl PeerTransport for PeerService {
     ) -> Result<Response<PeerResponse>, Status> {
         let from = self.check(request.metadata(), CallKind::Request)?;
         let certified = from.is_some() && self.certified_member().is_some();
-        let response = rpc::answer(&self.state, from, certified, request.into_inner());
+        let response = rpc::handle_request(&self.state, from, certified, request.into_inner());
         Ok(Response::new(response.await))
     }
 
@@ -521,7 +530,7 @@ impl PeerTransport for PeerService {
                 Caller::Member(_) => None,
             },
         };
-        let response = rpc::answer_join(&self.state, request.into_inner(), origin);
+        let response = rpc::handle_join(&self.state, request.into_inner(), origin);
         response.await.map(Response::new)
     }
 }
@@ -564,7 +573,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_stream_replaces_the_previous_one() {
+    async fn message_stream_replaces_previous_one() {
         let mut registry = Registry::default();
         for (from, kind) in [
             (1, CallKind::Append),
@@ -583,7 +592,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_are_limited_by_member() {
+    async fn limits_requests_per_member() {
         let mut registry = Registry::default();
         for _ in 0..CALLS_MAX {
             registry.call(1, CallKind::Request).expect("accepted");
@@ -598,7 +607,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_crowd_of_strangers_closes_its_own_oldest() {
+    async fn flood_evicts_its_own_oldest_connections() {
         let mut registry = Registry::default();
         registry.call(1, CallKind::Append).expect("accepted");
         registry.open_from(2);
@@ -606,7 +615,7 @@ mod tests {
             registry.call(0, CallKind::Join).expect("accepted");
             registry.open();
         }
-        registry.call(0, CallKind::Join).expect("there is room");
+        registry.call(0, CallKind::Join).expect("accepted");
         assert_eq!(registry.closed().await, [2, 3]);
     }
 }

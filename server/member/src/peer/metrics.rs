@@ -9,7 +9,7 @@ use crate::metrics::families::{ExponentialBuckets, counters, gauges, histograms}
 
 /// All metrics of the transport, by peer.
 pub(crate) struct PeerMetrics {
-    /// By this member and peer, as `disconnected`.
+    /// Labeled by local and remote member, like `disconnected`.
     pub(crate) active: GaugeVec,
     pub(crate) disconnected: IntCounterVec,
     pub(crate) received_bytes: IntCounterVec,
@@ -40,22 +40,34 @@ impl PeerMetrics {
         let pair = ["Local", "Remote"];
         let from = ["From"];
         let to = ["To"];
-        let counted = |name: &str, help: &str, labels: &[&str]| {
+        let counter = |name: &str, help: &str, labels: &[&str]| {
             counters(registry, &format!("etcd_network_{name}"), help, labels)
         };
         let connected = "1 while a peer is connected, 0 while it is not.";
         let round_trip = "etcd_network_peer_round_trip_time_seconds";
         let seconds = ExponentialBuckets(0.0001, 16).bounds();
-        let pinged = "How long a ping took to a peer and back.";
+        let round_trip_help = "Round-trip time to a peer.";
 
         Self {
             active: gauges(registry, "etcd_network_active_peers", connected, &pair),
-            disconnected: counted("disconnected_peers_total", "Lost peers.", &pair),
-            received_bytes: counted("peer_received_bytes_total", "Bytes from peers.", &from),
-            received_failures: counted("peer_received_failures_total", "Bad streams.", &from),
-            sent_bytes: counted("peer_sent_bytes_total", "Bytes to peers.", &to),
-            sent_failures: counted("peer_sent_failures_total", "Dropped messages.", &to),
-            round_trip: histograms(registry, round_trip, pinged, seconds, &to),
+            disconnected: counter("disconnected_peers_total", "Peer disconnections.", &pair),
+            received_bytes: counter(
+                "peer_received_bytes_total",
+                "Bytes received from peers.",
+                &from,
+            ),
+            received_failures: counter(
+                "peer_received_failures_total",
+                "Failures to receive from peers.",
+                &from,
+            ),
+            sent_bytes: counter("peer_sent_bytes_total", "Bytes sent to peers.", &to),
+            sent_failures: counter(
+                "peer_sent_failures_total",
+                "Failures to send to peers.",
+                &to,
+            ),
+            round_trip: histograms(registry, round_trip, round_trip_help, seconds, &to),
             sent_snapshots: SnapshotMetrics::new(registry, "send", "To"),
             received_snapshots: SnapshotMetrics::new(registry, "receive", "From"),
         }
@@ -63,27 +75,38 @@ impl PeerMetrics {
 }
 
 impl SnapshotMetrics {
-    fn new(registry: &Registry, direction: &str, end: &str) -> Self {
+    fn new(registry: &Registry, direction: &str, peer: &str) -> Self {
         let name = |metric: &str| format!("etcd_network_snapshot_{direction}_{metric}");
-        let counted = |metric: &str, help: &str| counters(registry, &name(metric), help, &[end]);
+        let counter = |metric: &str, help: &str| counters(registry, &name(metric), help, &[peer]);
         let inflight = name("inflights_total");
         let seconds = name("total_duration_seconds");
         let bounds = ExponentialBuckets(0.1, 10).bounds();
 
         Self {
-            success: counted("success", "Snapshots that arrived."),
-            failures: counted("failures", "Snapshots that did not arrive."),
-            inflight: gauges(registry, &inflight, "Snapshots on their way.", &[end]),
-            seconds: histograms(registry, &seconds, "Time until arrival.", bounds, &[end]),
+            success: counter("success", "Successful snapshot transfers."),
+            failures: counter("failures", "Failed snapshot transfers."),
+            inflight: gauges(
+                registry,
+                &inflight,
+                "Snapshot transfers in progress.",
+                &[peer],
+            ),
+            seconds: histograms(
+                registry,
+                &seconds,
+                "Snapshot transfer latency.",
+                bounds,
+                &[peer],
+            ),
         }
     }
 
-    pub(crate) fn start(&self, end: MemberId) -> SnapshotTimer {
-        self.inflight.with_label_values(&label(end)).inc();
+    pub(crate) fn start(&self, peer: MemberId) -> SnapshotTimer {
+        self.inflight.with_label_values(&label(peer)).inc();
         SnapshotTimer {
             metrics: self.clone(),
-            end: label(end),
-            begin: Instant::now(),
+            peer: label(peer),
+            start: Instant::now(),
             is_complete: false,
         }
     }
@@ -92,22 +115,22 @@ impl SnapshotMetrics {
 /// Measures one transfer, which has failed unless `is_complete` is set before this is dropped.
 pub(crate) struct SnapshotTimer {
     metrics: SnapshotMetrics,
-    end: [String; 1],
-    begin: Instant,
+    peer: [String; 1],
+    start: Instant,
     pub(crate) is_complete: bool,
 }
 
 impl Drop for SnapshotTimer {
     fn drop(&mut self) {
         let metrics = &self.metrics;
-        let end = &self.end;
-        metrics.inflight.with_label_values(end).dec();
+        let peer = &self.peer;
+        metrics.inflight.with_label_values(peer).dec();
         if self.is_complete {
-            metrics.success.with_label_values(end).inc();
-            let seconds = self.begin.elapsed().as_secs_f64();
-            metrics.seconds.with_label_values(end).observe(seconds);
+            metrics.success.with_label_values(peer).inc();
+            let seconds = self.start.elapsed().as_secs_f64();
+            metrics.seconds.with_label_values(peer).observe(seconds);
         } else {
-            metrics.failures.with_label_values(end).inc();
+            metrics.failures.with_label_values(peer).inc();
         }
     }
 }

@@ -1,23 +1,24 @@
-//! Transport between members.
+//! Peer transport. Start reading at [`Peers`].
 //!
-//! Its connections share a thread with the replica, so that a heartbeat is answered without a thread switch. What a member
-//! sends beside the message streams, such as a snapshot, has a thread of its own and holds up neither. So has everything
-//! that strangers can send: TLS handshakes and the requests of joining machines.
+//! Peer connections share a thread with the replica, so that a heartbeat response needs no thread switch. Other
+//! outbound calls, such as snapshots, run on a separate thread and delay neither. So does everything that
+//! unauthenticated clients can trigger: TLS handshakes and join requests.
 //!
-//! Members call each other over gRPC (`transport.proto`), with one connection for each call. A member keeps two message
-//! streams to every other one: *control* for votes, heartbeats and other small messages, *append* for log entries, so that
-//! nothing small waits behind anything large. Messages go one way on a stream, so that two members share four of them.
+//! Members call each other over gRPC (`transport.proto`), with one connection per call. A member keeps two message
+//! streams to each peer: *control* for votes, heartbeats and other small messages, and *append* for log entries, so
+//! that small messages never queue behind large ones. Streams are unidirectional, so each pair of members has four.
 //!
-//! A message is sent once. If its connection breaks, it may be lost, as are those that wait for the connection. Raft then
-//! hears that the peer is unreachable and repeats what matters. The transport repeats nothing, so that nothing arrives
-//! twice. Waiting messages are bounded in bytes, and those above the limit are dropped in the same way.
+//! Delivery is at most once. If a connection breaks, in-flight and queued messages may be lost; Raft is then notified
+//! that the peer is unreachable and resends what it needs. Send queues are bounded in bytes, and excess messages are
+//! dropped in the same way.
 //!
-//! Both ends of a stream send something at regular intervals, and a silence of two election timeouts closes its
-//! connection. The certificates of a connection say who is at its ends.
+//! Both ends of a stream send periodic pings, and a connection that is idle for two election timeouts is closed. The
+//! certificates identify both ends of a connection.
 
 mod addresses;
 mod codec;
 mod connection;
+mod error;
 mod handshake;
 mod inbound;
 mod metrics;
@@ -36,7 +37,7 @@ mod transport_state;
     unreachable_pub,
     clippy::all,
     clippy::pedantic,
-    reason = "it is generated"
+    reason = "generated code"
 )]
 mod generated {
     tonic::include_proto!("kvorumpb");
@@ -63,24 +64,25 @@ use crate::clocks::wall::WallClock;
 
 pub(crate) use addresses::{is_placeholder, placeholder_url};
 pub use connection::send_join_request;
+pub use error::TransportError;
 pub use handshake::{PeerIdentity, own_build};
 pub use kvorum_pki::tls::{CertificateFileError, CertificateFiles};
-pub(crate) use rpc::JoinAsk;
-pub use rpc::{AskError, PeerAsk};
+pub(crate) use rpc::IncomingJoin;
+pub use rpc::{IncomingRequest, PeerRequestError};
 use runtime_thread::RuntimeThread;
 use send_queue::SendQueue;
-pub use snapshot::{SnapshotChunks, SnapshotIntake, SnapshotStaging, Staged};
+pub use snapshot::{SnapshotChunks, SnapshotSink, SnapshotStaging, Staged};
 pub use tls::PeerTls;
 pub(crate) use tls::{PeerTlsConfig, TrustedPeers};
 use transport_state::TransportState;
 pub use transport_state::{LocalMember, LogProgress, PeerStatus};
 
-/// A bound address for peers.
+/// Listener for peer connections.
 #[derive(Debug)]
 pub struct PeerListener {
     /// Bound and listening.
     pub socket: TcpListener,
-    /// TLS, or plain.
+    /// Whether connections use TLS.
     pub tls: bool,
 }
 
@@ -95,9 +97,9 @@ pub struct PeerOptions {
     pub allow_plain: bool,
     /// URLs for members that do not know this one yet.
     pub advertise_urls: Vec<String>,
-    /// `advertise_urls` also apply if the member list has others, which are then replaced.
+    /// Whether `advertise_urls` override and replace this member's URLs in the member list.
     pub announces_urls: bool,
-    /// Determines how soon a dead connection is noticed, and all other time limits.
+    /// Base value for dead connection detection and all other timeouts.
     pub election_timeout: Duration,
     /// Registry for the metrics.
     pub registry: Registry,
@@ -126,22 +128,23 @@ pub enum PeerEvent {
         raft: Box<RaftMessage>,
         staged: Staged,
     },
-    /// A snapshot that was being received is given up.
+    /// An incoming snapshot was aborted.
     SnapshotAborted { from: MemberId },
     /// The transfer of a snapshot to a peer has ended. `ok` if it was received completely.
     SnapshotSent { to: MemberId, ok: bool },
-    /// A peer says that this member was removed.
+    /// A peer reported that this member was removed.
     Removed { by: MemberId },
 }
 
-/// The transport. Until [`Peers::begin`], it accepts only requests, and answers that the member is starting.
+/// Peer transport. Until [`Peers::set_local_member`] is called, it accepts only requests and responds that the member
+/// is starting.
 pub struct Peers {
     state: Arc<TransportState>,
     /// True if other members can connect.
     pub(crate) has_listener: bool,
-    /// Accepts connections, and serves joining machines.
+    /// Accepts connections, and serves joining hosts.
     handshakes: RuntimeThread,
-    /// Runs the message streams, everything else that arrives, and the replica.
+    /// Runs the message streams, all other inbound calls, and the replica.
     streams: RuntimeThread,
     /// Runs the requests and snapshots that this member sends.
     calls: RuntimeThread,
@@ -154,10 +157,7 @@ impl std::fmt::Debug for Peers {
 }
 
 impl Peers {
-    /// Starts the threads, which serve the listeners from now on.
-    ///
-    /// # Errors
-    /// The system gives no thread, or a socket is unusable.
+    /// Starts the transport threads and begins serving the listeners.
     pub fn start(mut options: PeerOptions) -> io::Result<Self> {
         let listeners = std::mem::take(&mut options.listeners);
         let has_listener = !listeners.is_empty();
@@ -180,7 +180,7 @@ impl Peers {
         })
     }
 
-    /// Runs the replica beside the message streams. The channel closes when it has ended.
+    /// Runs the replica on the message stream thread. The returned channel closes when the replica stops.
     pub(crate) fn run_replica(
         &self,
         running: impl Future<Output = ()> + Send + 'static,
@@ -193,7 +193,7 @@ impl Peers {
         ended
     }
 
-    /// Returns the registry of the transport's metrics. Those of the member are in the same one.
+    /// Returns the metrics registry, which the transport shares with the member.
     #[must_use]
     pub fn registry(&self) -> Registry {
         self.state.options.registry.clone()
@@ -203,57 +203,56 @@ impl Peers {
         &self.state.options.clock
     }
 
-    /// Sends a request to these URLs in turn, and to the leader if they name it, until there is a response or the time
-    /// is up. Blocks; must not be called from an event.
-    ///
-    /// # Errors
-    /// Nobody answered, or the member that did refused.
-    pub fn ask(
+    /// Sends a request to each URL in turn, following redirects to the leader, until there is a response or the timeout
+    /// expires.
+    pub fn request(
         &self,
         urls: &[String],
         request: PeerRequest,
-        patience: Duration,
-    ) -> Result<Told, AskError> {
-        let asking = self.ask_later(urls, request, patience);
-        asking.blocking_recv().unwrap_or(Err(AskError::Stopping))
-    }
-
-    /// Like [`Peers::ask`], without blocking.
-    pub fn ask_later(
-        &self,
-        urls: &[String],
-        request: PeerRequest,
-        patience: Duration,
-    ) -> oneshot::Receiver<Result<Told, AskError>> {
-        let (answer, answered) = oneshot::channel();
+        timeout: Duration,
+    ) -> oneshot::Receiver<Result<Told, PeerRequestError>> {
+        let (sender, receiver) = oneshot::channel();
         let state = self.state.clone();
         let urls = urls.to_vec();
         self.calls.handle.spawn(async move {
-            let asked = rpc::ask(&state, &urls, &request, patience).await;
-            // The caller may not wait any more.
-            let _ = answer.send(asked);
+            let result = rpc::send_request(&state, &urls, &request, timeout).await;
+            // The caller may have stopped waiting.
+            let _ = sender.send(result);
         });
-        answered
+        receiver
     }
 
-    /// Returns `true` if the certificates of members are of the cluster's own CA and say who they are.
+    /// Blocking variant of [`Peers::request`]. Must not be called from an event callback.
+    pub fn request_blocking(
+        &self,
+        urls: &[String],
+        request: PeerRequest,
+        timeout: Duration,
+    ) -> Result<Told, PeerRequestError> {
+        let receiver = self.request(urls, request, timeout);
+        receiver
+            .blocking_recv()
+            .unwrap_or(Err(PeerRequestError::Stopping))
+    }
+
+    /// Returns `true` if peer certificates are issued by the cluster CA and therefore identify their member.
     pub(crate) fn has_own_tls(&self) -> bool {
         let tls = self.state.options.tls.as_ref();
         tls.is_some_and(PeerTls::is_own)
     }
 
-    /// Accepts calls from members from now on. Connections to members begin with the first [`Peers::set_members`].
-    pub fn begin(&self, local: LocalMember) {
+    /// Starts accepting calls from members. Outbound connections start with the first [`Peers::set_members`].
+    pub fn set_local_member(&self, local: LocalMember) {
         *self.state.local.write() = Some(Arc::new(local));
     }
 
-    /// Accepts requests of joining machines from now on.
-    pub(crate) fn serve_joins(&self, joins: mpsc::Sender<JoinAsk>) {
+    /// Starts accepting join requests.
+    pub(crate) fn serve_joins(&self, joins: mpsc::Sender<IncomingJoin>) {
         // Set once, as a member has one certificate manager.
         let _set = self.state.joins.set(joins);
     }
 
-    /// Takes over a connection of the client port if it asks for the join protocol, and returns it otherwise.
+    /// Takes over a client port connection if it negotiates the join protocol; otherwise returns it.
     pub(crate) fn take_enrollment(
         &self,
         hello: StartHandshake<TcpStream>,
@@ -272,9 +271,10 @@ impl Peers {
         None
     }
 
-    /// Returns `true` if this complaint about a stranger is new, and the log has not had too many.
-    pub(crate) fn should_log(&self, complaint: String) -> bool {
-        self.state.should_log(complaint)
+    /// Deduplicates and rate-limits log lines about unauthenticated clients. Returns `true` if this one should be
+    /// logged.
+    pub(crate) fn should_log(&self, key: String) -> bool {
+        self.state.should_log(key)
     }
 
     /// Sends a message, or drops it and reports the peer as unreachable. Never blocks.
@@ -298,7 +298,7 @@ impl Peers {
         let mut peers = state.peers.write();
         peers.retain(|id, peer| {
             let is_member = members.iter().any(|member| member.id == id.0);
-            // A learned peer that is announced begins anew.
+            // A learned peer that now appears in the member list is reconnected as a regular peer.
             let is_kept = is_member != peer.is_learned && !removed.contains(id);
             if !is_kept {
                 state.disconnect(peer);
@@ -326,7 +326,7 @@ impl Peers {
         self.state.set_hint(id, urls);
     }
 
-    /// Returns the connected peers that have announced other URLs than the member list has.
+    /// Returns the connected peers whose announced URLs differ from the member list.
     pub(crate) fn moved_peers(&self) -> Vec<(MemberId, Vec<String>)> {
         let peers = self.state.peers.read();
         let connected = peers
@@ -382,7 +382,7 @@ impl Peers {
 }
 
 impl Drop for Peers {
-    /// Peers get what is queued, if they receive it in time: the last message often hands over the leadership.
+    /// Briefly waits for the send queues to drain, because the last message is often a leadership transfer.
     fn drop(&mut self) {
         self.state.is_stopping.store(true, Ordering::SeqCst);
         let peers = std::mem::take(&mut *self.state.peers.write());
@@ -391,9 +391,9 @@ impl Drop for Peers {
             peer.append.set_input(None);
         }
 
-        let begin = Instant::now();
+        let start = Instant::now();
         while Arc::strong_count(&self.state.streams) > 1
-            && begin.elapsed() < self.state.drain_limit()
+            && start.elapsed() < self.state.drain_timeout()
         {
             std::thread::sleep(Duration::from_millis(1));
         }

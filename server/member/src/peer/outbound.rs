@@ -1,4 +1,4 @@
-//! Message stream to one peer: connects, sends what is queued, and reports when nobody receives it.
+//! Outbound message stream to one peer: connects, sends queued messages, and reports when the peer is unreachable.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,28 +12,28 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use tonic::Streaming;
 
 use super::PeerEvent;
-use super::connection::{Call, PeerClient, call_peer, describe, rejection};
+use super::connection::{Call, PeerClient, call_peer, rejection};
+use super::error::{TransportError, describe};
 use super::metrics::label;
 use super::send_queue::{QueueInput, QueuedMessages};
 use super::tls::{wait_changed, wait_revoked};
 use super::transport_state::{RemotePeer, TransportState};
 
-/// Pings within the time after which a silent connection is closed.
+/// Number of pings per idle timeout.
 pub(crate) const PINGS: u32 = 4;
-/// First pause between two attempts. It doubles with each failure.
-const PAUSE: Duration = Duration::from_millis(20);
+/// Initial reconnect delay. Doubles with each failure.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-/// Returns a random pause around the given one, so that members that lost each other at the same time do not retry in
-/// step.
-pub(crate) fn jittered(pause: Duration) -> Duration {
-    // Without random numbers the pause is only shorter.
+/// Adds jitter to a delay, so that members that disconnected at the same time do not retry in lockstep.
+pub(crate) fn jittered(backoff: Duration) -> Duration {
+    // If no random number is available, the delay is just shorter.
     let random = getrandom::u32().unwrap_or_default();
-    pause.mul_f64(0.5 + f64::from(random) / f64::from(u32::MAX))
+    backoff.mul_f64(0.5 + f64::from(random) / f64::from(u32::MAX))
 }
 
-/// Returns the times of the pings on a connection that is closed after this silence.
-pub(crate) fn ping_ticks(silence: Duration) -> Interval {
-    let mut ticks = interval(silence / PINGS);
+/// Returns the ping interval for a connection with this idle timeout.
+pub(crate) fn ping_ticks(idle_timeout: Duration) -> Interval {
+    let mut ticks = interval(idle_timeout / PINGS);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
@@ -41,14 +41,14 @@ pub(crate) fn ping_ticks(silence: Duration) -> Interval {
 /// Keeps a stream open for as long as the peer is a member.
 pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, channel: PeerChannel) {
     let queue = peer.queue(channel);
-    let pause_max = state.options.election_timeout / 2;
-    let mut pause = PAUSE;
+    let backoff_max = state.options.election_timeout / 2;
+    let mut backoff = BACKOFF_MIN;
     let mut logged = String::new();
     let mut messages = queue.stream();
 
     loop {
-        let begin = Instant::now();
-        let make = |mut client: PeerClient, messages| async move {
+        let start = Instant::now();
+        let invoke = |mut client: PeerClient, messages| async move {
             match channel {
                 PeerChannel::Control => client.control(messages).await,
                 PeerChannel::Append => client.append(messages).await,
@@ -56,14 +56,15 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         };
 
         let (input, stream) = messages;
-        let (failure, reason) = match call_peer(&state, &peer, move || stream.clone(), make).await {
+        let (failure, reason) = match call_peer(&state, &peer, move || stream.clone(), invoke).await
+        {
             Ok(call) => match send(&state, &peer, channel, call, input).await {
                 Ok(Some(next)) => {
                     messages = next;
                     continue;
                 }
                 Ok(None) => return,
-                Err(failure) => (failure, HandshakeRejection::Unspecified),
+                Err(failure) => (failure.to_string(), HandshakeRejection::Unspecified),
             },
             Err(status) => (describe(&status), rejection(&status)),
         };
@@ -75,11 +76,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             let lost = state.metrics.sent_failures.with_label_values(&label(id));
             lost.inc();
             if is_control {
-                tracing::warn!(
-                    peer = peer_id,
-                    error = failure,
-                    "lost the connection to a peer"
-                );
+                tracing::warn!(peer = peer_id, error = failure, "lost connection to peer");
                 state.set_connected(&peer, false);
                 state.notify(PeerEvent::Disconnected(id));
             }
@@ -99,54 +96,54 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
                 peer = peer_id,
                 error,
                 detail,
-                "cannot reach a peer; dialling on"
+                "failed to connect to peer; retrying"
             );
             logged = failure;
         }
 
-        if begin.elapsed() > pause_max * 2 {
-            pause = PAUSE;
+        if start.elapsed() > backoff_max * 2 {
+            backoff = BACKOFF_MIN;
         }
 
-        // A peer that connects can be reached.
-        let _ = timeout(jittered(pause), peer.retry.notified()).await;
-        pause = (pause * 2).min(pause_max.max(PAUSE));
+        // Retry early if the peer connects to this member, because it is then likely to be reachable.
+        let _ = timeout(jittered(backoff), peer.retry.notified()).await;
+        backoff = (backoff * 2).min(backoff_max.max(BACKOFF_MIN));
         messages = queue.stream();
     }
 }
 
-/// Sends messages until the peer has received all of a stream that has ended, and returns the next stream; `None` if this
-/// member stops. The error is the reason for which messages may be lost.
+/// Sends messages until the stream ends and the peer has received all of it. Returns the next stream, or `None` if this
+/// member is stopping. After an error, messages may have been lost.
 async fn send(
     state: &TransportState,
     peer: &RemotePeer,
     channel: PeerChannel,
     mut call: Call<Streaming<PeerPong>>,
     input: QueueInput,
-) -> Result<Option<(QueueInput, QueuedMessages)>, String> {
+) -> Result<Option<(QueueInput, QueuedMessages)>, TransportError> {
     let queue = peer.queue(channel);
     let _open = state.streams.clone();
     let mut revoked = pin!(wait_revoked(call.certificate.as_ref()));
     let mut renewed = pin!(wait_changed(call.certificate.as_ref()));
     let round_trip = &state.metrics.round_trip;
     let round_trip = round_trip.with_label_values(&label(peer.id));
-    let mut ticks = ping_ticks(state.silence_limit());
+    let mut ticks = ping_ticks(state.idle_timeout());
 
-    // Ticks rather than time: a process that was stopped has not listened, and must not take that for silence.
-    let mut silent_ticks = 0;
+    // Count ticks instead of elapsed time, so that a pause of this process is not mistaken for an unresponsive peer.
+    let mut idle_ticks = 0;
     let mut input = Some(input);
     let mut next = None;
 
-    // Time of the ping without an echo, and the index that was committed then.
+    // Send time of the outstanding ping, and the commit index at that time.
     let mut ping: Option<(Instant, u64)> = None;
-    while silent_ticks <= PINGS {
+    while idle_ticks <= PINGS {
         tokio::select! {
             pong = call.response.message() => {
-                let Some(pong) = pong.map_err(|status| describe(&status))? else {
+                let Some(pong) = pong? else {
                     let has_ended = next.is_some() || state.is_stopping.load(Ordering::SeqCst);
-                    return has_ended.then_some(next).ok_or_else(|| "the peer closed it".into());
+                    return has_ended.then_some(next).ok_or(TransportError::StreamClosed);
                 };
-                silent_ticks = 0;
+                idle_ticks = 0;
                 if channel == PeerChannel::Control {
                     state.options.clock.set_peer(peer.id, pong.unix_ms);
                 }
@@ -163,14 +160,14 @@ async fn send(
                 }
             }
             reason = &mut revoked => return Err(reason),
-            // Not before the first pong, which makes this stream's own input that of the queue.
+            // Wait for the first pong, which attaches this stream's input to the queue.
             () = &mut renewed, if next.is_none() && input.is_none() => {
                 let stream = queue.stream();
                 queue.set_input(Some(stream.0.clone()));
                 next = Some(stream);
             }
             _ = ticks.tick() => {
-                silent_ticks += 1;
+                idle_ticks += 1;
                 if ping.is_none() && input.is_none() {
                     ping = Some((Instant::now(), state.progress().committed));
                     queue.ping();
@@ -179,13 +176,10 @@ async fn send(
         }
     }
 
-    Err(format!(
-        "nothing came for {} ms",
-        state.silence_limit().as_millis()
-    ))
+    Err(TransportError::Unresponsive(state.idle_timeout()))
 }
 
-/// Reports that the control stream to a peer is open, with the build that its first response names.
+/// Reports that the control stream to a peer is open, with the build from its first pong.
 fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) {
     let build = PeerBuild {
         version: pong.server_version.clone(),
@@ -194,7 +188,7 @@ fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) 
     tracing::info!(
         peer = format!("{:x}", peer.id.0),
         version = build.version,
-        // etcd's text, for which scripts wait.
+        // Scripts wait for this etcd log message.
         "established TCP streaming connection with remote peer"
     );
 

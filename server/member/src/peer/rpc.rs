@@ -1,4 +1,5 @@
-//! Requests of members and joining machines: what a starting member must know, and what only the leader may do.
+//! Unary requests from members and joining hosts: cluster information for a starting member, and leader-only
+//! operations.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,55 +7,56 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
 use kvorum_proto::kvorumpb::{
-    JoinRequest, JoinResponse, PeerRequest, PeerResponse, join_response::Result as Joined,
+    JoinRequest, JoinResponse, PeerRequest, PeerResponse, join_response::Result as JoinResult,
     peer_response::Told,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
 
-use super::connection::{PeerClient, call, describe};
+use super::connection::{PeerClient, call};
+use super::error::TransportError;
 use super::outbound::jittered;
 use super::transport_state::TransportState;
 
-/// Time limit for a response.
-const ANSWER: Duration = Duration::from_secs(30);
-/// Pause between two attempts at members that are starting or have no leader.
-const PAUSE: Duration = Duration::from_millis(100);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Delay between attempts while members are starting or have no leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of redirects to a leader.
 const REDIRECTS_MAX: u32 = 4;
 
-/// Error of a request.
+/// Error from a peer request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
-    /// Nobody answered in time.
-    #[error("no peer answers: {0}")]
+pub enum PeerRequestError {
+    /// No peer responded in time.
+    #[error("failed to reach a peer: {0}")]
     Unreachable(String),
-    /// A member answered and refused.
+    /// A member rejected the request.
     #[error("{0}")]
-    Refused(String),
-    /// The member that asks is stopping.
+    Rejected(String),
+    /// This member is stopping.
     #[error("the member is stopping")]
     Stopping,
 }
 
-/// Received request. Dropping it refuses it.
+/// Request received from a peer. Dropping it rejects the request.
 #[derive(Debug)]
-pub struct PeerAsk {
-    /// The sender; `None` for a machine without a cluster, which may only learn who the members are.
+pub struct IncomingRequest {
+    /// Sender, or `None` for a host without a cluster, which may only query the member list.
     pub from: Option<MemberId>,
-    /// The sender's certificate is of the cluster's own CA and names it.
+    /// Whether the sender is identified by a certificate from the cluster CA.
     pub certified: bool,
-    /// Request.
     pub request: PeerRequest,
-    answer: oneshot::Sender<PeerResponse>,
+    responder: oneshot::Sender<PeerResponse>,
 }
 
-impl PeerAsk {
+impl IncomingRequest {
     /// Sends the response.
-    pub fn answer(self, told: Told) {
-        // The sender may have gone.
-        let _ = self.answer.send(PeerResponse { told: Some(told) });
+    pub fn respond(self, response: Told) {
+        // The peer may have disconnected.
+        let _ = self.responder.send(PeerResponse {
+            told: Some(response),
+        });
     }
 }
 
@@ -62,123 +64,130 @@ impl PeerAsk {
 pub(crate) struct JoinOrigin {
     pub(crate) address: SocketAddr,
     pub(crate) is_client_port: bool,
-    /// Serial number of the client certificate, whose key the sender has. It may have expired.
+    /// Serial of the client certificate whose key the sender holds. The certificate may have expired.
     pub(crate) certificate: Option<kvorum_pki::Serial>,
 }
 
-/// Received request of a joining machine. Dropping it refuses it.
-pub(crate) struct JoinAsk {
+/// Request received from a joining host. Dropping it rejects the request.
+pub(crate) struct IncomingJoin {
     pub(crate) request: JoinRequest,
     pub(crate) from: JoinOrigin,
-    answer: oneshot::Sender<JoinResponse>,
+    responder: oneshot::Sender<JoinResponse>,
 }
 
-impl JoinAsk {
-    pub(crate) fn answer(self, result: Joined) {
+impl IncomingJoin {
+    pub(crate) fn respond(self, result: JoinResult) {
         let result = Some(result);
-        // A machine that has gone asks again.
-        let _ = self.answer.send(JoinResponse { result });
+        // If the host has disconnected, it will retry.
+        let _ = self.responder.send(JoinResponse { result });
     }
 }
 
-/// Returns this member's response to a request.
-pub(crate) async fn answer(
+/// Passes a request to the member and waits for its response.
+pub(crate) async fn handle_request(
     state: &TransportState,
     from: Option<MemberId>,
     certified: bool,
     request: PeerRequest,
 ) -> PeerResponse {
-    let told = |told| PeerResponse { told: Some(told) };
+    let wrap = |response| PeerResponse {
+        told: Some(response),
+    };
     let Some(local) = state.local() else {
-        return told(Told::Starting(true));
+        return wrap(Told::Starting(true));
     };
 
-    let (answer, answered) = oneshot::channel();
-    (local.asks)(PeerAsk {
+    let (responder, receiver) = oneshot::channel();
+    (local.requests)(IncomingRequest {
         from,
         certified,
         request,
-        answer,
+        responder,
     });
 
-    match timeout(ANSWER, answered).await {
+    match timeout(RESPONSE_TIMEOUT, receiver).await {
         Ok(Ok(response)) => response,
-        Ok(Err(_)) => told(Told::Refused("the member does not answer that".into())),
-        Err(_) => told(Told::Refused("the member took too long".into())),
+        Ok(Err(_)) => wrap(Told::Refused("unsupported request".into())),
+        Err(_) => wrap(Told::Refused("request timed out".into())),
     }
 }
 
-/// Returns this member's response to a joining machine, which asks again after an error.
-pub(crate) async fn answer_join(
+/// Passes a join request to the certificate manager and waits for its response. The host retries after an error.
+pub(crate) async fn handle_join(
     state: &TransportState,
     request: JoinRequest,
     from: JoinOrigin,
 ) -> Result<JoinResponse, Status> {
     let joins = state.joins.get();
     let joins = joins.ok_or_else(|| Status::unavailable("the member is still starting"))?;
-    let (answer, answered) = oneshot::channel();
-    let ask = JoinAsk {
+    let (responder, receiver) = oneshot::channel();
+    let incoming = IncomingJoin {
         request,
         from,
-        answer,
+        responder,
     };
 
-    // Waits for its turn: the connections of joining machines are limited.
-    let answered = async {
-        joins.send(ask).await.ok()?;
-        answered.await.ok()
+    // Waiting for queue space is bounded, because the number of join connections is limited.
+    let exchange = async {
+        joins.send(incoming).await.ok()?;
+        receiver.await.ok()
     };
-    let answered = timeout(ANSWER, answered).await.ok().flatten();
-    answered.ok_or_else(|| Status::unavailable("the member took too long"))
+    let response = timeout(RESPONSE_TIMEOUT, exchange).await.ok().flatten();
+    response.ok_or_else(|| Status::unavailable("request timed out"))
 }
 
-async fn ask_at(state: &TransportState, url: &str, request: &PeerRequest) -> Result<Told, String> {
-    let parsed = PeerUrl::parse(url).map_err(|_| "it is no peer URL".to_owned())?;
-    let make = |mut client: PeerClient, request| async move { client.request(request).await };
-    let asked = call(state, &parsed, None, request.clone(), make).await;
-    let response = asked.map_err(|error| describe(&error))?.response;
-    response.told.ok_or_else(|| "its response is empty".into())
+async fn request_at(
+    state: &TransportState,
+    url: &str,
+    request: &PeerRequest,
+) -> Result<Told, TransportError> {
+    let parsed = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
+    let invoke = |mut client: PeerClient, request| async move { client.request(request).await };
+    let response = call(state, &parsed, None, request.clone(), invoke)
+        .await?
+        .response;
+    response.told.ok_or(TransportError::EmptyResponse)
 }
 
-/// Sends a request to the URLs in turn, follows redirects to the leader, and repeats it where a member is starting or has
-/// no leader, until the time is up.
-pub(crate) async fn ask(
+/// Sends a request to each URL in turn, following redirects to the leader. Retries while members are starting or have
+/// no leader, until the timeout expires.
+pub(crate) async fn send_request(
     state: &TransportState,
     urls: &[String],
     request: &PeerRequest,
-    patience: Duration,
-) -> Result<Told, AskError> {
-    let deadline = Instant::now() + patience;
+    time_limit: Duration,
+) -> Result<Told, PeerRequestError> {
+    let deadline = Instant::now() + time_limit;
     let mut failure = None;
     loop {
         let mut next = urls.to_vec();
         let mut redirects = 0;
         while let Some(url) = next.pop() {
-            let Ok(asked) = timeout_at(deadline, ask_at(state, &url, request)).await else {
-                // An earlier reason says more.
-                failure.get_or_insert_with(|| format!("{url}: it takes too long"));
+            let Ok(result) = timeout_at(deadline, request_at(state, &url, request)).await else {
+                // Keep an earlier error, which is more informative.
+                failure.get_or_insert_with(|| format!("{url}: timed out"));
                 break;
             };
-            failure = Some(match asked {
-                Ok(Told::Refused(reason)) => return Err(AskError::Refused(reason)),
+            failure = Some(match result {
+                Ok(Told::Refused(reason)) => return Err(PeerRequestError::Rejected(reason)),
                 Ok(Told::Starting(_)) => format!("{url} is still starting"),
                 Ok(Told::Redirect(to)) => {
                     if redirects < REDIRECTS_MAX && to.leader != 0 {
                         redirects += 1;
                         next.extend(to.peer_urls);
                     }
-                    format!("{url} has no leader to send us to")
+                    format!("{url} has no leader")
                 }
-                Ok(told) => return Ok(told),
+                Ok(response) => return Ok(response),
                 Err(error) => format!("{url}: {error}"),
             });
         }
 
-        if Instant::now() + PAUSE >= deadline {
-            let none = || "there is no address to ask at".to_owned();
-            return Err(AskError::Unreachable(failure.unwrap_or_else(none)));
+        if Instant::now() + RETRY_INTERVAL >= deadline {
+            let none = || "no peer URLs".to_owned();
+            return Err(PeerRequestError::Unreachable(failure.unwrap_or_else(none)));
         }
 
-        sleep(jittered(PAUSE)).await;
+        sleep(jittered(RETRY_INTERVAL)).await;
     }
 }

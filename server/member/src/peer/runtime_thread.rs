@@ -1,4 +1,4 @@
-//! Thread with a tokio runtime of its own.
+//! Thread that runs a dedicated tokio runtime.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// Time limit for blocking work at the end.
-const STOP: Duration = Duration::from_millis(200);
+/// How long shutdown waits for blocking tasks.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs tasks until it is dropped.
 pub(super) struct RuntimeThread {
@@ -18,10 +18,6 @@ pub(super) struct RuntimeThread {
 }
 
 impl RuntimeThread {
-    /// Starts a thread of this name.
-    ///
-    /// # Errors
-    /// The system gives no thread.
     pub(super) fn start(name: &str) -> io::Result<Self> {
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -32,9 +28,9 @@ impl RuntimeThread {
         let (stop, stopped) = oneshot::channel();
 
         let run = move || {
-            // Also ends if the sender is dropped.
+            // Completes when the sender is dropped.
             let _ = runtime.block_on(stopped);
-            runtime.shutdown_timeout(STOP);
+            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         };
         let thread = std::thread::Builder::new().name(name.into()).spawn(run)?;
 
@@ -49,12 +45,12 @@ impl RuntimeThread {
 impl Drop for RuntimeThread {
     fn drop(&mut self) {
         drop(self.stop.take());
-        // One of its own tasks may drop it; the thread then ends by itself.
+        // A task on this runtime may drop it, and a thread cannot join itself.
         if let Some(thread) = self.thread.take()
             && thread.thread().id() != std::thread::current().id()
             && thread.join().is_err()
         {
-            tracing::error!("a thread of the peer transport ended in a panic");
+            tracing::error!("peer transport thread panicked");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Messages that wait for the stream to one peer: bounded in bytes, and none while there is no connection.
+//! Send queue of a message stream. Bounded in bytes; drops all messages while there is no connection.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(crate) struct SendQueue {
 type Queued = (Option<OwnedSemaphorePermit>, PeerMessage);
 pub(crate) type QueueInput = UnboundedSender<Queued>;
 
-/// Stream for the next connection. Its clones continue each other, so that a call may be repeated.
+/// Message stream for the next connection. Clones share the receiver, so that a call can be retried.
 #[derive(Clone)]
 pub(crate) struct QueuedMessages {
     queued: Arc<Mutex<UnboundedReceiver<Queued>>>,
@@ -46,8 +46,8 @@ impl SendQueue {
         }
     }
 
-    /// Adds a message. `false` if it was dropped because the queue is closed or full. An empty queue accepts a message
-    /// above the limit.
+    /// Queues a message. Returns `false` if it was dropped because the queue is closed or full. An empty queue accepts
+    /// a message that exceeds the limit.
     pub(crate) fn push(&self, message: PeerMessage) -> bool {
         let len = message.encoded_len();
         let bytes = u32::try_from(len.min(self.bytes_max)).unwrap_or(u32::MAX);
@@ -74,7 +74,7 @@ impl SendQueue {
     /// Sends a message without a body.
     pub(crate) fn ping(&self) {
         if let Some(input) = &*self.input.lock() {
-            // Without a stream there is nobody to ping.
+            // Fails if the stream is closed, in which case no ping is needed.
             let _ = input.send((None, PeerMessage::default()));
         }
     }
@@ -93,7 +93,7 @@ impl SendQueue {
         std::mem::replace(&mut *self.input.lock(), input).is_some()
     }
 
-    /// Returns the size of the waiting messages, bytes.
+    /// Returns the size of the waiting messages, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes_max - self.free_bytes.available_permits()
     }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_waits_without_a_connection() {
+    fn drops_messages_without_connection() {
         let queue = queue(1000);
         assert!(!queue.push(message(1, 0)) && queue.is_first_loss());
         assert!(!queue.push(message(2, 0)) && !queue.is_first_loss());
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_drops_the_newest_message() {
+    fn full_queue_drops_new_messages() {
         let queue = queue(250);
         let (input, mut messages) = queue.stream();
         queue.set_input(Some(input));
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_ends_after_its_last_message_and_the_next_one_goes_on() {
+    fn replaced_stream_drains_before_ending() {
         let queue = queue(1000);
         let (input, mut old) = queue.stream();
         let (next_input, mut next) = queue.stream();

@@ -1,11 +1,11 @@
-//! Transfer of a whole state to a member that is too far behind, resumed where a connection broke.
+//! Snapshot transfer to a member that is too far behind. Resumes after a broken connection.
 //!
 //! ```text
 //! sender    offer ---> chunk 0, 1, 2 ... ---------> end
 //! receiver       <--- next: 0 ... <--- next: 1 ...  <--- complete
 //! ```
 //!
-//! A member receives one snapshot at a time. Chunks wait while more urgent messages do.
+//! A member receives one snapshot at a time. Chunks yield to queued Raft messages.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,64 +20,62 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, Streaming};
+use tower::BoxError;
 
 use super::PeerEvent;
-use super::connection::{PeerClient, call_peer, describe};
+use super::connection::{PeerClient, call_peer};
+use super::error::describe;
 use super::metrics::SnapshotTimer;
 use super::outbound::jittered;
 use super::transport_state::{RemotePeer, TransportState};
 
-/// Maximum number of chunks in flight: 16 MiB, which is the HTTP/2 window, and fills 400 Mbit/s at a round trip of 300 ms.
+/// Maximum number of chunks in flight: 16 MiB, which is the HTTP/2 window, and fills 400 Mbit/s at a round trip of 300
+/// ms.
 pub(super) const WINDOW: u64 = 64;
-/// Pause between two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Size of waiting messages from which a chunk waits for them, bytes, and for how long at most.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// A chunk waits while more than this many bytes of Raft messages are queued, for at most `YIELD_STEPS` steps.
 const URGENT_BYTES: usize = 64 << 10;
 const YIELD_STEPS: u32 = 20;
 const YIELD_STEP: Duration = Duration::from_millis(5);
-/// Time without progress after which a transfer makes way for another.
-const STALE: Duration = Duration::from_secs(10);
+/// Time without progress after which another sender may preempt a transfer.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A staged state, complete and durable.
 pub type Staged = Box<dyn std::any::Any + Send>;
 
 /// Source of a snapshot's chunks. Its methods may block.
 pub trait SnapshotChunks: Send {
-    /// Returns the next chunk; `None` after the last.
-    ///
-    /// # Errors
-    /// The state cannot be read: the snapshot is given up.
-    fn next_chunk(&mut self) -> Result<Option<Bytes>, String>;
-    /// Goes back to an earlier chunk; `false` if there was none of this number.
+    /// Returns the next chunk, or `None` after the last. An error aborts the snapshot.
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, BoxError>;
+    /// Rewinds to an earlier chunk. Returns `false` if no such chunk was produced.
     fn resume(&mut self, number: u64) -> bool;
 }
 
-/// Creates the sink of a new snapshot, and discards the previous one. May block. Fails if there is no room, or another
-/// state is about to be installed.
-pub type SnapshotStaging = Arc<dyn Fn() -> Result<Box<dyn SnapshotIntake>, String> + Send + Sync>;
+/// Creates the sink for a new snapshot and discards the previous one. May block. Fails if the disk is full or another
+/// snapshot is about to be installed.
+pub type SnapshotStaging = Arc<dyn Fn() -> Result<Box<dyn SnapshotSink>, BoxError> + Send + Sync>;
 
 /// Sink of a snapshot's chunks. Its methods may block.
-pub trait SnapshotIntake: Send {
+pub trait SnapshotSink: Send {
     /// Returns the number of the next chunk.
-    fn due(&self) -> u64;
-    /// Writes a chunk.
-    ///
-    /// # Errors
-    /// It is damaged or cannot be written: the snapshot is given up.
-    fn take(&mut self, chunk: &[u8]) -> Result<(), String>;
-    /// Makes the state complete and durable.
-    ///
-    /// # Errors
-    /// It is incomplete or cannot be written.
-    fn finish(self: Box<Self>) -> Result<Staged, String>;
+    fn next_chunk_number(&self) -> u64;
+    /// Writes a chunk. An error aborts the snapshot.
+    fn write(&mut self, chunk: &[u8]) -> Result<(), BoxError>;
+    /// Verifies that the snapshot is complete and makes it durable.
+    fn finish(self: Box<Self>) -> Result<Staged, BoxError>;
+}
+
+/// Converts a storage error into the status that makes the sender give up.
+fn storage_failure(error: BoxError) -> Status {
+    Status::failed_precondition(error.to_string())
 }
 
 /// Runs work that may block.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    let worked = spawn_blocking(work).await;
-    worked.unwrap_or_else(|error| Err(Status::internal(error.to_string())))
+    let result = spawn_blocking(work).await;
+    result.unwrap_or_else(|error| Err(Status::internal(error.to_string())))
 }
 
 /// Transfer to one peer, across all its connections.
@@ -90,8 +88,7 @@ struct SnapshotSender {
     acknowledged: u64,
 }
 
-/// Sends a snapshot and reports the result. Makes attempts until one succeeds, the receiver refuses, or nothing has
-/// arrived for too long.
+/// Sends a snapshot and reports the result. Retries until the transfer succeeds, is rejected, or stalls.
 pub(crate) async fn send(
     state: Arc<TransportState>,
     to: MemberId,
@@ -124,23 +121,23 @@ pub(crate) async fn send(
         if sender.acknowledged > before {
             last_progress = Instant::now();
         }
-        let is_late = last_progress.elapsed() > state.snapshot_limit();
-        if is_late || status.code() == Code::FailedPrecondition {
+        let is_stalled = last_progress.elapsed() > state.snapshot_timeout();
+        if is_stalled || status.code() == Code::FailedPrecondition {
             break Err(describe(&status));
         }
 
-        sleep(jittered(PAUSE)).await;
+        sleep(jittered(RETRY_INTERVAL)).await;
     };
     timer.is_complete = result.is_ok();
 
     let ok = result.is_ok();
     let peer = format!("{:x}", to.0);
-    tracing::info!(peer, ?result, "the transfer of a snapshot has ended");
+    tracing::info!(peer, ?result, "finished snapshot transfer");
     state.notify(PeerEvent::SnapshotSent { to, ok });
 }
 
 impl SnapshotSender {
-    /// Sends what the receiver needs on one connection.
+    /// Sends the remaining chunks over one connection.
     async fn send(&mut self, peer: &RemotePeer) -> Result<(), Status> {
         let (parts, queued) = mpsc::unbounded_channel();
         let queued = Arc::new(Mutex::new(queued));
@@ -148,21 +145,21 @@ impl SnapshotSender {
             let queued = queued.clone();
             stream::poll_fn(move |context| queued.lock().poll_recv(context))
         };
-        let make = |mut client: PeerClient, parts| async move { client.snapshot(parts).await };
-        let mut call = call_peer(&self.state, peer, stream, make).await?;
+        let invoke = |mut client: PeerClient, parts| async move { client.snapshot(parts).await };
+        let mut call = call_peer(&self.state, peer, stream, invoke).await?;
 
         let mut part = SnapshotPart {
             transfer: self.transfer,
             ..SnapshotPart::default()
         };
 
-        // Without a connection, there is no response either.
+        // A send error can be ignored: reading the response then fails too.
         let _ = parts.send(part.clone());
         let mut is_first = true;
         loop {
             let limit = match part.raft {
-                None => self.state.snapshot_limit(),
-                // The receiver may need long to make the state durable.
+                None => self.state.snapshot_timeout(),
+                // The receiver may take a long time to make the snapshot durable.
                 Some(_) => Duration::MAX,
             };
             let progress = timeout(limit, call.response.message()).await;
@@ -188,22 +185,22 @@ impl SnapshotSender {
         }
     }
 
-    /// Returns a chunk; `None` after the last. The first one may be any.
+    /// Returns a chunk, or `None` after the last. The first chunk of a connection may require rewinding.
     async fn chunk(&self, number: u64, is_first: bool) -> Result<Option<Bytes>, Status> {
         let chunks = self.chunks.clone();
         let reading = blocking(move || {
             let mut chunks = chunks.lock();
             if is_first && !chunks.resume(number) {
-                let text = format!("the peer asks for chunk {number}");
+                let text = format!("the peer requested unknown chunk {number}");
                 return Err(Status::failed_precondition(text));
             }
-            chunks.next_chunk().map_err(Status::failed_precondition)
+            chunks.next_chunk().map_err(storage_failure)
         });
         reading.await
     }
 }
 
-/// Waits while messages for the same peer do.
+/// Waits briefly while Raft messages for the same peer are queued.
 async fn yield_to_raft_messages(peer: &RemotePeer) {
     for _ in 0..YIELD_STEPS {
         if peer.control.bytes() + peer.append.bytes() <= URGENT_BYTES {
@@ -213,11 +210,11 @@ async fn yield_to_raft_messages(peer: &RemotePeer) {
     }
 }
 
-/// The snapshot that is being received. Locked while its storage works, so asynchronous tasks only try to lock it.
+/// Snapshot being received. Its lock is held during disk I/O, so async tasks must use `try_lock`.
 pub(crate) struct IncomingSnapshot {
     /// Sender and number of the transfer.
     id: (MemberId, u64),
-    sink: Box<dyn SnapshotIntake>,
+    sink: Box<dyn SnapshotSink>,
     last_progress: Instant,
     timer: SnapshotTimer,
 }
@@ -249,43 +246,39 @@ fn handle(
     }
 
     let incoming = slot.take_if(|incoming| incoming.id == id);
-    let mut incoming = incoming.ok_or_else(|| Status::aborted("another snapshot took over"))?;
-    let is_due = part.number == incoming.sink.due();
-    let failed = |reason| {
+    let mut incoming = incoming.ok_or_else(|| Status::aborted("superseded by another snapshot"))?;
+    let is_expected = part.number == incoming.sink.next_chunk_number();
+    let failed = |error| {
         state.notify(PeerEvent::SnapshotAborted { from });
-        Status::failed_precondition(reason)
+        storage_failure(error)
     };
 
-    if let Some(raft) = part.raft.filter(|_| is_due) {
-        // The slot is free meanwhile.
+    if let Some(raft) = part.raft.filter(|_| is_expected) {
+        // Release the slot during the final sync.
         drop(slot);
         let staged = incoming.sink.finish().map_err(failed)?;
         incoming.timer.is_complete = true;
 
         let raft = Box::new(raft);
         state.notify(PeerEvent::SnapshotArrived { from, raft, staged });
-        let next_chunk = part.number;
-        let is_complete = true;
-
         return Ok(SnapshotProgress {
-            next_chunk,
-            is_complete,
+            next_chunk: part.number,
+            is_complete: true,
         });
     }
 
-    // An earlier connection may have brought the chunk already.
-    if let Some(chunk) = part.chunk.filter(|_| is_due) {
-        incoming.sink.take(&chunk).map_err(failed)?;
+    // An earlier connection may already have delivered this chunk.
+    if let Some(chunk) = part.chunk.filter(|_| is_expected) {
+        incoming.sink.write(&chunk).map_err(failed)?;
     }
 
     incoming.last_progress = Instant::now();
-    let next_chunk = incoming.sink.due();
-    let is_complete = false;
+    let next_chunk = incoming.sink.next_chunk_number();
     *slot = Some(incoming);
 
     Ok(SnapshotProgress {
         next_chunk,
-        is_complete,
+        is_complete: false,
     })
 }
 
@@ -297,16 +290,18 @@ fn accept(
 ) -> Result<(), Status> {
     match slot {
         Some(incoming) if incoming.id == id => return Ok(()),
-        Some(other) if other.id.0 != id.0 && other.last_progress.elapsed() < STALE => {
-            return Err(Status::unavailable("the peer receives another snapshot"));
+        Some(other) if other.id.0 != id.0 && other.last_progress.elapsed() < STALL_TIMEOUT => {
+            return Err(Status::unavailable(
+                "the peer is receiving another snapshot",
+            ));
         }
-        // The previous one is discarded before its successor needs the space.
+        // Discard the previous snapshot first to free its disk space.
         _ => *slot = None,
     }
 
     let local = state.local();
     let local = local.ok_or_else(|| Status::unavailable("the peer is still starting"))?;
-    let sink = (local.staging)().map_err(Status::failed_precondition)?;
+    let sink = (local.staging)().map_err(storage_failure)?;
     tracing::info!(peer = format!("{:x}", id.0.0), "receiving a snapshot");
     *slot = Some(IncomingSnapshot {
         id,
@@ -318,9 +313,9 @@ fn accept(
     Ok(())
 }
 
-/// Discards a snapshot whose sender does not come back.
+/// Discards a snapshot whose sender does not reconnect.
 async fn discard_stale(state: Arc<TransportState>, id: (MemberId, u64)) {
-    let limit = state.snapshot_limit() * 2;
+    let limit = state.snapshot_timeout() * 2;
     loop {
         sleep(limit).await;
         // It is locked while a chunk is written.
@@ -335,7 +330,8 @@ async fn discard_stale(state: Arc<TransportState>, id: (MemberId, u64)) {
                 drop(slot);
                 let transport = state.clone();
 
-                // Deletes a file, under the lock, as the next snapshot may have one of the same name.
+                // Dropping the snapshot deletes its file. Hold the lock, because the next snapshot may use the same
+                // file name.
                 drop(spawn_blocking(move || {
                     let mut slot = transport.receiving.lock();
                     if slot.as_ref().is_some_and(|incoming| incoming.id == id) {

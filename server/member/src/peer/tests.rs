@@ -1,11 +1,11 @@
-//! Members on loopback with real sockets, and what networks and strangers do to them.
+//! Transport tests over loopback sockets, with network faults and hostile clients.
 
 mod codec;
-mod lanes;
-mod refusals;
-mod rig;
+mod harness;
+mod rejections;
 mod snapshots;
-mod strangers;
+mod streams;
 mod tls;
+mod unauthenticated;
 
-pub(super) use rig::{message, number_of};
+pub(super) use harness::{message, number_of};

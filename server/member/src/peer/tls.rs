@@ -1,7 +1,7 @@
-//! TLS between members: both sides present a certificate of the same CA, the cluster's own or the operator's.
+//! Mutual TLS between members, using either the cluster CA or the operator's CA.
 //!
-//! Certificates change while connections are open. Message streams then move to new connections,
-//! and a connection whose certificate is no longer accepted is closed.
+//! Certificates can change while connections are open. Message streams then move to new connections, and a connection
+//! whose certificate is no longer accepted is closed.
 
 use std::collections::BTreeMap;
 use std::future::pending;
@@ -20,22 +20,21 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake, TlsConnector, client, server};
 
+use super::error::TransportError;
 use crate::clocks::monotonic::system_unix_ms;
 
-const NO_CERTIFICATE: &str = "this member has no certificate yet";
-
-/// TLS of the peer connections. Without a configuration there are none.
+/// Reloadable TLS configuration for peer connections. No connections are possible until one is set.
 #[derive(Clone, Default)]
 pub struct PeerTls {
     config: Arc<watch::Sender<Option<Arc<PeerTlsConfig>>>>,
-    newest: Arc<Mutex<NewestCertificates>>,
+    latest: Arc<Mutex<LatestSerials>>,
 }
 
-/// Certificates of this member, and those that it accepts. They are only replaced together.
+/// This member's certificates and the certificates that it accepts. Always replaced together.
 pub(crate) struct PeerTlsConfig {
     /// For connections from members.
     pub(crate) server: Arc<ServerConfig>,
-    /// For joining machines; `None` while this member cannot sign.
+    /// For joining hosts; `None` while this member cannot sign.
     pub(crate) join: Option<Arc<ServerConfig>>,
     /// For connections to members.
     pub(crate) client: Arc<ClientConfig>,
@@ -44,14 +43,14 @@ pub(crate) struct PeerTlsConfig {
 
 /// Accepted certificates of peers.
 pub(crate) enum TrustedPeers {
-    /// Certificates of the cluster's own CA, which name the member.
+    /// Certificates of the cluster CA, which name the member.
     Members(Arc<TrustStore>),
     /// Certificates that the operator's files permit.
     Names(Arc<PeerCheck>),
 }
 
-/// Serial number of each member's newest certificate, as reported to the cluster.
-pub(crate) type NewestCertificates = BTreeMap<MemberId, Vec<u8>>;
+/// Serial of each member's latest certificate, as reported to the cluster.
+pub(crate) type LatestSerials = BTreeMap<MemberId, Vec<u8>>;
 
 type AcceptedStream = server::TlsStream<TcpStream>;
 type ConfigChanges = watch::Receiver<Option<Arc<PeerTlsConfig>>>;
@@ -67,7 +66,7 @@ pub(crate) struct PresentedCertificate {
     changes: ConfigChanges,
 }
 
-/// Other side of an accepted connection.
+/// Remote side of an accepted connection.
 #[derive(Clone)]
 pub(super) enum Caller {
     /// Member, with its certificate unless the connection is plaintext.
@@ -76,7 +75,7 @@ pub(super) enum Caller {
     Joining(Option<Serial>),
 }
 
-/// Returns `true` if a handshake asks for the join protocol.
+/// Returns `true` if the client hello offers the join protocol.
 pub(super) fn is_join(hello: &StartHandshake<TcpStream>) -> bool {
     PeerAlpn::from_client_hello(hello.client_hello().alpn()) == PeerAlpn::Join
 }
@@ -104,7 +103,7 @@ impl PeerTls {
         Ok(tls)
     }
 
-    /// Uses other certificate files from now on. Message streams move to new connections.
+    /// Switches to new certificate files. Message streams move to new connections.
     pub fn replace(&self, files: &Self) {
         let config = files.config.borrow().clone();
         self.config.send_replace(config);
@@ -114,15 +113,15 @@ impl PeerTls {
         self.config.send_replace(Some(Arc::new(config)));
     }
 
-    pub(crate) fn note_newest(&self, newest: NewestCertificates) {
-        let mut known = self.newest.lock();
-        if *known != newest {
-            *known = newest;
+    pub(crate) fn set_latest_serials(&self, latest: LatestSerials) {
+        let mut known = self.latest.lock();
+        if *known != latest {
+            *known = latest;
             self.config.send_modify(|_| ());
         }
     }
 
-    /// Returns `true` with certificates of the cluster's own CA.
+    /// Returns `true` if the certificates are from the cluster CA.
     pub(crate) fn is_own(&self) -> bool {
         let config = self.config.borrow();
         let trusted = config.as_ref().map(|config| &config.trusted);
@@ -130,30 +129,32 @@ impl PeerTls {
     }
 
     /// Reads the first message of a handshake.
-    pub(super) async fn read_hello(socket: TcpStream) -> Result<StartHandshake<TcpStream>, String> {
+    pub(super) async fn read_hello(
+        socket: TcpStream,
+    ) -> Result<StartHandshake<TcpStream>, TransportError> {
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await;
-        hello.map_err(|error| describe_io_error(&error))
+        hello.map_err(|error| TransportError::tls(&error))
     }
 
     /// Completes the handshake of a member, or of a host that joins, enrolls or renews its certificate.
     pub(super) async fn accept(
         &self,
         hello: StartHandshake<TcpStream>,
-    ) -> Result<(AcceptedStream, Caller), String> {
+    ) -> Result<(AcceptedStream, Caller), TransportError> {
         let mut changes = self.config.subscribe();
-        let config = changes.borrow_and_update().clone().ok_or(NO_CERTIFICATE)?;
+        let config = changes
+            .borrow_and_update()
+            .clone()
+            .ok_or(TransportError::NoCertificate)?;
         let is_join = is_join(&hello);
         let server = if is_join {
-            config
-                .join
-                .as_ref()
-                .ok_or("this member cannot sign certificates yet")?
+            config.join.as_ref().ok_or(TransportError::CannotSign)?
         } else {
             &config.server
         };
 
         let stream = hello.into_stream(server.clone()).await;
-        let stream = stream.map_err(|error| describe_io_error(&error))?;
+        let stream = stream.map_err(|error| TransportError::tls(&error))?;
 
         let chain = stream.get_ref().1.peer_certificates();
         let caller = if is_join {
@@ -168,21 +169,26 @@ impl PeerTls {
         &self,
         host: &str,
         socket: TcpStream,
-    ) -> Result<(client::TlsStream<TcpStream>, Option<PresentedCertificate>), String> {
+    ) -> Result<(client::TlsStream<TcpStream>, Option<PresentedCertificate>), TransportError> {
         let mut changes = self.config.subscribe();
-        let config = changes.borrow_and_update().clone().ok_or(NO_CERTIFICATE)?;
+        let config = changes
+            .borrow_and_update()
+            .clone()
+            .ok_or(TransportError::NoCertificate)?;
         let ip = host.parse::<IpAddr>().map(ServerName::from);
         let name = ip.or_else(|_| ServerName::try_from(host.to_owned()));
-        let name = name.map_err(|_| format!("{host:?} is no name that a certificate can have"))?;
+        let name = name.map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
         let stream = TlsConnector::from(config.client.clone()).connect(name, socket);
-        let stream = stream.await.map_err(|error| describe_dial_error(&error))?;
+        let stream = stream
+            .await
+            .map_err(|error| TransportError::Tls(describe_dial_error(&error)))?;
         let certificate = config.present(stream.get_ref().1.peer_certificates(), changes)?;
         Ok((stream, Some(certificate)))
     }
 }
 
-/// Returns the reason once the certificate is no longer accepted.
-pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> String {
+/// Completes once the certificate is no longer accepted.
+pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> TransportError {
     let Some(presented) = presented else {
         return pending().await;
     };
@@ -190,9 +196,9 @@ pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> St
     let mut changes = presented.changes.clone();
     loop {
         let config = changes.borrow_and_update().clone();
-        let identified = config.map(|config| config.check_again(presented));
+        let identified = config.map(|config| config.reverify(presented));
         if let Some(Err(reason)) = identified {
-            return format!("its certificate is no longer accepted: {reason}");
+            return TransportError::NoLongerAccepted(Box::new(reason));
         }
         if changes.changed().await.is_err() {
             return pending().await;
@@ -200,7 +206,7 @@ pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> St
     }
 }
 
-/// Returns once there are other certificates than when the connection was opened.
+/// Completes once the TLS configuration has changed since the connection was opened.
 pub(super) async fn wait_changed(presented: Option<&PresentedCertificate>) {
     match presented.map(|presented| presented.changes.clone()) {
         // The sender lives as long as the transport.
@@ -211,35 +217,34 @@ pub(super) async fn wait_changed(presented: Option<&PresentedCertificate>) {
 
 impl PeerTlsConfig {
     /// Checks certificates that TLS has verified. Returns the member that they name.
-    fn identify(&self, chain: &[CertificateDer<'_>]) -> Result<Option<MemberId>, String> {
+    fn identify(&self, chain: &[CertificateDer<'_>]) -> Result<Option<MemberId>, TransportError> {
         let trust = match &self.trusted {
             TrustedPeers::Members(trust) => trust,
             TrustedPeers::Names(check) => {
                 return match check.verify_leaf(chain) {
                     Ok(()) => Ok(None),
                     Err(Error::InvalidCertificate(CertificateError::Revoked)) => {
-                        Err("its certificate is revoked in peer-crl-file".into())
+                        Err(TransportError::RevokedByCrl)
                     }
-                    Err(_) => Err("client certificate authentication failed: it has none of the allowed names".into()),
+                    Err(_) => Err(TransportError::NameNotAllowed),
                 };
             }
         };
-        let identity = trust.verify_chain(chain, CertificatePurpose::Peer);
-        let identity = identity.map_err(|error| error.to_string())?;
+        let identity = trust.verify_chain(chain, CertificatePurpose::Peer)?;
 
         match identity.kind {
             IdentityKind::Member(id) => Ok(Some(MemberId(id))),
-            _ => Err("its certificate is not a member's".into()),
+            _ => Err(TransportError::NotMemberCertificate),
         }
     }
 
     /// Checks the certificate of an open connection, which TLS has verified with an earlier configuration.
-    fn check_again(&self, presented: &PresentedCertificate) -> Result<(), String> {
+    fn reverify(&self, presented: &PresentedCertificate) -> Result<(), TransportError> {
         match &self.trusted {
             TrustedPeers::Names(check)
                 if !check.still_trusts(&presented.chain, presented.presented_unix_s) =>
             {
-                Err("it is no peer certificate of a CA in peer-trusted-ca-file".into())
+                Err(TransportError::UntrustedCa)
             }
             _ => self.identify(&presented.chain).map(drop),
         }
@@ -249,7 +254,7 @@ impl PeerTlsConfig {
         &self,
         chain: Option<&[CertificateDer<'static>]>,
         changes: ConfigChanges,
-    ) -> Result<PresentedCertificate, String> {
+    ) -> Result<PresentedCertificate, TransportError> {
         let chain = chain.unwrap_or_default();
         Ok(PresentedCertificate {
             member: self.identify(chain)?,
@@ -260,26 +265,24 @@ impl PeerTlsConfig {
     }
 }
 
-/// Describes an error of the connecting side, which connects to members only, with the recommended action.
+/// Describes a TLS error on an outbound peer connection, with the recommended action.
 pub(super) fn describe_dial_error(error: &std::io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     let reason = match inner {
         Some(Error::AlertReceived(Alert::CertificateRevoked)) => {
-            "the other side says that the certificate of this member was revoked: unless this member was removed,"
+            "the peer reports that this member's certificate was revoked: unless this member was removed,"
         }
         Some(Error::AlertReceived(Alert::UnknownCA)) => {
-            "the other side does not know the root of this member's certificate: if the root was changed while this \
-             member was down,"
+            "the peer does not trust this member's root CA: if the root CA was rotated while this member was down,"
         }
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "this member does not know the root of the other side's certificate: if the root was changed while this \
-             member was down,"
+            "this member does not trust the peer's root CA: if the root CA was rotated while this member was down,"
         }
         _ => return describe_io_error(error),
     };
 
     format!(
         "{reason} run `kvorum token create --role rejoin --member ID` on another member, and `kvorum rejoin TOKEN` here; \
-         where the certificates are your own, look at them"
+         if you provide your own certificates, check them"
     )
 }

@@ -20,19 +20,19 @@ use super::metrics::{PeerMetrics, label};
 use super::send_queue::SendQueue;
 use super::snapshot::{IncomingSnapshot, SnapshotStaging};
 use super::tls::PeerTls;
-use super::{JoinAsk, PeerAsk, PeerEvent, PeerOptions, outbound};
+use super::{IncomingJoin, IncomingRequest, PeerEvent, PeerOptions, outbound};
 
-/// Maximum size of the messages waiting for the control and append stream of one peer, bytes.
+/// Capacity in bytes of one peer's control and append queues.
 const CONTROL_BYTES_MAX: usize = 4 << 20;
 const APPEND_BYTES_MAX: usize = 32 << 20;
 /// Maximum number of peers that are known only because they connected.
 const LEARNED_MAX: usize = 16;
-/// Maximum number of snapshots that are sent at the same time.
+/// Maximum number of concurrent outbound snapshots.
 const SENDING_MAX: usize = 2;
-/// Number of complaints that are remembered, so that each is logged once.
-const COMPLAINTS_MAX: usize = 64;
-/// Time in which at most that many are logged: strangers can make up any number of different ones.
-const COMPLAINTS_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of distinct rejections that are remembered, so that each is logged once.
+const LOGGED_REJECTIONS_MAX: usize = 64;
+/// At most that many are logged per interval, because unauthenticated clients can cause any number of distinct ones.
+const LOGGED_REJECTIONS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Position of this member in the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,14 +43,13 @@ pub struct LogProgress {
     pub applied: u64,
 }
 
-/// What exists once the member knows its identity.
+/// Identity and callbacks of the local member, available after bootstrap.
 pub struct LocalMember {
-    /// Identity.
     pub identity: PeerIdentity,
     /// Receives events. Called on threads of the transport: it must not block.
     pub events: Arc<dyn Fn(PeerEvent) + Send + Sync>,
     /// Receives requests. Called on the thread of the replica: it must not block.
-    pub asks: Arc<dyn Fn(PeerAsk) + Send + Sync>,
+    pub requests: Arc<dyn Fn(IncomingRequest) + Send + Sync>,
     /// Storage for received snapshots.
     pub staging: SnapshotStaging,
     /// Returns the current position of this member in the log, which other members learn.
@@ -60,29 +59,29 @@ pub struct LocalMember {
 impl LocalMember {
     /// Creates a member that only sends requests.
     #[must_use]
-    pub fn asking(identity: PeerIdentity) -> Self {
+    pub fn request_only(identity: PeerIdentity) -> Self {
         Self {
             identity,
             events: Arc::new(drop),
-            asks: Arc::new(drop),
-            staging: Arc::new(|| Err("this member takes no snapshots".into())),
+            requests: Arc::new(drop),
+            staging: Arc::new(|| Err("this member does not accept snapshots".into())),
             progress: Arc::new(LogProgress::default),
         }
     }
 }
 
-/// A peer as the transport sees it.
+/// Connection status of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// Member id.
+    /// Member ID.
     pub id: MemberId,
-    /// True while the peer answers.
+    /// Whether the control stream is connected.
     pub is_connected: bool,
     /// Time of the last change of `is_connected`; the start of the transport if there was none.
     pub since: Instant,
-    /// Log entries that the peer had yet to apply when it answered last; `None` if it has not told.
+    /// Number of committed entries that the peer had not applied at its last ping; `None` if unknown.
     pub behind: Option<u64>,
-    /// Build that the peer ran when it was last connected; `None` if it has not been since this member started.
+    /// The peer's build at its last connection; `None` if it has not connected since this member started.
     pub build: Option<PeerBuild>,
 }
 
@@ -90,14 +89,14 @@ pub struct PeerStatus {
 pub(crate) struct RemotePeer {
     pub(crate) id: MemberId,
     pub(crate) addresses: Mutex<PeerAddresses>,
-    /// Id of the process that answers the control stream; 0 if none does, or if it does not say.
+    /// Boot ID of the process on the control stream; 0 if disconnected or unknown.
     pub(crate) boot: AtomicU64,
     pub(crate) control: SendQueue,
     pub(crate) append: SendQueue,
-    /// The peer has connected, so that it can be reached now.
+    /// Notified when the peer connects to this member, to trigger an immediate reconnect.
     pub(crate) retry: Notify,
     pub(crate) status: Mutex<PeerStatus>,
-    /// Known only because it has connected.
+    /// Whether the peer is known only from an inbound connection, not from the member list.
     pub(crate) is_learned: bool,
     removed: CancellationToken,
 }
@@ -123,8 +122,8 @@ pub(crate) struct TransportState {
     pub(crate) transfers: AtomicU64,
     pub(crate) receiving: Mutex<Option<IncomingSnapshot>>,
     pub(crate) local: RwLock<Option<Arc<LocalMember>>>,
-    /// Receiver of the requests of joining machines.
-    pub(crate) joins: OnceLock<mpsc::Sender<JoinAsk>>,
+    /// Receiver of the requests of joining hosts.
+    pub(crate) joins: OnceLock<mpsc::Sender<IncomingJoin>>,
     pub(crate) peers: RwLock<BTreeMap<MemberId, Arc<RemotePeer>>>,
     pub(crate) removed: RwLock<BTreeSet<MemberId>>,
     /// A reference for each open message stream.
@@ -133,8 +132,8 @@ pub(crate) struct TransportState {
     pub(crate) announces_urls: AtomicBool,
     /// Peer URLs of this member in the member list.
     pub(crate) own_listed_urls: Mutex<Vec<String>>,
-    /// Logged complaints, and the time of the first.
-    complaints: Mutex<(BTreeSet<String>, Option<Instant>)>,
+    /// Logged rejections, and the time of the first.
+    logged_rejections: Mutex<(BTreeSet<String>, Option<Instant>)>,
 }
 
 impl TransportState {
@@ -156,29 +155,29 @@ impl TransportState {
             removed: RwLock::default(),
             streams: Arc::default(),
             is_stopping: AtomicBool::default(),
-            complaints: Mutex::default(),
+            logged_rejections: Mutex::default(),
         }
     }
 
-    /// Returns the silence after which the connection of a message stream is closed.
-    pub(crate) fn silence_limit(&self) -> Duration {
+    /// Returns how long a message stream may be idle before its connection is closed.
+    pub(crate) fn idle_timeout(&self) -> Duration {
         (self.options.election_timeout * 2).max(Duration::from_millis(500))
     }
 
     /// Returns how long a stopping member waits for its queued messages to be sent.
-    pub(crate) fn drain_limit(&self) -> Duration {
+    pub(crate) fn drain_timeout(&self) -> Duration {
         (self.options.election_timeout / 5).max(Duration::from_millis(200))
     }
 
-    /// Returns the time limit from the connection to the accepted call.
-    pub(crate) fn handshake_limit(&self) -> Duration {
+    /// Returns the timeout from connecting until the call is accepted.
+    pub(crate) fn handshake_timeout(&self) -> Duration {
         let limit = self.options.election_timeout * 5;
         limit.clamp(Duration::from_secs(1), Duration::from_secs(5))
     }
 
-    /// Returns the time without progress after which a snapshot is given up.
-    pub(crate) fn snapshot_limit(&self) -> Duration {
-        self.handshake_limit() * 6
+    /// Returns how long a snapshot transfer may stall before it is aborted.
+    pub(crate) fn snapshot_timeout(&self) -> Duration {
+        self.handshake_timeout() * 6
     }
 
     pub(crate) fn local(&self) -> Option<Arc<LocalMember>> {
@@ -189,20 +188,20 @@ impl TransportState {
         self.local.read().as_ref().map(|local| local.identity)
     }
 
-    /// Reports an event, if the member has begun.
+    /// Reports an event to the local member, if there is one.
     pub(crate) fn notify(&self, event: PeerEvent) {
         if let Some(local) = self.local() {
             (local.events)(event);
         }
     }
 
-    /// Returns the position of this member in the log; zero before it begins.
+    /// Returns this member's log position, or zeros before the local member is set.
     pub(crate) fn progress(&self) -> LogProgress {
         let local = self.local();
         local.map_or_else(LogProgress::default, |local| (local.progress)())
     }
 
-    /// Returns the handshake for a call to a member; `None` for whoever responds.
+    /// Returns the handshake for a call to a member, or to any member if `to` is `None`.
     pub(crate) fn hello(&self, to: Option<MemberId>) -> HandshakeRequest {
         let identity = self.identity().unwrap_or_default();
         HandshakeRequest {
@@ -218,7 +217,8 @@ impl TransportState {
         }
     }
 
-    /// Handles a connection from a member of this cluster: one that is not known yet must get responses.
+    /// Handles an inbound stream from a member of this cluster. Connects back to an unknown member, so that it gets
+    /// responses.
     pub(crate) fn learn(self: &Arc<Self>, hello: &HandshakeRequest) {
         let id = MemberId(hello.from);
         if hello.is_announcement {
@@ -238,11 +238,7 @@ impl TransportState {
         if learned < LEARNED_MAX && !self.removed.read().contains(&id) {
             let peer = format!("{:x}", id.0);
             let urls = &hello.peer_urls;
-            tracing::info!(
-                peer,
-                ?urls,
-                "a member that is news to this one has connected"
-            );
+            tracing::info!(peer, ?urls, "unknown member connected");
             peers.insert(id, self.connect(id, urls, true));
         }
     }
@@ -260,9 +256,9 @@ impl TransportState {
         }
     }
 
-    /// Records that member `found` has answered at the URL of `expected`, as after DHCP has swapped their addresses.
+    /// Records that member `found` responded at the URL of `expected`, for example after DHCP swapped their addresses.
     pub(crate) fn found_at(&self, found: MemberId, expected: MemberId, url: String) {
-        // This member has the other one's address, so that one may have the former address of this one.
+        // If this member now has the peer's address, the peer may have this member's previous address.
         let (id, urls) = if self.identity().is_some_and(|own| own.member_id == found) {
             (expected, self.own_listed_urls.lock().clone())
         } else {
@@ -279,8 +275,8 @@ impl TransportState {
         }
     }
 
-    /// Returns `true` if another process than the sender answers as this member. The connected one stays, so that a copy
-    /// of a data directory cannot take its place. After a restart, the connection breaks within the silence limit.
+    /// Returns `true` if a different process is already connected with the sender's member ID. The connected process
+    /// wins, so that a copy of a data directory cannot take its place. After a restart, the old connection times out.
     pub(crate) fn is_duplicate(&self, hello: &HandshakeRequest) -> bool {
         let peers = self.peers.read();
         let peer = peers.get(&MemberId(hello.from));
@@ -339,7 +335,8 @@ impl TransportState {
 
         let mut status = peer.status.lock();
         if status.is_connected != is_connected {
-            (status.is_connected, status.since) = (is_connected, Instant::now());
+            status.is_connected = is_connected;
+            status.since = Instant::now();
             let own = self.identity().unwrap_or_default().member_id;
             let labels = [label(own), label(peer.id)].concat();
             let active = self.metrics.active.with_label_values(&labels);
@@ -349,12 +346,12 @@ impl TransportState {
         }
     }
 
-    /// Returns `true` the first time that something is complained about, unless there were too many others just before.
-    pub(crate) fn should_log(&self, complaint: String) -> bool {
-        let (logged, since) = &mut *self.complaints.lock();
-        if logged.len() >= COMPLAINTS_MAX {
+    /// Returns `true` the first time that a key is seen, unless too many were logged recently.
+    pub(crate) fn should_log(&self, key: String) -> bool {
+        let (logged, since) = &mut *self.logged_rejections.lock();
+        if logged.len() >= LOGGED_REJECTIONS_MAX {
             if since
-                .take_if(|at| at.elapsed() >= COMPLAINTS_INTERVAL)
+                .take_if(|at| at.elapsed() >= LOGGED_REJECTIONS_INTERVAL)
                 .is_none()
             {
                 return false;
@@ -363,10 +360,10 @@ impl TransportState {
         }
 
         since.get_or_insert_with(Instant::now);
-        let is_new = logged.insert(complaint);
-        if logged.len() == COMPLAINTS_MAX {
+        let is_new = logged.insert(key);
+        if logged.len() == LOGGED_REJECTIONS_MAX {
             tracing::warn!(
-                "many connections to the peer port were rejected: for up to a minute, no more are logged"
+                "too many rejected peer connections; suppressing these messages for up to a minute"
             );
         }
 

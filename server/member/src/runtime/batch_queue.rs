@@ -1,4 +1,5 @@
-//! Queue between threads: the consumer takes all items at once, and waking it costs a system call only if it sleeps.
+//! Multi-producer queue whose consumer takes all items at once. A push costs a system call only if the consumer is
+//! parked.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Keys of the cluster CA on a member: replicated in encrypted form, decrypted with the member's seal key.
+//! Cluster CA keys: replicated in encrypted form, and decrypted with the member's seal key.
 
 use std::time::Duration;
 
@@ -14,16 +14,16 @@ use kvorum_pki::{
 use kvorum_proto::kvorumpb::{IssuingCaRecord, JoinErrorCode, revocation::Subject};
 use rustls_pki_types::CertificateDer;
 
-/// Reason for which the certificates of a member are unusable. The text says what to do.
+/// Error in a member's certificates or keys. The message includes recovery steps.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct MemberCertError(pub(crate) String);
 
 impl MemberCertError {
     /// The replicated CA state is invalid.
-    pub(crate) fn damaged_state(what: &str) -> Self {
+    pub(crate) fn corrupt_state(what: &str) -> Self {
         Self(format!(
-            "the replicated state of the certificate authority is damaged: {what}"
+            "the replicated certificate authority state is corrupt: {what}"
         ))
     }
 }
@@ -40,22 +40,22 @@ impl From<SecretFileError> for MemberCertError {
     }
 }
 
-/// Reason for which a CA request failed.
+/// Error from a CA request.
 #[derive(Debug, thiserror::Error)]
 pub enum CaRequestError {
     /// Rejected by the CA's rules or the cluster.
     #[error(transparent)]
-    Refused(#[from] Error),
+    Rejected(#[from] Error),
     /// Invalid certificate signing request or name.
     #[error(transparent)]
     Request(#[from] PkiError),
     /// Invalid field of the request.
     #[error("{0}")]
     Field(String),
-    /// Not possible in this state of the cluster.
+    /// The request is not possible in the current cluster state.
     #[error("{0}")]
     Precondition(String),
-    /// Rejection of a joining machine.
+    /// Rejection of a joining host.
     #[error("{1}")]
     Join(JoinErrorCode, String),
     /// This member cannot use the CA's keys.
@@ -64,8 +64,8 @@ pub enum CaRequestError {
 }
 
 impl From<CaError> for CaRequestError {
-    fn from(refused: CaError) -> Self {
-        Self::Refused(refused.into())
+    fn from(error: CaError) -> Self {
+        Self::Rejected(error.into())
     }
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn der(bytes: &Bytes) -> CertificateDer<'static> {
     CertificateDer::from(bytes.to_vec())
 }
 
-/// Converts certificates to their form in messages.
+/// Converts certificates to their wire form.
 pub(crate) fn to_bytes(certificates: &[CertificateDer<'_>]) -> Vec<Bytes> {
     certificates.iter().map(|c| c.to_vec().into()).collect()
 }
@@ -100,7 +100,7 @@ pub struct CertificateLifetimes {
 pub(crate) struct CaKeyStore {
     pub(crate) domain: TrustDomain,
     pub(crate) seal_key: SealKey,
-    pub(crate) lives: CertificateLifetimes,
+    pub(crate) lifetimes: CertificateLifetimes,
     /// The client listener uses the cluster CA, so that clients can enroll there.
     pub(crate) serves_clients: bool,
 }
@@ -109,27 +109,27 @@ impl CaKeyStore {
     fn open(&self, sealed: &Bytes, aad: &[u8], what: &str) -> Result<KeyPair, MemberCertError> {
         let opened = seal::open(&self.seal_key, sealed, aad).ok_or_else(|| {
             MemberCertError(format!(
-                "{what} cannot be decrypted with pki/seal.key: does that file belong to another cluster? Replace it by \
-                 pki/seal.key of another member of this cluster, and start this member again"
+                "failed to decrypt {what} with pki/seal.key; the file may belong to another cluster: replace it with \
+                 pki/seal.key from another member of this cluster, and restart this member"
             ))
         })?;
         Ok(KeyPair::from_pkcs8(&opened)?)
     }
 
-    /// Returns the current issuing CA and the id of its root.
-    pub(crate) fn issuer(&self, trust: &CaState) -> Result<(IssuingCa, u64), MemberCertError> {
-        let kept = trust.issuer();
-        let kept = kept.ok_or_else(|| MemberCertError::damaged_state("no issuer"))?;
-        let key = self.open(&kept.sealed_key, ISSUING_KEY_AAD, "the issuing key")?;
-        let cross = (!kept.cross_der.is_empty()).then(|| der(&kept.cross_der));
-        let issuer = IssuingCa::from_parts(der(&kept.der), key, cross)?;
-        Ok((issuer, kept.root))
+    /// Returns the current issuing CA and the ID of its root.
+    pub(crate) fn issuer(&self, ca_state: &CaState) -> Result<(IssuingCa, u64), MemberCertError> {
+        let record = ca_state.issuer();
+        let record = record.ok_or_else(|| MemberCertError::corrupt_state("no issuer"))?;
+        let key = self.open(&record.sealed_key, ISSUING_KEY_AAD, "the issuing key")?;
+        let cross = (!record.cross_der.is_empty()).then(|| der(&record.cross_der));
+        let issuer = IssuingCa::from_parts(der(&record.der), key, cross)?;
+        Ok((issuer, record.root))
     }
 
     /// Returns a root CA with its decrypted key.
-    pub(crate) fn root(&self, trust: &CaState, id: u64) -> Result<RootCa, MemberCertError> {
-        let root = trust.roots.get(&id);
-        let root = root.ok_or_else(|| MemberCertError::damaged_state("a root is missing"))?;
+    pub(crate) fn root(&self, ca_state: &CaState, id: u64) -> Result<RootCa, MemberCertError> {
+        let root = ca_state.roots.get(&id);
+        let root = root.ok_or_else(|| MemberCertError::corrupt_state("a root is missing"))?;
         let key = self.open(&root.sealed_key, ROOT_KEY_AAD, "a root's key")?;
         Ok(RootCa::from_parts(der(&root.der), key)?)
     }
@@ -160,33 +160,35 @@ impl CaKeyStore {
     }
 
     /// Signs a certificate for a client or a joining member. Only the public key is taken from the request; subject and
-    /// names come from the caller. Also returns the id of the root.
+    /// names come from the caller. Also returns the ID of the root.
     pub(crate) fn sign(
         &self,
-        trust: &CaState,
+        ca_state: &CaState,
         csr_der: &[u8],
         subject: &CertificateSubject,
         validity: Validity,
     ) -> Result<(CertificateChain, u64), CaRequestError> {
         let public = csr::verify(csr_der)?;
-        let (issuer, root) = self.issuer(trust)?;
+        let (issuer, root) = self.issuer(ca_state)?;
         let chain = issuer.sign(&public, subject, &self.domain, validity)?;
         Ok((chain, root))
     }
 
     /// Returns the trust store of the CA state.
-    pub(crate) fn trust_store(&self, trust: &CaState) -> TrustStore {
-        let revoked = trust.revoked_serials().chain(trust.revoked_users.values());
+    pub(crate) fn trust_store(&self, ca_state: &CaState) -> TrustStore {
+        let revoked = ca_state
+            .revoked_serials()
+            .chain(ca_state.revoked_users.values());
         let mut store = TrustStore::new(
             self.domain,
-            trust.roots.values().map(|r| der(&r.der)).collect(),
+            ca_state.roots.values().map(|r| der(&r.der)).collect(),
         );
 
         for subject in revoked.filter_map(|revocation| revocation.subject.as_ref()) {
             match subject {
                 Subject::Serial(serial) => {
                     let revoked = Serial::from_bytes(serial);
-                    if trust.is_issued_by_removed_member(serial) {
+                    if ca_state.is_issued_by_removed_member(serial) {
                         store.permanently_revoked_serials.insert(revoked.clone());
                     }
                     store.revoked_serials.insert(revoked);
@@ -195,13 +197,13 @@ impl CaKeyStore {
             }
         }
 
-        let statuses = trust.member_statuses.values();
-        let revoked = statuses.filter(|status| trust.is_serial_revoked(&status.serial));
+        let statuses = ca_state.member_statuses.values();
+        let revoked = statuses.filter(|status| ca_state.is_serial_revoked(&status.serial));
         store.revoked_members = revoked.map(|status| status.member_id).collect();
 
-        let issuer = trust.issuer().into_iter();
-        let between = issuer.flat_map(|issuer| [&issuer.der, &issuer.cross_der]);
-        store.intermediates = between.filter(|d| !d.is_empty()).map(der).collect();
+        let issuer = ca_state.issuer().into_iter();
+        let intermediates = issuer.flat_map(|issuer| [&issuer.der, &issuer.cross_der]);
+        store.intermediates = intermediates.filter(|d| !d.is_empty()).map(der).collect();
         store
     }
 }

@@ -1,5 +1,5 @@
-//! What a leader's threads do for peers that are far behind: keep the log within a disk budget, read it back, and warn
-//! if snapshots do not help.
+//! Leader support for peers that are far behind: retains the log within a disk budget, reads it back, and warns about
+//! repeated snapshots.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,17 +10,17 @@ use kvorum_storage::RaftLog;
 
 use crate::runtime::state::{LogRelease, MemberState, ReplicaInput};
 
-/// Maximum size of the log that is kept for peers, bytes.
+/// Maximum size of the log that is kept for peers, in bytes.
 const RETAINED_BYTES_MAX: u64 = 1 << 30;
-/// Size of the log that is kept for a disconnected peer even if a snapshot would be smaller, bytes.
+/// Size of the log that is kept for a disconnected peer even if a snapshot would be smaller, in bytes.
 const ABSENT_BYTES_MIN: u64 = 256 << 20;
-/// Size of one read of the log, bytes.
+/// Size of one read of the log, in bytes.
 const READ_BYTES: usize = 8 << 20;
 /// Time after a snapshot within which another one to the same peer counts as a repetition.
 const REPEAT_WINDOW: Duration = Duration::from_secs(3600);
 
 impl LogRelease {
-    /// `free_bytes` is the space that is left for puts. The log takes at most half of what both would have together.
+    /// `free_bytes` is the space left for puts. Retained log segments use at most that much.
     pub(crate) fn new(shared: &MemberState, flushed: Index, free_bytes: u64) -> Self {
         let state_bytes = shared.store.read().size().in_use().unsigned_abs();
         let connected_bytes = RETAINED_BYTES_MAX.min(free_bytes);
@@ -36,7 +36,7 @@ impl LogRelease {
         }
     }
 
-    /// Releases the segments, and returns the last entry that the log no longer has.
+    /// Releases the segments and returns the index of the last released entry.
     pub(crate) fn apply(&self, log: &mut RaftLog) -> Index {
         let flushed = self.flushed.0;
         log.release(flushed.min(self.needed.all));
@@ -53,7 +53,7 @@ pub(crate) fn read_log(shared: &MemberState, read: LogRead) {
         tracing::warn!(%error, index = read.first, "failed to read log entries for a peer; sending a snapshot instead");
         Vec::new()
     });
-    shared.tell_replica(ReplicaInput::LogRead(read, entries));
+    shared.send_to_replica(ReplicaInput::LogRead(read, entries));
 }
 
 /// Recent snapshots of each peer: the time of the last one, and their number.

@@ -1,5 +1,5 @@
-//! Online defragmentation: rewrites the state file when most of it is free, as after a large compaction, or when the disk
-//! is full and some of it is.
+//! Online defragmentation. Rewrites the state file when most of it is free, as after a large compaction, or when the
+//! disk is full and some of the file is free.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -10,28 +10,27 @@ use crate::runtime::free_space::{DiskSpace, needed_bytes, stored_bytes};
 use crate::runtime::state::MemberState;
 
 /// Interval between checks of the file size.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// Smallest gain that is worth a copy, bytes.
-const WORTH_BYTES: u64 = 64 << 20;
-/// The same while the disk is too full for puts, which any gain may bring back.
-const WORTH_BYTES_WHEN_FULL: u64 = 8 << 20;
-/// Size of a state file without data, bytes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Minimum space gain that justifies a copy.
+const GAIN_BYTES_MIN: u64 = 64 << 20;
+/// Minimum gain while the disk is too full for puts, when even a small gain may re-enable them.
+const GAIN_BYTES_MIN_WHEN_FULL: u64 = 8 << 20;
+/// Size of a state file without data, in bytes.
 const EMPTY_FILE_BYTES: u64 = 2 << 20;
-/// Bytes copied per step. With the pause after each step this is at most 25 MB/s, which does not delay writes of the
-/// log.
+/// Bytes copied per step. With the pause after each step, this is at most 25 MB/s, which does not delay log writes.
 const STEP_BYTES: usize = 512 << 10;
 const STEP_PAUSE: Duration = Duration::from_millis(20);
-/// Pause after a failed copy.
+/// Delay after a failed copy.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Defragmentation in progress, or the time of the next check. Owned by the store thread.
 #[derive(Debug)]
 pub(crate) struct DefragScheduler {
     copy: Option<(Defragmenter, Instant)>,
-    look_at: Instant,
-    /// Gain that seemed to be left after the last copy, because the data in use was underestimated. Does not count again.
+    next_check: Instant,
+    /// Apparent gain that remained after the last copy because the live data was underestimated. Ignored from then on.
     false_gain_bytes: u64,
-    /// Expected size of the copy when it began. What is deleted while it runs may still be in it.
+    /// Expected size of the copy at its start. Data deleted during the copy may still be included.
     expected_bytes: u64,
 }
 
@@ -39,7 +38,7 @@ impl DefragScheduler {
     pub(crate) fn new() -> Self {
         Self {
             copy: None,
-            look_at: Instant::now(),
+            next_check: Instant::now(),
             false_gain_bytes: 0,
             expected_bytes: 0,
         }
@@ -53,78 +52,76 @@ impl DefragScheduler {
     /// Cancels a copy in progress to free its disk space.
     pub(crate) fn cancel(&mut self) {
         if self.copy.is_some() {
-            tracing::warn!(
-                "the disk has no space to defragment the state file; trying again later"
-            );
-            self.give_up();
+            tracing::warn!("not enough disk space to defragment the state file; will retry later");
+            self.retry_later();
         }
     }
 
-    fn give_up(&mut self) {
+    fn retry_later(&mut self) {
         self.copy = None;
-        self.look_at = Instant::now() + RETRY_INTERVAL;
+        self.next_check = Instant::now() + RETRY_INTERVAL;
     }
 
     /// Copies the next part, or checks if a copy is worthwhile.
     ///
     /// # Errors
-    /// Returns an error if the stored data is damaged. After other errors the copy is canceled and tried again later.
-    pub(crate) fn turn(&mut self, shared: &MemberState) -> Result<(), StorageError> {
-        let stepped = match &mut self.copy {
-            Some((copy, begun)) => copy.step(STEP_BYTES).map(|step| (step, begun.elapsed())),
+    /// Returns an error if the stored data is corrupt. After other errors the copy is canceled and tried again later.
+    pub(crate) fn tick(&mut self, shared: &MemberState) -> Result<(), StorageError> {
+        let result = match &mut self.copy {
+            Some((copy, start)) => copy.step(STEP_BYTES).map(|step| (step, start.elapsed())),
             None => {
-                self.look(shared);
+                self.start_if_needed(shared);
                 return Ok(());
             }
         };
-        match stepped {
+        match result {
             Ok((DefragStep::More, _)) => {}
             Ok((DefragStep::Superseded, _)) => self.copy = None,
-            Ok((DefragStep::Done { before, after }, took)) => {
+            Ok((DefragStep::Done { before, after }, elapsed)) => {
                 self.copy = None;
                 let expected = self.expected_bytes.max(needed_bytes(shared).1);
                 self.false_gain_bytes = stored_bytes(shared).saturating_sub(expected);
-                let meters = &shared.meters.disk;
-                meters.defrag.observe(took.as_secs_f64());
+                let metrics = &shared.metrics.disk;
+                metrics.defrag.observe(elapsed.as_secs_f64());
 
                 tracing::info!(
                     before_bytes = before,
                     after_bytes = after,
-                    took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+                    took_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
                     "defragmented the state file"
                 );
             }
             Err(error) if error.is_corruption() => return Err(error),
             Err(error) => {
-                tracing::warn!(%error, "the state file could not be defragmented; trying again later");
-                self.give_up();
+                tracing::warn!(%error, "failed to defragment the state file; will retry later");
+                self.retry_later();
             }
         }
 
         Ok(())
     }
 
-    fn look(&mut self, shared: &MemberState) {
-        if Instant::now() < self.look_at {
+    fn start_if_needed(&mut self, shared: &MemberState) {
+        if Instant::now() < self.next_check {
             return;
         }
 
-        self.look_at = Instant::now() + LOOK_INTERVAL;
+        self.next_check = Instant::now() + CHECK_INTERVAL;
         let (in_use, needed) = needed_bytes(shared);
         let file = stored_bytes(shared);
         let gain = file.saturating_sub(needed);
-        let space = DiskSpace::of(shared);
-        let (worth, fits) = if shared.published.disk_full.load(Ordering::SeqCst) {
-            // nor take the space of a flush. redb may round each value up to twice its size.
+        let space = DiskSpace::measure(shared);
+        let (gain_min, fits) = if shared.published.disk_full.load(Ordering::SeqCst) {
+            // The copy must not take the space needed for a flush. redb may round each value up to twice its size.
             (
-                WORTH_BYTES_WHEN_FULL,
-                space.fits_flush_beside(2 * in_use + EMPTY_FILE_BYTES),
+                GAIN_BYTES_MIN_WHEN_FULL,
+                space.fits_flush_with(2 * in_use + EMPTY_FILE_BYTES),
             )
         } else {
-            // The copy must not be the reason for which puts are rejected,
-            (WORTH_BYTES.max(file / 2), space.fits_file(needed))
+            // The copy must not cause puts to be rejected.
+            (GAIN_BYTES_MIN.max(file / 2), space.fits_file(needed))
         };
-        if !fits || gain < self.false_gain_bytes + worth {
+        if !fits || gain < self.false_gain_bytes + gain_min {
             return;
         }
 
@@ -133,14 +130,14 @@ impl DefragScheduler {
                 tracing::info!(
                     file_bytes = file,
                     in_use_bytes = in_use,
-                    "much of the state file is free: defragmenting it"
+                    "defragmenting the state file"
                 );
                 self.expected_bytes = needed;
                 self.copy = Some((copy, Instant::now()));
             }
             Err(error) => {
-                tracing::warn!(%error, "the state file could not be defragmented; trying again later");
-                self.give_up();
+                tracing::warn!(%error, "failed to defragment the state file; will retry later");
+                self.retry_later();
             }
         }
     }

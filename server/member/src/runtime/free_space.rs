@@ -1,7 +1,7 @@
 //! Free disk space and quota warnings.
 //!
-//! While the disk is nearly full, puts are rejected. Deletes and compactions continue, for which some space is kept free: so
-//! a disk that is full of keys can be emptied through the API. This raises no alarm, and ends once there is space again.
+//! While the disk is nearly full, puts are rejected. Deletes and compactions continue, using reserved space, so a disk
+//! that is full of keys can be emptied through the API. This raises no alarm and ends once space is available again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,26 +16,26 @@ use crate::handle::MemberHandle;
 use crate::inspect::disk_report;
 use crate::runtime::state::MemberState;
 
-/// Disk space that a flush needs in addition to its records, bytes: for pages that redb copies, and for those of removals, of
-/// which it keeps up to 16 MiB in memory.
+/// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
+/// buffered removals.
 const FLUSH_BYTES: u64 = 20 << 20;
-/// Space that puts leave to the log, bytes: two of the small files that it makes on a nearly full disk.
+/// Space reserved for the log: two of the small segments that it creates on a nearly full disk.
 const LOG_BYTES: u64 = 8 << 20;
-/// Size of the tombstone for which each key has space, bytes. Longer keys must be deleted in several steps.
+/// Space reserved per key for its tombstone. Longer keys may have to be deleted in several steps.
 const TOMBSTONE_BYTES: usize = 96;
-/// Maximum of the space that puts leave free, bytes.
+/// Maximum size of the reserve that puts leave free.
 const RESERVE_BYTES_MAX: u64 = 64 << 20;
-/// Share of the file system that they leave free on small disks.
+/// On small disks, the reserve is the file system size divided by this value.
 const RESERVE_SHARE: u64 = 16;
-/// Pause before a flush tries a full disk again.
+/// Delay before a flush retries on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
-/// Share of the quota at which a warning is logged, percent.
-const SOFT_PERCENT: i64 = 80;
-/// Share of the quota below which the warning is reset, percent. The gap avoids repeated warnings near the limit.
-const FORGET_PERCENT: i64 = 75;
+/// Share of the quota at which a warning is logged, in percent.
+const WARNING_PERCENT: i64 = 80;
+/// Share of the quota below which the warning is reset, in percent. The gap avoids repeated warnings near the limit.
+const WARNING_RESET_PERCENT: i64 = 75;
 
-/// Free space of the disk, and what the next flush needs of it, bytes.
+/// Free disk space and the reservations against it, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSpace {
     /// Free in the file system.
@@ -46,13 +46,13 @@ pub(crate) struct DiskSpace {
     flush: u64,
     /// Needed to delete all keys.
     tombstones: u64,
-    /// What puts leave free besides, for compactions and for writes that are on their way.
+    /// Additional reserve for compactions and in-flight writes.
     reserve: u64,
 }
 
 impl DiskSpace {
     /// Measures the disk of a member.
-    pub(crate) fn of(shared: &MemberState) -> Self {
+    pub(crate) fn measure(shared: &MemberState) -> Self {
         let path = &shared.options.data_dir;
         let total = DataDir::file_system_bytes(path).unwrap_or(u64::MAX);
         let free = DataDir::free_bytes(path).unwrap_or(u64::MAX);
@@ -68,27 +68,27 @@ impl DiskSpace {
         }
     }
 
-    /// Returns `true` if a flush fits. One that does not would block the store thread, so it is not
-    /// attempted: unflushed data stays in the log. The free parts of the state file may be too small, and do not count.
+    /// Returns `true` if a flush fits. A flush that does not fit would block the store thread, so it is skipped and the
+    /// data stays in the log. Free pages in the state file may be too small and do not count.
     pub(crate) fn fits_flush(&self) -> bool {
-        self.fits_flush_beside(0)
+        self.fits_flush_with(0)
     }
 
-    /// Returns `true` if a flush fits beside a new file of this size.
-    pub(crate) fn fits_flush_beside(&self, bytes: u64) -> bool {
+    /// Returns `true` if a flush fits in addition to a new file of this size.
+    pub(crate) fn fits_flush_with(&self, bytes: u64) -> bool {
         self.free >= self.flush + bytes
     }
 
-    /// Returns the space that is left for puts, bytes. Deletes and compactions may have used some of the reserve, which comes
-    /// back as free space of the state file.
+    /// Returns the space left for puts. Deletes and compactions may have used part of the reserve, which returns as
+    /// free space inside the state file.
     pub(crate) fn for_puts(&self) -> u64 {
         let in_file = (self.reusable / 2).min(self.reserve / 4 * 3);
-        let kept = self.flush + self.tombstones + LOG_BYTES + self.reserve - in_file;
-        self.free.saturating_sub(kept)
+        let reserved = self.flush + self.tombstones + LOG_BYTES + self.reserve - in_file;
+        self.free.saturating_sub(reserved)
     }
 
-    /// Returns `true` if a flush should not wait for its time: its records take up much of the space for puts, and may well fit
-    /// into the state file.
+    /// Returns `true` if a flush should run early: its records are counted against much of the space for puts, but may
+    /// fit into free pages of the state file.
     pub(crate) fn needs_flush(&self) -> bool {
         self.for_puts() / 4 < self.flush - FLUSH_BYTES
     }
@@ -98,33 +98,32 @@ impl DiskSpace {
         self.for_puts() >= bytes + self.reserve
     }
 
-    /// Returns `true` if puts are accepted again. They need more space than before, so that they are not accepted and
-    /// rejected in turns.
+    /// Returns `true` if puts can be accepted again. The threshold is higher than for rejecting them, to avoid
+    /// flapping.
     pub(crate) fn fits_puts_again(&self) -> bool {
         let for_puts = self.for_puts();
         for_puts > 0 && for_puts.saturating_add(self.reusable / 2) >= self.reserve
     }
 }
 
-/// Returns the size of the data in use, and of a file that contains only this, bytes.
+/// Returns the size of the live data, and the estimated size of a file that contains only that data.
 pub(crate) fn needed_bytes(shared: &MemberState) -> (u64, u64) {
     let in_use = u64::try_from(shared.store.read().size().in_use()).unwrap_or(0);
     (in_use, in_use + in_use / 4 + (8 << 20))
 }
 
-/// Returns about how much of the state file is free and can be used again, bytes.
+/// Estimates the reusable space in the state file.
 fn reusable_bytes(shared: &MemberState) -> u64 {
     stored_bytes(shared).saturating_sub(needed_bytes(shared).1)
 }
 
-/// Returns the disk space of the state file, bytes. redb makes the file longer than its content, and the file system stores
-/// only what was written.
+/// Returns the disk usage of the state file. The file is sparse, so this is less than its length.
 pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
     disk_report::file_bytes(&shared.options.data_dir.join("state.redb"))
 }
 
-/// Records a new measurement for `admit`.
-pub(crate) fn tell_space(shared: &MemberState, space: &DiskSpace) {
+/// Publishes a new measurement for `admit`.
+pub(crate) fn publish_space(shared: &MemberState, space: &DiskSpace) {
     let published = &shared.published;
     published
         .put_bytes_max
@@ -133,8 +132,8 @@ pub(crate) fn tell_space(shared: &MemberState, space: &DiskSpace) {
     published.disk_measured.notify_waiters();
 }
 
-/// Counts a write of this size against the space for puts. If earlier ones may have used that up, it waits for the next
-/// measurement: there is none during a flush, and fast clients could use up the reserve meanwhile.
+/// Counts a write against the space for puts. If earlier writes may have used it up, waits for the next measurement.
+/// The disk is not measured during a flush, so fast clients could otherwise exhaust the reserve.
 ///
 /// # Errors
 /// Returns `NoSpace` while the disk is nearly full, and `Timeout` if it is not measured in time.
@@ -151,7 +150,7 @@ pub(crate) async fn admit(shared: &MemberState, bytes: usize) -> Result<(), Erro
         }
 
         let until = *deadline.get_or_insert(Instant::now() + shared.options.request_timeout());
-        // Boxed, as few calls wait, and all would have room for it.
+        // Boxed to keep this rarely taken path out of every write's future.
         let measured = Box::pin(timeout_at(until, published.disk_measured.notified()));
         measured.await.map_err(|_| Error::Timeout)?;
     }
@@ -162,42 +161,45 @@ pub(crate) async fn admit(shared: &MemberState, bytes: usize) -> Result<(), Erro
 /// Quota warning, logged once until the store has become smaller.
 #[derive(Debug, Default)]
 pub(crate) struct QuotaWarning {
-    told: bool,
+    warned: bool,
 }
 
 impl QuotaWarning {
     /// Returns `true` if the warning is to be logged now.
     fn crossed(&mut self, size: i64, quota: i64) -> bool {
         let percent = i128::from(size) * 100 / i128::from(quota.max(1));
-        let before = self.told;
-        self.told = if before {
-            percent >= i128::from(FORGET_PERCENT)
+        let before = self.warned;
+        self.warned = if before {
+            percent >= i128::from(WARNING_RESET_PERCENT)
         } else {
-            percent >= i128::from(SOFT_PERCENT)
+            percent >= i128::from(WARNING_PERCENT)
         };
-        self.told && !before
+        self.warned && !before
     }
 
     /// Checks the size of the store and logs the warning.
-    pub(crate) fn look(&mut self, shared: &MemberState) {
+    pub(crate) fn check(&mut self, shared: &MemberState) {
         let size = shared.store.read().size().total();
         let quota = shared.options.quota_bytes();
         if self.crossed(size, quota) {
             tracing::warn!(
                 db_size_bytes = size,
                 quota_bytes = quota,
-                "the store has reached {SOFT_PERCENT} % of its quota: at 100 % writes are rejected unless history can be \
+                "database size has reached {WARNING_PERCENT}% of its quota; at 100%, writes are rejected unless history can be \
                  compacted; delete keys, compact, or raise --quota-backend-bytes"
             );
         }
 
-        shared.meters.room.soft.set(i64::from(self.told));
+        shared
+            .metrics
+            .free_space
+            .quota_warning
+            .set(i64::from(self.warned));
     }
 }
 
 impl MemberHandle {
-    /// Returns a description if a disk write has lasted for an election timeout or longer, which makes this member
-    /// unreliable.
+    /// Returns a description if a disk write has been stalled for at least an election timeout.
     #[must_use]
     pub fn disk_stall(&self) -> Option<String> {
         let waiting_ms = self
@@ -213,7 +215,8 @@ impl MemberHandle {
     }
 }
 
-/// Returns what a flush does if another program fills the disk while it runs: reject puts, and wait.
+/// Returns the callback for a flush that runs out of space because another process filled the disk: rejects puts and
+/// waits.
 pub(crate) fn full_disk_wait(shared: &Arc<MemberState>) -> FullDiskWait {
     // The state store is part of the shared state: a weak reference avoids a cycle.
     let shared = Arc::downgrade(shared);
@@ -221,7 +224,7 @@ pub(crate) fn full_disk_wait(shared: &Arc<MemberState>) -> FullDiskWait {
         let Some(shared) = shared.upgrade().filter(|shared| !shared.is_stopping()) else {
             return false;
         };
-        tell_disk_full(&shared, true);
+        set_disk_full(&shared, true);
         shared.published.disk_measured.notify_waiters();
         std::thread::sleep(FULL_DISK_PAUSE);
         true
@@ -229,15 +232,15 @@ pub(crate) fn full_disk_wait(shared: &Arc<MemberState>) -> FullDiskWait {
 }
 
 /// Records whether the disk has space for writes, and logs a change.
-pub(crate) fn tell_disk_full(shared: &MemberState, full: bool) {
+pub(crate) fn set_disk_full(shared: &MemberState, full: bool) {
     if shared.published.disk_full.swap(full, Ordering::SeqCst) == full {
         return;
     }
 
-    shared.meters.room.full.set(i64::from(full));
+    shared.metrics.free_space.disk_full.set(i64::from(full));
     if full {
         tracing::error!(
-            "the disk is almost full: writes that need more space are refused, deletes and reads continue; free some \
+            "the disk is almost full: writes that need more space are rejected, deletes and reads continue; free some \
              space, or delete keys and compact"
         );
     } else {
@@ -252,7 +255,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn a_disk_full_of_keys_can_be_emptied() {
+    fn full_disk_can_be_emptied() {
         let mut disk = DiskSpace {
             free: 300 * MIB,
             reusable: 0,
@@ -265,7 +268,7 @@ mod tests {
         disk.free = 202 * MIB;
         assert!(disk.for_puts() == 0 && disk.fits_flush());
 
-        // The flush alone does not bring puts back, as they would be rejected again soon.
+        // The flush alone does not re-enable puts, because they would soon be rejected again.
         (disk.free, disk.flush) = (197 * MIB, FLUSH_BYTES);
         assert!(disk.for_puts() > 0 && !disk.fits_puts_again());
 
@@ -273,20 +276,20 @@ mod tests {
         (disk.flush, disk.tombstones) = (FLUSH_BYTES + disk.tombstones, 0);
         assert!(disk.fits_flush());
 
-        // A compaction makes the state file no smaller, and other files cannot use its space.
+        // Compaction does not shrink the state file, and other files cannot use its free pages.
         (disk.free, disk.flush, disk.reusable) = (60 * MIB, FLUSH_BYTES, 500 * MIB);
         assert!(disk.fits_puts_again() && !disk.fits_file(16 * MIB));
     }
 
     #[test]
-    fn the_soft_limit_is_told_once_each_time_it_is_crossed() {
+    fn quota_warning_fires_once_per_crossing() {
         let mut limit = QuotaWarning::default();
-        let told: Vec<bool> = [0, 79, 80, 99, 120, 76, 80, 74, 79, 81]
+        let warned: Vec<bool> = [0, 79, 80, 99, 120, 76, 80, 74, 79, 81]
             .map(|size| limit.crossed(size, 100))
             .into();
         let expected = [2, 9].map(|at| (0..10).map(|n| n == at).collect::<Vec<bool>>());
         let expected: Vec<bool> = (0..10).map(|n| expected[0][n] || expected[1][n]).collect();
-        assert_eq!(told, expected);
+        assert_eq!(warned, expected);
         assert!(!QuotaWarning::default().crossed(i64::MAX / 2, i64::MAX));
     }
 }

@@ -1,21 +1,20 @@
-//! Signs of life of the threads that every write needs, for a watchdog.
+//! Liveness of the threads on the write path, for the watchdog.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::handle::MemberHandle;
 
-/// Signs of life of the replica thread and the disk.
+/// Progress of the replica thread and the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Liveness {
-    /// Number of passes of the replica thread. It grows with every heartbeat interval.
+    /// Number of replica thread passes. Increases at least once per heartbeat interval.
     pub replica_passes: u64,
-    /// Time for which the current write to the log has lasted; 0 without one, and while the disk is full.
+    /// Duration of the log write in progress; zero if there is none or the disk is full.
     pub log_write: Duration,
 }
 
 impl MemberHandle {
-    /// Returns the current signs of life.
     #[must_use]
     pub fn liveness(&self) -> Liveness {
         let published = &self.shared.published;

@@ -1,9 +1,8 @@
-//! Raft log with the number of its writes.
+//! Raft log wrapper that detects idle periods.
 
 use kvorum_core::raft_log::LogBatch;
 use kvorum_storage::{AppendStats, RaftLog, StorageError};
 
-/// Raft log with its usage counters.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
     pub(crate) log: RaftLog,
@@ -20,9 +19,9 @@ impl LogWriter {
         }
     }
 
-    /// Appends the groups and syncs the log.
-    pub(crate) fn append(&mut self, groups: &[LogBatch]) -> Result<AppendStats, StorageError> {
-        let stats = self.log.append(groups)?;
+    /// Appends the batches and syncs the log.
+    pub(crate) fn append(&mut self, batches: &[LogBatch]) -> Result<AppendStats, StorageError> {
+        let stats = self.log.append(batches)?;
         self.writes += 1;
         Ok(stats)
     }

@@ -1,9 +1,9 @@
 //! Memory budget shared by many requests. Large requests reserve memory first, wait if none is available, and are
 //! rejected after a timeout.
 //!
-//! A request of unknown size grows its reservation step by step. To avoid a deadlock between requests that all wait
-//! for more, the first waiter may exceed the budget. Only one request can do so at a time; one that is larger than the
-//! whole budget is therefore still served.
+//! A request of unknown size grows its reservation in steps. To avoid a deadlock in which all requests wait for more,
+//! the first waiter may overdraw the budget. Only one request can do so at a time, which also lets a request larger
+//! than the entire budget succeed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -28,43 +28,43 @@ pub struct MemoryBudget {
     total_bytes: usize,
     /// Size up to which a request needs no reservation.
     free_bytes: usize,
-    patience: Duration,
-    room: Semaphore,
-    beyond: Arc<Mutex<()>>,
+    timeout: Duration,
+    permits: Semaphore,
+    overdraft: Arc<Mutex<()>>,
     waiting: AtomicUsize,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     waited: AtomicU64,
 }
 
 /// Usage of a memory budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryBudgetUsage {
-    /// Size of the budget, bytes.
+    /// Size of the budget, in bytes.
     pub total_bytes: usize,
-    /// Reserved memory, bytes.
+    /// Reserved memory, in bytes.
     pub held_bytes: usize,
     /// Requests waiting for memory.
     pub waiting: usize,
-    /// Requests that had to wait, since the start.
+    /// Total number of requests that had to wait.
     pub waited: u64,
-    /// Requests rejected because the wait was too long, since the start.
-    pub refused: u64,
+    /// Total number of rejected requests.
+    pub rejected: u64,
 }
 
 impl MemoryBudget {
-    /// Creates a budget. Each request may use `free_bytes` without a reservation, and waits for at most `patience` in
+    /// Creates a budget. Each request may use `free_bytes` without a reservation, and waits for at most `timeout` in
     /// total.
     #[must_use]
-    pub fn new(total_bytes: usize, free_bytes: usize, patience: Duration) -> Arc<Self> {
+    pub fn new(total_bytes: usize, free_bytes: usize, timeout: Duration) -> Arc<Self> {
         let units = (total_bytes / UNIT_BYTES).clamp(1, Semaphore::MAX_PERMITS);
         Arc::new(Self {
             total_bytes: units * UNIT_BYTES,
             free_bytes,
-            patience,
-            room: Semaphore::new(units),
-            beyond: Arc::default(),
+            timeout,
+            permits: Semaphore::new(units),
+            overdraft: Arc::default(),
             waiting: AtomicUsize::new(0),
-            refused: AtomicU64::new(0),
+            rejected: AtomicU64::new(0),
             waited: AtomicU64::new(0),
         })
     }
@@ -76,25 +76,25 @@ impl MemoryBudget {
             budget: self.clone(),
             bytes: 0,
             units: 0,
-            beyond: None,
+            overdraft: None,
             waited: Duration::ZERO,
-            of_client: None,
+            client_share: None,
         }
     }
 
-    /// Returns the size up to which a request needs no reservation, bytes.
+    /// Returns the size up to which a request needs no reservation, in bytes.
     #[must_use]
     pub const fn free_bytes(&self) -> usize {
         self.free_bytes
     }
 
-    /// Returns the time for which a request waits at most.
+    /// Returns the maximum time that a request waits for memory.
     #[must_use]
-    pub const fn patience(&self) -> Duration {
-        self.patience
+    pub const fn timeout(&self) -> Duration {
+        self.timeout
     }
 
-    /// Returns `true` if requests wait for memory.
+    /// Returns `true` if any request is waiting for memory.
     #[must_use]
     pub fn has_waiters(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
@@ -103,13 +103,13 @@ impl MemoryBudget {
     /// Returns the current usage.
     #[must_use]
     pub fn usage(&self) -> MemoryBudgetUsage {
-        let free = self.room.available_permits() * UNIT_BYTES;
+        let free = self.permits.available_permits() * UNIT_BYTES;
         MemoryBudgetUsage {
             total_bytes: self.total_bytes,
             held_bytes: self.total_bytes.saturating_sub(free),
             waiting: self.waiting.load(Ordering::Relaxed),
             waited: self.waited.load(Ordering::Relaxed),
-            refused: self.refused.load(Ordering::Relaxed),
+            rejected: self.rejected.load(Ordering::Relaxed),
         }
     }
 
@@ -123,7 +123,7 @@ impl MemoryBudget {
 
     fn take(&self, units: usize) -> bool {
         let units = u32::try_from(units).unwrap_or(u32::MAX);
-        match self.room.try_acquire_many(units) {
+        match self.permits.try_acquire_many(units) {
             Ok(permit) => {
                 permit.forget();
                 true
@@ -141,14 +141,14 @@ impl<'a> Waiter<'a> {
         let before = budget.waiting.fetch_add(1, Ordering::Relaxed);
         let waiter = Self(budget);
         if before >= WAITERS_MAX {
-            return Err(waiter.refuse());
+            return Err(waiter.reject());
         }
         budget.waited.fetch_add(1, Ordering::Relaxed);
         Ok(waiter)
     }
 
-    fn refuse(&self) -> Error {
-        self.0.refused.fetch_add(1, Ordering::Relaxed);
+    fn reject(&self) -> Error {
+        self.0.rejected.fetch_add(1, Ordering::Relaxed);
         Error::MemoryLimit
     }
 }
@@ -166,22 +166,22 @@ pub struct MemoryReservation {
     bytes: usize,
     units: usize,
     /// Permission to exceed the budget. While it is held, it covers all memory beyond `units`.
-    beyond: Option<OwnedMutexGuard<()>>,
+    overdraft: Option<OwnedMutexGuard<()>>,
     waited: Duration,
-    /// The same memory in the budget of one client.
-    of_client: Option<Box<MemoryReservation>>,
+    /// The same memory, reserved in the client's budget.
+    client_share: Option<Box<MemoryReservation>>,
 }
 
 impl MemoryReservation {
-    /// Also reserves everything in the budget of one client, which must be smaller than the shared one: so the client waits
-    /// for itself, and leaves some memory to others. The patience of each budget counts by itself.
+    /// Also reserves the memory in a per-client budget, which must be smaller than the shared one. A client then waits
+    /// for its own requests and leaves memory for other clients. Each budget's timeout applies separately.
     #[must_use]
     pub fn within(mut self, client: &Arc<MemoryBudget>) -> Self {
-        self.of_client = Some(Box::new(client.reserve()));
+        self.client_share = Some(Box::new(client.reserve()));
         self
     }
 
-    /// Returns the size of the reservation, bytes.
+    /// Returns the size of the reservation, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -190,45 +190,45 @@ impl MemoryReservation {
     /// Returns `true` if it uses memory of the shared budget.
     #[must_use]
     pub fn is_large(&self) -> bool {
-        self.units > 0 || self.beyond.is_some()
+        self.units > 0 || self.overdraft.is_some()
     }
 
     /// Returns `true` if it uses memory of the shared budget and other requests wait.
     #[must_use]
     pub fn blocks_others(&self) -> bool {
-        let of_client = self.of_client.as_deref();
+        let client_share = self.client_share.as_deref();
         self.is_large() && self.budget.has_waiters()
-            || of_client.is_some_and(MemoryReservation::blocks_others)
+            || client_share.is_some_and(MemoryReservation::blocks_others)
     }
 
     /// Grows the reservation if no wait is needed.
     #[must_use]
     pub fn try_grow(&mut self, bytes: usize) -> bool {
-        let of_client = self.of_client.as_deref_mut();
-        if of_client.is_some_and(|client| !client.try_grow(bytes)) {
+        let client_share = self.client_share.as_deref_mut();
+        if client_share.is_some_and(|client| !client.try_grow(bytes)) {
             return false;
         }
         let has_grown = self.try_grow_shared(bytes);
-        if !has_grown && let Some(client) = &mut self.of_client {
+        if !has_grown && let Some(client) = &mut self.client_share {
             client.shrink(bytes);
         }
         has_grown
     }
 
-    /// Returns `true` if the share of its client is used up. It must leave the rest of the shared budget to others then, and
-    /// can only go beyond it.
+    /// Returns `true` if the client's share is exhausted. The request must then leave the shared budget to other
+    /// clients, and can only proceed by overdrawing it.
     fn exceeds_share(&self) -> bool {
-        let of_client = self.of_client.as_deref();
-        of_client.is_some_and(|client| client.beyond.is_some())
+        let client_share = self.client_share.as_deref();
+        client_share.is_some_and(|client| client.overdraft.is_some())
     }
 
     fn try_grow_shared(&mut self, bytes: usize) -> bool {
-        let wanted = self.budget.units(self.bytes + bytes);
-        if self.beyond.is_none() && wanted > self.units {
-            if self.exceeds_share() || !self.budget.take(wanted - self.units) {
+        let needed = self.budget.units(self.bytes + bytes);
+        if self.overdraft.is_none() && needed > self.units {
+            if self.exceeds_share() || !self.budget.take(needed - self.units) {
                 return false;
             }
-            self.units = wanted;
+            self.units = needed;
         }
         self.bytes += bytes;
         true
@@ -243,18 +243,18 @@ impl MemoryReservation {
             return Ok(());
         }
 
-        if self.beyond.is_some() {
-            // Whoever may exceed the shared budget must not wait for another request of its client: that may wait for the
-            // same permission.
-            if let Some(client) = &mut self.of_client {
+        if self.overdraft.is_some() {
+            // The holder of the shared overdraft must not wait for another request of the same client, which may itself
+            // be waiting for the overdraft.
+            if let Some(client) = &mut self.client_share {
                 client.bytes += bytes;
             }
             self.bytes += bytes;
             return Ok(());
         }
 
-        // Boxed, as few calls wait, and all would have room for it.
-        if let Some(client) = &mut self.of_client {
+        // Boxed to keep this rarely taken path out of every caller's future.
+        if let Some(client) = &mut self.client_share {
             Box::pin(client.grow(bytes)).await?;
         }
 
@@ -264,7 +264,7 @@ impl MemoryReservation {
             Box::pin(self.wait_and_grow(bytes)).await
         };
         if grown.is_err()
-            && let Some(client) = &mut self.of_client
+            && let Some(client) = &mut self.client_share
         {
             client.shrink(bytes);
         }
@@ -275,29 +275,29 @@ impl MemoryReservation {
     async fn wait_and_grow(&mut self, bytes: usize) -> Result<(), Error> {
         let budget = self.budget.clone();
         let waiter = Waiter::new(&budget)?;
-        let wanted = self.budget.units(self.bytes + bytes);
-        let missing = u32::try_from(wanted - self.units).unwrap_or(u32::MAX);
-        let begun = Instant::now();
-        let deadline = begun + budget.patience.saturating_sub(self.waited);
-        let may_take = !self.exceeds_share();
+        let needed = self.budget.units(self.bytes + bytes);
+        let missing = u32::try_from(needed - self.units).unwrap_or(u32::MAX);
+        let start = Instant::now();
+        let deadline = start + budget.timeout.saturating_sub(self.waited);
+        let may_acquire = !self.exceeds_share();
 
-        let room = async {
+        let acquired = async {
             tokio::select! {
                 biased;
-                permit = budget.room.acquire_many(missing), if may_take => {
+                permit = budget.permits.acquire_many(missing), if may_acquire => {
                     // Cannot fail, as the semaphore is never closed.
                     permit.map(tokio::sync::SemaphorePermit::forget).ok();
                     None
                 }
-                place = budget.beyond.clone().lock_owned() => Some(place),
+                guard = budget.overdraft.clone().lock_owned() => Some(guard),
             }
         };
-        let room = timeout_at(deadline, room).await;
-        self.waited += begun.elapsed();
-        match room {
-            Ok(None) => self.units = wanted,
-            Ok(place) => self.beyond = place,
-            Err(_) => return Err(waiter.refuse()),
+        let acquired = timeout_at(deadline, acquired).await;
+        self.waited += start.elapsed();
+        match acquired {
+            Ok(None) => self.units = needed,
+            Ok(guard) => self.overdraft = guard,
+            Err(_) => return Err(waiter.reject()),
         }
 
         self.bytes += bytes;
@@ -306,7 +306,7 @@ impl MemoryReservation {
 
     /// Releases part of the reservation.
     pub fn shrink(&mut self, bytes: usize) {
-        if let Some(client) = &mut self.of_client {
+        if let Some(client) = &mut self.client_share {
             client.shrink(bytes);
         }
 
@@ -316,15 +316,15 @@ impl MemoryReservation {
             return;
         }
 
-        self.beyond = None;
-        self.budget.room.add_permits(self.units - needed);
+        self.overdraft = None;
+        self.budget.permits.add_permits(self.units - needed);
         self.units = needed;
     }
 }
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.budget.room.add_permits(self.units);
+        self.budget.permits.add_permits(self.units);
     }
 }
 
@@ -335,15 +335,19 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     #[tokio::test]
-    async fn small_holds_take_nothing() {
+    async fn small_reservations_are_free() {
         let budget = MemoryBudget::new(MIB, REPLY_FREE_BYTES, Duration::ZERO);
-        let mut holds: Vec<MemoryReservation> = (0..100).map(|_| budget.reserve()).collect();
-        assert!(holds.iter_mut().all(|hold| hold.try_grow(REPLY_FREE_BYTES)));
+        let mut reservations: Vec<MemoryReservation> = (0..100).map(|_| budget.reserve()).collect();
+        assert!(
+            reservations
+                .iter_mut()
+                .all(|reservation| reservation.try_grow(REPLY_FREE_BYTES))
+        );
         assert_eq!(budget.usage().held_bytes, 0);
     }
 
     #[tokio::test]
-    async fn what_is_given_back_is_there_for_others() {
+    async fn released_memory_is_reusable() {
         let budget = MemoryBudget::new(MIB, REPLY_FREE_BYTES, Duration::ZERO);
         let mut first = budget.reserve();
         assert!(first.try_grow(MIB));
@@ -356,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_may_exceed_the_budget_and_the_next_is_refused_in_the_end() {
+    async fn only_one_request_may_overdraw() {
         let budget = MemoryBudget::new(MIB, REPLY_FREE_BYTES, Duration::from_millis(50));
         let mut first = budget.reserve();
         first.grow(10 * MIB).await.expect("alone");
@@ -365,53 +369,53 @@ mod tests {
 
         let mut third = budget.reserve();
         assert_eq!(third.grow(MIB).await, Err(Error::MemoryLimit));
-        assert_eq!(budget.usage().refused, 1);
+        assert_eq!(budget.usage().rejected, 1);
 
         first.shrink(9 * MIB + MIB / 2);
         drop(second);
-        third.grow(MIB).await.expect("room again");
+        third.grow(MIB).await.expect("memory was released");
     }
 
     #[tokio::test]
-    async fn a_client_waits_for_itself_and_leaves_memory_to_others() {
+    async fn client_share_leaves_memory_for_others() {
         let budget = MemoryBudget::new(4 * MIB, 0, Duration::from_millis(50));
         let clients = [(); 2].map(|()| MemoryBudget::new(3 * MIB, 0, Duration::from_millis(50)));
-        let [mut held, mut beyond, mut waits] =
+        let [mut held, mut overdraft, mut waiting] =
             [(); 3].map(|()| budget.reserve().within(&clients[0]));
-        assert!(held.try_grow(3 * MIB) && !beyond.try_grow(MIB));
+        assert!(held.try_grow(3 * MIB) && !overdraft.try_grow(MIB));
 
-        beyond
+        overdraft
             .grow(MIB / 2)
             .await
             .expect("one may exceed its share");
-        assert_eq!(waits.grow(MIB).await, Err(Error::MemoryLimit));
+        assert_eq!(waiting.grow(MIB).await, Err(Error::MemoryLimit));
         assert!(budget.reserve().within(&clients[1]).try_grow(MIB));
 
-        drop((held, beyond));
-        assert!(waits.try_grow(3 * MIB));
-        waits.shrink(3 * MIB);
+        drop((held, overdraft));
+        assert!(waiting.try_grow(3 * MIB));
+        waiting.shrink(3 * MIB);
         assert_eq!(budget.usage().held_bytes + clients[0].usage().held_bytes, 0);
     }
 
     /// Regression test for a deadlock: every request holds a part of the budget and needs more.
     #[tokio::test]
-    async fn growing_together_never_stops_everybody() {
+    async fn concurrent_growth_does_not_deadlock() {
         let budget = MemoryBudget::new(MIB, REPLY_FREE_BYTES, Duration::from_secs(60));
         let client = || MemoryBudget::new(MIB / 4 * 3, REPLY_FREE_BYTES, Duration::from_secs(60));
         let clients = [client(), client()];
         let mut tasks = tokio::task::JoinSet::new();
         for number in 0..64 {
-            let mut hold = budget.reserve().within(&clients[number % 2]);
+            let mut reservation = budget.reserve().within(&clients[number % 2]);
             tasks.spawn(async move {
                 for _ in 0..50 {
-                    hold.grow(MIB / 16).await.expect("its turn comes");
+                    reservation.grow(MIB / 16).await.expect("no deadlock");
                     tokio::task::yield_now().await;
                 }
             });
         }
 
-        while let Some(ended) = tasks.join_next().await {
-            ended.expect("no panic");
+        while let Some(result) = tasks.join_next().await {
+            result.expect("no panic");
         }
         let usage = budget.usage();
         assert_eq!((usage.held_bytes, usage.waiting), (0, 0));

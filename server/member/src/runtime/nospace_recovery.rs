@@ -9,13 +9,14 @@ use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use crate::handle::MemberHandle;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Consecutive checks at which the store must have space, so that monitoring sees the alarm and it does not flap.
+/// Number of consecutive checks that must find space, so that monitoring sees the alarm and it does not flap.
 const CHECKS: u32 = 5;
-/// Share of the quota below which the store has space, percent.
+/// Share of the quota below which the store has space, in percent.
 const SPACE_PERCENT: i64 = 95;
 
 impl MemberHandle {
-    /// Disarms `NOSPACE` alarms until the member stops. Under compaction by size, deleting keys is enough for that.
+    /// Disarms `NOSPACE` alarms until the member stops. With size-based compaction, deleting keys is enough to clear an
+    /// alarm.
     pub async fn recover_from_nospace(self) {
         let size_max = self.shared.options.quota_bytes() / 100 * SPACE_PERCENT;
         let mut checks = 0;
@@ -46,8 +47,9 @@ impl MemberHandle {
         }
     }
 
-    /// Returns the members whose alarms this one is responsible for. Each member has its own quota and disarms its own
-    /// alarm, but any alarm stops the whole cluster: so the leader stands in for those that are down or removed.
+    /// Returns the members whose alarms this member is responsible for. Each member has its own quota and disarms its
+    /// own alarm. Because any alarm blocks the whole cluster, the leader also disarms the alarms of members that are
+    /// down or removed.
     fn alarms_to_disarm(&self) -> Vec<u64> {
         let own = self.identity().member_id.0;
         let peers = self.peers();

@@ -1,4 +1,4 @@
-//! Delivery of the replica's output: responses and events to the I/O threads, measurements to the metrics.
+//! Delivers the replica's output: responses and events to the I/O threads, and measurements to the metrics.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use kvorum_core::{ApplyResult, RequestId, StateMachine};
 use kvorum_proto::kvorumpb::{Command, command::Op};
 use parking_lot::RwLock;
 
-use crate::runtime::replica_channel::{ROOM, channel_of};
+use crate::runtime::replica_channel::{INITIAL_CAPACITY, channel_of};
 use crate::runtime::state::{MemberState, ReplicatedView};
 
 /// Store shared with readers.
@@ -27,7 +27,7 @@ impl StoreAccess for SharedStore<'_> {
 /// Counts applied commands for the metrics.
 pub(crate) struct ApplyMetricsObserver {
     shared: Arc<MemberState>,
-    begin: Instant,
+    start: Instant,
     /// Puts, deletes and transactions of this pass.
     writes: u64,
 }
@@ -36,7 +36,7 @@ impl ApplyMetricsObserver {
     pub(crate) fn new(shared: Arc<MemberState>) -> Self {
         Self {
             shared,
-            begin: Instant::now(),
+            start: Instant::now(),
             writes: 0,
         }
     }
@@ -44,20 +44,22 @@ impl ApplyMetricsObserver {
     /// Records the end of a pass.
     pub(crate) fn finish_pass(&mut self) {
         let writes = std::mem::take(&mut self.writes);
-        self.shared.meters.applied(writes);
+        self.shared.metrics.applied(writes);
     }
 }
 
 impl ApplyObserver for ApplyMetricsObserver {
     fn begin(&mut self) {
-        self.begin = Instant::now();
+        self.start = Instant::now();
     }
 
     fn auth_changed(&mut self, auth: &Arc<AuthStore>) {
         self.shared.auth.publish(auth.clone());
         // Wakes the I/O threads to check their watchers' permissions.
-        let ports = self.shared.ports.read();
-        ports.iter().for_each(|port| port.carrier.notify_one());
+        let channels = self.shared.channels.read();
+        channels
+            .iter()
+            .for_each(|channel| channel.wakeup.notify_one());
     }
 
     fn auth_event(&mut self, event: &AuthEvent) {
@@ -68,13 +70,13 @@ impl ApplyObserver for ApplyMetricsObserver {
 
     fn applied(&mut self, command: &Command, applied: &ApplyResult) {
         let end = Instant::now();
-        let took = end - std::mem::replace(&mut self.begin, end);
+        let elapsed = end - std::mem::replace(&mut self.start, end);
         let Some(op) = &command.op else { return };
-        let meters = &self.shared.meters;
-        meters.apply.record(op, applied.result.is_ok(), took);
-        meters.ops.add(&applied.ops);
+        let metrics = &self.shared.metrics;
+        metrics.apply.record(op, applied.result.is_ok(), elapsed);
+        metrics.ops.add(&applied.ops);
 
-        let leases = &meters.leases;
+        let leases = &metrics.leases;
         match (op, &applied.result) {
             (Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_), Ok(_)) => self.writes += 1,
             (_, Ok(CommandResult::LeaseGrant(granted))) => {
@@ -96,35 +98,35 @@ impl ApplyObserver for ApplyMetricsObserver {
 pub(crate) struct OutputDispatcher {
     shared: Arc<MemberState>,
     /// Responses by I/O thread. Empty between two passes.
-    answers: Vec<Vec<(RequestId, ReplicaResponse)>>,
+    responses: Vec<Vec<(RequestId, ReplicaResponse)>>,
 }
 
 impl OutputDispatcher {
     pub(crate) fn new(shared: Arc<MemberState>) -> Self {
         Self {
             shared,
-            answers: Vec::new(),
+            responses: Vec::new(),
         }
     }
 
     /// Delivers the output of one pass. Each I/O thread gets its events and responses at once.
     pub(crate) fn deliver(&mut self, out: &mut ReplicaOutput) {
         let batch = (out.events.last > 0).then(|| Arc::new(std::mem::take(&mut out.events)));
-        let ports = self.shared.ports.read();
-        self.answers.resize_with(ports.len(), Vec::new);
-        for (id, answer) in out.responses.drain(..) {
-            if matches!(answer, ReplicaResponse::Renewed(1..)) {
-                self.shared.meters.leases.renewed.inc();
+        let channels = self.shared.channels.read();
+        self.responses.resize_with(channels.len(), Vec::new);
+        for (id, response) in out.responses.drain(..) {
+            if matches!(response, ReplicaResponse::Renewed(1..)) {
+                self.shared.metrics.leases.renewed.inc();
             }
-            let port = channel_of(id, self.shared.boot);
-            if let Some(answers) = port.and_then(|port| self.answers.get_mut(port)) {
-                answers.push((id, answer));
+            let channel = channel_of(id, self.shared.boot);
+            if let Some(responses) = channel.and_then(|channel| self.responses.get_mut(channel)) {
+                responses.push((id, response));
             }
         }
 
-        for (port, answers) in ports.iter().zip(&mut self.answers) {
-            port.deliver(answers, batch.as_ref());
-            answers.shrink_to(ROOM);
+        for (channel, responses) in channels.iter().zip(&mut self.responses) {
+            channel.deliver(responses, batch.as_ref());
+            responses.shrink_to(INITIAL_CAPACITY);
         }
     }
 
@@ -157,13 +159,13 @@ impl OutputDispatcher {
             .store(is_learner, Ordering::SeqCst);
         *self.shared.view.write() = Arc::new(view);
 
-        let trust = machine.ca();
-        self.shared.trust.send_if_modified(|told| {
-            let is_news = !Arc::ptr_eq(told, trust);
-            if is_news {
-                told.clone_from(trust);
+        let ca_state = machine.ca();
+        self.shared.ca_state.send_if_modified(|current| {
+            let is_changed = !Arc::ptr_eq(current, ca_state);
+            if is_changed {
+                current.clone_from(ca_state);
             }
-            is_news
+            is_changed
         });
     }
 }

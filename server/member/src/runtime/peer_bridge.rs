@@ -1,5 +1,4 @@
-//! Connection between peer transport and replica: passes messages in both directions, and snapshots between state
-//! stores.
+//! Connects the peer transport to the replica: passes messages in both directions, and snapshots between state stores.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,19 +12,20 @@ use kvorum_proto::kvorumpb::{
     PeerMembersResponse, PeerStatusResponse, peer_request::Ask, peer_response::Told,
 };
 use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
+use tower::BoxError;
 
 use crate::cluster::identity::{known_member, member_of};
 use crate::cluster::member_replacement::{self, ReplacementHandle};
 use crate::inspect::console_queries;
 use crate::peer::{
-    LocalMember, LogProgress, PeerAsk, PeerEvent, PeerIdentity, Peers, SnapshotChunks,
-    SnapshotIntake,
+    IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, Peers, SnapshotChunks,
+    SnapshotSink,
 };
 use crate::runtime::state::{MemberState, ReplicaInput, StoreInput};
 use crate::version::CLUSTER_VERSION;
 
 /// Starts accepting connections from peers.
-pub(crate) fn begin(shared: &Arc<MemberState>, known: &[StoredMember]) {
+pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
     let peers = &shared.peers;
     let identity = PeerIdentity {
         cluster_id: shared.identity.cluster_id,
@@ -36,26 +36,26 @@ pub(crate) fn begin(shared: &Arc<MemberState>, known: &[StoredMember]) {
     // The transport is part of the state it reports to: weak references avoid a cycle.
     let weak = || Arc::downgrade(shared);
     let events = weak();
-    let asks = weak();
+    let requests = weak();
     let staging = weak();
     let progress = weak();
     let replacements = ReplacementHandle::default();
-    peers.begin(LocalMember {
+    peers.set_local_member(LocalMember {
         identity,
         events: Arc::new(move |event| {
             if let Some(shared) = events.upgrade() {
-                shared.tell_replica(ReplicaInput::Peer(Box::new(event)));
+                shared.send_to_replica(ReplicaInput::Peer(Box::new(event)));
             }
         }),
-        asks: Arc::new(move |ask| {
-            if let Some(shared) = asks.upgrade() {
-                answer(&shared, &replacements, ask);
+        requests: Arc::new(move |request| {
+            if let Some(shared) = requests.upgrade() {
+                handle_request(&shared, &replacements, request);
             }
         }),
         staging: Arc::new(move || {
             let shared = staging.upgrade().ok_or("the member is stopping")?;
             let disk = Arc::new(RealDisk::new(&shared.options.data_dir));
-            let writer = SnapshotWriter::new(disk).map_err(|e| e.to_string())?;
+            let writer = SnapshotWriter::new(disk)?;
             Ok(Box::new(writer))
         }),
         progress: Arc::new(move || {
@@ -70,7 +70,7 @@ pub(crate) fn begin(shared: &Arc<MemberState>, known: &[StoredMember]) {
     connect(peers, &known, &BTreeSet::new());
 }
 
-/// Connects to these members, unless they could not connect to this one: it has no peers then.
+/// Connects to these members. Does nothing without a peer listener, because they could not connect back.
 fn connect(peers: &Peers, members: &[Member], removed: &BTreeSet<MemberId>) {
     if peers.has_listener {
         peers.set_members(members, removed);
@@ -91,15 +91,15 @@ pub(crate) fn set_members(shared: &MemberState) {
 
 /// Sends the last flushed state to a peer. May block on the disk. `number` distinguishes the snapshots that this member
 /// sends.
-pub(crate) fn send_snapshot(shared: &MemberState, number: u64, wanted: SnapshotRequest) {
-    let SnapshotRequest { to, mut raft } = wanted;
+pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: SnapshotRequest) {
+    let SnapshotRequest { to, mut raft } = request;
     let id = shared.boot << 20 | number;
     let source = match SnapshotReader::new(shared.state.clone(), id) {
         Ok(source) => source,
         Err(error) => {
-            tracing::error!(%error, "the state cannot be sent to a peer");
+            tracing::error!(%error, "failed to create a snapshot for a peer");
             let failed = PeerEvent::SnapshotSent { to, ok: false };
-            return shared.tell_replica(ReplicaInput::Peer(Box::new(failed)));
+            return shared.send_to_replica(ReplicaInput::Peer(Box::new(failed)));
         }
     };
     let head = source.header();
@@ -113,28 +113,34 @@ pub(crate) fn send_snapshot(shared: &MemberState, number: u64, wanted: SnapshotR
     shared.peers.send_snapshot(to, raft, Box::new(source));
 }
 
-/// Answers a request of a peer or a future member.
-fn answer(shared: &Arc<MemberState>, replacements: &ReplacementHandle, mut ask: PeerAsk) {
-    if let Some(Ask::Console(request)) = ask
+/// Handles a request from a peer or a joining member.
+fn handle_request(
+    shared: &Arc<MemberState>,
+    replacements: &ReplacementHandle,
+    mut incoming: IncomingRequest,
+) {
+    if let Some(Ask::Console(request)) = incoming
         .request
         .ask
-        .take_if(|ask| matches!(ask, Ask::Console(_)))
+        .take_if(|request| matches!(request, Ask::Console(_)))
     {
-        return console_queries::receive(shared, request, ask);
+        return console_queries::receive(shared, request, incoming);
     }
 
     // A removed member may only learn that it was removed.
-    let is_gone = |id| shared.view.read().removed.contains(&id);
-    let told = match &ask.request.ask {
-        Some(Ask::Members(_) | Ask::Status(_)) if ask.from.is_some_and(is_gone) => {
+    let is_removed = |id| shared.view.read().removed.contains(&id);
+    let response = match &incoming.request.ask {
+        Some(Ask::Members(_) | Ask::Status(_)) if incoming.from.is_some_and(is_removed) => {
             Told::Refused("the member has been permanently removed from the cluster".into())
         }
         Some(Ask::Members(_)) => Told::Members(members(shared)),
         Some(Ask::Status(_)) => Told::Status(status(shared)),
-        Some(Ask::Replace(_)) => return member_replacement::answer(shared, replacements, ask),
+        Some(Ask::Replace(_)) => {
+            return member_replacement::handle_request(shared, replacements, incoming);
+        }
         Some(Ask::Console(_)) | None => Told::Refused("the request is empty".into()),
     };
-    ask.answer(told);
+    incoming.respond(response);
 }
 
 fn members(shared: &MemberState) -> PeerMembersResponse {
@@ -151,24 +157,24 @@ fn members(shared: &MemberState) -> PeerMembersResponse {
 }
 
 fn status(shared: &MemberState) -> PeerStatusResponse {
-    let p = &shared.published;
+    let published = &shared.published;
     let view = shared.view.read().clone();
     let id = shared.identity.member_id.0;
     PeerStatusResponse {
         cluster_id: shared.identity.cluster_id.0,
         member_id: id,
-        term: p.term.load(Ordering::SeqCst),
-        leader: p.leader.load(Ordering::SeqCst),
-        committed: p.committed.load(Ordering::SeqCst),
-        applied: p.applied.load(Ordering::SeqCst),
+        term: published.term.load(Ordering::SeqCst),
+        leader: published.leader.load(Ordering::SeqCst),
+        committed: published.committed.load(Ordering::SeqCst),
+        applied: published.applied.load(Ordering::SeqCst),
         server_version: CLUSTER_VERSION.into(),
         is_learner: view.members.iter().any(|m| m.id == id && m.is_learner),
     }
 }
 
 impl SnapshotChunks for SnapshotReader {
-    fn next_chunk(&mut self) -> Result<Option<Bytes>, String> {
-        Self::next_chunk(self).map_err(|e| e.to_string())
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, BoxError> {
+        Ok(Self::next_chunk(self)?)
     }
 
     fn resume(&mut self, number: u64) -> bool {
@@ -176,18 +182,18 @@ impl SnapshotChunks for SnapshotReader {
     }
 }
 
-impl SnapshotIntake for SnapshotWriter {
-    fn due(&self) -> u64 {
+impl SnapshotSink for SnapshotWriter {
+    fn next_chunk_number(&self) -> u64 {
         self.next_chunk_number()
     }
 
-    fn take(&mut self, chunk: &[u8]) -> Result<(), String> {
-        let written = self.write_chunk(chunk);
-        written.map(drop).map_err(|e| e.to_string())
+    fn write(&mut self, chunk: &[u8]) -> Result<(), BoxError> {
+        self.write_chunk(chunk)?;
+        Ok(())
     }
 
-    fn finish(self: Box<Self>) -> Result<crate::peer::Staged, String> {
-        let staged = Self::finish(*self).map_err(|e| e.to_string())?;
+    fn finish(self: Box<Self>) -> Result<crate::peer::Staged, BoxError> {
+        let staged = Self::finish(*self)?;
         Ok(Box::new(staged))
     }
 }

@@ -1,12 +1,12 @@
-//! Random numbers for ids, seeds and sessions.
+//! Random numbers for IDs, seeds and sessions.
 
 use crate::start_error::StartError;
 
-/// Returns a random number of the operating system.
+/// Returns a random number from the operating system.
 pub(crate) fn random() -> Result<u64, StartError> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|e| StartError::System {
-        what: "the system provides no random numbers",
+        what: "failed to get random numbers",
         source: std::io::Error::other(e.to_string()),
     })?;
     Ok(u64::from_be_bytes(bytes))

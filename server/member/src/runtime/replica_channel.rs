@@ -12,25 +12,24 @@ use tokio::sync::{Notify, oneshot};
 
 #[derive(Debug)]
 struct ResponseWaiter {
-    answer: oneshot::Sender<ReplicaResponse>,
-    /// Number of the timeout check before which the request was made.
+    sender: oneshot::Sender<ReplicaResponse>,
+    /// Sweep count at the time of the request.
     since: u64,
 }
 
 #[derive(Debug, Default)]
 struct InboundBatch {
-    answers: Vec<(RequestId, ReplicaResponse)>,
+    responses: Vec<(RequestId, ReplicaResponse)>,
     batches: Vec<Arc<EventBatch>>,
     /// Number of events in all batches.
     events: usize,
 }
 
-/// Maximum number of events that wait for a busy thread. Later ones are dropped: the thread detects the gap in the
-/// revisions and reads it from history.
+/// Maximum number of events queued for a busy thread. Beyond that, the queued events are dropped; the thread detects
+/// the revision gap and reads them from history.
 const EVENTS_MAX: usize = 1 << 16;
-/// Maximum number of requests or responses for which there is room before they arrive. Growing step by step copies them
-/// each time.
-pub(crate) const ROOM: usize = 64;
+/// Preallocated capacity for requests or responses, to avoid repeated reallocation.
+pub(crate) const INITIAL_CAPACITY: usize = 64;
 
 /// Channel between one I/O thread and the replica thread.
 #[derive(Debug)]
@@ -42,8 +41,8 @@ pub(crate) struct ReplicaChannel {
     outgoing: Mutex<Vec<ReplicaRequest>>,
     incoming: Mutex<InboundBatch>,
     waiters: Mutex<HashMap<RequestId, ResponseWaiter>>,
-    /// Wakes the task that transfers requests and responses.
-    pub(crate) carrier: Notify,
+    /// Wakes the dispatch task.
+    pub(crate) wakeup: Notify,
     /// Number of watchers on this thread. Without any, it receives no events.
     pub(crate) watchers: AtomicUsize,
     /// Number of proposals of this thread that wait for their result.
@@ -60,23 +59,23 @@ impl Drop for ProposalGuard<'_> {
     }
 }
 
-/// Layout of a request id: random number of this start, channel, and sequence number.
+/// A request ID consists of the boot ID, the channel number and a sequence number.
 const SEQUENCE_BITS: u32 = 36;
-const PORT_BITS: u32 = 8;
+const CHANNEL_BITS: u32 = 8;
 /// Maximum number of channels of a member.
-pub(crate) const PORTS_MAX: usize = (1 << PORT_BITS) - 1;
+pub(crate) const CHANNELS_MAX: usize = (1 << CHANNEL_BITS) - 1;
 
-/// Returns the channel of a request id, or `None` if the id is from another start or member.
+/// Returns the channel of a request ID, or `None` if the ID is from another process.
 pub(crate) fn channel_of(id: RequestId, boot: u64) -> Option<usize> {
-    if id.0 >> (SEQUENCE_BITS + PORT_BITS) != boot {
+    if id.0 >> (SEQUENCE_BITS + CHANNEL_BITS) != boot {
         return None;
     }
-    usize::try_from(id.0 >> SEQUENCE_BITS & PORTS_MAX as u64).ok()
+    usize::try_from(id.0 >> SEQUENCE_BITS & CHANNELS_MAX as u64).ok()
 }
 
-/// Reduces a random number to the bits available in request ids; never 0, which marks internal commands.
+/// Reduces a random number to the bits available in request IDs; never 0, which marks internal commands.
 pub(crate) fn boot_of(random: u64) -> u64 {
-    (random >> (SEQUENCE_BITS + PORT_BITS)).max(1)
+    (random >> (SEQUENCE_BITS + CHANNEL_BITS)).max(1)
 }
 
 impl ReplicaChannel {
@@ -89,7 +88,7 @@ impl ReplicaChannel {
             outgoing: Mutex::default(),
             incoming: Mutex::default(),
             waiters: Mutex::default(),
-            carrier: Notify::new(),
+            wakeup: Notify::new(),
             watchers: AtomicUsize::new(0),
             proposals: AtomicUsize::new(0),
         }
@@ -104,28 +103,28 @@ impl ReplicaChannel {
     fn next_id(&self) -> RequestId {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed) & ((1 << SEQUENCE_BITS) - 1);
         RequestId(
-            self.boot << (SEQUENCE_BITS + PORT_BITS) | self.number << SEQUENCE_BITS | sequence,
+            self.boot << (SEQUENCE_BITS + CHANNEL_BITS) | self.number << SEQUENCE_BITS | sequence,
         )
     }
 
-    /// Sends a request and returns the receiver for its response. All requests of one scheduler pass are sent
-    /// together, as the transfer task runs after the tasks that are ready now.
-    pub(crate) fn ask(
+    /// Sends a request and returns the receiver for its response. Requests from one scheduler pass are batched, because
+    /// the dispatch task runs after the tasks that are already runnable.
+    pub(crate) fn send(
         &self,
-        ask: impl FnOnce(RequestId) -> ReplicaRequest,
+        build: impl FnOnce(RequestId) -> ReplicaRequest,
     ) -> oneshot::Receiver<ReplicaResponse> {
-        let (answer, receiver) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let id = self.next_id();
         let since = self.sweeps.load(Ordering::Relaxed);
         self.waiters
             .lock()
-            .insert(id, ResponseWaiter { answer, since });
+            .insert(id, ResponseWaiter { sender, since });
 
         let mut outgoing = self.outgoing.lock();
-        outgoing.push(ask(id));
+        outgoing.push(build(id));
         if outgoing.len() == 1 {
             drop(outgoing);
-            self.carrier.notify_one();
+            self.wakeup.notify_one();
         }
 
         receiver
@@ -133,23 +132,23 @@ impl ReplicaChannel {
 
     pub(crate) fn take_outgoing(&self) -> Vec<ReplicaRequest> {
         let mut outgoing = self.outgoing.lock();
-        let room = Vec::with_capacity(outgoing.len().min(ROOM));
-        std::mem::replace(&mut *outgoing, room)
+        let empty = Vec::with_capacity(outgoing.len().min(INITIAL_CAPACITY));
+        std::mem::replace(&mut *outgoing, empty)
     }
 
     /// Adds responses and events. Called by the replica thread.
     pub(crate) fn deliver(
         &self,
-        answers: &mut Vec<(RequestId, ReplicaResponse)>,
+        responses: &mut Vec<(RequestId, ReplicaResponse)>,
         batch: Option<&Arc<EventBatch>>,
     ) {
         let batch = batch.filter(|_| self.watchers.load(Ordering::SeqCst) > 0);
-        if answers.is_empty() && batch.is_none() {
+        if responses.is_empty() && batch.is_none() {
             return;
         }
 
         let mut incoming = self.incoming.lock();
-        incoming.answers.append(answers);
+        incoming.responses.append(responses);
         if let Some(batch) = batch {
             if incoming.events > EVENTS_MAX {
                 incoming.batches.clear();
@@ -160,18 +159,18 @@ impl ReplicaChannel {
         }
 
         drop(incoming);
-        self.carrier.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Passes responses to the waiting requests and returns the events.
     pub(crate) fn take_incoming(&self) -> Vec<Arc<EventBatch>> {
         let incoming = std::mem::take(&mut *self.incoming.lock());
-        if !incoming.answers.is_empty() {
+        if !incoming.responses.is_empty() {
             let mut waiters = self.waiters.lock();
-            for (id, answer) in incoming.answers {
+            for (id, response) in incoming.responses {
                 if let Some(waiter) = waiters.remove(&id) {
                     // Fails if the client has disconnected.
-                    let _gone = waiter.answer.send(answer);
+                    let _ = waiter.sender.send(response);
                 }
             }
         }
@@ -179,18 +178,18 @@ impl ReplicaChannel {
         incoming.batches
     }
 
-    /// Removes requests that have waited for more than `sweeps_max` checks.
+    /// Removes requests that were canceled or have waited for more than `sweeps_max` sweeps.
     pub(crate) fn sweep(&self, sweeps_max: u64) {
         let now = self.sweeps.fetch_add(1, Ordering::Relaxed) + 1;
         let mut waiters = self.waiters.lock();
-        waiters.retain(|_, w| !w.answer.is_closed() && now - w.since <= sweeps_max);
+        waiters.retain(|_, waiter| !waiter.sender.is_closed() && now - waiter.since <= sweeps_max);
     }
 
     /// Fails all waiting requests.
     pub(crate) fn close(&self) {
         for (_, waiter) in self.waiters.lock().drain() {
-            let _gone = waiter
-                .answer
+            let _ = waiter
+                .sender
                 .send(ReplicaResponse::Rejected(Error::Stopped));
         }
     }

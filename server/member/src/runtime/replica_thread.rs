@@ -1,4 +1,5 @@
-//! Replica thread: owns the replica, shares its time with the connections to other members, and never waits for the disk.
+//! Replica thread: owns the replica, shares its runtime with the peer connections, and never waits for the disk unless
+//! it is the only member.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,59 +17,59 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use crate::cluster::rejected_data_dir;
 use crate::exit_reason::ExitReason;
 use crate::inspect::leader_changes;
-use crate::metrics::commit_timeline::CommitTimeline;
+use crate::metrics::commit_timeline::{CommitTimeline, ReplicaPass};
 use crate::peer::{PeerEvent, Staged};
 use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher, SharedStore};
 use crate::runtime::peer_bridge;
 use crate::runtime::state::{LogInput, MemberState, ReplicaInput, StoreInput};
 
-/// Size of the log entries kept in memory for peers that are slightly behind, bytes.
+/// Size of the log entries kept in memory for peers that are slightly behind, in bytes.
 pub(crate) const TAIL_BYTES: usize = 4 << 20;
-/// Number of election timeouts for which a removed leader waits at most until its peers know that the removal is
+/// Maximum number of election timeouts that a removed leader waits for its peers to learn that the removal is
 /// committed.
-const FAREWELL: u32 = 10;
-/// Size of unflushed data from which a flush does not wait for its interval, bytes.
+const REMOVAL_TIMEOUTS_MAX: u32 = 10;
+/// Amount of unflushed data that triggers an early flush.
 const FLUSH_BYTES: usize = 8 << 20;
-/// Duration of a pass after which the connections have their turn.
-const TURN: Duration = Duration::from_millis(1);
+/// A pass that takes longer than this yields to the peer connections.
+const YIELD_AFTER: Duration = Duration::from_millis(1);
 
 pub(crate) struct ReplicaThread {
     shared: Arc<MemberState>,
     replica: Replica,
     out: ReplicaOutput,
-    driver: OutputDispatcher,
-    counter: ApplyMetricsObserver,
+    dispatcher: OutputDispatcher,
+    observer: ApplyMetricsObserver,
     timeline: CommitTimeline,
     /// Last log batch passed to the log thread and not yet written, 0 for none.
     in_flight: u64,
-    /// The store thread was woken early for a flush that has not happened yet.
-    flush_called: bool,
+    /// Whether an early flush has been requested and not completed yet.
+    flush_requested: bool,
     stopping: bool,
-    /// Newest received snapshot.
+    /// Latest received snapshot.
     staged: Option<Box<StagedDatabase>>,
     /// Time at which this member learned of its removal.
     removed_at: Option<Instant>,
 }
 
 impl ReplicaThread {
-    /// Also publishes the members, so that the first question of a peer is not answered with an empty list.
+    /// Also publishes the member list, so that a peer's first request does not see an empty list.
     pub(crate) fn new(shared: Arc<MemberState>, replica: Replica) -> Self {
-        let driver = OutputDispatcher::new(shared.clone());
-        driver.publish_view(replica.state_machine());
+        let dispatcher = OutputDispatcher::new(shared.clone());
+        dispatcher.publish_view(replica.state_machine());
         let out = ReplicaOutput {
             view_changed: true,
             ..ReplicaOutput::default()
         };
 
         Self {
-            driver,
-            counter: ApplyMetricsObserver::new(shared.clone()),
+            dispatcher,
+            observer: ApplyMetricsObserver::new(shared.clone()),
             timeline: CommitTimeline::default(),
             shared,
             replica,
             out,
             in_flight: 0,
-            flush_called: false,
+            flush_requested: false,
             stopping: false,
             staged: None,
             removed_at: None,
@@ -90,7 +91,7 @@ impl ReplicaThread {
             }
 
             for input in inputs.drain(..) {
-                self.take(input);
+                self.handle_input(input);
             }
 
             if let Err(error) = self.process().await {
@@ -111,28 +112,28 @@ impl ReplicaThread {
                 pause
             };
             if !received.is_empty() && self.has_peers() {
-                // The connections of this thread take turns with the replica.
+                // Let the peer connections on this thread run.
                 tokio::task::yield_now().await;
             }
 
             let receiving = received.recv_many(&mut inputs, usize::MAX);
-            // If nothing comes, it is time for the next tick.
-            let _late = tokio::time::timeout(pause, receiving).await;
+            // A timeout means that the next tick is due.
+            let _ = tokio::time::timeout(pause, receiving).await;
         }
 
         self.shared.log.push(LogInput::Stop);
-        self.shared.close_ports();
+        self.shared.close_channels();
     }
 
-    fn take(&mut self, input: ReplicaInput) {
+    fn handle_input(&mut self, input: ReplicaInput) {
         let now_ms = self.shared.clock.now_ms();
         match input {
-            ReplicaInput::Requests(asks, at) => {
-                for ask in asks {
-                    if matches!(ask, ReplicaRequest::Propose(_)) {
+            ReplicaInput::Requests(requests, at) => {
+                for request in requests {
+                    if matches!(request, ReplicaRequest::Propose(_)) {
                         self.timeline.requested(at);
                     }
-                    self.replica.handle_request(ask, now_ms, &mut self.out);
+                    self.replica.handle_request(request, now_ms, &mut self.out);
                 }
             }
             ReplicaInput::Persisted(number) => {
@@ -143,7 +144,7 @@ impl ReplicaThread {
                 self.replica.on_persisted(number);
             }
             ReplicaInput::Flushed(index) => {
-                self.flush_called = false;
+                self.flush_requested = false;
                 self.replica.on_flushed(index);
             }
             ReplicaInput::LogReleased(index) => self.replica.on_log_released(index),
@@ -168,22 +169,22 @@ impl ReplicaThread {
             }
             PeerEvent::SnapshotAborted { from } => tracing::warn!(
                 from = format!("{:x}", from.0),
-                "a snapshot was not received completely"
+                "incoming snapshot was aborted"
             ),
             PeerEvent::SnapshotSent { to, ok } => self.replica.report_snapshot(to, ok),
             PeerEvent::Removed { by } => {
                 self.replica.on_told_removal(by, &mut self.out);
                 let by = format!("{:x}", by.0);
-                tracing::debug!(by, "a peer says that this member was removed");
+                tracing::debug!(by, "peer reported that this member was removed");
             }
         }
     }
 
     /// Processes all inputs until no work is left.
     async fn process(&mut self) -> Result<(), ApplyError> {
-        let holding =
+        let has_backpressure =
             self.shared.store.read().unflushed_bytes() > self.shared.options.unflushed_bytes_max;
-        self.replica.set_backpressure(holding);
+        self.replica.set_backpressure(has_backpressure);
         let shared = self.shared.clone();
         let store = SharedStore(&shared.store);
 
@@ -193,30 +194,32 @@ impl ReplicaThread {
                 .replica_passes
                 .fetch_add(1, Ordering::Relaxed);
 
-            let begin = Instant::now();
+            let start = Instant::now();
             let now_ms = shared.clock.now_ms();
             let before = self.replica.applied();
             let more = self
                 .replica
-                .advance(&store, &mut self.counter, now_ms, &mut self.out)?;
+                .advance(&store, &mut self.observer, now_ms, &mut self.out)?;
             let applied = self.replica.applied();
             if applied != before {
-                self.counter.finish_pass();
+                self.observer.finish_pass();
             }
 
-            self.timeline.advance(
-                (begin, Instant::now()),
-                (self.replica.node().committed().0, applied.0),
-                &shared.meters.commits,
-                &shared.recent_commits,
-            );
+            let pass = ReplicaPass {
+                start,
+                end: Instant::now(),
+                committed_index: self.replica.node().committed().0,
+                applied_index: applied.0,
+            };
+            self.timeline
+                .advance(pass, &shared.metrics.commits, &shared.recent_commits);
             self.drain()?;
             if !more {
                 break;
             }
 
-            if begin.elapsed() > TURN {
-                // With much to apply, what this pass has to send must not wait for the last one.
+            if start.elapsed() > YIELD_AFTER {
+                // With a large apply backlog, this pass's messages must not wait for the last pass.
                 tokio::task::yield_now().await;
             }
         }
@@ -228,6 +231,7 @@ impl ReplicaThread {
         Ok(())
     }
 
+    /// Executes the replica's output: log writes, peer messages, store work, and responses.
     fn drain(&mut self) -> Result<(), BackendError> {
         if self.out.install.take().is_some()
             && let Some(staged) = self.staged.take()
@@ -244,28 +248,29 @@ impl ReplicaThread {
             self.shared.store_thread.push(StoreInput::ReadLog(read));
         }
 
-        for wanted in self.out.snapshots.drain(..) {
-            // Before the next flush releases the entries that follow the snapshot.
+        for request in self.out.snapshots.drain(..) {
+            // Publish the retention first, or the next flush could release the entries that follow the snapshot.
             *self.shared.log_retention.lock() = self.replica.log_retention();
-            let wanted = StoreInput::SendSnapshot(Box::new(wanted));
-            self.shared.store_thread.push(wanted);
+            let request = StoreInput::SendSnapshot(Box::new(request));
+            self.shared.store_thread.push(request);
         }
 
         let applied = self.replica.applied().0;
-        let p = &self.shared.published;
+        let published = &self.shared.published;
 
         // Stored in this order and read in reverse, so that the applied index never exceeds the committed one.
-        p.committed
+        published
+            .committed
             .store(self.replica.node().committed().0, Ordering::SeqCst);
-        p.applied.store(applied, Ordering::SeqCst);
+        published.applied.store(applied, Ordering::SeqCst);
 
         // The store thread flushes whole entries, starting with one that contains this compaction.
         if let Some(at) = self.out.compacted.take() {
-            p.compaction.store(at, Ordering::SeqCst);
+            published.compaction.store(at, Ordering::SeqCst);
         }
 
         if let Some(leadership) = self.out.leadership.take() {
-            self.tell_leader(leadership);
+            self.publish_leadership(leadership);
         }
 
         for election in self.out.elections.drain(..) {
@@ -273,14 +278,14 @@ impl ReplicaThread {
         }
 
         if std::mem::take(&mut self.out.view_changed) {
-            self.driver.publish_view(self.replica.state_machine());
+            self.dispatcher.publish_view(self.replica.state_machine());
             peer_bridge::set_members(&self.shared);
         }
 
-        self.driver.deliver(&mut self.out);
+        self.dispatcher.deliver(&mut self.out);
         self.check_membership();
-        if !self.flush_called && self.shared.store.read().bytes_since_flush() > FLUSH_BYTES {
-            self.flush_called = true;
+        if !self.flush_requested && self.shared.store.read().bytes_since_flush() > FLUSH_BYTES {
+            self.flush_requested = true;
             self.shared.store_thread.push(StoreInput::Wake);
         }
 
@@ -305,9 +310,10 @@ impl ReplicaThread {
             MessageError::LostEntries { .. }
             | MessageError::Conflict { .. }
             | MessageError::OwnDataLost { .. } => {
-                let o = &self.shared.options;
-                let reason = rejected_data_dir::advice(self.replica.id().0, o, &error.to_string());
-                rejected_data_dir::mark_rejected(&o.data_dir, &reason);
+                let options = &self.shared.options;
+                let reason =
+                    rejected_data_dir::advice(self.replica.id().0, options, &error.to_string());
+                rejected_data_dir::mark_rejected(&options.data_dir, &reason);
                 self.shared.end(ExitReason::DataDirMismatch(reason));
             }
         }
@@ -322,9 +328,10 @@ impl ReplicaThread {
 
         // Peers must learn that the removal is committed before this member stops.
         if let Some(at) = self.removed_at {
-            let patience = self.shared.options.election_timeout;
-            let heard = self.replica.node().can_stop_after_removal() && at.elapsed() >= patience;
-            if heard || at.elapsed() >= patience * FAREWELL {
+            let timeout = self.shared.options.election_timeout;
+            let is_acknowledged =
+                self.replica.node().can_stop_after_removal() && at.elapsed() >= timeout;
+            if is_acknowledged || at.elapsed() >= timeout * REMOVAL_TIMEOUTS_MAX {
                 self.shared.end(ExitReason::Removed);
             }
         }
@@ -337,8 +344,8 @@ impl ReplicaThread {
             }
             Some(Divergence::NoMajority { index }) => tracing::error!(
                 index,
-                "the states of the members differ, and no majority agrees: compare their HashKV and replace the wrong \
-                 ones"
+                "member states have diverged and no majority agrees: compare their HashKV and replace the divergent \
+                 members"
             ),
             None => {}
         }
@@ -376,7 +383,7 @@ impl ReplicaThread {
             .push(LogInput::Reset(index, term, hard_state));
         self.replica.on_installed(machine, index, &mut self.out);
 
-        // Changes that the watchers have not received are read from history.
+        // An empty batch at the new revision makes watchers detect the gap and read the skipped changes from history.
         let revision = self.shared.store.read().current();
         self.out.events.first = revision + 1;
         self.out.events.last = revision;
@@ -387,41 +394,41 @@ impl ReplicaThread {
         self.replica.state_machine().members().iter().count() > 1
     }
 
-    /// Passes log batches to the log thread. The only member writes small ones itself: a slow disk delays no other one
-    /// there, and switching threads costs as much as the write.
+    /// Passes log batches to the log thread. A single member writes a lone batch inline: a slow disk delays no peer
+    /// there, and a thread switch costs as much as the write.
     fn write_log(&mut self) -> Result<(), StorageError> {
-        let mut groups: Vec<LogBatch> = std::mem::take(&mut self.out.log_batches);
+        let mut batches: Vec<LogBatch> = std::mem::take(&mut self.out.log_batches);
         let is_leader = self.replica.leadership().is_leader;
-        for group in &groups {
-            self.timeline.handed(group, is_leader);
+        for batch in &batches {
+            self.timeline.submitted(batch, is_leader);
         }
 
-        if let [group] = groups.as_slice()
+        if let [batch] = batches.as_slice()
             && self.replica.node().is_sole_voter()
             && !self.has_peers()
             && self.in_flight == 0
-            && crate::runtime::log_thread::write_inline(&self.shared, group)?
+            && crate::runtime::log_thread::write_inline(&self.shared, batch)?
         {
-            self.timeline.synced(group.number);
-            self.replica.on_persisted(group.number);
+            self.timeline.synced(batch.number);
+            self.replica.on_persisted(batch.number);
             return Ok(());
         }
 
-        for group in groups.drain(..) {
-            self.in_flight = group.number;
-            self.shared.log.push(LogInput::Append(group));
+        for batch in batches.drain(..) {
+            self.in_flight = batch.number;
+            self.shared.log.push(LogInput::Append(batch));
         }
 
         Ok(())
     }
 
-    fn tell_leader(&self, leadership: Leadership) {
-        let p = &self.shared.published;
-        let before = p.leader.swap(leadership.leader, Ordering::SeqCst);
-        p.term.store(leadership.term.0, Ordering::SeqCst);
+    fn publish_leadership(&self, leadership: Leadership) {
+        let published = &self.shared.published;
+        let before = published.leader.swap(leadership.leader, Ordering::SeqCst);
+        published.term.store(leadership.term.0, Ordering::SeqCst);
         if before != leadership.leader && leadership.leader != 0 {
-            p.leader_changes.fetch_add(1, Ordering::Relaxed);
-            self.shared.meters.leader_changes.inc();
+            published.leader_changes.fetch_add(1, Ordering::Relaxed);
+            self.shared.metrics.leader_changes.inc();
             tracing::info!(
                 leader = format!("{:x}", leadership.leader),
                 term = leadership.term.0,
@@ -431,20 +438,27 @@ impl ReplicaThread {
     }
 
     fn publish(&self) {
-        let p = &self.shared.published;
+        let published = &self.shared.published;
         let replica = &self.replica;
         let machine = replica.state_machine();
-        p.committed
+        published
+            .committed
             .store(replica.node().committed().0, Ordering::Relaxed);
-        p.leases
+        published
+            .leases
             .store(machine.lessor().len() as u64, Ordering::Relaxed);
-        p.pending
+        published
+            .pending
             .store(replica.pending_count() as u64, Ordering::Relaxed);
 
         let waiting_ms = replica.sync_pending_ms(self.shared.clock.now_ms());
-        p.disk_waiting_ms.store(waiting_ms, Ordering::Relaxed);
-        let free = replica.is_ready_leader() && replica.node().is_sole_voter();
-        p.reads_freely.store(free, Ordering::SeqCst);
+        published
+            .disk_waiting_ms
+            .store(waiting_ms, Ordering::Relaxed);
+        let can_skip_read_index = replica.is_ready_leader() && replica.node().is_sole_voter();
+        published
+            .skips_read_index
+            .store(can_skip_read_index, Ordering::SeqCst);
 
         let is_ready = replica.has_caught_up() && machine.cluster_version().is_some();
         self.shared

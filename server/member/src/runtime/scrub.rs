@@ -1,5 +1,5 @@
-//! Periodic scrub that reads back all stored data, so that damage is found while other members still have a copy, and
-//! not by a client or the next start.
+//! Periodic scrub that reads back all stored data, so that corruption is found while other members still have a copy,
+//! rather than by a client or at the next start.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,25 +18,25 @@ pub(crate) struct ScrubScheduler {
     /// Interval between scrubs; zero for never.
     interval: Duration,
     since: Instant,
-    round: Option<Scrubber>,
+    scrubber: Option<Scrubber>,
 }
 
 impl ScrubScheduler {
-    /// Creates a scheduler. The first scrub starts one interval later, as the start of a member reads everything.
+    /// Creates a scheduler. The first scrub starts after one interval, because startup already reads everything.
     pub(crate) fn new(interval: Duration) -> Self {
         Self {
             interval,
             since: Instant::now(),
-            round: None,
+            scrubber: None,
         }
     }
 
     /// Checks the next part if it is due.
     ///
     /// # Errors
-    /// Returns an error if data is damaged. A read error only ends the scrub; it is reported when the data is needed.
-    pub(crate) fn turn(&mut self, shared: &MemberState) -> Result<(), StorageError> {
-        let wait = match self.round {
+    /// Returns an error if data is corrupt. A read error only ends the scrub; it is reported when the data is needed.
+    pub(crate) fn tick(&mut self, shared: &MemberState) -> Result<(), StorageError> {
+        let wait = match self.scrubber {
             Some(_) => STEP_INTERVAL.min(self.interval),
             None => self.interval,
         };
@@ -45,27 +45,27 @@ impl ScrubScheduler {
         }
 
         self.since = Instant::now();
-        let Some(round) = &mut self.round else {
+        let Some(scrubber) = &mut self.scrubber else {
             let log = RealDisk::new(shared.options.data_dir.join("log"));
-            self.round = Some(Scrubber::new(shared.state.clone(), Arc::new(log)));
+            self.scrubber = Some(Scrubber::new(shared.state.clone(), Arc::new(log)));
             return Ok(());
         };
 
-        match round.step(STEP_BYTES) {
+        match scrubber.step(STEP_BYTES) {
             ScrubStep::More => return Ok(()),
             ScrubStep::Done(totals) => tracing::info!(
                 records = totals.records,
                 log_frames = totals.frames,
                 bytes = totals.bytes,
-                "checked all stored data, no damage found"
+                "scrub completed; no corruption found"
             ),
-            ScrubStep::Corrupt(damage) => return Err(damage),
+            ScrubStep::Corrupt(error) => return Err(error),
             ScrubStep::Failed(error) => {
-                tracing::warn!(%error, "the stored data could not be checked completely");
+                tracing::warn!(%error, "failed to complete scrub");
             }
         }
 
-        self.round = None;
+        self.scrubber = None;
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Installation of a received snapshot in place of the member's state, on the store thread.
+//! Installs a received snapshot in place of the member's state. Runs on the store thread.
 
 use std::sync::atomic::Ordering;
 
@@ -17,39 +17,40 @@ use crate::runtime::store_recovery;
 /// # Errors
 /// Returns an error if the disk failed or the snapshot is invalid. The member must then stop.
 pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<Index, StorageError> {
-    let p = &shared.published;
-    let note_now = || {
+    let published = &shared.published;
+    let record_install_time = || {
         let now_ms = shared.clock.now_ms().max(1);
-        p.installed_ms.store(now_ms, Ordering::SeqCst);
+        published.installed_ms.store(now_ms, Ordering::SeqCst);
     };
 
-    // Before the installation, as reads use the new file from here on, and again once the store in memory follows.
-    note_now();
+    // Reads see the new file as soon as it is installed, and must not treat missing records as corruption. The time is
+    // recorded again below, because rebuilding the in-memory store can take a while.
+    record_install_time();
 
-    // The backups must not mix the changes of both states.
-    p.removed_to.store(i64::MAX, Ordering::SeqCst);
+    // Backups must not mix changes from the old and the new state.
+    published.removed_to.store(i64::MAX, Ordering::SeqCst);
     let restored = shared.state.install(staged)?;
     let store = store_recovery::store(&shared.state, &restored, &shared.options)?;
     let machine = store_recovery::machine(&store, &restored, &shared.options);
     let interrupted = store_recovery::interrupted_compaction(&restored).unwrap_or(0);
-    note_now();
-    p.compaction.store(interrupted, Ordering::SeqCst);
+    record_install_time();
+    published.compaction.store(interrupted, Ordering::SeqCst);
 
     let revision = store.current();
     let compacted = store.compacted();
     {
-        let mut held = shared.store.write();
-        *held = store;
+        let mut guard = shared.store.write();
+        *guard = store;
         shared.auth.publish(machine.auth().clone());
     }
-    p.removed_to.store(compacted, Ordering::SeqCst);
+    published.removed_to.store(compacted, Ordering::SeqCst);
 
-    // Token events in the skipped entries are lost.
-    let forgotten = AuthEvent::AllTokensRevoked;
+    // The skipped entries may have revoked tokens, so revoke all of them.
+    let revoked = AuthEvent::AllTokensRevoked;
     shared
         .authentication
-        .on_auth_event(&forgotten, shared.clock.now_ms());
-    shared.auth.notify(&forgotten);
+        .on_auth_event(&revoked, shared.clock.now_ms());
+    shared.auth.notify(&revoked);
     shared.flushed.send_replace(restored.applied.0);
     tracing::info!(
         applied = restored.applied.0,
@@ -58,16 +59,16 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
     );
 
     let installed = ReplicaInput::Installed(Box::new(machine), restored.applied);
-    shared.tell_replica(installed);
+    shared.send_to_replica(installed);
     Ok(restored.applied)
 }
 
 /// Returns the Raft metadata of a snapshot; `None` if its configuration is unreadable.
 pub(crate) fn snapshot_metadata(head: &SnapshotHeader) -> Option<kvorumpb::SnapshotMetadata> {
-    let mark = SnapshotMetadata {
+    let metadata = SnapshotMetadata {
         index: head.index,
         term: head.term,
         conf_state: head.conf_state.clone(),
     };
-    mark.to_message().ok()
+    metadata.to_message().ok()
 }

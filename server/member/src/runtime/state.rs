@@ -40,7 +40,7 @@ use crate::runtime::batch_queue::BatchQueue;
 use crate::runtime::ca_key_store::CaKeyStore;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::MemoryBudget;
-use crate::runtime::replica_channel::{PORTS_MAX, ReplicaChannel, ReplicaRequest};
+use crate::runtime::replica_channel::{CHANNELS_MAX, ReplicaChannel, ReplicaRequest};
 
 /// Input of the replica thread.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ pub(crate) enum LogInput {
     Stop,
 }
 
-/// Instruction to the log thread: which segments are no longer needed.
+/// Specifies which log segments are no longer needed.
 #[derive(Debug)]
 pub(crate) struct LogRelease {
     pub(crate) flushed: Index,
@@ -96,8 +96,8 @@ pub(crate) enum StoreInput {
     SendSnapshot(Box<SnapshotRequest>),
     /// Read entries from the log for a peer.
     ReadLog(LogRead),
-    /// Restart the log after the installed snapshot.
-    LogBegins(Index),
+    /// The log has been reset to start after the installed snapshot.
+    LogReset(Index),
 }
 
 /// Status published by the replica thread after each pass.
@@ -109,34 +109,33 @@ pub(crate) struct PublishedStatus {
     pub(crate) applied: AtomicU64,
     pub(crate) leases: AtomicU64,
     pub(crate) pending: AtomicU64,
-    /// This member is the only voter and leads, so that reads need no confirmation.
-    pub(crate) reads_freely: AtomicBool,
+    /// Whether this member is the leader and the only voter, so that reads need no read index.
+    pub(crate) skips_read_index: AtomicBool,
     pub(crate) nospace: AtomicBool,
     /// The disk has no space for writes.
     pub(crate) disk_full: AtomicBool,
-    /// Space for puts when the disk was last measured, and what the puts since then may need of it, bytes.
+    /// Space for puts at the last measurement, and the bytes admitted since then.
     pub(crate) put_bytes_max: AtomicU64,
     pub(crate) admitted_bytes: AtomicU64,
     /// Wakes the puts that wait for the next measurement.
     pub(crate) disk_measured: Notify,
     /// Passes of the replica thread, for a watchdog.
     pub(crate) replica_passes: AtomicU64,
-    /// Start of the log write in progress, milliseconds; 0 for none.
+    /// Start of the log write in progress, in milliseconds; 0 for none.
     pub(crate) log_write_since_ms: AtomicU64,
-    /// This member is a learner.
     pub(crate) is_learner: AtomicBool,
     pub(crate) leader_changes: AtomicU64,
     /// Compact revision to be processed by the store thread, 0 for none.
     pub(crate) compaction: AtomicI64,
     /// The store thread is removing the old versions of a compaction.
     pub(crate) is_compacting: AtomicBool,
-    /// First revision that the backups still need; compactions wait until it is above theirs. 0 for none.
+    /// First revision that backups still need; compactions at or above it wait. 0 for none.
     pub(crate) needed_from: AtomicI64,
-    /// Newest revision whose changes a compaction may have removed; `i64::MAX` while a snapshot replaces the state.
+    /// Latest revision whose changes a compaction may have removed; `i64::MAX` while a snapshot replaces the state.
     pub(crate) removed_to: AtomicI64,
-    /// Time at which a snapshot last replaced the state, milliseconds; 0 for never.
+    /// Time at which a snapshot last replaced the state, in milliseconds; 0 for never.
     pub(crate) installed_ms: AtomicU64,
-    /// Age of the oldest log batch that is not yet durable, milliseconds.
+    /// Age of the oldest log batch that is not yet durable, in milliseconds.
     pub(crate) disk_waiting_ms: AtomicU64,
 }
 
@@ -144,7 +143,7 @@ pub(crate) struct PublishedStatus {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplicatedView {
     pub(crate) members: Vec<pb::Member>,
-    /// Removed members, whose ids are never used again.
+    /// Removed members, whose IDs are never used again.
     pub(crate) removed: BTreeSet<MemberId>,
     pub(crate) alarms: Vec<pb::AlarmMember>,
     pub(crate) cluster_version: Option<String>,
@@ -165,14 +164,14 @@ pub(crate) struct MemberState {
     pub(crate) replica: mpsc::UnboundedSender<ReplicaInput>,
     pub(crate) log: BatchQueue<LogInput>,
     pub(crate) log_writer: Mutex<LogWriter>,
-    /// What the peers need of the log, as of the last tick.
+    /// Log entries that peers still need, as of the last tick.
     pub(crate) log_retention: Mutex<LogRetention>,
     pub(crate) published: PublishedStatus,
     pub(crate) view: RwLock<Arc<ReplicatedView>>,
     /// Users and roles.
     pub(crate) auth: SharedAuthStore,
     /// CA state; receivers are notified of each change.
-    pub(crate) trust: watch::Sender<Arc<CaState>>,
+    pub(crate) ca_state: watch::Sender<Arc<CaState>>,
     /// Keys of the cluster CA, if there is one.
     pub(crate) ca_keys: OnceLock<Arc<CaKeyStore>>,
     /// Validity of the certificate of the client listener, if it has one.
@@ -183,21 +182,21 @@ pub(crate) struct MemberState {
     pub(crate) budget: Arc<MemoryBudget>,
     /// Memory budget for partly received requests, separate so that slow readers cannot block writers.
     pub(crate) receive_budget: Arc<MemoryBudget>,
-    pub(crate) ports: RwLock<Vec<Arc<ReplicaChannel>>>,
+    pub(crate) channels: RwLock<Vec<Arc<ReplicaChannel>>>,
     /// Watch services of all I/O threads.
     pub(crate) hubs: RwLock<Vec<Arc<WatchService>>>,
-    pub(crate) meters: MemberMetrics,
+    pub(crate) metrics: MemberMetrics,
     pub(crate) notices: Notices,
     /// Held during a compaction that makes space for writes.
     pub(crate) quota_compaction: Arc<tokio::sync::Mutex<()>>,
     pub(crate) gauges: Mutex<MetricsCollector>,
-    /// Figures and leader changes for the console.
+    /// Metrics history and leader changes for the console.
     pub(crate) recorder: Mutex<Recorder>,
     pub(crate) recent_commits: Mutex<RecentCommits>,
     pub(crate) slow_requests: Mutex<VecDeque<SlowRequest>>,
     pub(crate) lease_renewals: Mutex<RecentRenewals>,
     pub(crate) store_thread: BatchQueue<StoreInput>,
-    /// Where the console of this member receives questions of others.
+    /// Delivers queries from other members to this member's console.
     pub(crate) console_queries: Mutex<Option<mpsc::Sender<ConsoleQuery>>>,
     pub(crate) stopping: AtomicBool,
     pub(crate) ended: watch::Sender<Option<ExitReason>>,
@@ -209,7 +208,7 @@ pub(crate) struct MemberState {
     pub(crate) flushed: watch::Sender<u64>,
     /// Permits for snapshots in progress.
     pub(crate) snapshots: Arc<Semaphore>,
-    /// Permit to receive a snapshot file for a check.
+    /// Permit to upload a snapshot file for verification.
     pub(crate) snapshot_uploads: Arc<Semaphore>,
 }
 
@@ -223,13 +222,13 @@ impl MemberState {
         let time = self.wall_clock().time();
         (time.is_known && !validity.contains(time.now_s())).then(|| {
             let [from, until] = [validity.not_before_unix, validity.not_after_unix].map(|unix_s| kvorum_console_api::format::moment(unix_s * 1000));
-            format!("The certificate for clients is valid from {from} to {until} only. Renew it, or set the clock.")
+            format!("The server certificate is only valid from {from} to {until}. Renew it, or set the clock.")
         })
     }
 
     /// Passes an input to the replica, unless it has stopped.
-    pub(crate) fn tell_replica(&self, input: ReplicaInput) {
-        // Nothing is left to do for a replica that has stopped.
+    pub(crate) fn send_to_replica(&self, input: ReplicaInput) {
+        // Fails if the replica has stopped.
         let _ = self.replica.send(input);
     }
 
@@ -239,42 +238,43 @@ impl MemberState {
         self.end(ExitReason::from_storage_error(error.into(), can_rebuild));
     }
 
-    /// Stops the member. Only the first reason is logged; a removal is no failure of this member, and its owner reports it.
-    pub(crate) fn end(&self, why: ExitReason) {
+    /// Stops the member, keeping only the first reason. A removal is not logged as an error; the caller of `wait_exit`
+    /// reports it.
+    pub(crate) fn end(&self, reason: ExitReason) {
         self.stopping.store(true, Ordering::SeqCst);
-        self.ended.send_if_modified(|told| {
-            let first = told.is_none();
+        self.ended.send_if_modified(|current| {
+            let first = current.is_none();
             if first {
-                if why != ExitReason::Removed {
-                    tracing::error!(?why, "stopping this member");
+                if reason != ExitReason::Removed {
+                    tracing::error!(?reason, "stopping this member");
                 }
-                *told = Some(why);
+                *current = Some(reason);
             }
             first
         });
-        self.close_ports();
+        self.close_channels();
     }
 
     /// Creates a channel between a new I/O thread and the replica thread; `None` if there are too many.
-    pub(crate) fn open_port(&self) -> Option<Arc<ReplicaChannel>> {
-        let mut ports = self.ports.write();
-        if ports.len() == PORTS_MAX {
+    pub(crate) fn open_channel(&self) -> Option<Arc<ReplicaChannel>> {
+        let mut channels = self.channels.write();
+        if channels.len() == CHANNELS_MAX {
             return None;
         }
-        let port = Arc::new(ReplicaChannel::new(ports.len(), self.boot));
-        ports.push(port.clone());
-        Some(port)
+        let channel = Arc::new(ReplicaChannel::new(channels.len(), self.boot));
+        channels.push(channel.clone());
+        Some(channel)
     }
 
-    pub(crate) fn close_ports(&self) {
-        for port in self.ports.read().iter() {
-            port.close();
-            port.carrier.notify_one();
+    pub(crate) fn close_channels(&self) {
+        for channel in self.channels.read().iter() {
+            channel.close();
+            channel.wakeup.notify_one();
         }
     }
 
-    /// Returns `true` if a read in progress may have begun in a state that a snapshot has since replaced.
-    pub(crate) fn was_replaced_lately(&self) -> bool {
+    /// Returns `true` if a read in progress may have started before a snapshot replaced the state.
+    pub(crate) fn was_recently_replaced(&self) -> bool {
         /// Longer than any read takes.
         const WINDOW_MS: u64 = 60_000;
         let at = self.published.installed_ms.load(Ordering::SeqCst);

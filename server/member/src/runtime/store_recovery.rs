@@ -1,4 +1,4 @@
-//! Rebuilds the store in memory from the state store, at the start and after the installation of a snapshot.
+//! Rebuilds the in-memory store from the state store, at startup and after installing a snapshot.
 
 use std::sync::Arc;
 
@@ -19,20 +19,20 @@ pub(crate) fn store(
     restored: &RecoveredState,
     options: &MemberOptions,
 ) -> Result<MvccStore, StorageError> {
-    let mut restore = IndexBuilder::default();
-    let mut broken = None;
+    let mut builder = IndexBuilder::default();
+    let mut corrupt_revision = None;
     state.scan_all(|revision, tombstone, kv| match decode_meta(kv) {
-        Some(numbers) => restore.add(revision, tombstone, &numbers, kv.len()),
-        None => broken = Some(revision),
+        Some(meta) => builder.add(revision, tombstone, &meta, kv.len()),
+        None => corrupt_revision = Some(revision),
     })?;
-    if let Some(at) = broken {
+    if let Some(at) = corrupt_revision {
         return Err(state.corrupt_record(at, "is not a key-value pair"));
     }
 
     let recent_bytes = options.value_cache_bytes / 4 * 3;
     let compact = restored_compact_revision(restored);
     let applied = (restored.applied, restored.term);
-    let mut store = restore.finish(state.clone(), recent_bytes, compact, applied);
+    let mut store = builder.finish(state.clone(), recent_bytes, compact, applied);
     store.set_digest(restored_digest(restored));
     Ok(store)
 }

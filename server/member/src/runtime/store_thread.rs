@@ -1,5 +1,4 @@
-//! Store thread: flushes the state, executes compactions, preallocates log segments, and writes the figures of the
-//! console to their file.
+//! Store thread: flushes the state, runs compactions, preallocates log segments, and writes the metrics history.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use kvorum_storage::{
 use parking_lot::Mutex;
 
 use crate::clocks::monitor::ClockMonitor;
-use crate::metrics::sampler::FileWriter;
+use crate::metrics::sampler::HistoryWriter;
 use crate::runtime::catch_up::{self, SentSnapshots};
 use crate::runtime::defrag::DefragScheduler;
 use crate::runtime::free_space::{self, DiskSpace, QuotaWarning};
@@ -26,13 +25,13 @@ use crate::runtime::state::{LogInput, LogRelease, MemberState, ReplicaInput, Sto
 /// Interval between flushes under light load. Each needs an fsync, which can delay the next write of a single client.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval between checks for due work.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const QUOTA_INTERVAL: Duration = Duration::from_secs(1);
 /// Records read per lock of the store.
 const PAGE_RECORDS: usize = 4096;
 /// Keys that a compaction visits per lock.
 const COMPACT_KEYS: usize = 1000;
-/// Records removed at once. Each may take a page until the removal is durable.
+/// Maximum records removed per batch. Each may occupy a page until the removal is durable.
 const REMOVALS_MAX: usize = 1000;
 /// Pause between two steps of a compaction, for other users of the store.
 const COMPACT_PAUSE: Duration = Duration::from_millis(1);
@@ -48,21 +47,21 @@ pub(crate) struct StoreThread {
     snapshots_sent: u64,
     recent_snapshots: SentSnapshots,
     compacting: Option<(CompactionCursor, Instant)>,
-    /// Compaction that is applied and waits for a flush. Removals must not reach the disk before it: after a crash, the log
-    /// would be replayed on a state that lacks keys.
+    /// Compaction that is applied but not flushed yet. Its removals must not reach the disk first: after a crash, the
+    /// log would be replayed on a state with missing keys.
     unflushed_compaction: Option<i64>,
     /// Compaction that is flushed and waits for the one in progress.
-    decided: Option<i64>,
+    ready_compaction: Option<i64>,
     /// The disk has no space for a flush.
     full: bool,
-    /// Puts would use the space that is kept for deletes and compactions.
-    refuses_puts: bool,
+    /// Whether puts are rejected to protect the space reserved for deletes and compactions.
+    rejects_puts: bool,
     /// The disk has no space for the next log segment.
     log_full: bool,
-    soft_limit: QuotaWarning,
-    scrubbing: ScrubScheduler,
-    shrinking: DefragScheduler,
-    history: FileWriter,
+    quota_warning: QuotaWarning,
+    scrub: ScrubScheduler,
+    defrag: DefragScheduler,
+    history: HistoryWriter,
 }
 
 impl StoreThread {
@@ -71,17 +70,17 @@ impl StoreThread {
         recycler: SegmentRecycler,
         flushed: Index,
         dir: Arc<Mutex<DataDir>>,
-        history: FileWriter,
+        history: HistoryWriter,
     ) -> Self {
         shared
             .state
             .set_full_disk_wait(free_space::full_disk_wait(&shared));
 
-        // Puts may arrive before the first turn.
-        free_space::tell_space(&shared, &DiskSpace::of(&shared));
+        // Puts may arrive before the first tick.
+        free_space::publish_space(&shared, &DiskSpace::measure(&shared));
         Self {
-            scrubbing: ScrubScheduler::new(shared.options.scrub_interval),
-            shrinking: DefragScheduler::new(),
+            scrub: ScrubScheduler::new(shared.options.scrub_interval),
+            defrag: DefragScheduler::new(),
             shared,
             dir,
             recycler,
@@ -91,11 +90,11 @@ impl StoreThread {
             recent_snapshots: SentSnapshots::default(),
             compacting: None,
             unflushed_compaction: None,
-            decided: None,
+            ready_compaction: None,
             full: false,
-            refuses_puts: false,
+            rejects_puts: false,
             log_full: false,
-            soft_limit: QuotaWarning::default(),
+            quota_warning: QuotaWarning::default(),
             history,
         }
     }
@@ -104,20 +103,20 @@ impl StoreThread {
     pub(crate) fn run(mut self) {
         let mut checked = Instant::now();
         let mut flushed = Instant::now();
-        let mut woken = Vec::new();
+        let mut inputs = Vec::new();
         let mut clock = ClockMonitor::new(&self.shared);
         loop {
             let stopping = self.shared.is_stopping();
-            let woken_up = match self.take(&mut woken) {
-                Ok(woken_up) => woken_up,
+            let flush_requested = match self.handle_inputs(&mut inputs) {
+                Ok(flush_requested) => flush_requested,
                 Err(e) => return self.shared.fail(e),
             };
-            let flush = woken_up || stopping || flushed.elapsed() >= FLUSH_INTERVAL;
+            let flush = flush_requested || stopping || flushed.elapsed() >= FLUSH_INTERVAL;
             if flush {
                 flushed = Instant::now();
             }
 
-            match self.turn(flush) {
+            match self.tick(flush) {
                 Ok(()) => {}
                 Err(error) if error.is_out_of_space() && self.shared.is_stopping() => {
                     return tracing::warn!(%error, "failed to flush before stopping; the log has all changes");
@@ -125,11 +124,11 @@ impl StoreThread {
                 Err(error) => return self.shared.fail(error),
             }
 
-            self.history.turn(&self.shared);
-            clock.turn(&self.shared);
+            self.history.tick(&self.shared);
+            clock.tick(&self.shared);
             if checked.elapsed() >= QUOTA_INTERVAL {
                 checked = Instant::now();
-                self.soft_limit.look(&self.shared);
+                self.quota_warning.check(&self.shared);
             }
 
             if stopping {
@@ -139,34 +138,34 @@ impl StoreThread {
             let pause = if self.compacting.is_some() {
                 COMPACT_PAUSE
             } else {
-                self.shrinking.pause().unwrap_or(LOOK_INTERVAL)
+                self.defrag.pause().unwrap_or(POLL_INTERVAL)
             };
-            self.shared.store_thread.recv_all(&mut woken, pause);
+            self.shared.store_thread.recv_all(&mut inputs, pause);
         }
     }
 
     /// Processes the inputs. Returns `true` if a flush was requested.
-    fn take(&mut self, woken: &mut Vec<StoreInput>) -> Result<bool, BackendError> {
+    fn handle_inputs(&mut self, inputs: &mut Vec<StoreInput>) -> Result<bool, BackendError> {
         let mut wake = false;
-        for input in woken.drain(..) {
+        for input in inputs.drain(..) {
             match input {
                 StoreInput::Wake => wake = true,
-                StoreInput::LogBegins(index) => {
+                StoreInput::LogReset(index) => {
                     self.shared.state.clear_base(index)?;
                 }
-                StoreInput::SaveMembers(members) => self.remember(members)?,
-                StoreInput::SendSnapshot(wanted) => {
-                    // A newer state leaves less of the log to send.
+                StoreInput::SaveMembers(members) => self.save_members(members)?,
+                StoreInput::SendSnapshot(request) => {
+                    // A fresher snapshot leaves fewer log entries to send afterward.
                     self.flush()?;
-                    self.recent_snapshots.record(wanted.to);
-                    peer_bridge::send_snapshot(&self.shared, self.snapshots_sent, *wanted);
+                    self.recent_snapshots.record(request.to);
+                    peer_bridge::send_snapshot(&self.shared, self.snapshots_sent, *request);
                     self.snapshots_sent += 1;
                 }
                 StoreInput::ReadLog(read) => catch_up::read_log(&self.shared, read),
                 StoreInput::Install(staged) => {
                     self.compacting = None;
                     self.unflushed_compaction = None;
-                    self.decided = None;
+                    self.ready_compaction = None;
                     self.flushed =
                         crate::runtime::snapshot_install::install(&self.shared, *staged)?;
                 }
@@ -176,45 +175,45 @@ impl StoreThread {
         Ok(wake)
     }
 
-    fn remember(&self, members: Vec<StoredMember>) -> Result<(), BackendError> {
+    fn save_members(&self, members: Vec<StoredMember>) -> Result<(), BackendError> {
         let mut dir = self.dir.lock();
-        let known = dir.identity().cloned().unwrap_or_default();
-        if known.members == members {
+        let stored = dir.identity().cloned().unwrap_or_default();
+        if stored.members == members {
             return Ok(());
         }
 
-        let own = members.iter().find(|m| m.id == known.member_id);
-        let name = own.map_or(known.name.clone(), |m| m.name.clone());
-        let told = dir.set_identity(StoredIdentity {
+        let own = members.iter().find(|m| m.id == stored.member_id);
+        let name = own.map_or(stored.name.clone(), |m| m.name.clone());
+        let result = dir.set_identity(StoredIdentity {
             members,
             name,
-            ..known
+            ..stored
         });
-        match told {
+        match result {
             // The file is only for offline recovery and is written again with the next change.
             Err(DataDirError::Storage(e)) if e.is_out_of_space() => Ok(()),
             Err(DataDirError::Storage(e)) => Err(e.into()),
-            told => told.map_err(|e| BackendError::io(e.to_string())),
+            result => result.map_err(|e| BackendError::io(e.to_string())),
         }
     }
 
-    fn turn(&mut self, flush: bool) -> Result<(), StorageError> {
+    fn tick(&mut self, flush: bool) -> Result<(), StorageError> {
         let mut space = self.check_space();
         let published = &self.shared.published;
-        let decided = published.compaction.swap(0, Ordering::SeqCst);
-        if decided > 0 {
+        let new_compaction = published.compaction.swap(0, Ordering::SeqCst);
+        if new_compaction > 0 {
             published.is_compacting.store(true, Ordering::SeqCst);
-            self.unflushed_compaction = Some(decided);
+            self.unflushed_compaction = Some(new_compaction);
         }
 
         let is_due = flush || self.unflushed_compaction.is_some() || space.needs_flush();
         if is_due && self.flush()? {
-            self.decided = self.unflushed_compaction.take().or(self.decided);
+            self.ready_compaction = self.unflushed_compaction.take().or(self.ready_compaction);
             space = self.check_space();
-        } else if decided > 0 {
+        } else if new_compaction > 0 {
             tracing::warn!(
-                compact_revision = decided,
-                "a compaction waits for disk space"
+                compact_revision = new_compaction,
+                "compaction is waiting for disk space"
             );
         }
 
@@ -222,43 +221,46 @@ impl StoreThread {
             space = self.check_space();
         }
 
-        self.refuses_puts = if self.refuses_puts {
+        self.rejects_puts = if self.rejects_puts {
             !space.fits_puts_again()
         } else {
             space.for_puts() == 0
         };
-        free_space::tell_disk_full(&self.shared, self.refuses_puts || self.log_full);
-        self.scrubbing.turn(&self.shared)?;
+        free_space::set_disk_full(&self.shared, self.rejects_puts || self.log_full);
+        self.scrub.tick(&self.shared)?;
 
         // Removals need disk space.
         if self.full {
-            self.shrinking.cancel();
+            self.defrag.cancel();
             return Ok(());
         }
 
         self.compact()?;
-        let is_compacting =
-            self.compacting.is_some() || self.decided.or(self.unflushed_compaction).is_some();
+        let is_compacting = self.compacting.is_some()
+            || self
+                .ready_compaction
+                .or(self.unflushed_compaction)
+                .is_some();
         let published = &self.shared.published;
         published
             .is_compacting
             .store(is_compacting, Ordering::SeqCst);
         if self.compacting.is_none() && !self.shared.is_stopping() {
-            self.shrinking.turn(&self.shared)?;
+            self.defrag.tick(&self.shared)?;
         }
 
         Ok(())
     }
 
-    /// Preallocates the next log segment, and removes released ones. Returns `true` if files have changed. A full disk is no
-    /// error here: the log reports it when it cannot continue.
+    /// Preallocates the next log segment and removes released ones. Returns `true` if any files changed. A full disk is
+    /// not an error here; the log reports it when it cannot continue.
     fn recycle(&mut self, space: &DiskSpace) -> Result<bool, StorageError> {
         let needs_next = crate::runtime::log_thread::needs_next(&self.shared);
         let may_grow = space.fits_file(self.shared.options.log_segment_bytes);
         self.log_full = false;
 
-        // Released segments can wait until the log needs a next one, except on a nearly full disk: it rejects puts, so
-        // that this may never happen.
+        // Released segments can normally wait until the log needs a new segment. On a nearly full disk that may never
+        // happen, because puts are rejected.
         if may_grow && !needs_next {
             return Ok(false);
         }
@@ -274,8 +276,8 @@ impl StoreThread {
 
     /// Checks if the disk has space for a flush, and logs a change.
     fn check_space(&mut self) -> DiskSpace {
-        let space = DiskSpace::of(&self.shared);
-        free_space::tell_space(&self.shared, &space);
+        let space = DiskSpace::measure(&self.shared);
+        free_space::publish_space(&self.shared, &space);
         let full = !space.fits_flush();
         if self.full && !full {
             tracing::info!("the disk has space again: flushing the state");
@@ -301,7 +303,7 @@ impl StoreThread {
             return Ok(true);
         };
 
-        let begin = Instant::now();
+        let start = Instant::now();
         let pages = RecordPages {
             shared: &self.shared,
             plan: &plan,
@@ -309,14 +311,14 @@ impl StoreThread {
             page: VecDeque::new(),
         };
         let stats = self.shared.state.flush(pages, &plan.metadata)?;
-        self.shared.meters.flushed(begin.elapsed(), &stats);
+        self.shared.metrics.flushed(start.elapsed(), &stats);
         while self.shared.store.write().finish_flush(plan.to) {}
         self.flushed = plan.metadata.applied;
         self.shared.flushed.send_replace(self.flushed.0);
         self.releasable = self.flushed;
         self.release_log(&space);
         self.shared
-            .tell_replica(ReplicaInput::Flushed(self.flushed));
+            .send_to_replica(ReplicaInput::Flushed(self.flushed));
         Ok(true)
     }
 
@@ -332,10 +334,10 @@ impl StoreThread {
             let published = &self.shared.published;
             let needed_from = published.needed_from.load(Ordering::SeqCst);
             let due = self
-                .decided
+                .ready_compaction
                 .take_if(|at| needed_from == 0 || *at < needed_from);
             if let Some(at) = due {
-                // Before the first change is removed.
+                // Publish before removing anything, so that history readers can detect the gap.
                 published.removed_to.store(at, Ordering::SeqCst);
                 self.compacting = Some((CompactionCursor::new(at), Instant::now()));
             }
@@ -345,28 +347,28 @@ impl StoreThread {
             return Ok(());
         };
 
-        let meter = &self.shared.meters.compaction;
+        let metrics = &self.shared.metrics.compaction;
         let mut removed = Vec::new();
-        let begin = Instant::now();
+        let start = Instant::now();
         let more = self
             .shared
             .store
             .write()
             .compact_slice(cursor, COMPACT_KEYS, &mut removed);
-        meter.index_pause.observe(milliseconds(begin));
+        metrics.index_pause.observe(milliseconds(start));
 
-        let begin = Instant::now();
+        let start = Instant::now();
         let freed = self.remove(&removed)?;
-        meter.db_pause.observe(milliseconds(begin));
-        meter.keys.inc_by(freed.len() as u64);
+        metrics.db_pause.observe(milliseconds(start));
+        metrics.keys.inc_by(freed.len() as u64);
 
         let mut store = self.shared.store.write();
         store.record_removed_bytes(freed.into_iter());
-        if !more && let Some((done, begun)) = self.compacting.take() {
+        if !more && let Some((done, start)) = self.compacting.take() {
             store.finish_compaction(done.at);
             drop(store);
-            meter.total.observe(milliseconds(begun));
-            meter.last.set(now_s());
+            metrics.total.observe(milliseconds(start));
+            metrics.last.set(now_s());
             self.shared.compacted.send_replace(done.at);
             tracing::info!(compact_revision = done.at, "finished scheduled compaction");
         }
@@ -378,7 +380,7 @@ impl StoreThread {
         let mut freed = Vec::with_capacity(revisions.len());
         for part in revisions.chunks(REMOVALS_MAX) {
             freed.append(&mut self.shared.state.remove(part)?);
-            if self.refuses_puts {
+            if self.rejects_puts {
                 // A compaction must not use up the space that is left.
                 self.shared.state.sync_removals()?;
             }
@@ -391,7 +393,6 @@ fn milliseconds(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
 }
 
-/// Returns the seconds since 1970.
 fn now_s() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     now.map_or(0, |now| i64::try_from(now.as_secs()).unwrap_or(i64::MAX))

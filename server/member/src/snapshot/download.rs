@@ -29,26 +29,26 @@ use crate::snapshot::etcd_tables::etcd_tables;
 pub(crate) const SNAPSHOTS_MAX: usize = 4;
 /// Bytes of the file in one message, as in etcd.
 const BLOB_BYTES: usize = 32 << 10;
-/// Messages that may wait for a client.
-const WAITING_MAX: usize = 4;
-/// Disk space that must stay free for the log and the state, bytes.
+/// Maximum number of chunks queued for a client.
+const QUEUE_LEN: usize = 4;
+/// Disk space that must stay free for the log and the state, in bytes.
 const RESERVE_BYTES: u64 = 32 << 20;
 /// Bytes written between two checks of the free disk space.
-pub(crate) const LOOK_BYTES: u64 = 4 << 20;
+pub(crate) const SPACE_CHECK_BYTES: u64 = 4 << 20;
 /// Records written between two checks for a disconnected client.
-const LOOK_RECORDS: u64 = 256;
+const CANCEL_CHECK_RECORDS: u64 = 256;
 /// Version of etcd's storage layout.
 const STORAGE_VERSION: &str = "3.6.0";
 
-/// Reason for which a snapshot failed.
+/// Error from creating a snapshot.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// Rejected like any other request.
     #[error(transparent)]
-    Refused(#[from] Error),
+    Rejected(#[from] Error),
     /// Too many snapshots are in progress.
     #[error(
-        "{SNAPSHOTS_MAX} snapshots are in progress already, and each needs space on the disk; wait for one to finish"
+        "too many snapshots in progress (limit {SNAPSHOTS_MAX}, because each needs disk space); wait for one to finish"
     )]
     TooMany,
     /// The disk does not have enough space.
@@ -67,9 +67,7 @@ pub enum SnapshotError {
         free_mib: u64,
     },
     /// Acknowledged data was not flushed to the state store in time.
-    #[error(
-        "the latest writes could not be flushed in time: the disk is full or too slow; try again"
-    )]
+    #[error("timed out flushing the latest writes: the disk is full or too slow; try again")]
     FlushTimeout,
     /// The file cannot be created.
     #[error("{0}")]
@@ -113,7 +111,7 @@ impl MemberHandle {
     /// Starts a snapshot with everything acknowledged before this call.
     ///
     /// # Errors
-    /// Returns an error if the caller lacks the role root, the member is stopping, too many snapshots are in progress,
+    /// Returns an error if the caller lacks the root role, the member is stopping, too many snapshots are in progress,
     /// or the disk is too full.
     pub async fn snapshot(&self, caller: &AuthInfo) -> Result<SnapshotStream, SnapshotError> {
         self.authorize(caller, &[RequiredPermission::RootRole])?;
@@ -127,21 +125,21 @@ impl MemberHandle {
         check_space(&shared.options.data_dir, estimate(&shared))?;
         flushed(&shared).await?;
 
-        let (sender, chunks) = mpsc::channel(WAITING_MAX);
+        let (sender, chunks) = mpsc::channel(QUEUE_LEN);
         let work = move || run(shared, &sender, permit);
         let spawned = std::thread::Builder::new()
             .name("snapshot".into())
             .spawn(work);
-        spawned.map_err(|e| SnapshotError::Storage(format!("a thread cannot be started: {e}")))?;
+        spawned.map_err(|e| SnapshotError::Storage(format!("failed to start a thread: {e}")))?;
         Ok(SnapshotStream { chunks })
     }
 }
 
 /// Waits until everything visible now is flushed to the state store.
 async fn flushed(shared: &MemberState) -> Result<(), SnapshotError> {
-    let wanted = shared.store.read().visible_index().0;
+    let index = shared.store.read().visible_index().0;
     let mut done = shared.flushed.subscribe();
-    let waited = done.wait_for(|flushed| *flushed >= wanted);
+    let waited = done.wait_for(|flushed| *flushed >= index);
     shared
         .store_thread
         .push(crate::runtime::state::StoreInput::Wake);
@@ -181,41 +179,41 @@ type Sender = mpsc::Sender<Result<SnapshotChunk, SnapshotError>>;
 
 /// Creates and sends a snapshot, on its own thread.
 fn run(shared: Arc<MemberState>, sender: &Sender, permit: OwnedSemaphorePermit) {
-    let begin = Instant::now();
-    let made = write_temp_file(&shared, sender);
-    let seconds = shared.meters.disk.snapshot.clone();
+    let start = Instant::now();
+    let written = write_temp_file(&shared, sender);
+    let seconds = shared.metrics.disk.snapshot.clone();
 
-    // The rest needs no state of the member, however long the client takes.
+    // Release the member state, so that a slow client does not keep it alive.
     drop(shared);
-    let sent = made.and_then(|spooled| match spooled {
+    let sent = written.and_then(|spooled| match spooled {
         Some(spooled) => send(&spooled, sender),
         None => Ok(None),
     });
     match sent {
         Ok(Some(bytes)) => {
-            seconds.observe(begin.elapsed().as_secs_f64());
-            told(bytes, begin.elapsed());
+            seconds.observe(start.elapsed().as_secs_f64());
+            log_sent(bytes, start.elapsed());
         }
-        Ok(None) => tracing::info!("a client canceled its snapshot"),
+        Ok(None) => tracing::info!("client canceled the snapshot"),
         Err(error) => {
-            tracing::warn!(%error, "a snapshot could not be sent");
+            tracing::warn!(%error, "failed to send snapshot");
             // Fails if the client has disconnected.
-            let _gone = sender.blocking_send(Err(error));
+            let _ = sender.blocking_send(Err(error));
         }
     }
 
     drop(permit);
 }
 
-fn told(bytes: u64, took: Duration) {
+fn log_sent(bytes: u64, elapsed: Duration) {
     tracing::info!(
         total_bytes = bytes,
-        took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+        took_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
         "successfully sent database snapshot to client"
     );
 }
 
-/// Complete file on the disk.
+/// Snapshot that is fully written to a temporary file.
 struct Spooled {
     file: Arc<dyn DiskFile>,
     bytes: u64,
@@ -231,13 +229,13 @@ fn write_temp_file(
     let (file, path) = temp_file::create_unlinked(&disk)?;
     let view = shared.state.view()?;
     let mut writer = EtcdSnapshotWriter::new(file.clone(), path);
-    let mut ended = None;
-    let records = write_records(shared, sender, &view, &mut writer, &mut ended);
-    if let Some(end) = ended {
+    let mut aborted = None;
+    let records = write_records(shared, sender, &view, &mut writer, &mut aborted);
+    if let Some(end) = aborted {
         return end;
     }
 
-    let newest = records?;
+    let latest = records?;
     let restored = view.tables()?;
     writer.leases(&restored.leases)?;
     let tables = tables(shared, &restored)?;
@@ -252,50 +250,50 @@ fn write_temp_file(
     Ok(Some(Spooled {
         file,
         bytes,
-        revision: newest.max(compacted),
+        revision: latest.max(compacted),
     }))
 }
 
-/// Writes the records, and returns the revision of the last one. On an error, shutdown or disconnect the reason is stored
-/// in `ended`.
+/// Writes the records, and returns the revision of the last one. On an error, shutdown or disconnect the reason is
+/// stored in `aborted`.
 fn write_records(
     shared: &MemberState,
     sender: &Sender,
     view: &StateView<'_>,
     writer: &mut EtcdSnapshotWriter,
-    ended: &mut Option<Result<Option<Spooled>, SnapshotError>>,
+    aborted: &mut Option<Result<Option<Spooled>, SnapshotError>>,
 ) -> Result<i64, StorageError> {
     let mut count = 0u64;
-    let mut look_at = LOOK_BYTES;
+    let mut next_check = SPACE_CHECK_BYTES;
 
     // An empty store is at revision 1.
-    let mut newest = 1;
+    let mut latest = 1;
     writer.records(|out| {
         view.records(|revision, tombstone, kv| {
             count += 1;
-            if count.is_multiple_of(LOOK_RECORDS) {
+            if count.is_multiple_of(CANCEL_CHECK_RECORDS) {
                 if sender.is_closed() {
-                    *ended = Some(Ok(None));
+                    *aborted = Some(Ok(None));
                 } else if shared.is_stopping() {
-                    *ended = Some(Err(Error::Stopped.into()));
+                    *aborted = Some(Err(Error::Stopped.into()));
                 }
             }
 
-            if out.bytes() >= look_at {
-                look_at = out.bytes() + LOOK_BYTES;
+            if out.bytes() >= next_check {
+                next_check = out.bytes() + SPACE_CHECK_BYTES;
                 if let Err(full) = check_space(&shared.options.data_dir, 0) {
-                    *ended = Some(Err(full));
+                    *aborted = Some(Err(full));
                 }
             }
 
-            if ended.is_some() {
+            if aborted.is_some() {
                 return Err(StorageError::OutOfOrder("canceled a snapshot".into()));
             }
-            newest = revision.main;
+            latest = revision.main;
             out.record(revision, tombstone, kv)
         })
     })?;
-    Ok(newest)
+    Ok(latest)
 }
 
 /// Returns the metadata in etcd's form.
@@ -313,13 +311,13 @@ fn tables(
         finished_compact: kvorum_core::state_machine::restored_finished_compaction(restored),
         storage_version: Some(STORAGE_VERSION.into()),
         cluster_version: machine.cluster_version().map(full_version),
-        ca_rows: authority_rows(&machine),
+        ca_rows: ca_rows(&machine),
         ..etcd_tables(&machine)
     })
 }
 
 /// Returns the CA state that a restored cluster needs to keep its CA. The keys in it are encrypted.
-fn authority_rows(machine: &StateMachine) -> Vec<(String, Bytes)> {
+fn ca_rows(machine: &StateMachine) -> Vec<(String, Bytes)> {
     let rows = machine
         .ca()
         .for_restored_cluster()
@@ -368,11 +366,11 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
     let mut digest = Sha256Hasher::default();
     let mut sent = 0;
     while sent < bytes {
-        let left = usize::try_from(bytes - sent).unwrap_or(BLOB_BYTES);
-        let mut blob = vec![0; left.min(BLOB_BYTES)];
+        let remaining = usize::try_from(bytes - sent).unwrap_or(BLOB_BYTES);
+        let mut blob = vec![0; remaining.min(BLOB_BYTES)];
         let read = file.read_at(sent, &mut blob);
         read.map_err(|e| {
-            SnapshotError::Storage(format!("a temporary snapshot file cannot be read: {e}"))
+            SnapshotError::Storage(format!("failed to read the temporary snapshot file: {e}"))
         })?;
         digest.update(&blob);
         sent += blob.len() as u64;
@@ -393,6 +391,6 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
         blob: Bytes::copy_from_slice(&digest),
         revision,
     };
-    let taken = sender.blocking_send(Ok(last));
-    Ok(taken.is_ok().then_some(bytes))
+    let result = sender.blocking_send(Ok(last));
+    Ok(result.is_ok().then_some(bytes))
 }

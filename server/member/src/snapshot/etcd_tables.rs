@@ -1,4 +1,4 @@
-//! Tables of the state machine in the form of etcd's database file.
+//! Converts the state machine's tables to etcd's database format.
 
 use kvorum_core::StateMachine;
 use kvorum_etcd_files::bbolt::{EtcdMember, SnapshotTables};

@@ -1,5 +1,5 @@
-//! Check of a snapshot file that arrives in parts. It is stored in a temporary file meanwhile, as its pages are not read in
-//! the order in which they arrive.
+//! Verifies an uploaded snapshot file. The upload is spooled to a temporary file, because its pages are not read in
+//! order.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,21 +13,21 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::handle::MemberHandle;
 use crate::offline::{SnapshotStatus, read_status};
-use crate::snapshot::download::{LOOK_BYTES, SnapshotError, check_space};
+use crate::snapshot::download::{SPACE_CHECK_BYTES, SnapshotError, check_space};
 
 /// Maximum number of keys that are counted. Each takes up to 18 bytes of memory.
 const KEYS_MAX: usize = 4 << 20;
 
-/// Reason for which a snapshot file was not checked, or is of no use.
+/// Error from uploading or verifying a snapshot file.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum SnapshotUploadError {
-    /// The member takes no file now.
+    /// The member cannot accept an upload now.
     #[error(transparent)]
-    Refused(#[from] SnapshotError),
+    Rejected(#[from] SnapshotError),
     /// The file is too large for the disk.
     #[error("{0}")]
     TooLarge(String),
-    /// The file is damaged, incomplete or no snapshot, or cannot be read.
+    /// The file is corrupt, incomplete, unreadable or not a snapshot.
     #[error(transparent)]
     Unusable(#[from] StorageError),
 }
@@ -38,18 +38,19 @@ pub struct SnapshotUpload {
     data_dir: PathBuf,
     file: Arc<dyn DiskFile>,
     bytes: u64,
-    /// Free disk space at the beginning, bytes.
+    /// Free disk space in bytes when the upload started.
     disk_free: u64,
-    /// Size at which the free space is checked again, bytes.
-    look_at: u64,
+    /// Size at which the free space is checked again, in bytes.
+    next_check: u64,
     _permit: OwnedSemaphorePermit,
 }
 
 impl MemberHandle {
-    /// Prepares to receive a snapshot file. It may take half of the free disk space, and only one is received at a time.
+    /// Prepares to receive a snapshot file. It may take half of the free disk space, and only one is received at a
+    /// time.
     ///
     /// # Errors
-    /// Returns an error if the caller lacks the role root, the member is stopping, too many snapshots are in progress,
+    /// Returns an error if the caller lacks the root role, the member is stopping, too many snapshots are in progress,
     /// or the disk is too full.
     pub fn receive_snapshot(
         &self,
@@ -64,7 +65,7 @@ impl MemberHandle {
         let permit = self.shared.snapshot_uploads.clone().try_acquire_owned();
         let permit = permit.map_err(|_| SnapshotError::TooMany)?;
         let data_dir = self.shared.options.data_dir.clone();
-        check_space(&data_dir, LOOK_BYTES)?;
+        check_space(&data_dir, SPACE_CHECK_BYTES)?;
 
         let (file, _) = temp_file::create_unlinked(&RealDisk::new(&data_dir))?;
         Ok(SnapshotUpload {
@@ -72,7 +73,7 @@ impl MemberHandle {
             data_dir,
             file,
             bytes: 0,
-            look_at: LOOK_BYTES,
+            next_check: SPACE_CHECK_BYTES,
             _permit: permit,
         })
     }
@@ -89,14 +90,14 @@ impl SnapshotUpload {
             return Err(SnapshotUploadError::TooLarge(reason));
         }
 
-        if bytes >= self.look_at {
-            check_space(&self.data_dir, LOOK_BYTES)?;
-            self.look_at = bytes + LOOK_BYTES;
+        if bytes >= self.next_check {
+            check_space(&self.data_dir, SPACE_CHECK_BYTES)?;
+            self.next_check = bytes + SPACE_CHECK_BYTES;
         }
 
         let written = self.file.write_at(self.bytes, part);
         written.map_err(|e| {
-            SnapshotError::Storage(format!("the file cannot be stored for its check: {e}"))
+            SnapshotError::Storage(format!("failed to store the uploaded file: {e}"))
         })?;
         self.bytes = bytes;
         Ok(())
@@ -105,7 +106,7 @@ impl SnapshotUpload {
     /// Verifies the SHA-256 at the end of the file, and reads all of its pages and entries. Blocks the thread.
     ///
     /// # Errors
-    /// Returns an error if the file is damaged, incomplete or no snapshot.
+    /// Fails if the file is corrupt, incomplete or not a snapshot.
     pub fn check(self) -> Result<SnapshotStatus, SnapshotUploadError> {
         let status = read_status(self.file, "the file", ChecksumPolicy::Required, KEYS_MAX);
         Ok(status?)

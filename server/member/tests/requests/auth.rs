@@ -38,13 +38,13 @@ impl Running {
             running.change(op).await;
         }
 
-        let own = AuthInfo::internal();
+        let internal = AuthInfo::internal();
         let lease = pb::LeaseGrantRequest { id: 7, ttl: 100 };
-        let granted = running.handle.lease_grant(&own, lease).await;
+        let granted = running.handle.lease_grant(&internal, lease).await;
         granted.expect("it is new");
         for (key, lease) in [("r/a", 7), ("w/a", 0), ("secret", 0)] {
-            let put = running.handle.put(&own, put(key, lease)).await;
-            put.expect("nobody is asked yet");
+            let put = running.handle.put(&internal, put(key, lease)).await;
+            put.expect("authentication is still disabled");
         }
 
         running.change(Op::Enable(kvorumpb::AuthEnable {})).await;
@@ -108,7 +108,7 @@ fn range(key: &str, end: &str, serializable: bool) -> pb::RangeRequest {
     }
 }
 
-fn reading(key: &str) -> pb::TxnRequest {
+fn read_txn(key: &str) -> pb::TxnRequest {
     let operation = Operation::RequestRange(range(key, "", false));
     pb::TxnRequest {
         success: vec![pb::RequestOp {
@@ -118,10 +118,13 @@ fn reading(key: &str) -> pb::TxnRequest {
     }
 }
 
-/// Returns the result of every request that requires the role root.
-async fn as_root(handle: &MemberHandle, caller: &AuthInfo) -> Vec<(&'static str, Option<Error>)> {
+/// Returns the result of every request that requires the root role.
+async fn root_only_requests(
+    handle: &MemberHandle,
+    caller: &AuthInfo,
+) -> Vec<(&'static str, Option<Error>)> {
     let member = |result: Result<(), MembershipError>| match result {
-        Err(MembershipError::Refused(refused)) => Some(refused),
+        Err(MembershipError::Rejected(rejection)) => Some(rejection),
         _ => None,
     };
     let id = MemberId(5);
@@ -135,14 +138,14 @@ async fn as_root(handle: &MemberHandle, caller: &AuthInfo) -> Vec<(&'static str,
         action: pb::alarm_request::AlarmAction::Deactivate as i32,
         ..Default::default()
     };
-    let wish = Replacement {
+    let replacement = Replacement {
         old: id,
         peer_urls: urls.to_vec(),
         attempt: 0,
     };
 
     let snapshot = match handle.snapshot(caller).await {
-        Err(SnapshotError::Refused(refused)) => Some(refused),
+        Err(SnapshotError::Rejected(rejection)) => Some(rejection),
         _ => None,
     };
 
@@ -162,7 +165,7 @@ async fn as_root(handle: &MemberHandle, caller: &AuthInfo) -> Vec<(&'static str,
         ),
         (
             "replace",
-            member(handle.member_replace(caller, wish).await.map(drop)),
+            member(handle.member_replace(caller, replacement).await.map(drop)),
         ),
         ("user_list", handle.user_list(caller).await.err()),
         ("role_list", handle.role_list(caller).await.err()),
@@ -174,42 +177,45 @@ async fn as_root(handle: &MemberHandle, caller: &AuthInfo) -> Vec<(&'static str,
                 .authorize(caller, &[RequiredPermission::RootRole])
                 .err(),
         ),
-        // Last, as it outdates the caller's credentials.
+        // Last, because it makes the caller's auth revision stale.
         ("auth", handle.auth_change(caller, add("v")).await.err()),
     ]
 }
 
 #[tokio::test]
-async fn what_concerns_the_cluster_is_refused_to_all_but_root() {
+async fn cluster_requests_require_root() {
     let running = Running::with_users().await;
     let handle = &running.handle;
-    for (caller, wanted) in [
+    for (caller, expected) in [
         (AuthInfo::anonymous(), Error::UserEmpty),
         (running.caller("u"), Error::PermissionDenied),
         (running.caller("x"), Error::UserNotFound),
         (AuthInfo::user("root", 1), Error::AuthOldRevision),
     ] {
-        for (call, refused) in as_root(handle, &caller).await {
-            assert_eq!(refused, Some(wanted), "{call} by {caller:?}");
+        for (call, rejection) in root_only_requests(handle, &caller).await {
+            assert_eq!(rejection, Some(expected), "{call} by {caller:?}");
         }
     }
 
-    let own_rights = [
+    let auth_errors = [
         Error::UserEmpty,
         Error::PermissionDenied,
         Error::UserNotFound,
         Error::AuthOldRevision,
     ];
 
-    for (call, refused) in as_root(handle, &running.caller("root")).await {
+    for (call, rejection) in root_only_requests(handle, &running.caller("root")).await {
         let unknown = ["user_get", "role_get"].contains(&call);
-        let right = refused.filter(|e| own_rights.contains(e));
-        assert!(right.is_none() || unknown, "{call} by root: {refused:?}");
+        let auth_error = rejection.filter(|e| auth_errors.contains(e));
+        assert!(
+            auth_error.is_none() || unknown,
+            "{call} by root: {rejection:?}"
+        );
     }
 }
 
 #[tokio::test]
-async fn keys_are_read_and_written_by_those_who_may() {
+async fn enforces_key_permissions() {
     let running = Running::with_users().await;
     let handle = &running.handle;
     let user = running.caller("u");
@@ -221,17 +227,17 @@ async fn keys_are_read_and_written_by_those_who_may() {
 
         for (key, end) in [("w/a", ""), ("r/", "\0"), ("secret", ""), ("a", "z")] {
             assert_eq!(handle.range(&user, read(key, end)).await.err(), denied);
-            let answer = handle
+            let result = handle
                 .range_any_size(&user, read(key, end), handle.receive_budget())
                 .await;
-            assert_eq!(answer.err(), denied);
-            let pieces = handle.range_pieces(&user, read(key, end), 1 << 10).await;
-            assert_eq!(pieces.err(), denied);
+            assert_eq!(result.err(), denied);
+            let stream = handle.range_stream(&user, read(key, end), 1 << 10).await;
+            assert_eq!(stream.err(), denied);
         }
     }
 
-    assert_eq!(handle.txn(&user, reading("r/a")).await.err(), None);
-    assert_eq!(handle.txn(&user, reading("w/a")).await.err(), denied);
+    assert_eq!(handle.txn(&user, read_txn("r/a")).await.err(), None);
+    assert_eq!(handle.txn(&user, read_txn("w/a")).await.err(), denied);
     assert_eq!(handle.put(&user, put("w/b", 0)).await.err(), None);
     assert_eq!(handle.put(&user, put("r/a", 0)).await.err(), denied);
     assert_eq!(handle.put(&user, put("w/b", 7)).await.err(), denied);
@@ -249,27 +255,27 @@ async fn keys_are_read_and_written_by_those_who_may() {
     assert_eq!(handle.key_history(&user, b"r/a").err(), None);
     assert_eq!(handle.key_history(&user, b"secret").err(), denied);
 
-    let nobody = AuthInfo::anonymous();
+    let anonymous = AuthInfo::anonymous();
     let empty = Some(Error::UserEmpty);
     let all = range("\0", "\0", true);
-    assert_eq!(handle.range(&nobody, all).await.err(), empty);
-    assert_eq!(handle.put(&nobody, put("w/b", 0)).await.err(), empty);
+    assert_eq!(handle.range(&anonymous, all).await.err(), empty);
+    assert_eq!(handle.put(&anonymous, put("w/b", 0)).await.err(), empty);
 
-    let nothing = pb::TxnRequest::default();
-    assert_eq!(handle.txn(&nobody, nothing).await.err(), empty);
+    let empty_txn = pb::TxnRequest::default();
+    assert_eq!(handle.txn(&anonymous, empty_txn).await.err(), empty);
 }
 
 #[tokio::test]
-async fn leases_and_lists_are_for_those_who_are_somebody() {
+async fn lease_and_list_requests_require_authentication() {
     let running = Running::with_users().await;
     let handle = &running.handle;
     let user = running.caller("u");
-    let nobody = AuthInfo::anonymous();
+    let anonymous = AuthInfo::anonymous();
     let denied = Some(Error::PermissionDenied);
     let empty = Some(Error::UserEmpty);
     let client = Arc::default();
     let keep = pb::LeaseKeepAliveRequest { id: 7 };
-    let left = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
+    let time_to_live = pb::LeaseTimeToLiveRequest { id: 7, keys: true };
     let grant = pb::LeaseGrantRequest { id: 8, ttl: 100 };
     let revoke = pb::LeaseRevokeRequest { id: 7 };
     assert_eq!(handle.lease_grant(&user, grant).await.err(), None);
@@ -277,37 +283,49 @@ async fn leases_and_lists_are_for_those_who_are_somebody() {
         handle.lease_keep_alive(&user, &client, keep).await.err(),
         denied
     );
-    assert_eq!(handle.lease_time_to_live(&user, left).await.err(), None);
+    assert_eq!(
+        handle.lease_time_to_live(&user, time_to_live).await.err(),
+        None
+    );
     assert_eq!(handle.lease_leases(&user).await.err(), None);
     assert_eq!(handle.lease_revoke(&user, revoke).await.err(), denied);
     assert_eq!(handle.member_list(&user, true).await.err(), None);
     assert!(handle.client_status(&user).is_ok());
 
-    let look = pb::AlarmRequest::default();
-    assert_eq!(handle.alarm(&user, look).await.err(), None);
-    assert_eq!(handle.lease_grant(&nobody, grant).await.err(), empty);
+    let list_alarms = pb::AlarmRequest::default();
+    assert_eq!(handle.alarm(&user, list_alarms).await.err(), None);
+    assert_eq!(handle.lease_grant(&anonymous, grant).await.err(), empty);
     assert_eq!(
-        handle.lease_keep_alive(&nobody, &client, keep).await.err(),
+        handle
+            .lease_keep_alive(&anonymous, &client, keep)
+            .await
+            .err(),
         empty
     );
-    assert_eq!(handle.lease_time_to_live(&nobody, left).await.err(), empty);
-    assert_eq!(handle.lease_leases(&nobody).await.err(), empty);
-    assert_eq!(handle.lease_revoke(&nobody, revoke).await.err(), empty);
-    assert_eq!(handle.member_list(&nobody, false).await.err(), empty);
-    assert_eq!(handle.client_status(&nobody).err(), empty);
-    assert_eq!(handle.alarm(&nobody, look).await.err(), empty);
+    assert_eq!(
+        handle
+            .lease_time_to_live(&anonymous, time_to_live)
+            .await
+            .err(),
+        empty
+    );
+    assert_eq!(handle.lease_leases(&anonymous).await.err(), empty);
+    assert_eq!(handle.lease_revoke(&anonymous, revoke).await.err(), empty);
+    assert_eq!(handle.member_list(&anonymous, false).await.err(), empty);
+    assert_eq!(handle.client_status(&anonymous).err(), empty);
+    assert_eq!(handle.alarm(&anonymous, list_alarms).await.err(), empty);
 }
 
 #[tokio::test]
-async fn users_see_themselves() {
+async fn user_can_read_own_roles() {
     let running = Running::with_users().await;
     let handle = &running.handle;
     let user = running.caller("u");
-    let got = handle.user_get(&user, "u").await.expect("oneself");
-    assert_eq!(got.roles, ["r"]);
+    let response = handle.user_get(&user, "u").await.expect("oneself");
+    assert_eq!(response.roles, ["r"]);
 
-    let got = handle.role_get(&user, "r").await.expect("an own role");
-    assert_eq!(got.perm.len(), 2);
+    let response = handle.role_get(&user, "r").await.expect("an own role");
+    assert_eq!(response.perm.len(), 2);
     let root = running.caller("root");
     let users = handle.user_list(&root).await.expect("by root").users;
     assert_eq!(users, ["root", "u"]);
@@ -329,11 +347,11 @@ fn create(key: &str, end: &str) -> pb::WatchRequest {
 
 async fn next(stream: &mut WatchStream) -> pb::WatchResponse {
     let frame = stream.next().await.expect("the member runs");
-    pb::WatchResponse::decode(frame.head.chain(frame.body)).expect("the member's own")
+    pb::WatchResponse::decode(frame.head.chain(frame.body)).expect("a valid response")
 }
 
 #[tokio::test]
-async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
+async fn watch_requires_permission_for_its_lifetime() {
     let running = Running::with_users().await;
     let handle = &running.handle;
     let mut stream = handle.watch(ClientOrigin::default(), usize::MAX);
@@ -361,16 +379,16 @@ async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
         ),
     ] {
         stream.request(caller, request);
-        let refused = next(&mut stream).await;
+        let rejection = next(&mut stream).await;
         let reason = format!("rpc error: code = {reason}");
-        assert_eq!((refused.watch_id, refused.cancel_reason), (-1, reason));
-        assert!(refused.created && refused.canceled);
+        assert_eq!((rejection.watch_id, rejection.cancel_reason), (-1, reason));
+        assert!(rejection.created && rejection.canceled);
     }
 
-    stream.request_refused(Error::InvalidAuthToken, create("r/a", ""));
-    let refused = next(&mut stream).await;
+    stream.request_unauthenticated(Error::InvalidAuthToken, create("r/a", ""));
+    let rejection = next(&mut stream).await;
     assert!(
-        refused
+        rejection
             .cancel_reason
             .ends_with("etcdserver: invalid auth token")
     );
@@ -380,9 +398,9 @@ async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
 
     // Unrelated changes do not cancel the watcher.
     running.change(add("v")).await;
-    let own = AuthInfo::internal();
+    let internal = AuthInfo::internal();
     handle
-        .put(&own, put("r/b", 0))
+        .put(&internal, put("r/b", 0))
         .await
         .expect("by the member");
     assert_eq!(next(&mut stream).await.events.len(), 1);
@@ -390,14 +408,17 @@ async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
     // Events written after the permission was revoked are not delivered.
     running.change(revoke("r/", "r0")).await;
     handle
-        .put(&own, put("r/c", 0))
+        .put(&internal, put("r/c", 0))
         .await
         .expect("by the member");
 
-    let ended = next(&mut stream).await;
-    assert!(ended.canceled && ended.events.is_empty(), "{ended:?}");
+    let response = next(&mut stream).await;
     assert!(
-        ended
+        response.canceled && response.events.is_empty(),
+        "{response:?}"
+    );
+    assert!(
+        response
             .cancel_reason
             .ends_with("etcdserver: permission denied")
     );
@@ -405,7 +426,7 @@ async fn a_watch_begins_and_lasts_only_as_long_as_it_is_allowed() {
 }
 
 #[tokio::test]
-async fn a_watch_of_nobody_ends_when_authentication_is_switched_on() {
+async fn enabling_auth_cancels_anonymous_watch() {
     let running = Running::with_users().await;
     running.change(Op::Disable(kvorumpb::AuthDisable {})).await;
     let mut stream = running.handle.watch(ClientOrigin::default(), usize::MAX);
@@ -413,39 +434,39 @@ async fn a_watch_of_nobody_ends_when_authentication_is_switched_on() {
     assert!(!next(&mut stream).await.canceled);
 
     running.change(Op::Enable(kvorumpb::AuthEnable {})).await;
-    let ended = next(&mut stream).await;
-    assert!(ended.canceled, "{ended:?}");
+    let response = next(&mut stream).await;
+    assert!(response.canceled, "{response:?}");
     assert!(
-        ended
+        response
             .cancel_reason
             .ends_with("etcdserver: user name is empty")
     );
 }
 
 #[tokio::test]
-async fn users_roles_and_the_switch_outlive_the_process() {
+async fn auth_state_survives_restart() {
     let mut running = Running::with_users().await;
     let before = running.handle.auth();
     for _ in 0..2 {
-        running = running.again().await;
+        running = running.restart().await;
         assert_eq!(running.handle.auth(), before);
         assert!(running.handle.is_auth_enabled());
-        let nobody = running
+        let anonymous = running
             .handle
             .put(&AuthInfo::anonymous(), put("w/b", 0))
             .await;
-        assert_eq!(nobody.err(), Some(Error::UserEmpty));
+        assert_eq!(anonymous.err(), Some(Error::UserEmpty));
     }
 }
 
 #[tokio::test]
-async fn tokens_are_announced_in_order_and_without_themselves() {
+async fn token_events_arrive_in_order() {
     let running = Running::with_users().await;
     let handle = &running.handle;
-    let heard: Arc<Mutex<Vec<AuthEvent>>> = Arc::default();
-    let listener = heard.clone();
+    let events: Arc<Mutex<Vec<AuthEvent>>> = Arc::default();
+    let listener = events.clone();
     handle.on_auth_event(Box::new(move |event| {
-        listener.lock().expect("nobody panics").push(event.clone());
+        listener.lock().expect("not poisoned").push(event.clone());
     }));
 
     let now = handle.auth().revision();
@@ -456,7 +477,7 @@ async fn tokens_are_announced_in_order_and_without_themselves() {
 
     running.change(Op::UserDelete("u".into())).await;
     running.change(Op::Disable(kvorumpb::AuthDisable {})).await;
-    let wanted = [
+    let expected = [
         AuthEvent::TokenIssued {
             user: "u".into(),
             token_sha256: [3; 32],
@@ -465,19 +486,19 @@ async fn tokens_are_announced_in_order_and_without_themselves() {
         AuthEvent::UserTokensRevoked("u".into()),
         AuthEvent::AllTokensRevoked,
     ];
-    assert_eq!(*heard.lock().expect("nobody panics"), wanted);
+    assert_eq!(*events.lock().expect("not poisoned"), expected);
 }
 
 #[tokio::test]
-async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
+async fn lease_and_lock_reports_respect_key_permissions() {
     let running = Running::with_users().await;
     let handle = &running.handle;
-    let own = AuthInfo::internal();
+    let internal = AuthInfo::internal();
     let lease = pb::LeaseGrantRequest { id: 0x1a, ttl: 100 };
-    assert_eq!(handle.lease_grant(&own, lease).await.err(), None);
+    assert_eq!(handle.lease_grant(&internal, lease).await.err(), None);
 
     for (key, lease) in [("r/lock/7", 7), ("secret/lock/1a", 0x1a)] {
-        assert_eq!(handle.put(&own, put(key, lease)).await.err(), None);
+        assert_eq!(handle.put(&internal, put(key, lease)).await.err(), None);
     }
 
     let client = Arc::new(ClientOrigin {
@@ -485,28 +506,31 @@ async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
         ..ClientOrigin::default()
     });
     let keep = pb::LeaseKeepAliveRequest { id: 7 };
-    let renewed = handle.lease_keep_alive(&own, &client, keep).await;
-    assert_eq!(renewed.map(|it| it.ttl), Ok(100));
+    let renewed = handle.lease_keep_alive(&internal, &client, keep).await;
+    assert_eq!(renewed.map(|item| item.ttl), Ok(100));
 
     let renewals = handle.lease_renewals(&[0x1a, 7]);
     let agents: Vec<_> = renewals
         .iter()
-        .map(|it| it.as_ref().map(|it| &*it.client.user_agent))
+        .map(|item| item.as_ref().map(|item| &*item.client.user_agent))
         .collect();
     assert_eq!(agents, [None, Some("test")]);
 
     for (caller, leases, locks) in [
         (running.caller("u"), 1, &["r/lock"][..]),
-        (own, 2, &["r/lock", "secret/lock"]),
+        (internal, 2, &["r/lock", "secret/lock"]),
     ] {
-        let report = handle.lease_report(&caller, None).await.expect("it leads");
+        let report = handle
+            .lease_report(&caller, None)
+            .await
+            .expect("the member is the leader");
         assert_eq!((report.total, report.keys), (2, 3));
         assert_eq!(report.leases.len(), leases, "{report:?}");
 
         let hidden = handle.lease_report(&caller, Some(vec![0x1a])).await;
-        assert_eq!(hidden.map(|it| it.leases.len()), Ok(leases - 1));
+        assert_eq!(hidden.map(|item| item.leases.len()), Ok(leases - 1));
         let report = handle.lock_report(&caller).expect("it reads");
-        let names = report.locks.iter().map(|it| it.name.text.as_deref());
+        let names = report.locks.iter().map(|item| item.name.text.as_deref());
         let names: Vec<_> = names.flatten().collect();
         assert_eq!(names, locks);
 
@@ -515,8 +539,8 @@ async fn leases_and_locks_are_shown_to_those_who_may_read_their_keys() {
         assert_eq!(place.lease_id, "0000000000000007");
     }
 
-    let nobody = AuthInfo::anonymous();
+    let anonymous = AuthInfo::anonymous();
     let empty = Some(Error::UserEmpty);
-    assert_eq!(handle.lease_report(&nobody, None).await.err(), empty);
-    assert_eq!(handle.lock_report(&nobody).err(), empty);
+    assert_eq!(handle.lease_report(&anonymous, None).await.err(), empty);
+    assert_eq!(handle.lock_report(&anonymous).err(), empty);
 }

@@ -1,4 +1,4 @@
-//! Search and jumps among the keys of a running member.
+//! Key search on a running member.
 
 use kvorum_member::AuthInfo;
 use kvorum_member::key_search::KeySearchRequest;
@@ -21,36 +21,36 @@ impl Running {
             ..Default::default()
         };
         let written = self.handle.txn(&AuthInfo::internal(), request).await;
-        written.expect("there is room");
+        written.expect("the write succeeds");
     }
 }
 
-/// Returns the matches of all pieces, and the number of searched keys.
+/// Returns the matches of all pages, and the number of searched keys.
 async fn search(running: &Running, mut request: KeySearchRequest) -> (Vec<Vec<u8>>, u64) {
     let mut keys = Vec::new();
     let mut searched = 0;
     loop {
-        let piece = running.handle.search_keys(&AuthInfo::internal(), &request);
-        let piece = piece.expect("the revision is readable");
-        assert!(piece.matches.len() <= request.limit);
+        let page = running.handle.search_keys(&AuthInfo::internal(), &request);
+        let page = page.expect("the revision is readable");
+        assert!(page.matches.len() <= request.limit);
 
-        keys.extend(piece.matches.iter().map(|it| it.pair.key.to_vec()));
-        searched += piece.searched;
-        let Some(next) = piece.next else {
+        keys.extend(page.matches.iter().map(|found| found.pair.key.to_vec()));
+        searched += page.searched;
+        let Some(next) = page.next else {
             return (keys, searched);
         };
 
-        assert!(next > request.from, "a piece advances");
-        (request.from, request.revision) = (next, piece.revision);
+        assert!(next > request.from, "each page advances");
+        (request.from, request.revision) = (next, page.revision);
 
-        // Later pieces see the state of the first one.
+        // Later pages are read at the first page's revision.
         let late = format!("app/late{searched:05}/NEEDLE").into_bytes();
         running.put(vec![(late, b"needle".to_vec())]).await;
     }
 }
 
 #[tokio::test]
-async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
+async fn paged_search_finds_each_match_once() {
     let running = Running::start().await;
     let words: [&[u8]; 6] = [
         b"NeedLe",
@@ -69,8 +69,8 @@ async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
         pairs.push((key, [b"value ", word(5), &vec![b'.'; number % 50]].concat()));
     }
 
-    for some in pairs.chunks(100) {
-        running.put(some.to_vec()).await;
+    for chunk in pairs.chunks(100) {
+        running.put(chunk.to_vec()).await;
     }
 
     pairs.sort();
@@ -82,7 +82,7 @@ async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
         };
         let matches =
             |(key, value): &&(Vec<u8>, Vec<u8>)| contains(key) || in_values && contains(value);
-        let wanted: Vec<_> = pairs
+        let expected: Vec<_> = pairs
             .iter()
             .filter(matches)
             .map(|(key, _)| key.clone())
@@ -97,19 +97,19 @@ async fn a_search_in_pieces_finds_every_part_of_keys_and_values_once() {
             ..KeySearchRequest::default()
         };
 
-        // Keys that were written during the first round are no part of the second.
+        // Exclude the keys that were written during the first round.
         let request = KeySearchRequest {
             revision: 19,
             ..request
         };
         let (found, searched) = search(&running, request).await;
-        assert_eq!(found, wanted);
+        assert_eq!(found, expected);
         assert_eq!(searched, pairs.len() as u64);
     }
 }
 
 #[tokio::test]
-async fn a_match_in_a_long_value_is_shown_with_what_surrounds_it() {
+async fn match_in_long_value_includes_context() {
     let running = Running::start().await;
     let value = ["ä".repeat(5000), "needle".to_owned(), ".".repeat(5000)].concat();
     running
@@ -125,9 +125,9 @@ async fn a_match_in_a_long_value_is_shown_with_what_surrounds_it() {
     };
     let found = running.handle.search_keys(&AuthInfo::internal(), &request);
     let found = found.expect("the revision is readable").matches;
-    let shown = String::from_utf8(found[0].pair.value.to_vec()).expect("no character is cut");
+    let excerpt = String::from_utf8(found[0].pair.value.to_vec()).expect("no character is cut");
     assert_eq!(
-        shown,
+        excerpt,
         ["ä".repeat(15), "needle".to_owned(), ".".repeat(24)].concat()
     );
     assert_eq!(found[0].value_bytes, value.len());

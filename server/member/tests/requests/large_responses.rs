@@ -1,4 +1,4 @@
-//! Responses for which there is no memory.
+//! Responses that exceed the memory budget.
 
 use std::time::Duration;
 
@@ -8,15 +8,18 @@ use pb::request_op::Request;
 
 use super::Running;
 
-/// Clients repeat a request that was refused, and this one would be applied twice.
+/// Clients retry a rejected request, which would apply this write twice.
 #[tokio::test]
-async fn an_applied_write_without_memory_for_its_response_times_out() {
+async fn applied_write_times_out_without_response_memory() {
     let running = Running::start().await;
     let handle = &running.handle;
     let caller = AuthInfo::internal();
     let client = MemoryBudget::new(1024, 0, Duration::ZERO);
     let mut unread = client.reserve();
-    unread.grow(1 << 20).await.expect("one may go beyond");
+    unread
+        .grow(1 << 20)
+        .await
+        .expect("one request may overdraw");
 
     let get = pb::RangeRequest {
         key: "k".into(),
@@ -28,15 +31,19 @@ async fn an_applied_write_without_memory_for_its_response_times_out() {
         ..Default::default()
     };
     let operations = [Request::RequestPut(put), Request::RequestRange(get.clone())];
-    let operations = operations.map(|it| pb::RequestOp { request: Some(it) });
+    let operations = operations.map(|request| pb::RequestOp {
+        request: Some(request),
+    });
     let txn = pb::TxnRequest {
         success: operations.into(),
         ..Default::default()
     };
 
-    let answer = handle.txn_answer(&caller, txn, Some(&client)).await;
+    let result = handle
+        .txn_with_reservation(&caller, txn, Some(&client))
+        .await;
 
-    assert_eq!(answer.err(), Some(Error::Timeout));
+    assert_eq!(result.err(), Some(Error::Timeout));
     let found = handle.range(&caller, get).await.expect("it is read");
     assert_eq!(found.count, 1);
 }

@@ -33,7 +33,7 @@ impl Running {
         };
         let peers = Peers::start(PeerOptions::default()).expect("a thread");
         let member = Member::start(options, peers).expect("a member starts");
-        let handle = member.spawn_handle().expect("a port");
+        let handle = member.spawn_handle().expect("a handle");
         member.ready().await;
 
         Self {
@@ -44,7 +44,7 @@ impl Running {
     }
 
     /// Restarts the member with its data directory.
-    async fn again(mut self) -> Self {
+    async fn restart(mut self) -> Self {
         self.member.take().expect("it runs").stop();
         Self::start_in(std::mem::take(&mut self.directory)).await
     }
@@ -55,7 +55,7 @@ impl Drop for Running {
         if let Some(member) = self.member.take() {
             member.stop();
             // Each test has its own directory.
-            let _left = std::fs::remove_dir_all(&self.directory);
+            let _ = std::fs::remove_dir_all(&self.directory);
         }
     }
 }

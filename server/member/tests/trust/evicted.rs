@@ -1,4 +1,4 @@
-//! Access of a machine whose member was removed and that still has all its keys.
+//! Access by a removed member that still has all of its keys.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,9 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_core::ca::member_issuer_name;
 use kvorum_member::ca::{CaChange, CaOptions, CertificateLifetimes, CertificateManager};
-use kvorum_member::peer::{AskError, LocalMember, PeerEvent, PeerIdentity, PeerOptions, Peers};
+use kvorum_member::peer::{
+    LocalMember, PeerEvent, PeerIdentity, PeerOptions, PeerRequestError, Peers,
+};
 use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_pki::{Serial, secret_files};
 use kvorum_proto::kvorumpb::{
@@ -16,24 +18,24 @@ use kvorum_proto::kvorumpb::{
     TokenRole, peer_request::Ask, peer_response::Told, revocation::Subject,
 };
 
-use crate::host::{PATIENCE, TestMachine, eventually, three, until};
+use crate::host::{TIMEOUT, TestHost, eventually, three_member_cluster, until};
 
-const LIFE: Duration = Duration::from_secs(3600);
+const LIFETIME: Duration = Duration::from_secs(3600);
 
-/// Creates a transport with the keys of this machine that claims to be another member.
-fn speaks(
-    host: &TestMachine,
+/// Creates a transport that uses this host's keys and claims to be `as_member`.
+fn impersonate(
+    host: &TestHost,
     as_member: MemberId,
     handle: &MemberHandle,
 ) -> (Peers, Receiver<PeerEvent>) {
-    let keeper = CertificateManager::open(CaOptions {
+    let manager = CertificateManager::open(CaOptions {
         tls_policy: kvorum_pki::tls::TlsPolicy::default(),
         pki_dir: host.pki_dir(),
         member_id: host.member_id,
-        lives: CertificateLifetimes {
-            node: LIFE,
-            client: LIFE,
-            console: LIFE,
+        lifetimes: CertificateLifetimes {
+            node: LIFETIME,
+            client: LIFETIME,
+            console: LIFETIME,
         },
         names: vec!["127.0.0.1".into()],
         client_cert_auth: true,
@@ -41,9 +43,9 @@ fn speaks(
         clock: kvorum_member::WallClock::default(),
     });
 
-    let keeper = keeper.expect("the files are in order");
+    let manager = manager.expect("the files are in order");
     let peers = Peers::start(PeerOptions {
-        tls: Some(keeper.listeners.peer),
+        tls: Some(manager.listeners.peer),
         election_timeout: Duration::from_millis(600),
         ..PeerOptions::default()
     });
@@ -54,36 +56,35 @@ fn speaks(
         member_id: as_member,
         boot: 77,
     };
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
 
     // Fails once the test has dropped the receiver.
-    let events = Arc::new(move |event| drop(tell.send(event)));
-    peers.begin(LocalMember {
+    let events = Arc::new(move |event| drop(sender.send(event)));
+    peers.set_local_member(LocalMember {
         events,
-        ..LocalMember::asking(identity)
+        ..LocalMember::request_only(identity)
     });
-    (peers, told)
+    (peers, receiver)
 }
 
-async fn asks(peers: &Peers, of: &TestMachine, ask: Ask) -> Result<Told, AskError> {
-    asks_for(PATIENCE, peers, of, ask).await
+async fn send(peers: &Peers, target: &TestHost, request: Ask) -> Result<Told, PeerRequestError> {
+    send_with_timeout(TIMEOUT, peers, target, request).await
 }
 
-/// Sends a request to a member, with a time limit.
-async fn asks_for(
-    patience: Duration,
+async fn send_with_timeout(
+    timeout: Duration,
     peers: &Peers,
-    of: &TestMachine,
-    ask: Ask,
-) -> Result<Told, AskError> {
-    let request = PeerRequest { ask: Some(ask) };
-    let asking = peers.ask_later(&[of.url()], request, patience);
-    asking.await.expect("the transport runs")
+    target: &TestHost,
+    request: Ask,
+) -> Result<Told, PeerRequestError> {
+    let request = PeerRequest { ask: Some(request) };
+    let response = peers.request(&[target.url()], request, timeout);
+    response.await.expect("the transport runs")
 }
 
-fn replacement(of: MemberId) -> Ask {
+fn replacement(target: MemberId) -> Ask {
     Ask::Replace(PeerReplaceRequest {
-        old_member: of.0,
+        old_member: target.0,
         name: "new".into(),
         peer_urls: vec!["https://127.0.0.1:1".into()],
         attempt: 7,
@@ -92,47 +93,51 @@ fn replacement(of: MemberId) -> Ask {
 }
 
 /// Removes the third member, which keeps its keys. Its administrator certificate is then rejected by all members.
-async fn evict(hosts: &mut [TestMachine; 3]) -> MemberHandle {
-    let gone = hosts[2].member_id;
+async fn evict(hosts: &mut [TestHost; 3]) -> MemberHandle {
+    let removed_id = hosts[2].member_id;
     let handle = hosts[0].handle().clone();
-    let its_admin = |trust: &kvorum_core::ca::CaState| {
-        let mut listed = trust.certificates.values();
-        let own = listed.find(|c| c.issued_by == member_issuer_name(gone));
+    let admin_serial = |ca_state: &kvorum_core::ca::CaState| {
+        let mut listed = ca_state.certificates.values();
+        let own = listed.find(|c| c.issued_by == member_issuer_name(removed_id));
         own.map(|c| c.serial.clone())
     };
     until("its administrator's certificate is listed", || {
-        its_admin(&handle.ca_state()).is_some()
+        admin_serial(&handle.ca_state()).is_some()
     })
     .await;
 
-    let serial = its_admin(&handle.ca_state()).expect("listed");
+    let serial = admin_serial(&handle.ca_state()).expect("listed");
     hosts[2].stop().await;
-    let remove = async || handle.member_remove(&AuthInfo::internal(), gone).await;
+    let remove = async || {
+        handle
+            .member_remove(&AuthInfo::internal(), removed_id)
+            .await
+    };
     let removed = eventually("two are enough", remove).await;
     assert_eq!(removed.len(), 2);
 
     for host in &hosts[..2] {
-        until("its administrator is refused", || {
+        until("its admin certificate is revoked", || {
             host.handle().ca_state().is_serial_revoked(&serial)
         })
         .await;
     }
 
-    until("it is written down when", || {
+    until("the revocation time is recorded", || {
         handle.ca_state().next_unrecorded_revocation().is_none()
     })
     .await;
 
-    let denied = handle.ca_state();
-    let denied: Vec<_> = denied.revoked_serials().collect();
-    assert_eq!(denied.len(), 1);
-    assert!(denied[0].since_unix_s > 0);
+    let revoked = handle.ca_state();
+    let revoked: Vec<_> = revoked.revoked_serials().collect();
+    assert_eq!(revoked.len(), 1);
+    assert!(revoked[0].since_unix_s > 0);
     handle
 }
 
-/// The id of a member added by `member add` is derived from its URLs and the time. The same digits, split differently,
-/// must not yield a certificate for it.
-async fn takes_nobodys_place(peers: &Peers, host: &TestMachine, gone: MemberId) {
+/// The ID of a member added by `member add` is derived from its URLs and the time. Splitting the same digits
+/// differently between the two must not yield a certificate for that ID.
+async fn assert_cannot_take_over_id(peers: &Peers, host: &TestHost, removed_id: MemberId) {
     let handle = host.handle();
     let urls = ["https://127.0.0.1:4567".to_owned()];
     let add = async || handle.member_add(&AuthInfo::internal(), &urls, true).await;
@@ -144,15 +149,18 @@ async fn takes_nobodys_place(peers: &Peers, host: &TestMachine, gone: MemberId) 
 
     for second in now - 30..=now {
         for (port, attempt) in [("45", format!("67{second}")), ("4567", second.to_string())] {
-            let ask = Ask::Replace(PeerReplaceRequest {
-                old_member: gone.0,
+            let request = Ask::Replace(PeerReplaceRequest {
+                old_member: removed_id.0,
                 name: "new".into(),
                 peer_urls: vec![format!("https://127.0.0.1:{port}")],
                 attempt: attempt.parse().expect("a number"),
                 csr_der: csr_der.clone(),
             });
-            let told = asks(peers, host, ask).await;
-            assert!(matches!(told, Err(AskError::Refused(_))), "{told:?}");
+            let result = send(peers, host, request).await;
+            assert!(
+                matches!(result, Err(PeerRequestError::Rejected(_))),
+                "{result:?}"
+            );
         }
     }
 
@@ -163,20 +171,20 @@ async fn takes_nobodys_place(peers: &Peers, host: &TestMachine, gone: MemberId) 
 }
 
 #[tokio::test]
-async fn who_was_removed_hears_so_and_can_do_nothing_else() {
-    let mut hosts = three(LIFE).await;
-    let gone = hosts[2].member_id;
+async fn removed_member_is_notified_and_has_no_access() {
+    let mut hosts = three_member_cluster(LIFETIME).await;
+    let removed_id = hosts[2].member_id;
     let other = hosts[1].member_id;
     let handle = evict(&mut hosts).await;
-    let (peers, told) = speaks(&hosts[2], gone, &handle);
+    let (peers, events) = impersonate(&hosts[2], removed_id, &handle);
     peers.set_members(&handle.members(), &BTreeSet::new());
 
     let mut by = BTreeSet::new();
-    until("both tell it", || {
-        for event in told.try_iter() {
+    until("both members report the removal", || {
+        for event in events.try_iter() {
             match event {
                 PeerEvent::Removed { by: member } => drop(by.insert(member)),
-                PeerEvent::Connected { .. } => panic!("a lane was opened"),
+                PeerEvent::Connected { .. } => panic!("a stream was opened"),
                 _ => {}
             }
         }
@@ -185,48 +193,51 @@ async fn who_was_removed_hears_so_and_can_do_nothing_else() {
     .await;
     assert!(peers.statuses().iter().all(|peer| !peer.is_connected));
 
-    let refused = |answer: Result<Told, AskError>| match answer {
-        Err(AskError::Refused(why)) => why,
-        Ok(_) => panic!("answered"),
+    let rejection = |result: Result<Told, PeerRequestError>| match result {
+        Err(PeerRequestError::Rejected(reason)) => reason,
+        Ok(_) => panic!("unexpected response"),
         Err(error) => panic!("{error}"),
     };
     let members = || Ask::Members(PeerMembersRequest::default());
-    for (ask, why) in [
+    for (request, reason) in [
         (members(), "permanently removed"),
         (replacement(other), "a member can only replace itself"),
-        (replacement(gone), "member not found"),
+        (replacement(removed_id), "member not found"),
         (
             Ask::Status(PeerStatusRequest::default()),
             "permanently removed",
         ),
     ] {
-        let told = refused(asks(&peers, &hosts[0], ask).await);
-        assert!(told.contains(why), "{told}");
+        let message = rejection(send(&peers, &hosts[0], request).await);
+        assert!(message.contains(reason), "{message}");
     }
 
-    takes_nobodys_place(&peers, &hosts[0], gone).await;
+    assert_cannot_take_over_id(&peers, &hosts[0], removed_id).await;
     drop(peers);
 
     // The transport must not accept the key for another member.
-    let (peers, _told) = speaks(&hosts[2], other, &handle);
-    let asked = asks_for(Duration::from_secs(5), &peers, &hosts[0], members()).await;
-    assert!(matches!(asked, Err(AskError::Unreachable(_))), "{asked:?}");
+    let (peers, _events) = impersonate(&hosts[2], other, &handle);
+    let result = send_with_timeout(Duration::from_secs(5), &peers, &hosts[0], members()).await;
+    assert!(
+        matches!(result, Err(PeerRequestError::Unreachable(_))),
+        "{result:?}"
+    );
 
     drop(peers);
     let rejoin = CaChange::CreateToken(TokenCreateRequest {
         role: TokenRole::Rejoin.into(),
-        member_id: gone.0,
+        member_id: removed_id.0,
         ..TokenCreateRequest::default()
     });
-    let made = handle.change_ca("test", rejoin).await;
-    assert!(made.is_err(), "there is no such member");
+    let result = handle.change_ca("test", rejoin).await;
+    assert!(result.is_err(), "there is no such member");
     assert_eq!(handle.members().len(), 2);
-    hosts[1].put("the others go on").await.expect("served");
+    hosts[1].put("after removal").await.expect("served");
 }
 
 #[tokio::test]
-async fn a_member_whose_own_administrator_was_revoked_makes_another_by_itself() {
-    let host = TestMachine::found("a", LIFE).await;
+async fn member_reissues_revoked_admin_certificate() {
+    let host = TestHost::bootstrap("a", LIFETIME).await;
     let serial = || {
         let pem =
             secret_files::read_secret(&host.pki_dir(), secret_files::ADMIN_PEM).expect("ours");
@@ -237,13 +248,13 @@ async fn a_member_whose_own_administrator_was_revoked_makes_another_by_itself() 
 
     let first = serial().expect("it is there");
     let serial_bytes = first.as_bytes().to_vec().into();
-    let denial = CaChange::Revoke(Subject::Serial(serial_bytes));
-    let denied = host.handle().change_ca("test", denial).await;
-    denied.expect("denied");
+    let revocation = CaChange::Revoke(Subject::Serial(serial_bytes));
+    let revoked = host.handle().change_ca("test", revocation).await;
+    revoked.expect("denied");
     until("there is another", || serial() != Some(first.clone())).await;
 
-    let trust = host.handle().ca_state();
-    assert!(trust.is_serial_revoked(first.as_bytes()));
+    let ca_state = host.handle().ca_state();
+    assert!(ca_state.is_serial_revoked(first.as_bytes()));
     let second: Serial = serial().expect("it is there");
 
     // Simulates a crash between the writes of the files for etcdctl.
@@ -257,21 +268,21 @@ async fn a_member_whose_own_administrator_was_revoked_makes_another_by_itself() 
             .expect("ours")
             .expect("it is there"),
     );
-    let whole = bundle.expect("a pair").key.to_pem().as_bytes().to_vec();
+    let expected_key = bundle.expect("a pair").key.to_pem().as_bytes().to_vec();
     until("its key for etcdctl is in place", || {
-        std::fs::read(&key).is_ok_and(|key| key == whole)
+        std::fs::read(&key).is_ok_and(|key| key == expected_key)
     })
     .await;
     host.stop().await;
-    secret_files::write_secret(&host.pki_dir(), secret_files::ADMIN_KEY, b"of before")
+    secret_files::write_secret(&host.pki_dir(), secret_files::ADMIN_KEY, b"stale")
         .expect("written");
     std::fs::remove_file(&cert).expect("removed");
     host.start().await;
-    assert_eq!(std::fs::read(&key).expect("a file"), whole);
+    assert_eq!(std::fs::read(&key).expect("a file"), expected_key);
     assert!(cert.exists());
 
-    let serves = host.handle().clone();
-    until("it is back", || serves.ca_state().is_initialized()).await;
+    let handle = host.handle().clone();
+    until("it is back", || handle.ca_state().is_initialized()).await;
     assert!(
         !host
             .handle()

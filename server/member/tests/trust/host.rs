@@ -1,4 +1,4 @@
-//! Test machine that runs a member.
+//! Test host that runs a member.
 
 use std::fs;
 use std::net::TcpListener;
@@ -19,20 +19,20 @@ use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole};
 use kvorum_storage::StoredIdentity;
 use sha1::{Digest as _, Sha1};
 
-/// Time limit longer than any step takes.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for any single step.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the system time, seconds since 1970.
+/// Returns the system time in Unix seconds.
 pub(crate) fn now() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     i64::try_from(since.expect("after 1970").as_secs()).expect("in range")
 }
 
 /// Waits until a condition is met.
-pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let begin = Instant::now();
-    while !is_so() {
-        assert!(begin.elapsed() < PATIENCE, "{what}");
+pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    let start = Instant::now();
+    while !condition() {
+        assert!(start.elapsed() < TIMEOUT, "{what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -41,13 +41,13 @@ pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 /// shortly after others have joined.
 pub(crate) async fn eventually<T, E: std::fmt::Debug>(
     what: &str,
-    ask: impl AsyncFn() -> Result<T, E>,
+    request: impl AsyncFn() -> Result<T, E>,
 ) -> T {
-    let begin = Instant::now();
+    let start = Instant::now();
     loop {
-        match ask().await {
-            Ok(done) => return done,
-            Err(error) => assert!(begin.elapsed() < PATIENCE, "{what}: {error:?}"),
+        match request().await {
+            Ok(value) => return value,
+            Err(error) => assert!(start.elapsed() < TIMEOUT, "{what}: {error:?}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -80,13 +80,13 @@ impl Drop for TempDir {
     }
 }
 
-/// Machine that may run a member.
-pub(crate) struct TestMachine {
+/// Host that may run a member.
+pub(crate) struct TestHost {
     pub(crate) dir: TempDir,
     pub(crate) name: String,
     pub(crate) port: u16,
     pub(crate) member_id: MemberId,
-    node_life: Duration,
+    node_lifetime: Duration,
     running: Option<Running>,
 }
 
@@ -102,11 +102,11 @@ fn free_port() -> u16 {
     const COUNT: u32 = 22_000;
     static COUNTER: AtomicU32 = AtomicU32::new(0);
 
-    // Each process starts at another port.
-    let begin = std::process::id().wrapping_mul(7_919);
+    // Each process starts at a different port.
+    let start = std::process::id().wrapping_mul(7_919);
     for _ in 0..COUNT {
-        let place = begin.wrapping_add(COUNTER.fetch_add(1, Ordering::Relaxed)) % COUNT;
-        let port = u16::try_from(FIRST + place).expect("the range ends below 65,536");
+        let offset = start.wrapping_add(COUNTER.fetch_add(1, Ordering::Relaxed)) % COUNT;
+        let port = u16::try_from(FIRST + offset).expect("the range ends below 65,536");
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;
         }
@@ -115,15 +115,15 @@ fn free_port() -> u16 {
     panic!("no port from {FIRST} on is free")
 }
 
-impl TestMachine {
-    /// Creates a machine without a running member.
-    pub(crate) fn new(name: &str, node_life: Duration) -> Self {
+impl TestHost {
+    /// Creates a host without a running member.
+    pub(crate) fn new(name: &str, node_lifetime: Duration) -> Self {
         Self {
             dir: TempDir::new(),
             name: name.into(),
             port: free_port(),
             member_id: MemberId(0),
-            node_life,
+            node_lifetime,
             running: None,
         }
     }
@@ -145,8 +145,8 @@ impl TestMachine {
     }
 
     /// Creates a cluster with its own CA.
-    pub(crate) async fn found(name: &str, node_life: Duration) -> Self {
-        let mut host = Self::new(name, node_life);
+    pub(crate) async fn bootstrap(name: &str, node_lifetime: Duration) -> Self {
+        let mut host = Self::new(name, node_lifetime);
         let mut id = Sha1::new();
         id.update(host.url());
         id.update("kvorum-cluster");
@@ -158,13 +158,13 @@ impl TestMachine {
         host.start().await;
 
         let handle = host.handle().clone();
-        until("the authority begins", || {
+        until("the CA is initialized", || {
             handle.ca_state().is_initialized()
         })
         .await;
 
         let id = host.member_id;
-        until("it shows its own certificate", || {
+        until("the member has reported its certificate", || {
             handle.ca_state().member_statuses.contains_key(&id)
         })
         .await;
@@ -176,8 +176,8 @@ impl TestMachine {
             tls_policy: kvorum_pki::tls::TlsPolicy::default(),
             pki_dir: self.pki_dir(),
             member_id: self.member_id,
-            lives: CertificateLifetimes {
-                node: self.node_life,
+            lifetimes: CertificateLifetimes {
+                node: self.node_lifetime,
                 client: Duration::from_secs(3600),
                 console: Duration::from_secs(3600),
             },
@@ -190,19 +190,19 @@ impl TestMachine {
 
     /// Starts the member in the data directory.
     pub(crate) async fn start(&mut self) {
-        let keeper = CertificateManager::open(self.ca_options());
-        let keeper = keeper.expect("the files are in order");
-        let begin = Instant::now();
+        let manager = CertificateManager::open(self.ca_options());
+        let manager = manager.expect("the files are in order");
+        let start = Instant::now();
         let socket = loop {
             match TcpListener::bind(("127.0.0.1", self.port)) {
                 Ok(socket) => break socket,
-                Err(error) => assert!(begin.elapsed() < PATIENCE, "{error}"),
+                Err(error) => assert!(start.elapsed() < TIMEOUT, "{error}"),
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         };
         let peers = Peers::start(PeerOptions {
             listeners: vec![PeerListener { socket, tls: true }],
-            tls: Some(keeper.listeners.peer.clone()),
+            tls: Some(manager.listeners.peer.clone()),
             advertise_urls: vec![self.url()],
             election_timeout: Duration::from_millis(600),
             ..PeerOptions::default()
@@ -220,7 +220,7 @@ impl TestMachine {
 
         let peers = peers.expect("the transport starts");
         let member = Member::start(options, peers).expect("the member starts");
-        keeper
+        manager
             .run(member.handle().expect("a handle"))
             .expect("a thread");
         let handle = member.spawn_handle().expect("a handle");
@@ -233,8 +233,8 @@ impl TestMachine {
         drop(handle);
         let stopped = tokio::task::spawn_blocking(move || member.stop());
         stopped.await.expect("it stops");
-        // A task that still answers somebody has the store open, and changes the file when it closes it. The next start
-        // in this process must not meet that.
+        // A task that is still serving a request keeps the store open and modifies the file when it closes it. That
+        // must not race with the next start in this process.
         let dir = self.data_dir().canonicalize().expect("it exists");
         until("the files are closed", || !has_open(&dir)).await;
     }
@@ -245,20 +245,20 @@ impl TestMachine {
     }
 
     /// Creates a join token, as an administrator does.
-    pub(crate) async fn token(&self, role: TokenRole, life_s: i64) -> JoinToken {
-        let wanted = CaChange::CreateToken(TokenCreateRequest {
+    pub(crate) async fn token(&self, role: TokenRole, ttl_s: i64) -> JoinToken {
+        let change = CaChange::CreateToken(TokenCreateRequest {
             role: role.into(),
             name: if role == TokenRole::Client {
                 "ann".into()
             } else {
                 String::new()
             },
-            ttl_s: life_s,
+            ttl_s,
             ..TokenCreateRequest::default()
         });
-        let made = self.handle().change_ca("test", wanted).await;
-        let made = made.expect("allowed").expect("a token");
-        JoinToken::parse(&made.token).expect("well formed")
+        let created = self.handle().change_ca("test", change).await;
+        let created = created.expect("allowed").expect("a token");
+        JoinToken::parse(&created.token).expect("well formed")
     }
 
     pub(crate) fn join_options(&self) -> JoinOptions {
@@ -266,7 +266,7 @@ impl TestMachine {
             data_dir: self.data_dir(),
             name: self.name.clone(),
             peer_urls: vec![self.url()],
-            patience: PATIENCE,
+            retry_timeout: TIMEOUT,
             on_retry: |_| {},
         }
     }
@@ -295,12 +295,12 @@ impl TestMachine {
 }
 
 /// Creates a cluster of three voters.
-pub(crate) async fn three(node_life: Duration) -> [TestMachine; 3] {
-    let first = TestMachine::found("a", node_life).await;
+pub(crate) async fn three_member_cluster(node_lifetime: Duration) -> [TestHost; 3] {
+    let first = TestHost::bootstrap("a", node_lifetime).await;
     let mut hosts = vec![first];
     for name in ["b", "c"] {
         let token = hosts[0].token(TokenRole::Voter, 0).await;
-        let mut host = TestMachine::new(name, node_life);
+        let mut host = TestHost::new(name, node_lifetime);
         host.join(&token).await.expect("it joins");
         host.start().await;
         hosts.push(host);
@@ -313,13 +313,13 @@ pub(crate) async fn three(node_life: Duration) -> [TestMachine; 3] {
         })
         .await;
 
-        until("all show their own certificates", || {
+        until("all members have reported their certificates", || {
             handle.ca_state().member_statuses.len() == count
         })
         .await;
     }
 
-    let Ok(three) = <[TestMachine; 3]>::try_from(hosts) else {
+    let Ok(three) = <[TestHost; 3]>::try_from(hosts) else {
         unreachable!("there are three")
     };
     three

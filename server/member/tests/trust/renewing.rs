@@ -7,24 +7,24 @@ use kvorum_core::MemberId;
 use kvorum_member::ca::CaChange;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole, revocation::Subject};
 
-use crate::host::{TestMachine, three, until};
+use crate::host::{TestHost, three_member_cluster, until};
 
 /// Returns the number of renewals per member; the environment can raise it for a long run.
 fn renewals() -> usize {
-    let wanted = std::env::var("KVORUM_TEST_RENEWALS").ok();
-    wanted.and_then(|n| n.parse().ok()).unwrap_or(2)
+    let requested = std::env::var("KVORUM_TEST_RENEWALS").ok();
+    requested.and_then(|n| n.parse().ok()).unwrap_or(2)
 }
 
 #[tokio::test]
-async fn members_renew_while_they_serve_and_no_request_fails() {
-    // It is renewed with a third of its lifetime left, longer than a thread may be delayed.
-    let hosts = three(Duration::from_secs(18)).await;
+async fn renewal_does_not_interrupt_requests() {
+    // Renewal starts with a third of the lifetime left, which is longer than any scheduling delay.
+    let hosts = three_member_cluster(Duration::from_secs(18)).await;
     let mut seen: BTreeMap<u64, BTreeSet<Vec<u8>>> = BTreeMap::new();
-    let begin = Instant::now();
+    let start = Instant::now();
     let mut puts = 0;
-    let patience = Duration::from_secs(60 * renewals() as u64);
+    let timeout = Duration::from_secs(60 * renewals() as u64);
     while seen.len() < 3 || seen.values().any(|serials| serials.len() <= renewals()) {
-        assert!(begin.elapsed() < patience, "{seen:?}");
+        assert!(start.elapsed() < timeout, "{seen:?}");
         for host in &hosts {
             host.put(&format!("k{puts}"))
                 .await
@@ -43,7 +43,7 @@ async fn members_renew_while_they_serve_and_no_request_fails() {
     let counts: Vec<usize> = seen.values().map(BTreeSet::len).collect();
     println!(
         "{puts} puts in {:?}, certificates: {counts:?}",
-        begin.elapsed()
+        start.elapsed()
     );
 
     // The presented certificate is on disk, and is used after a restart.
@@ -55,15 +55,15 @@ async fn members_renew_while_they_serve_and_no_request_fails() {
 }
 
 #[tokio::test]
-async fn a_revoked_member_is_cut_off_at_once_and_can_come_back_by_a_token() {
-    let mut hosts = three(Duration::from_secs(3600)).await;
+async fn revoked_member_is_disconnected_and_can_rejoin() {
+    let mut hosts = three_member_cluster(Duration::from_secs(3600)).await;
     let handle = hosts[0].handle().clone();
     let id = hosts[2].member_id;
     until("it is connected", || {
         !handle.unreachable_members().contains(&id)
     })
     .await;
-    until("it told its certificate", || {
+    until("it has reported its certificate", || {
         handle.ca_state().member_statuses.contains_key(&id)
     })
     .await;
@@ -72,19 +72,19 @@ async fn a_revoked_member_is_cut_off_at_once_and_can_come_back_by_a_token() {
         .ca_state()
         .member_statuses
         .get(&id)
-        .expect("told")
+        .expect("reported")
         .serial
         .clone();
 
-    let begin = Instant::now();
-    let denied = CaChange::Revoke(Subject::Serial(serial));
-    let denied = handle.change_ca("test", denied).await;
-    denied.expect("denied");
+    let start = Instant::now();
+    let revoked = CaChange::Revoke(Subject::Serial(serial));
+    let revoked = handle.change_ca("test", revoked).await;
+    revoked.expect("denied");
     until("it is cut off", || {
         handle.unreachable_members().contains(&id)
     })
     .await;
-    println!("cut off after {:?}", begin.elapsed());
+    println!("cut off after {:?}", start.elapsed());
     hosts[0]
         .put("without it")
         .await
@@ -96,38 +96,41 @@ async fn a_revoked_member_is_cut_off_at_once_and_can_come_back_by_a_token() {
 }
 
 /// Gets a new certificate for a stopped member.
-async fn rejoin(from: &TestMachine, of: &TestMachine) {
-    let wanted = CaChange::CreateToken(TokenCreateRequest {
+async fn rejoin(from: &TestHost, target: &TestHost) {
+    let requested = CaChange::CreateToken(TokenCreateRequest {
         role: TokenRole::Rejoin.into(),
-        member_id: of.member_id.0,
+        member_id: target.member_id.0,
         ..TokenCreateRequest::default()
     });
-    let made = from.handle().change_ca("test", wanted).await;
-    let made = made.expect("allowed").expect("a token");
-    let token = kvorum_pki::JoinToken::parse(&made.token).expect("well formed");
-    let options = of.join_options();
+    let created = from.handle().change_ca("test", requested).await;
+    let created = created.expect("allowed").expect("a token");
+    let token = kvorum_pki::JoinToken::parse(&created.token).expect("well formed");
+    let options = target.join_options();
     let joined = tokio::task::spawn_blocking(move || kvorum_member::ca::rejoin(&token, &options));
     let joined = joined
         .await
         .expect("no panic")
         .expect("another certificate");
-    assert_eq!(joined, MemberId(of.member_id.0));
+    assert_eq!(joined, MemberId(target.member_id.0));
 }
 
 #[tokio::test]
-async fn a_member_whose_certificate_expired_while_it_was_off_comes_back_by_itself() {
-    let mut hosts = three(Duration::from_secs(6)).await;
+async fn member_with_expired_certificate_recovers_automatically() {
+    let mut hosts = three_member_cluster(Duration::from_secs(6)).await;
     let handle = hosts[0].handle().clone();
     let id = hosts[2].member_id;
     hosts[2].stop().await;
 
-    let ends = handle
+    let expiry = handle
         .ca_state()
         .member_statuses
         .get(&id)
-        .expect("told")
+        .expect("reported")
         .not_after_unix_s;
-    until("its certificate is over", || crate::host::now() > ends + 1).await;
+    until("its certificate has expired", || {
+        crate::host::now() > expiry + 1
+    })
+    .await;
     hosts[2].start().await;
     until("it is back", || !handle.unreachable_members().contains(&id)).await;
 

@@ -10,16 +10,16 @@ use kvorum_member::offline::{RestoreOptions, RestoredMember, restore};
 use kvorum_pki::{KeyPairChain, parse_identity};
 use kvorum_proto::kvorumpb::{TokenRole, revocation::Subject};
 
-use crate::host::{TempDir, TestMachine, until};
+use crate::host::{TempDir, TestHost, until};
 
-const LIFE: Duration = Duration::from_secs(3600);
+const LIFETIME: Duration = Duration::from_secs(3600);
 
-async fn saved(host: &TestMachine, dir: &Path) -> PathBuf {
+async fn save_snapshot(host: &TestHost, dir: &Path) -> PathBuf {
     let mut stream = host
         .handle()
         .snapshot(&AuthInfo::internal())
         .await
-        .expect("room");
+        .expect("the snapshot starts");
     let mut bytes = Vec::new();
     while let Some(chunk) = stream.next().await.expect("a snapshot") {
         bytes.extend_from_slice(&chunk.blob);
@@ -31,7 +31,7 @@ async fn saved(host: &TestMachine, dir: &Path) -> PathBuf {
 }
 
 fn restored(
-    host: &TestMachine,
+    host: &TestHost,
     file: &Path,
     cluster: &BTreeMap<String, Vec<String>>,
     pki_dir: Option<PathBuf>,
@@ -50,43 +50,37 @@ fn restored(
     restore(&options).map_err(|error| error.to_string())
 }
 
-fn cluster(hosts: &[TestMachine]) -> BTreeMap<String, Vec<String>> {
-    let named = |host: &TestMachine| (host.name.clone(), vec![host.url()]);
+fn cluster(hosts: &[TestHost]) -> BTreeMap<String, Vec<String>> {
+    let named = |host: &TestHost| (host.name.clone(), vec![host.url()]);
     hosts.iter().map(named).collect()
 }
 
 /// Creates a cluster with a revocation and an unused join token, and a snapshot of it.
-async fn before(scratch: &TempDir) -> (TestMachine, PathBuf) {
-    let founder = TestMachine::found("old", LIFE).await;
-    founder.put("before").await.expect("served");
-    let denial = CaChange::Revoke(Subject::User("mallory".into()));
-    let denied = founder.handle().change_ca("test", denial).await;
-    denied.expect("revoked");
-    founder.token(TokenRole::Voter, 0).await;
-    let file = saved(&founder, &scratch.0).await;
-    (founder, file)
+async fn cluster_with_snapshot(scratch: &TempDir) -> (TestHost, PathBuf) {
+    let seed = TestHost::bootstrap("old", LIFETIME).await;
+    seed.put("before").await.expect("served");
+    let revocation = CaChange::Revoke(Subject::User("mallory".into()));
+    let revoked = seed.handle().change_ca("test", revocation).await;
+    revoked.expect("revoked");
+    seed.token(TokenRole::Voter, 0).await;
+    let file = save_snapshot(&seed, &scratch.0).await;
+    (seed, file)
 }
 
 #[tokio::test]
-async fn three_restored_members_go_on_with_the_authority_of_before() {
+async fn restored_cluster_keeps_ca() {
     let scratch = TempDir::new();
-    let (mut founder, file) = before(&scratch).await;
-    let mut hosts = ["a", "b", "c"].map(|name| TestMachine::new(name, LIFE));
+    let (mut seed, file) = cluster_with_snapshot(&scratch).await;
+    let mut hosts = ["a", "b", "c"].map(|name| TestHost::new(name, LIFETIME));
     let members = cluster(&hosts);
     for host in &mut hosts {
-        let done = restored(host, &file, &members, Some(founder.pki_dir()));
-        host.member_id = done.expect("restored").member_id;
+        let result = restored(host, &file, &members, Some(seed.pki_dir()));
+        host.member_id = result.expect("restored").member_id;
     }
 
-    let domain = founder.handle().ca_state().trust_domain().clone();
-    let roots: Vec<_> = founder
-        .handle()
-        .ca_state()
-        .roots
-        .values()
-        .cloned()
-        .collect();
-    founder.stop().await;
+    let domain = seed.handle().ca_state().trust_domain().clone();
+    let roots: Vec<_> = seed.handle().ca_state().roots.values().cloned().collect();
+    seed.stop().await;
 
     // No member can reach a quorum before it has verified the others' certificates.
     for host in &mut hosts {
@@ -100,17 +94,17 @@ async fn three_restored_members_go_on_with_the_authority_of_before() {
         })
         .await;
 
-        let trust = handle.ca_state();
-        assert_eq!(trust.trust_domain(), &domain);
-        assert_eq!(trust.roots.values().cloned().collect::<Vec<_>>(), roots);
-        assert_eq!(trust.revoked_users.len(), 1);
-        assert_eq!(trust.tokens.len(), 0);
+        let ca_state = handle.ca_state();
+        assert_eq!(ca_state.trust_domain(), &domain);
+        assert_eq!(ca_state.roots.values().cloned().collect::<Vec<_>>(), roots);
+        assert_eq!(ca_state.revoked_users.len(), 1);
+        assert_eq!(ca_state.tokens.len(), 0);
     }
 
     hosts[2].put("after").await.expect("served");
     // The CA signs for new members.
     let token = hosts[0].token(TokenRole::Learner, 0).await;
-    let mut fourth = TestMachine::new("d", LIFE);
+    let mut fourth = TestHost::new("d", LIFETIME);
     fourth.join(&token).await.expect("it joins");
     for mut host in hosts {
         host.stop().await;
@@ -118,22 +112,22 @@ async fn three_restored_members_go_on_with_the_authority_of_before() {
 }
 
 #[tokio::test]
-async fn a_member_signs_for_the_id_that_it_has_now() {
+async fn restored_member_reissues_certificate_for_new_id() {
     let scratch = TempDir::new();
-    let (mut founder, file) = before(&scratch).await;
-    let mut host = TestMachine::new("a", LIFE);
+    let (mut seed, file) = cluster_with_snapshot(&scratch).await;
+    let mut host = TestHost::new("a", LIFETIME);
     let members = cluster(std::slice::from_ref(&host));
-    let done = restored(&host, &file, &members, Some(founder.pki_dir()));
-    host.member_id = done.expect("restored").member_id;
-    assert_ne!(host.member_id, founder.member_id);
+    let result = restored(&host, &file, &members, Some(seed.pki_dir()));
+    host.member_id = result.expect("restored").member_id;
+    assert_ne!(host.member_id, seed.member_id);
 
     // Simulates files that were copied by hand.
     let node = "node.pem";
-    std::fs::copy(founder.pki_dir().join(node), host.pki_dir().join(node)).expect("copied");
-    founder.stop().await;
+    std::fs::copy(seed.pki_dir().join(node), host.pki_dir().join(node)).expect("copied");
+    seed.stop().await;
     host.start().await;
 
-    let of = |host: &TestMachine| {
+    let certified_id = |host: &TestHost| {
         let pem = std::fs::read(host.pki_dir().join(node)).expect("a file");
         let bundle = KeyPairChain::from_pem(&pem).expect("a pair");
         let domain = std::fs::read_to_string(host.pki_dir().join("domain")).expect("a file");
@@ -142,30 +136,33 @@ async fn a_member_signs_for_the_id_that_it_has_now() {
         identity.expect("a node").member_id()
     };
     until("it has a certificate of its own", || {
-        of(&host) == Some(host.member_id.0)
+        certified_id(&host) == Some(host.member_id.0)
     })
     .await;
     host.stop().await;
 }
 
 #[tokio::test]
-async fn the_files_of_another_cluster_restore_nothing() {
+async fn rejects_pki_dir_of_other_cluster() {
     let scratch = TempDir::new();
-    let (founder, file) = before(&scratch).await;
-    let stranger = TestMachine::found("stranger", LIFE).await;
-    let host = TestMachine::new("a", LIFE);
+    let (seed, file) = cluster_with_snapshot(&scratch).await;
+    let other_cluster = TestHost::bootstrap("other", LIFETIME).await;
+    let host = TestHost::new("a", LIFETIME);
     let members = cluster(std::slice::from_ref(&host));
-    let refused = restored(&host, &file, &members, Some(stranger.pki_dir()));
-    let text = refused.expect_err("another cluster's");
-    assert!(text.contains("the snapshot to another one"), "{text}");
+    let result = restored(&host, &file, &members, Some(other_cluster.pki_dir()));
+    let text = result.expect_err("another cluster's");
+    assert!(
+        text.contains("the snapshot belongs to a different one"),
+        "{text}"
+    );
     assert!(!host.data_dir().exists(), "nothing is left");
 
-    let refused = restored(&host, &file, &members, Some(scratch.0.join("nowhere")));
-    refused.expect_err("there is no such directory");
+    let result = restored(&host, &file, &members, Some(scratch.0.join("nowhere")));
+    result.expect_err("there is no such directory");
 
-    let done = restored(&host, &file, &members, None).expect("restored");
-    let told = done.notes.join("\n");
-    assert!(told.contains("--pki-dir"), "{told}");
-    assert!(!host.pki_dir().exists(), "the first start makes them");
-    drop((founder, stranger));
+    let result = restored(&host, &file, &members, None).expect("restored");
+    let notes = result.notes.join("\n");
+    assert!(notes.contains("--pki-dir"), "{notes}");
+    assert!(!host.pki_dir().exists(), "the first start creates it");
+    drop((seed, other_cluster));
 }

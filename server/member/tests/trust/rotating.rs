@@ -6,13 +6,13 @@ use kvorum_core::ca::RotationStage;
 use kvorum_member::ca::CaChange;
 use kvorum_proto::kvorumpb::TokenRole;
 
-use crate::host::{TestMachine, three, until};
+use crate::host::{TestHost, three_member_cluster, until};
 
 const ROTATE: CaChange = CaChange::Rotate { grace_s: 1 };
 
-const LIFE: Duration = Duration::from_secs(3600);
+const LIFETIME: Duration = Duration::from_secs(3600);
 
-fn roots(host: &TestMachine) -> Vec<u64> {
+fn roots(host: &TestHost) -> Vec<u64> {
     host.handle()
         .ca_state()
         .roots
@@ -21,9 +21,9 @@ fn roots(host: &TestMachine) -> Vec<u64> {
         .collect()
 }
 
-async fn is_over(hosts: &[TestMachine], newest: u64) {
+async fn wait_for_rotation(hosts: &[TestHost], new_root: u64) {
     for host in hosts {
-        until("only the new root is left", || roots(host) == [newest]).await;
+        until("only the new root is left", || roots(host) == [new_root]).await;
         let path = host.pki_dir().join("ca.pem");
         until("the bundle on the disk as well", || {
             let pem = std::fs::read_to_string(&path).expect("the bundle");
@@ -34,9 +34,9 @@ async fn is_over(hosts: &[TestMachine], newest: u64) {
 }
 
 /// Returns the leader known to a member, 0 for none.
-async fn led_by(host: &TestMachine) -> u64 {
+async fn wait_for_leader(host: &TestHost) -> u64 {
     let mut leader = 0;
-    until("somebody leads", || {
+    until("a leader is elected", || {
         leader = host.handle().leader();
         leader != 0
     })
@@ -45,9 +45,9 @@ async fn led_by(host: &TestMachine) -> u64 {
 }
 
 #[tokio::test]
-async fn a_rotation_ends_whoever_is_restarted_at_whatever_stage() {
-    let mut hosts = three(LIFE).await;
-    let mut newest = 1;
+async fn rotation_survives_restarts_at_every_stage() {
+    let mut hosts = three_member_cluster(LIFETIME).await;
+    let mut new_root = 1;
 
     // Restarts the leader and a follower at each stage.
     let stages = [
@@ -57,21 +57,21 @@ async fn a_rotation_ends_whoever_is_restarted_at_whatever_stage() {
         RotationStage::ClientGracePeriod,
     ];
     for (number, stage) in stages.into_iter().cycle().take(8).enumerate() {
-        let leader = led_by(&hosts[0]).await;
+        let leader = wait_for_leader(&hosts[0]).await;
         let is_leader = number >= stages.len();
         let at = hosts
             .iter()
             .position(|h| (h.member_id.0 == leader) == is_leader)
             .expect("there is one");
         let other = (at + 1) % 3;
-        let begun = hosts[other].handle().change_ca("test", ROTATE).await;
-        begun.expect("begun");
-        newest += 1;
+        let started = hosts[other].handle().change_ca("test", ROTATE).await;
+        started.expect("started");
+        new_root += 1;
 
         let handle = hosts[other].handle().clone();
-        until("the stage comes", || {
+        until("the stage is reached", || {
             let progress = handle.ca_rotation_progress();
-            progress.stage() >= stage || roots(&hosts[other]) == [newest]
+            progress.stage() >= stage || roots(&hosts[other]) == [new_root]
         })
         .await;
         hosts[at].restart().await;
@@ -80,26 +80,26 @@ async fn a_rotation_ends_whoever_is_restarted_at_whatever_stage() {
             until("it serves", || handle.leader() != 0).await;
         }
 
-        is_over(&hosts, newest).await;
+        wait_for_rotation(&hosts, new_root).await;
         hosts[at].put(&format!("{number}")).await.expect("served");
     }
 
     // A new token pins the new root and is accepted.
     let token = hosts[0].token(TokenRole::Learner, 0).await;
-    TestMachine::new("d", LIFE)
+    TestHost::new("d", LIFETIME)
         .join(&token)
         .await
         .expect("it joins");
 }
 
 #[tokio::test]
-async fn the_old_root_stays_while_a_member_is_away_unless_forced() {
-    let mut hosts = three(LIFE).await;
+async fn old_root_is_kept_while_member_is_down_unless_forced() {
+    let mut hosts = three_member_cluster(LIFETIME).await;
     let id = hosts[2].member_id;
     hosts[2].stop().await;
     let handle = hosts[0].handle().clone();
-    let begun = handle.change_ca("test", ROTATE).await;
-    begun.expect("begun");
+    let started = handle.change_ca("test", ROTATE).await;
+    started.expect("started");
     until("the others trust it", || {
         handle.ca_rotation_progress().waiting_members == [id.0]
     })
@@ -115,7 +115,7 @@ async fn the_old_root_stays_while_a_member_is_away_unless_forced() {
         end_grace: false,
     };
     let forced = handle.change_ca("test", without).await;
-    forced.expect("the leader says whom it does not reach");
-    is_over(&hosts[..2], 2).await;
+    forced.expect("the leader names the unreachable members");
+    wait_for_rotation(&hosts[..2], 2).await;
     hosts[0].put("without it").await.expect("served");
 }

@@ -58,7 +58,7 @@ impl CertConnections {
 
         let client = authenticator.identify(chain)?;
         self.close_revoked();
-        if let Some(reason) = client.denied(&self.ca_state.borrow().borrow()) {
+        if let Some(reason) = client.revocation_error(&self.ca_state.borrow().borrow()) {
             return Err(reason.into());
         }
 
@@ -87,7 +87,7 @@ impl CertConnections {
         }
         let state = Arc::clone(&ca_state.borrow_and_update());
         for certificate in self.open_certificates() {
-            certificate.revoke_if(|client| client.denied(&state));
+            certificate.revoke_if(|client| client.revocation_error(&state));
         }
     }
 

@@ -279,7 +279,7 @@ pub(crate) async fn delete_range(
 ) -> Result<EncodedResponse, Status> {
     let response = handle.delete_range(auth_info, decode(message)?).await?;
     let reservation = handle
-        .hold_applied(response.encoded_len(), Some(&limiter.responding))
+        .reserve_for_response(response.encoded_len(), Some(&limiter.responding))
         .await?;
     encode_with_reservation(response, reservation)
 }
@@ -298,7 +298,7 @@ pub(crate) async fn txn(
     let request = decode(message)?;
     is_read_only.set(kvorum_core::mvcc::txn::is_read_only(&request));
     let (response, reservation) = handle
-        .txn_answer(auth_info, request, Some(&limiter.responding))
+        .txn_with_reservation(auth_info, request, Some(&limiter.responding))
         .await?;
     encode_with_reservation(response, reservation)
 }
@@ -328,7 +328,7 @@ fn encode_large_range(
     last_fields.encode(&mut tail);
 
     let header_bytes = header.encoded_len();
-    let pairs_bytes: usize = range.pieces.iter().map(Bytes::len).sum();
+    let pairs_bytes: usize = range.chunks.iter().map(Bytes::len).sum();
     let message_bytes = key_len(1)
         + encoded_len_varint(header_bytes as u64)
         + header_bytes
@@ -345,7 +345,7 @@ fn encode_large_range(
     encode_varint(header_bytes as u64, &mut head);
     header.encode_raw(&mut head);
 
-    let mut pieces = range.pieces;
+    let mut pieces = range.chunks;
     if is_small {
         pieces.drain(..).for_each(|chunk| head.put_slice(&chunk));
         head.put_slice(&tail);
@@ -356,7 +356,7 @@ fn encode_large_range(
     Ok(EncodedResponse {
         first: head.freeze(),
         rest: pieces,
-        reservation: Some(range.hold),
+        reservation: Some(range.reservation),
     })
 }
 
@@ -394,8 +394,8 @@ mod tests {
                 revision: 9,
                 more,
                 count,
-                pieces: vec![encoded.slice(..7), encoded.slice(7..)],
-                hold: MemoryBudget::new(1 << 20, 0, Duration::ZERO).reserve(),
+                chunks: vec![encoded.slice(..7), encoded.slice(7..)],
+                reservation: MemoryBudget::new(1 << 20, 0, Duration::ZERO).reserve(),
             };
 
             let expected = RangeResponse {

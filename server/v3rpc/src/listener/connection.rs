@@ -266,7 +266,7 @@ impl ConnectedClient {
     fn info(&self) -> kvorum_member::ConnectionInfo {
         kvorum_member::ConnectionInfo {
             address: self.remote.ip(),
-            reached: Some(self.reached),
+            local_address: Some(self.reached),
             admin: self.identity.administrator(),
         }
     }

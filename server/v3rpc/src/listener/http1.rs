@@ -224,7 +224,7 @@ mod tests {
         let router = Router::new().route("/", get(std::future::pending::<()>));
         let client = kvorum_member::ConnectionInfo {
             address: Ipv4Addr::LOCALHOST.into(),
-            reached: None,
+            local_address: None,
             admin: None,
         };
 

@@ -261,7 +261,7 @@ impl From<PasswordError> for Status {
 impl From<AuthenticateError> for Status {
     fn from(error: AuthenticateError) -> Self {
         match error {
-            AuthenticateError::Refused(error) => error.into(),
+            AuthenticateError::Rejected(error) => error.into(),
             AuthenticateError::Password(error) => error.into(),
             // etcd's text for too many requests, with the matching code.
             AuthenticateError::TooMany => Self::new(Code::ResourceExhausted, error.to_string()),

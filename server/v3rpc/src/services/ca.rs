@@ -26,7 +26,7 @@ use crate::services::service_context::ServiceContext;
 impl From<CaRequestError> for Status {
     fn from(error: CaRequestError) -> Self {
         let code = match error {
-            CaRequestError::Refused(error) => return error.into(),
+            CaRequestError::Rejected(error) => return error.into(),
             CaRequestError::Request(_) | CaRequestError::Field(_) => Code::InvalidArgument,
             CaRequestError::Precondition(_) | CaRequestError::Join(..) => Code::FailedPrecondition,
             CaRequestError::Own(_) => Code::Internal,
@@ -241,7 +241,7 @@ impl Trust for ServiceContext {
         request: Request<RevocationListRequest>,
     ) -> Reply<RevocationListResponse> {
         let request = request.into_inner();
-        let pem = self.handle.trust_revocation_list(request.life_s).await;
+        let pem = self.handle.ca_revocation_list(request.life_s).await;
         Ok(Response::new(RevocationListResponse {
             header: self.header(),
             pem: pem.map_err(to_status)?,

@@ -34,7 +34,7 @@ pub(crate) async fn range_stream(
     let permit = limiter.acquire_step().await;
     let auth_info = credentials.auth_info(&cx.handle).await?;
     let chunk_bytes = cx.options.max_request_bytes;
-    let chunks = cx.handle.range_pieces(&auth_info, request, chunk_bytes);
+    let chunks = cx.handle.range_stream(&auth_info, request, chunk_bytes);
     let mut chunks = chunks.await?;
     drop(permit);
 

@@ -57,7 +57,7 @@ pub(crate) async fn watch(
                 // does not end the stream.
                 match credentials.auth_info(&cx.handle).await {
                     Ok(auth_info) => stream.request(&auth_info, request),
-                    Err(error) => stream.request_refused(error, request),
+                    Err(error) => stream.request_unauthenticated(error, request),
                 }
 
                 requests = requests.wrapping_add(1);

@@ -40,7 +40,7 @@ async fn start(options: ServerOptions, tls: Option<ListenerTls>) -> RouterServer
     };
 
     let address_of = |Extension(client): Extension<ConnectionInfo>| async move {
-        assert_eq!(client.reached, Some(client.address));
+        assert_eq!(client.local_address, Some(client.address));
         client.address.to_string()
     };
     let router = Router::new().route("/", get(address_of));

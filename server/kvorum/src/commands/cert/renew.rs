@@ -132,7 +132,8 @@ fn renew(matches: &ArgMatches, output: &OutputFiles, is_forced: bool) -> Result<
     }
 
     let csr_der = csr::create(&key).map_err(shown)?;
-    let granted = ca::renew(&old, &read(&output.ca)?, &addresses, csr_der, is_forced)?;
+    let granted = ca::renew(&old, &read(&output.ca)?, &addresses, csr_der, is_forced)
+        .map_err(|error| error.to_string())?;
 
     // This host may reach the members at other addresses than they advertise, so the known ones stay behind these.
     let mut endpoints = usage_hint::of_voters(granted.members);

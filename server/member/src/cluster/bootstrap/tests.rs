@@ -1,4 +1,4 @@
-//! Bootstrap cases in tables, with the text shown to the operator.
+//! Bootstrap tests, including the error messages that operators see.
 
 use std::cell::RefCell;
 
@@ -7,29 +7,24 @@ use crate::cluster::identity::member_of;
 
 /// Responses by the first URL of each queried member.
 #[derive(Default)]
-struct Told {
-    replies: Vec<(&'static str, PeerMembersResponse)>,
-    asked: RefCell<usize>,
+struct FakeRemote {
+    responses: Vec<(&'static str, PeerMembersResponse)>,
+    queries: RefCell<usize>,
     /// Responses from the second query on.
     later: Option<PeerMembersResponse>,
 }
 
-impl RemoteMembers for Told {
-    fn members(
-        &self,
-        urls: &[Vec<String>],
-        _: Duration,
-    ) -> Vec<Result<PeerMembersResponse, String>> {
-        *self.asked.borrow_mut() += 1;
-        let answer = |urls: &Vec<String>| {
-            let found = self.replies.iter().find(|(url, _)| urls[0] == *url);
-            let reply = found.map(|(_, reply)| reply.clone());
-            match (&self.later, *self.asked.borrow() > 1) {
-                (Some(later), true) => Ok(later.clone()),
-                _ => reply.ok_or_else(|| "connection refused".to_owned()),
+impl RemoteMembers for FakeRemote {
+    fn members(&self, urls: &[Vec<String>], _: Duration) -> Vec<PeerMembersResponse> {
+        *self.queries.borrow_mut() += 1;
+        let respond = |urls: &Vec<String>| {
+            if self.later.is_some() && *self.queries.borrow() > 1 {
+                return self.later.clone();
             }
+            let found = self.responses.iter().find(|(url, _)| urls[0] == *url);
+            found.map(|(_, response)| response.clone())
         };
-        urls.iter().map(answer).collect()
+        urls.iter().filter_map(respond).collect()
     }
 }
 
@@ -57,37 +52,40 @@ fn options(name: &str, url: &str, cluster: &[(&str, &str)], state: ClusterState)
 
 const THREE: &[(&str, &str)] = &[("a", A), ("b", B), ("c", C)];
 
-fn founders() -> StoredIdentity {
-    bootstrap_new_member(&options("a", A, THREE, ClusterState::New), &Told::default())
-        .expect("nobody objects")
+fn initial_identity() -> StoredIdentity {
+    bootstrap_new_member(
+        &options("a", A, THREE, ClusterState::New),
+        &FakeRemote::default(),
+    )
+    .expect("bootstraps")
 }
 
 /// Returns the response of a member of the new cluster, altered by `change`.
-fn reply(change: impl FnOnce(&mut PeerMembersResponse)) -> PeerMembersResponse {
-    let identity = founders();
-    let mut reply = PeerMembersResponse {
+fn response(change: impl FnOnce(&mut PeerMembersResponse)) -> PeerMembersResponse {
+    let identity = initial_identity();
+    let mut response = PeerMembersResponse {
         cluster_id: identity.cluster_id.0,
         member_id: identity.members[1].id.0,
         members: identity.members.iter().map(member_of).collect(),
         cluster_version: "3.6.0".into(),
         ..Default::default()
     };
-    change(&mut reply);
-    reply
+    change(&mut response);
+    response
 }
 
-fn text(result: Result<StoredIdentity, BootstrapError>) -> String {
-    result.expect_err("must be refused").to_string()
+fn error_text(result: Result<StoredIdentity, BootstrapError>) -> String {
+    result.expect_err("must be rejected").to_string()
 }
 
 #[test]
-fn founders_agree_on_all_ids() {
+fn initial_members_agree_on_ids() {
     let at = |name, url| {
         bootstrap_new_member(
             &options(name, url, THREE, ClusterState::New),
-            &Told::default(),
+            &FakeRemote::default(),
         )
-        .expect("founded")
+        .expect("bootstraps")
     };
     let a = at("a", A);
     let b = at("b", B);
@@ -99,19 +97,19 @@ fn founders_agree_on_all_ids() {
 }
 
 #[test]
-fn a_member_alone_asks_nobody_and_has_etcds_ids() {
-    let told = Told::default();
+fn single_member_has_etcd_ids_and_queries_no_peers() {
+    let remote = FakeRemote::default();
     let alone = MemberOptions {
         cluster_token: "etcd-cluster".into(),
         ..MemberOptions::default()
     };
-    let identity = bootstrap_new_member(&alone, &told).expect("founded");
+    let identity = bootstrap_new_member(&alone, &remote).expect("bootstraps");
     assert_eq!(identity.member_id.0, 0x8e9e_05c5_2164_694d);
-    assert_eq!(*told.asked.borrow(), 0);
+    assert_eq!(*remote.queries.borrow(), 0);
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused_in_etcds_words() {
+fn rejects_inconsistent_settings_with_etcd_messages() {
     for (name, url, cluster, expected) in [
         (
             "d",
@@ -127,152 +125,163 @@ fn settings_that_contradict_each_other_are_refused_in_etcds_words() {
              --initial-advertise-peer-urls=http://10.0.0.2:2380",
         ),
         ("a", A, &[("a", A), ("b", A)], "has duplicate url"),
-        ("a", A, &[("a", "nonsense")], "are no peer URLs"),
-        ("a", "ftp://x:1", &[("a", A)], "is no list of peer URLs"),
+        (
+            "a",
+            A,
+            &[("a", "nonsense")],
+            "initial-cluster: invalid peer URLs",
+        ),
+        ("a", "ftp://x:1", &[("a", A)], "invalid peer URLs [\"ftp"),
     ] {
-        let refused = bootstrap_new_member(
+        let error = bootstrap_new_member(
             &options(name, url, cluster, ClusterState::New),
-            &Told::default(),
+            &FakeRemote::default(),
         );
-        let refused = text(refused);
-        assert!(refused.contains(expected), "{refused}");
+        let error = error_text(error);
+        assert!(error.contains(expected), "{error}");
     }
 
     let mut two = options("a", A, &[("a", A)], ClusterState::New);
     two.peer_urls.push(B.into());
-    let refused = text(bootstrap_new_member(&two, &Told::default()));
+    let error = error_text(bootstrap_new_member(&two, &FakeRemote::default()));
     let expected = "--initial-advertise-peer-urls has http://10.0.0.2:2380 but missing from --initial-cluster=a=";
-    assert!(refused.contains(expected), "{refused}");
+    assert!(error.contains(expected), "{error}");
 }
 
 #[test]
-fn a_founder_is_refused_where_the_cluster_knows_better() {
-    let ran = reply(|r| {
-        r.members[0]
+fn rejects_bootstrap_that_contradicts_running_cluster() {
+    let started = response(|response| {
+        response.members[0]
             .client_ur_ls
             .push("http://10.0.0.1:2379".into())
     });
-    let fresh = reply(|_| {});
-    let removed = reply(|r| {
-        let gone = r.members.remove(0);
-        r.removed.push(gone.id);
+    let fresh = response(|_| {});
+    let removed = response(|response| {
+        let removed_member = response.members.remove(0);
+        response.removed.push(removed_member.id);
     });
-    let other = reply(|r| r.cluster_id = 5);
+    let other = response(|response| response.cluster_id = 5);
 
-    let new = |reply: &PeerMembersResponse| {
-        let told = Told {
-            replies: vec![(C, reply.clone())],
-            ..Told::default()
+    let new = |response: &PeerMembersResponse| {
+        let remote = FakeRemote {
+            responses: vec![(C, response.clone())],
+            ..FakeRemote::default()
         };
-        bootstrap_new_member(&options("a", A, THREE, ClusterState::New), &told)
+        bootstrap_new_member(&options("a", A, THREE, ClusterState::New), &remote)
     };
     assert!(new(&fresh).is_ok());
 
-    let wiped = text(new(&ran));
-    let id = format!("{:x}", founders().member_id.0);
+    let wiped = error_text(new(&started));
+    let id = format!("{:x}", initial_identity().member_id.0);
     assert!(wiped.contains("has already been bootstrapped"), "{wiped}");
 
     let command = format!("kvorum member replace {id} --name a --peer-urls {A}");
     assert!(wiped.contains(&command), "{wiped}");
-    let gone = new(&removed).expect_err("removed");
-    assert!(matches!(gone, BootstrapError::Removed(_)), "{gone}");
+    let removed_member = new(&removed).expect_err("removed");
+    assert!(
+        matches!(removed_member, BootstrapError::Removed(_)),
+        "{removed_member}"
+    );
 
-    let elsewhere = text(new(&other));
+    let elsewhere = error_text(new(&other));
     assert!(elsewhere.contains("belongs to cluster 5"), "{elsewhere}");
     assert!(elsewhere.contains("kvorum member add a"), "{elsewhere}");
 
-    let mistaken = reply(|r| (r.cluster_id, r.cluster_version) = (5, String::new()));
-    let mistaken = text(new(&mistaken));
+    let misconfigured =
+        response(|response| (response.cluster_id, response.cluster_version) = (5, String::new()));
+    let misconfigured = error_text(new(&misconfigured));
     assert!(
-        mistaken.contains("move its data directory aside"),
-        "{mistaken}"
+        misconfigured.contains("move its data directory aside"),
+        "{misconfigured}"
     );
 }
 
 #[test]
-fn whoever_joins_takes_the_id_that_the_cluster_gave_it() {
-    let known = reply(|r| r.members[0].id = 77);
-    let told = Told {
-        replies: vec![(B, known)],
-        ..Told::default()
+fn joining_member_uses_assigned_id() {
+    let known = response(|response| response.members[0].id = 77);
+    let remote = FakeRemote {
+        responses: vec![(B, known)],
+        ..FakeRemote::default()
     };
-    let joined = bootstrap_new_member(&options("a", A, THREE, ClusterState::Existing), &told)
+    let joined = bootstrap_new_member(&options("a", A, THREE, ClusterState::Existing), &remote)
         .expect("known");
     assert_eq!(joined.member_id, MemberId(77));
-    assert_eq!(joined.cluster_id, founders().cluster_id);
+    assert_eq!(joined.cluster_id, initial_identity().cluster_id);
     assert_eq!(joined.origin, MemberOrigin::Joined);
     assert_eq!(joined.members.len(), 3);
 }
 
 #[test]
-fn whoever_joins_waits_until_somebody_knows_it() {
-    let told = Told {
-        replies: vec![(B, reply(|r| r.members.truncate(2)))],
-        later: Some(reply(|_| {})),
-        ..Told::default()
+fn joining_member_retries_until_added() {
+    let remote = FakeRemote {
+        responses: vec![(B, response(|response| response.members.truncate(2)))],
+        later: Some(response(|_| {})),
+        ..FakeRemote::default()
     };
     let c = options("c", C, THREE, ClusterState::Existing);
-    assert!(bootstrap_new_member(&c, &told).is_ok());
-    assert_eq!(*told.asked.borrow(), 2);
+    assert!(bootstrap_new_member(&c, &remote).is_ok());
+    assert_eq!(*remote.queries.borrow(), 2);
 }
 
 #[test]
-fn joining_is_refused_with_etcds_words_or_a_command() {
-    let once = |reply: Option<PeerMembersResponse>| {
-        let told = Told {
-            replies: reply.map(|r| (B, r)).into_iter().collect(),
-            ..Told::default()
+fn rejects_invalid_join() {
+    let once = |response: Option<PeerMembersResponse>| {
+        let remote = FakeRemote {
+            responses: response.map(|response| (B, response)).into_iter().collect(),
+            ..FakeRemote::default()
         };
         let options = options("a", A, THREE, ClusterState::Existing);
         let initial = initial_members(&options, &[A.into()]).expect("well formed");
         let others = others(&initial, &initial[0]);
 
-        text(join_once(
+        error_text(join_once(
             &initial,
             &initial[0],
             &others,
-            &told,
+            &remote,
             Duration::ZERO,
         ))
     };
-    for (reply, expected) in [
+    for (response, expected) in [
         (
             None,
             "could not retrieve cluster information from the given URLs",
         ),
         (
-            Some(reply(|r| r.members.truncate(2))),
+            Some(response(|response| response.members.truncate(2))),
             "error validating peerURLs a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380: member \
              count is unequal",
         ),
         (
-            Some(reply(|r| {
-                r.members[2].peer_ur_ls = vec!["http://x:1".into()]
+            Some(response(|response| {
+                response.members[2].peer_ur_ls = vec!["http://x:1".into()]
             })),
             "no match found for existing member",
         ),
         (
-            Some(reply(|r| {
-                r.members[0].client_ur_ls = vec!["http://x:1".into()]
+            Some(response(|response| {
+                response.members[0].client_ur_ls = vec!["http://x:1".into()]
             })),
             "has already been bootstrapped",
         ),
         (
-            Some(reply(|r| r.cluster_version = "3.9.0".into())),
+            Some(response(|response| {
+                response.cluster_version = "3.9.0".into()
+            })),
             "incompatible with current running cluster",
         ),
     ] {
-        let refused = once(reply);
-        assert!(refused.contains(expected), "{refused}");
+        let error = once(response);
+        assert!(error.contains(expected), "{error}");
     }
 }
 
 #[test]
-fn files_of_another_member_are_refused_with_the_command_to_run() {
+fn rejects_data_of_another_member() {
     let of_b = StoredIdentity {
-        member_id: founders().members[1].id,
+        member_id: initial_identity().members[1].id,
         name: "b".into(),
-        ..founders()
+        ..initial_identity()
     };
     let at =
         |name, url| verify_existing_member(&of_b, &options(name, url, THREE, ClusterState::New));
@@ -282,14 +291,14 @@ fn files_of_another_member_are_refused_with_the_command_to_run() {
     assert_eq!(at("renamed", B), Ok(()));
     assert_eq!(at("b", "http://10.0.0.9:2380"), Ok(()));
 
-    let namesake = at("a", B).expect_err("a's name").to_string();
+    let duplicate = at("a", B).expect_err("a's name").to_string();
     assert!(
-        namesake.contains("the name \"a\" belongs to member"),
-        "{namesake}"
+        duplicate.contains("the name \"a\" already belongs to member"),
+        "{duplicate}"
     );
 
     let swapped = at("a", A).expect_err("a's address").to_string();
-    let a = format!("{:x}", founders().member_id.0);
+    let a = format!("{:x}", initial_identity().member_id.0);
     let command = format!("kvorum member replace {a} --name a --peer-urls {A}");
     assert!(swapped.contains("holds the files of member"), "{swapped}");
     assert!(swapped.contains(&command), "{swapped}");

@@ -1,21 +1,21 @@
-//! An election in a slot of the file.
+//! On-disk encoding of an election.
 
 use bytes::{Buf, BufMut};
 use kvorum_console_api::LeaderChangeCause;
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 
-/// Longest stored name of a member or user, bytes; longer ones are cut.
+/// Maximum stored length of a member or user name. Longer names are truncated.
 const NAME_BYTES: usize = 26;
 
 /// Election of a leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordedElection {
     pub(crate) term: u64,
-    /// Milliseconds since 1970.
+    /// Unix time in milliseconds.
     pub(crate) unix_ms: u64,
-    /// Id and name of the leader.
+    /// ID and name of the leader.
     pub(crate) leader: (u64, String),
-    /// The same of the leader before; 0 and empty if unknown.
+    /// ID and name of the previous leader; 0 and empty if unknown.
     pub(crate) previous: (u64, String),
     pub(crate) leaderless_ms: u32,
     pub(crate) cause: LeaderChangeCause,

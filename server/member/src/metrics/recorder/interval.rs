@@ -1,10 +1,10 @@
-//! Figures of one interval, summed up from its seconds.
+//! Aggregates per-second samples into the metrics of an interval.
 
 use kvorum_console_api::{CommitStages, HistoryPoint, LatencyQuantiles};
 
 use crate::metrics::latency::LatencyCounts;
 
-/// What happened in one second.
+/// Counters and latencies of one second.
 #[derive(Debug, Default)]
 pub(crate) struct SecondTotals {
     pub(crate) puts: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Gauges {
     pub(crate) memory: u64,
 }
 
-/// Sum of some seconds.
+/// Sum of the per-second samples in an interval.
 #[derive(Debug, Default)]
 pub(super) struct IntervalTotals {
     seconds: u64,
@@ -87,23 +87,23 @@ impl IntervalTotals {
     }
 }
 
-/// Rounds to thousandths, as JSON has all digits of a number.
-fn shorten(value: f64) -> f64 {
+/// Rounds to three decimals to keep the JSON short.
+fn round(value: f64) -> f64 {
     (value * 1000.0).round() / 1000.0
 }
 
-/// Merges the points of an interval that ends at a multiple of `step_s`. Of latencies, the result has the highest 99th
-/// percentile and the mean of the medians, as the single latencies are no longer known.
+/// Merges the points of an interval that ends at a multiple of `step_s`. Individual latency samples are no longer
+/// available, so the result uses the highest p99 and the mean of the medians.
 pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
     let Some(last) = points.last() else {
         return HistoryPoint::default();
     };
 
-    let mean = |of: fn(&HistoryPoint) -> f64| {
-        shorten(points.iter().map(of).sum::<f64>() / points.len() as f64)
+    let mean = |field: fn(&HistoryPoint) -> f64| {
+        round(points.iter().map(field).sum::<f64>() / points.len() as f64)
     };
-    let latency = |of: fn(&HistoryPoint) -> Option<LatencyQuantiles>| {
-        let known: Vec<_> = points.iter().filter_map(of).collect();
+    let latency = |field: fn(&HistoryPoint) -> Option<LatencyQuantiles>| {
+        let known: Vec<_> = points.iter().filter_map(field).collect();
         let medians: f64 = known.iter().map(|latency| latency.p50_ms).sum();
         let highest = known
             .iter()
@@ -111,8 +111,8 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
             .reduce(f64::max)?;
 
         Some(LatencyQuantiles {
-            p50_ms: shorten(medians / known.len() as f64),
-            p99_ms: shorten(highest),
+            p50_ms: round(medians / known.len() as f64),
+            p99_ms: round(highest),
         })
     };
 

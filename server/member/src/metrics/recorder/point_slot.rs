@@ -1,4 +1,4 @@
-//! A point in a slot of the file. Little-endian, in the order of `encode`; new fields are added at the end.
+//! On-disk encoding of a history point. Little-endian, in the order of `encode`; add new fields at the end.
 
 use bytes::{Buf, BufMut};
 use kvorum_console_api::{CommitStages, HistoryPoint, LatencyQuantiles};
@@ -28,13 +28,13 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         stages.apply,
         point.sync,
     ] {
-        // A latency is never 0, which stands for none.
+        // 0 means "no samples"; a real latency is never 0.
         out.put_f32_le(latency.map_or(0.0, |latency| latency.p50_ms as f32));
         out.put_f32_le(latency.map_or(0.0, |latency| latency.p99_ms as f32));
     }
 
-    for place in 0..DOUBLINGS {
-        out.put_u8(encode_count(point.commit_counts.get(place).copied()));
+    for bucket in 0..DOUBLINGS {
+        out.put_u8(encode_count(point.commit_counts.get(bucket).copied()));
     }
 
     out.put_f32_le(point.written_bytes_per_s as f32);
@@ -51,7 +51,7 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
     slot
 }
 
-/// Returns the time of a point, seconds since 1970; 0 for an empty slot.
+/// Returns the time of a point in Unix seconds; 0 for an empty slot.
 pub(super) fn unix_s(slot: &SlotData) -> u64 {
     (&slot[..]).get_u32_le().into()
 }
@@ -120,7 +120,7 @@ fn latency(rest: &mut &[u8]) -> Option<LatencyQuantiles> {
     })
 }
 
-/// Eight steps per doubling, so that one byte holds any count.
+/// Encodes a count logarithmically, with eight steps per doubling, so that it fits in one byte.
 fn encode_count(count: Option<u32>) -> u8 {
     let count = f64::from(count.unwrap_or_default());
     ((1.0 + count).log2() * 8.0).round() as u8

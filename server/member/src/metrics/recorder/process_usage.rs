@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::param::page_size;
 
-/// Returns the resident memory of this process, bytes; `None` if it is unknown.
+/// Returns the resident memory of this process, in bytes; `None` if it is unknown.
 #[must_use]
 pub fn resident_bytes() -> Option<u64> {
     let text = fs::read_to_string("/proc/self/statm").ok()?;

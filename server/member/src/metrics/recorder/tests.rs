@@ -1,4 +1,4 @@
-//! Tests of the recording over simulated time.
+//! Recorder tests with simulated time.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use kvorum_storage::MemDisk;
 use super::*;
 use crate::metrics::latency::LatencyHistogram;
 
-const BEGIN: u64 = 1_800_000_000;
+const START: u64 = 1_800_000_000;
 
-/// A second with as many writes as its number, modulo 100, each of 3 ms.
+/// Returns a sample with `unix_s % 100` writes of 3 ms each.
 fn second(unix_s: u64) -> SecondTotals {
     let latency = LatencyHistogram::default();
     for _ in 0..unix_s % 100 {
@@ -25,7 +25,7 @@ fn second(unix_s: u64) -> SecondTotals {
 
 fn gauges(unix_s: u64) -> Gauges {
     Gauges {
-        revision: i64::try_from(unix_s - BEGIN).expect("small") * 10,
+        revision: i64::try_from(unix_s - START).expect("small") * 10,
         db_size: 1 << 30,
         ..Gauges::default()
     }
@@ -44,25 +44,25 @@ fn write(recorder: &mut Recorder, file: &SlotFile) {
 }
 
 #[test]
-fn a_restart_loses_only_the_time_that_it_takes() {
+fn restart_loses_only_downtime() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, file) = Recorder::open(&disk);
-    let off = BEGIN + 8 * 3600;
-    let on = BEGIN + 8 * 3600 + 300;
-    let end = BEGIN + 9 * 3600;
-    record(&mut recorder, BEGIN + 1..off + 1);
+    let stopped = START + 8 * 3600;
+    let restarted = START + 8 * 3600 + 300;
+    let end = START + 9 * 3600;
+    record(&mut recorder, START + 1..stopped + 1);
     write(&mut recorder, &file.expect("the disk works"));
 
     let (mut recorder, _) = Recorder::open(&disk);
-    record(&mut recorder, on + 1..end + 1);
+    record(&mut recorder, restarted + 1..end + 1);
     for span_s in [600, 3600, 6 * 3600, 24 * 3600] {
         let (step_s, points) = recorder.history(end, span_s);
         let step_s = u64::from(step_s);
         assert!(points.len() <= 361, "{span_s} s: {} points", points.len());
 
         let times: Vec<_> = points.iter().map(|point| point.unix_s).collect();
-        let gaps = times.windows(2).filter(|two| two[1] - two[0] != step_s);
-        let gaps: Vec<u64> = gaps.map(|two| two[1] - two[0]).collect();
+        let gaps = times.windows(2).filter(|pair| pair[1] - pair[0] != step_s);
+        let gaps: Vec<u64> = gaps.map(|pair| pair[1] - pair[0]).collect();
         match span_s {
             600 => assert_eq!(gaps, [0u64; 0]),
             _ => assert!(
@@ -71,8 +71,8 @@ fn a_restart_loses_only_the_time_that_it_takes() {
             ),
         }
 
-        let begin = end.saturating_sub(span_s).max(BEGIN);
-        assert!(times[0] <= begin + 2 * step_s, "{span_s} s: begins late");
+        let start = end.saturating_sub(span_s).max(START);
+        assert!(times[0] <= start + 2 * step_s, "{span_s} s: starts late");
         assert!(times.last().expect("some").abs_diff(end) < step_s);
 
         let mean = points.iter().map(|point| point.puts_per_s).sum::<f64>() / times.len() as f64;
@@ -83,33 +83,33 @@ fn a_restart_loses_only_the_time_that_it_takes() {
 }
 
 #[test]
-fn an_interval_that_a_restart_interrupts_is_recorded_as_far_as_it_is_known() {
+fn records_interval_interrupted_by_restart() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, file) = Recorder::open(&disk);
-    record(&mut recorder, BEGIN + 1..BEGIN + 36);
+    record(&mut recorder, START + 1..START + 36);
     write(&mut recorder, &file.expect("the disk works"));
 
     let (mut recorder, _) = Recorder::open(&disk);
     let minute = |recorder: &Recorder| {
-        let (step_s, points) = recorder.history(BEGIN + 60, 24 * 3600);
+        let (step_s, points) = recorder.history(START + 60, 24 * 3600);
         assert_eq!((step_s, points.len()), (240, 1));
         points[0].puts_per_s
     };
 
     // Means of 1 to 35, and of 1 to 60 without the two seconds that are missing.
     assert!((minute(&recorder) - 18.0).abs() < 2.0);
-    record(&mut recorder, BEGIN + 38..BEGIN + 61);
+    record(&mut recorder, START + 38..START + 61);
     assert!((minute(&recorder) - 30.0).abs() < 2.0);
 }
 
 #[test]
-fn the_time_of_a_revision_is_known_while_the_member_was_on() {
+fn revision_time_is_known_unless_member_was_down() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, _) = Recorder::open(&disk);
-    let end = BEGIN + 5 * 3600;
-    record(&mut recorder, BEGIN + 1..end + 1);
+    let end = START + 5 * 3600;
+    record(&mut recorder, START + 1..end + 1);
 
-    let written = |ago_s: u64| i64::try_from(end - BEGIN - ago_s).expect("small") * 10 - 5;
+    let written = |ago_s: u64| i64::try_from(end - START - ago_s).expect("small") * 10 - 5;
     let time = |recorder: &Recorder, now, revision| recorder.revision_times(now, &[revision])[0];
     for (ago_s, error_s) in [(5, 0), (1000, 10), (4 * 3600, 10)] {
         let at = time(&recorder, end, written(ago_s));
@@ -133,7 +133,7 @@ fn the_time_of_a_revision_is_known_while_the_member_was_on() {
 }
 
 #[test]
-fn elections_survive_with_their_reasons() {
+fn elections_survive_restart() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, file) = Recorder::open(&disk);
     let causes = [
@@ -149,7 +149,7 @@ fn elections_survive_with_their_reasons() {
         .zip(causes)
         .map(|(term, cause)| RecordedElection {
             term,
-            unix_ms: BEGIN * 1000 + term,
+            unix_ms: START * 1000 + term,
             leader: (term, "edge-1".into()),
             previous: (1, "ä".repeat(13)),
             leaderless_ms: 1300,
@@ -157,7 +157,9 @@ fn elections_survive_with_their_reasons() {
         })
         .collect();
     for is_new in [true, false] {
-        let mut pushed = elections.iter().map(|one| recorder.push_election(one));
+        let mut pushed = elections
+            .iter()
+            .map(|election| recorder.push_election(election));
         assert!(pushed.all(|added| added == is_new));
     }
 

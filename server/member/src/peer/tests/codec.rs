@@ -35,20 +35,20 @@ async fn decoded(bytes: Vec<u8>) -> (Vec<u64>, bool) {
 }
 
 #[tokio::test]
-async fn a_changed_bit_is_always_found() {
+async fn detects_every_bit_flip() {
     let bytes = encoded(&[1, 200, 70_000]).await;
     assert_eq!(decoded(bytes.clone()).await, (vec![1, 200, 70_000], true));
     for bit in 0..bytes.len() * 8 {
-        let mut damaged = bytes.clone();
-        damaged[bit / 8] ^= 1 << (bit % 8);
-        let (numbers, is_complete) = decoded(damaged).await;
+        let mut corrupt = bytes.clone();
+        corrupt[bit / 8] ^= 1 << (bit % 8);
+        let (numbers, is_complete) = decoded(corrupt).await;
         assert!(!is_complete, "bit {bit}");
         assert!([1, 200, 70_000].starts_with(&numbers), "bit {bit}");
     }
 }
 
 #[tokio::test]
-async fn a_lost_repeated_or_moved_message_is_found() {
+async fn detects_lost_duplicated_and_reordered_messages() {
     let one = encoded(&[1]).await;
     let both = encoded(&[1, 2]).await;
     let second = &both[one.len()..];

@@ -4,35 +4,35 @@ use kvorum_core::MemberId;
 use kvorum_core::replica::PeerChannel;
 
 use super::super::PeerEvent;
+use super::harness::{FaultyProxy, TIMEOUT, TestMember, TestMemberConfig, eventually};
 use super::number_of;
-use super::rig::{FaultyProxy, SOON, TestMember, TestMemberConfig, eventually};
 
-/// Two members that are connected, the first one through a proxy of its own.
+/// Returns two connected members. The first reaches the second through a proxy.
 fn pair() -> (TestMember, TestMember, FaultyProxy) {
-    pair_with(TestMemberConfig::of(1), TestMemberConfig::of(2))
+    pair_with(TestMemberConfig::new(1), TestMemberConfig::new(2))
 }
 
 fn pair_with(
     first: TestMemberConfig,
     second: TestMemberConfig,
 ) -> (TestMember, TestMember, FaultyProxy) {
-    let one = first.live();
-    let two = second.live();
-    let proxy = FaultyProxy::before(two.address);
-    one.knows(&[(1, one.url()), (2, proxy.url())]);
-    two.knows(&[(1, one.url()), (2, two.url())]);
+    let one = first.start();
+    let two = second.start();
+    let proxy = FaultyProxy::new(two.address);
+    one.set_members(&[(1, one.url()), (2, proxy.url())]);
+    two.set_members(&[(1, one.url()), (2, two.url())]);
     one.wait_connected(2);
     (one, two, proxy)
 }
 
 #[test]
-fn both_lanes_keep_their_order_and_lose_nothing_while_all_is_well() {
+fn streams_deliver_all_messages_in_order() {
     let (one, two, _network) = pair();
     let mut next = 0;
-    one.send_until_heard(&two, PeerChannel::Control, &mut next);
+    one.send_until_received(&two, PeerChannel::Control, &mut next);
     let mut next = 1 << 32;
-    one.send_until_heard(&two, PeerChannel::Append, &mut next);
-    two.told();
+    one.send_until_received(&two, PeerChannel::Append, &mut next);
+    two.take_events();
     for number in 0..5000 {
         one.send(2, PeerChannel::Control, 1000 + number, 20);
         one.send(2, PeerChannel::Append, (2 << 32) + number, 200);
@@ -55,21 +55,21 @@ fn both_lanes_keep_their_order_and_lose_nothing_while_all_is_well() {
 }
 
 #[test]
-fn nothing_comes_twice_however_often_the_connection_breaks() {
+fn reconnects_never_duplicate_messages() {
     let (one, two, proxy) = pair();
     let mut next = 0;
     let mut last = 0;
     for _ in 0..10 {
-        let heard = one.send_until_heard(&two, PeerChannel::Append, &mut next);
-        assert!(heard > last, "{heard} after {last}");
-        last = heard;
+        let received = one.send_until_received(&two, PeerChannel::Append, &mut next);
+        assert!(received > last, "{received} after {last}");
+        last = received;
         for _ in 0..500 {
             next += 1;
             one.send(2, PeerChannel::Append, next, 100);
         }
 
         proxy.cut();
-        for event in two.told() {
+        for event in two.take_events() {
             if let PeerEvent::Message { message, .. } = event {
                 let number = number_of(&message);
                 assert!(number > last, "{number} after {last}");
@@ -80,10 +80,10 @@ fn nothing_comes_twice_however_often_the_connection_breaks() {
 }
 
 #[test]
-fn a_peer_that_takes_nothing_costs_a_bounded_queue() {
+fn queue_to_stalled_peer_is_bounded() {
     let (one, two, proxy) = pair();
     let mut next = 0;
-    one.send_until_heard(&two, PeerChannel::Append, &mut next);
+    one.send_until_received(&two, PeerChannel::Append, &mut next);
     proxy.set_frozen(true);
     for number in 0..200 {
         one.send(2, PeerChannel::Append, number, 1 << 20);
@@ -97,18 +97,18 @@ fn a_peer_that_takes_nothing_costs_a_bounded_queue() {
     assert!(one.metric("etcd_network_peer_sent_failures_total") > 0.0);
     proxy.set_frozen(false);
 
-    // What was on its way may still come first.
+    // Messages that were in flight may still arrive first.
     next = 10_000;
-    while one.send_until_heard(&two, PeerChannel::Append, &mut next) <= 10_000 {}
+    while one.send_until_received(&two, PeerChannel::Append, &mut next) <= 10_000 {}
 }
 
 #[test]
-fn a_damaged_frame_ends_its_connection_and_the_next_one_works() {
+fn reconnects_after_corrupt_frame() {
     let (one, two, proxy) = pair();
     let mut next = 0;
-    let mut last = one.send_until_heard(&two, PeerChannel::Append, &mut next);
-    proxy.damage_at(5000);
-    eventually("the damage is noticed", || {
+    let mut last = one.send_until_received(&two, PeerChannel::Append, &mut next);
+    proxy.corrupt_at(5000);
+    eventually("the corruption is detected", || {
         next += 1;
         one.send(2, PeerChannel::Append, next, 100);
         two.metric("etcd_network_peer_received_failures_total") > 0.0
@@ -116,41 +116,40 @@ fn a_damaged_frame_ends_its_connection_and_the_next_one_works() {
     one.wait_unreachable(2);
 
     for _ in 0..5 {
-        let heard = one.send_until_heard(&two, PeerChannel::Append, &mut next);
-        assert!(heard > last, "{heard} after {last}");
-        last = heard;
+        let received = one.send_until_received(&two, PeerChannel::Append, &mut next);
+        assert!(received > last, "{received} after {last}");
+        last = received;
     }
 }
 
 #[test]
-fn a_half_open_connection_is_noticed_and_replaced() {
+fn replaces_half_open_connection() {
     let (one, two, proxy) = pair();
     let mut next = 0;
-    one.send_until_heard(&two, PeerChannel::Control, &mut next);
+    one.send_until_received(&two, PeerChannel::Control, &mut next);
     proxy.set_frozen(true);
     one.wait_unreachable(2);
     eventually("the peer counts as lost", || !one.is_connected(2));
     proxy.cut();
     proxy.set_frozen(false);
     eventually("the peer is back", || one.is_connected(2));
-    one.send_until_heard(&two, PeerChannel::Control, &mut next);
+    one.send_until_received(&two, PeerChannel::Control, &mut next);
 }
 
 #[test]
-fn an_idle_connection_stays() {
+fn idle_connection_stays_open() {
     let (one, two, _network) = pair();
     let mut next = 0;
-    one.send_until_heard(&two, PeerChannel::Control, &mut next);
-    one.told();
+    one.send_until_received(&two, PeerChannel::Control, &mut next);
+    one.take_events();
 
-    // Three times as long as silence is borne.
-    std::thread::sleep(one.peers.state.silence_limit() * 3);
+    std::thread::sleep(one.peers.state.idle_timeout() * 3);
     assert!(one.is_connected(2));
 
-    let events = one.told();
+    let events = one.take_events();
     assert!(events.is_empty(), "{events:?}");
     let round_trip = &one.peers.state.metrics.round_trip;
-    eventually("several pings are answered", || {
+    eventually("several pings are echoed", || {
         round_trip.with_label_values(&["2"]).get_sample_count() > 3
     });
     let status = one.peers.statuses().remove(0);
@@ -158,12 +157,12 @@ fn an_idle_connection_stays() {
 }
 
 #[test]
-fn all_addresses_of_a_peer_are_tried_and_new_ones_taken_up() {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let dead = format!("http://{}", nobody.local_addr().expect("bound"));
-    drop(nobody);
+fn tries_all_peer_urls() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    let unused = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let dead = format!("http://{}", unused.local_addr().expect("bound"));
+    drop(unused);
 
     let member = |urls: Vec<String>| kvorum_proto::etcdserverpb::Member {
         id: 2,
@@ -180,31 +179,31 @@ fn all_addresses_of_a_peer_are_tried_and_new_ones_taken_up() {
 }
 
 #[test]
-fn a_member_that_nobody_announced_gets_its_answers() {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
-    one.knows(&[(1, one.url()), (2, two.url())]);
-    two.knows(&[(2, two.url())]);
+fn connects_back_to_unknown_member() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    one.set_members(&[(1, one.url()), (2, two.url())]);
+    two.set_members(&[(2, two.url())]);
     two.wait_connected(1);
 
     let mut next = 0;
-    two.send_until_heard(&one, PeerChannel::Append, &mut next);
-    two.knows(&[(1, one.url()), (2, two.url())]);
+    two.send_until_received(&one, PeerChannel::Append, &mut next);
+    two.set_members(&[(1, one.url()), (2, two.url())]);
     two.wait_connected(1);
-    two.send_until_heard(&one, PeerChannel::Append, &mut next);
+    two.send_until_received(&one, PeerChannel::Append, &mut next);
 }
 
 #[test]
-fn what_was_sent_before_the_end_is_written_out() {
-    // The election timeout determines the sender's time for the rest, and the receiver's limit for a silent stream.
-    let patient = |id| TestMemberConfig {
-        election_timeout: SOON * 5,
-        ..TestMemberConfig::of(id)
+fn drains_queue_on_shutdown() {
+    // The election timeout determines both the sender's drain timeout and the receiver's idle timeout.
+    let config = |id| TestMemberConfig {
+        election_timeout: TIMEOUT * 5,
+        ..TestMemberConfig::new(id)
     };
-    let (one, two, _network) = pair_with(patient(1), patient(2));
+    let (one, two, _network) = pair_with(config(1), config(2));
     let mut next = 0;
-    one.send_until_heard(&two, PeerChannel::Control, &mut next);
-    two.told();
+    one.send_until_received(&two, PeerChannel::Control, &mut next);
+    two.take_events();
     one.send(2, PeerChannel::Control, 1 << 40, 10);
     drop(one);
     while two.wait_number() != 1 << 40 {}

@@ -1,4 +1,4 @@
-//! Tests of rejected connections, whose reason both sides know.
+//! Tests of rejected connections.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -17,8 +17,8 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::super::connection::{rejection, start_http};
-use super::super::{AskError, PeerEvent};
-use super::rig::{TestMember, TestMemberConfig, eventually};
+use super::super::{PeerEvent, PeerRequestError};
+use super::harness::{TestMember, TestMemberConfig, eventually};
 
 /// Calls `to` as `from` with a changed handshake.
 fn rejected(
@@ -45,10 +45,10 @@ fn rejected(
 }
 
 #[test]
-fn each_wrong_handshake_is_rejected_with_its_reason() {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
-    two.knows_and_removed(&[(2, two.url())], &[9]);
+fn rejects_invalid_handshakes() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    two.set_members_and_removed(&[(2, two.url())], &[9]);
     type Change = fn(&mut HandshakeRequest);
 
     let cases: [(Change, Option<Reason>); 8] = [
@@ -67,71 +67,71 @@ fn each_wrong_handshake_is_rejected_with_its_reason() {
 }
 
 #[test]
-fn a_member_of_another_cluster_never_gets_through() {
-    let one = TestMemberConfig::of(1).live();
-    let mut other = TestMemberConfig::of(2);
+fn rejects_member_of_other_cluster() {
+    let one = TestMemberConfig::new(1).start();
+    let mut other = TestMemberConfig::new(2);
     other.cluster = 8;
-    let other = other.live();
-    one.knows(&[(2, other.url())]);
-    other.knows(&[(1, one.url())]);
+    let other = other.start();
+    one.set_members(&[(2, other.url())]);
+    other.set_members(&[(1, one.url())]);
     one.send(2, PeerChannel::Control, 1, 10);
     one.wait_unreachable(2);
     std::thread::sleep(Duration::from_millis(300));
     assert!(!one.is_connected(2) && !other.is_connected(1));
-    assert!(other.told().is_empty());
+    assert!(other.take_events().is_empty());
 }
 
 #[test]
-fn a_swapped_address_is_noticed() {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
-    let three = TestMemberConfig::of(3).live();
-    one.knows(&[(2, three.url()), (3, two.url())]);
+fn detects_swapped_addresses() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    let three = TestMemberConfig::new(3).start();
+    one.set_members(&[(2, three.url()), (3, two.url())]);
     std::thread::sleep(Duration::from_millis(300));
     assert!(!one.is_connected(2) && !one.is_connected(3));
 
-    one.knows(&[(2, two.url()), (3, three.url())]);
+    one.set_members(&[(2, two.url()), (3, three.url())]);
     eventually("both are found", || {
         one.is_connected(2) && one.is_connected(3)
     });
 }
 
 #[test]
-fn a_removed_member_learns_it_at_once_and_at_every_dial() {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
+fn removed_member_is_notified_on_every_dial() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
     let removed = |event| matches!(event, PeerEvent::Removed { by } if by.0 == 1).then_some(());
-    one.knows(&[(1, one.url()), (2, two.url())]);
-    two.knows(&[(1, one.url()), (2, two.url())]);
+    one.set_members(&[(1, one.url()), (2, two.url())]);
+    two.set_members(&[(1, one.url()), (2, two.url())]);
     two.wait_connected(1);
     one.wait_connected(2);
-    one.knows_and_removed(&[(1, one.url())], &[2]);
-    two.wait("the open connection says it", removed);
-    two.told();
-    two.wait("the next dial says it", removed);
+    one.set_members_and_removed(&[(1, one.url())], &[2]);
+    two.wait("reported on the open connection", removed);
+    two.take_events();
+    two.wait("reported on the next dial", removed);
     one.send(2, PeerChannel::Append, 1, 10);
     one.wait_unreachable(2);
 }
 
 #[test]
-fn a_starting_member_lets_nobody_in_and_is_found_once_it_knows_itself() {
+fn starting_member_accepts_calls_only_once_initialized() {
     let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let again = socket.try_clone().expect("a file descriptor");
-    let (starting, address) = TestMemberConfig::of(2).open(socket);
-    let one = TestMemberConfig::of(1).live();
+    let (starting, address) = TestMemberConfig::new(2).open(socket);
+    let one = TestMemberConfig::new(1).start();
     let url = format!("http://{address}");
-    one.knows(&[(2, url.clone())]);
+    one.set_members(&[(2, url.clone())]);
 
     let request = || PeerRequest {
         ask: Some(Ask::Members(PeerMembersRequest {})),
     };
-    let asked = one.peers.ask(
+    let result = one.peers.request_blocking(
         std::slice::from_ref(&url),
         request(),
         Duration::from_millis(500),
     );
-    match asked {
-        Err(AskError::Unreachable(reason)) => {
+    match result {
+        Err(PeerRequestError::Unreachable(reason)) => {
             assert!(reason.ends_with("is still starting"), "{reason}");
         }
         other => panic!("{other:?}"),
@@ -139,39 +139,41 @@ fn a_starting_member_lets_nobody_in_and_is_found_once_it_knows_itself() {
 
     assert!(!one.is_connected(2));
     drop(starting);
-    let _two = TestMemberConfig::of(2).live_at(again);
+    let _two = TestMemberConfig::new(2).start_at(again);
     one.wait_connected(2);
 
-    let asked = one.peers.ask(&[url], request(), Duration::from_secs(10));
-    match asked {
+    let result = one
+        .peers
+        .request_blocking(&[url], request(), Duration::from_secs(10));
+    match result {
         Ok(Told::Members(members)) => assert_eq!(members.member_id, 2),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn somebody_without_a_cluster_may_ask_who_the_members_are() {
-    let one = TestMemberConfig::of(1).live();
+fn host_without_cluster_can_list_members() {
+    let one = TestMemberConfig::new(1).start();
     let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let nobody = TestMemberConfig::of(0);
-    let cluster = nobody.cluster;
-    let (nobody, _) = nobody.open(socket);
+    let outsider = TestMemberConfig::new(0);
+    let cluster = outsider.cluster;
+    let (outsider, _) = outsider.open(socket);
     let request = PeerRequest {
         ask: Some(Ask::Members(PeerMembersRequest {})),
     };
     let dead = "http://127.0.0.1:1".to_owned();
-    let asked = nobody.ask(&[one.url(), dead], request, Duration::from_secs(10));
-    assert!(matches!(asked, Ok(Told::Members(m)) if m.cluster_id == cluster));
+    let result = outsider.request_blocking(&[one.url(), dead], request, Duration::from_secs(10));
+    assert!(matches!(result, Ok(Told::Members(m)) if m.cluster_id == cluster));
 
-    let none = nobody.ask(&[], PeerRequest::default(), Duration::from_millis(1));
-    assert!(matches!(none, Err(AskError::Unreachable(_))));
-    nobody.set_members(&[], &BTreeSet::new());
+    let none = outsider.request_blocking(&[], PeerRequest::default(), Duration::from_millis(1));
+    assert!(matches!(none, Err(PeerRequestError::Unreachable(_))));
+    outsider.set_members(&[], &BTreeSet::new());
 }
 
 #[test]
-fn strangers_can_fill_neither_memory_nor_log() {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
+fn bounds_request_size_and_log_volume() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
     let large = PeerReplaceRequest {
         name: "n".repeat(2 << 20),
         ..PeerReplaceRequest::default()
@@ -180,13 +182,13 @@ fn strangers_can_fill_neither_memory_nor_log() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let asked = runtime.expect("a runtime").block_on(async {
+    let result = runtime.expect("a runtime").block_on(async {
         let socket = TcpStream::connect(one.address).await.expect("listening");
         let (mut client, _connection) = start_http(Box::new(socket)).await.expect("HTTP/2");
         client.request(PeerRequest { ask }).await
     });
     assert_eq!(
-        asked.expect_err("too large").code(),
+        result.expect_err("too large").code(),
         tonic::Code::OutOfRange
     );
 
@@ -195,16 +197,16 @@ fn strangers_can_fill_neither_memory_nor_log() {
 }
 
 #[test]
-fn plain_peers_are_not_dialled_unless_that_is_allowed() {
-    let one = TestMemberConfig::of(1).live();
+fn plaintext_peers_require_allow_plain() {
+    let one = TestMemberConfig::new(1).start();
     let strict = super::super::Peers::start(super::super::PeerOptions::default()).expect("starts");
-    let asked = strict.ask(
+    let result = strict.request_blocking(
         &[one.url()],
         PeerRequest::default(),
         Duration::from_millis(1),
     );
-    match asked {
-        Err(AskError::Unreachable(reason)) => {
+    match result {
+        Err(PeerRequestError::Unreachable(reason)) => {
             assert!(reason.contains("peer-allow-plain"), "{reason}");
         }
         other => panic!("{other:?}"),

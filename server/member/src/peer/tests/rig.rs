@@ -1,4 +1,4 @@
-//! Members to test with, and a network between them that can be cut, frozen and damaged.
+//! Test members, and a proxy that can cut, freeze and corrupt their connections.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -15,16 +15,16 @@ use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, RaftMessage, peer_response::Told};
 
 use super::super::{
-    LocalMember, LogProgress, PeerAsk, PeerEvent, PeerIdentity, PeerListener, PeerOptions, PeerTls,
-    Peers, SnapshotStaging, Staged,
+    IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, PeerListener, PeerOptions,
+    PeerTls, Peers, SnapshotStaging, Staged,
 };
 
-/// Long enough for anything that happens at all.
-pub(crate) const SOON: Duration = Duration::from_secs(20);
+/// Timeout for any expected event.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 thread_local! {
-    /// Cluster of this thread's test. The port of a test that has ended may be used again at once, and its members still
-    /// call there.
+    /// Cluster ID of this thread's test. A finished test's port may be reused immediately while its members still dial
+    /// it.
     static CLUSTER: u64 = {
         static NEXT: AtomicU64 = AtomicU64::new(100);
         u64::from(std::process::id()) << 32 | NEXT.fetch_add(1, Ordering::Relaxed)
@@ -44,7 +44,7 @@ pub(crate) fn message(number: u64, len: usize) -> PeerMessage {
 pub(crate) fn number_of(message: &PeerMessage) -> u64 {
     match &message.body {
         Some(Body::Raft(raft)) => raft.index,
-        other => panic!("not a message of ours: {other:?}"),
+        other => panic!("unexpected message: {other:?}"),
     }
 }
 
@@ -59,46 +59,48 @@ pub(crate) struct TestMemberConfig {
 }
 
 impl TestMemberConfig {
-    pub(crate) fn of(id: u64) -> Self {
+    pub(crate) fn new(id: u64) -> Self {
         Self {
             id,
             cluster: CLUSTER.with(|cluster| *cluster),
             boot: id * 100,
             tls: None,
-            staging: LocalMember::asking(PeerIdentity::default()).staging,
+            staging: LocalMember::request_only(PeerIdentity::default()).staging,
             election_timeout: Duration::from_millis(100),
         }
     }
 
-    pub(crate) fn live(self) -> TestMember {
+    pub(crate) fn start(self) -> TestMember {
         let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        self.live_at(socket)
+        self.start_at(socket)
     }
 
-    pub(crate) fn live_at(self, socket: TcpListener) -> TestMember {
+    pub(crate) fn start_at(self, socket: TcpListener) -> TestMember {
         let (member, address) = self.open(socket);
-        let (tell, told) = channel();
-        let tell = Mutex::new(tell);
+        let (sender, receiver) = channel();
+        let sender = Mutex::new(sender);
         let events = Arc::new(move |event| {
-            // A test that has seen enough does not listen any more.
-            let _ = tell.lock().expect("not poisoned").send(event);
+            // The test may have dropped the receiver.
+            let _ = sender.lock().expect("not poisoned").send(event);
         });
 
-        let answered = PeerMembersResponse {
+        let response = PeerMembersResponse {
             cluster_id: self.cluster,
             member_id: self.id,
             ..PeerMembersResponse::default()
         };
-        let asks = Arc::new(move |ask: PeerAsk| ask.answer(Told::Members(answered.clone())));
+        let requests = Arc::new(move |request: IncomingRequest| {
+            request.respond(Told::Members(response.clone()))
+        });
         let identity = PeerIdentity {
             cluster_id: ClusterId(self.cluster),
             member_id: MemberId(self.id),
             boot: self.boot,
         };
-        member.begin(LocalMember {
+        member.set_local_member(LocalMember {
             identity,
             events,
-            asks,
+            requests,
             staging: self.staging,
             progress: Arc::new(|| LogProgress {
                 committed: 10,
@@ -110,12 +112,12 @@ impl TestMemberConfig {
             id: self.id,
             peers: member,
             address,
-            told,
+            events: receiver,
             tls: self.tls.is_some(),
         }
     }
 
-    /// Listening, and not knowing who it is.
+    /// Starts a transport that listens but has no identity yet.
     pub(crate) fn open(&self, socket: TcpListener) -> (Peers, SocketAddr) {
         let address = socket.local_addr().expect("bound");
         let scheme = if self.tls.is_some() { "https" } else { "http" };
@@ -135,12 +137,12 @@ impl TestMemberConfig {
     }
 }
 
-/// A member that writes down what happens to it.
+/// Member that records its transport events.
 pub(crate) struct TestMember {
     pub(crate) id: u64,
     pub(crate) peers: Peers,
     pub(crate) address: SocketAddr,
-    told: Receiver<PeerEvent>,
+    events: Receiver<PeerEvent>,
     tls: bool,
 }
 
@@ -150,12 +152,12 @@ impl TestMember {
         format!("{scheme}://{}", self.address)
     }
 
-    /// Makes these its peers, at these URLs.
-    pub(crate) fn knows(&self, peers: &[(u64, String)]) {
-        self.knows_and_removed(peers, &[]);
+    /// Sets the member list.
+    pub(crate) fn set_members(&self, peers: &[(u64, String)]) {
+        self.set_members_and_removed(peers, &[]);
     }
 
-    pub(crate) fn knows_and_removed(&self, peers: &[(u64, String)], removed: &[u64]) {
+    pub(crate) fn set_members_and_removed(&self, peers: &[(u64, String)], removed: &[u64]) {
         let members: Vec<_> = peers
             .iter()
             .map(|(id, url)| pb::Member {
@@ -168,18 +170,18 @@ impl TestMember {
         self.peers.set_members(&members, &removed);
     }
 
-    pub(crate) fn send(&self, to: u64, lane: PeerChannel, number: u64, len: usize) {
-        self.peers.send(MemberId(to), lane, message(number, len));
+    pub(crate) fn send(&self, to: u64, channel: PeerChannel, number: u64, len: usize) {
+        self.peers.send(MemberId(to), channel, message(number, len));
     }
 
-    /// The next event of which something is made; others are passed over.
-    pub(crate) fn wait<T>(&self, what: &str, mut want: impl FnMut(PeerEvent) -> Option<T>) -> T {
-        let deadline = Instant::now() + SOON;
+    /// Waits for the next event that `select` accepts, skipping all others.
+    pub(crate) fn wait<T>(&self, what: &str, mut select: impl FnMut(PeerEvent) -> Option<T>) -> T {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match self.told.recv_timeout(left) {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            match self.events.recv_timeout(remaining) {
                 Ok(event) => {
-                    if let Some(found) = want(event) {
+                    if let Some(found) = select(event) {
                         return found;
                     }
                 }
@@ -200,7 +202,7 @@ impl TestMember {
         });
     }
 
-    /// The number of the next message.
+    /// Waits for the next message and returns its number.
     pub(crate) fn wait_number(&self) -> u64 {
         self.wait("a message", |event| match event {
             PeerEvent::Message { message, .. } => Some(number_of(&message)),
@@ -208,15 +210,20 @@ impl TestMember {
         })
     }
 
-    /// Sends numbered messages until one comes through, and gives its number.
-    pub(crate) fn send_until_heard(&self, to: &Self, lane: PeerChannel, next: &mut u64) -> u64 {
-        let deadline = Instant::now() + SOON;
-        // What another lane, or an earlier call, has sent may still be coming.
+    /// Sends numbered messages until one is delivered, and returns its number.
+    pub(crate) fn send_until_received(
+        &self,
+        to: &Self,
+        channel: PeerChannel,
+        next: &mut u64,
+    ) -> u64 {
+        let deadline = Instant::now() + TIMEOUT;
+        // Messages from the other stream or from an earlier call may still arrive.
         let first = *next + 1;
         while Instant::now() < deadline {
             *next += 1;
-            self.send(to.id, lane, *next, 10);
-            match to.told.recv_timeout(Duration::from_millis(20)) {
+            self.send(to.id, channel, *next, 10);
+            match to.events.recv_timeout(Duration::from_millis(20)) {
                 Ok(PeerEvent::Message { message, .. })
                     if (first..=*next).contains(&number_of(&message)) =>
                 {
@@ -227,12 +234,12 @@ impl TestMember {
             }
         }
 
-        panic!("nothing comes through");
+        panic!("no message was delivered");
     }
 
-    /// All that was told and not looked at.
-    pub(crate) fn told(&self) -> Vec<PeerEvent> {
-        self.told.try_iter().collect()
+    /// Drains the pending events.
+    pub(crate) fn take_events(&self) -> Vec<PeerEvent> {
+        self.events.try_iter().collect()
     }
 
     /// Returns the sum of a counter.
@@ -251,9 +258,9 @@ impl TestMember {
     }
 }
 
-/// Waits for something that becomes true by itself.
+/// Polls until a condition holds.
 pub(crate) fn eventually(what: &str, mut check: impl FnMut() -> bool) {
-    let deadline = Instant::now() + SOON;
+    let deadline = Instant::now() + TIMEOUT;
     while !check() {
         assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(5));
@@ -262,18 +269,18 @@ pub(crate) fn eventually(what: &str, mut check: impl FnMut() -> bool) {
 
 /// Returns the result of the staging area of a test.
 pub(crate) fn staged<T: 'static>(staged: Staged) -> T {
-    *staged.downcast().expect("what the test's staging made")
+    *staged.downcast().expect("the test's staging type")
 }
 
 /// Faults that the simulated network applies to bytes from the dialing side.
 #[derive(Default)]
 struct LinkFaults {
-    /// Nothing passes in either direction, and nobody is told.
+    /// Silently blocks traffic in both directions.
     frozen: AtomicBool,
-    /// New connections are not accepted on to the member behind.
+    /// Drops new connections instead of forwarding them.
     down: AtomicBool,
-    /// One bit of the byte at this position of a connection is turned; 0 for none.
-    damage_at: AtomicU64,
+    /// Position of the byte in which one bit is flipped; 0 for none.
+    corrupt_at: AtomicU64,
     /// Bytes from the dialing side, by connection.
     passed: Mutex<Vec<Vec<u8>>>,
     open: Mutex<Vec<TcpStream>>,
@@ -287,7 +294,7 @@ pub(crate) struct FaultyProxy {
 }
 
 impl FaultyProxy {
-    pub(crate) fn before(behind: SocketAddr) -> Self {
+    pub(crate) fn new(target: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let network = Self {
             faults: Arc::default(),
@@ -295,15 +302,15 @@ impl FaultyProxy {
         };
         let faults = network.faults.clone();
         std::thread::spawn(move || {
-            for near in listener.incoming() {
-                let Ok(near) = near else { return };
+            for client in listener.incoming() {
+                let Ok(client) = client else { return };
                 if faults.down.load(Ordering::SeqCst) {
                     continue;
                 }
-                let Ok(far) = TcpStream::connect(behind) else {
+                let Ok(server) = TcpStream::connect(target) else {
                     continue;
                 };
-                carry(&faults, &near, &far);
+                forward(&faults, &client, &server);
             }
         });
         network
@@ -313,10 +320,10 @@ impl FaultyProxy {
         format!("http://{}", self.address)
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn cut(&self) {
         for stream in self.faults.open.lock().expect("not poisoned").drain(..) {
-            // It may have ended by itself.
+            // It may already be closed.
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
@@ -329,8 +336,8 @@ impl FaultyProxy {
         self.faults.frozen.store(frozen, Ordering::SeqCst);
     }
 
-    pub(crate) fn damage_at(&self, position: u64) {
-        self.faults.damage_at.store(position, Ordering::SeqCst);
+    pub(crate) fn corrupt_at(&self, position: u64) {
+        self.faults.corrupt_at.store(position, Ordering::SeqCst);
     }
 
     /// Returns the bytes of each connection from the dialing side.
@@ -339,10 +346,10 @@ impl FaultyProxy {
     }
 }
 
-fn carry(faults: &Arc<LinkFaults>, near: &TcpStream, far: &TcpStream) {
+fn forward(faults: &Arc<LinkFaults>, client: &TcpStream, server: &TcpStream) {
     let clone = |stream: &TcpStream| stream.try_clone().expect("a file descriptor");
     let mut open = faults.open.lock().expect("not poisoned");
-    open.extend([clone(near), clone(far)]);
+    open.extend([clone(client), clone(server)]);
     drop(open);
 
     let mut passed = faults.passed.lock().expect("not poisoned");
@@ -350,15 +357,15 @@ fn carry(faults: &Arc<LinkFaults>, near: &TcpStream, far: &TcpStream) {
     let index = passed.len() - 1;
     drop(passed);
     for (from, to, outward) in [
-        (clone(near), clone(far), Some(index)),
-        (clone(far), clone(near), None),
+        (clone(client), clone(server), Some(index)),
+        (clone(server), clone(client), None),
     ] {
         let faults = faults.clone();
-        std::thread::spawn(move || pass(&faults, from, to, outward));
+        std::thread::spawn(move || copy_bytes(&faults, from, to, outward));
     }
 }
 
-fn pass(faults: &LinkFaults, mut from: TcpStream, mut to: TcpStream, outward: Option<usize>) {
+fn copy_bytes(faults: &LinkFaults, mut from: TcpStream, mut to: TcpStream, outward: Option<usize>) {
     let mut position = 0;
     let mut buffer = vec![0; 16 << 10];
     while let Ok(read) = from.read(&mut buffer) {
@@ -370,11 +377,14 @@ fn pass(faults: &LinkFaults, mut from: TcpStream, mut to: TcpStream, outward: Op
             std::thread::sleep(Duration::from_millis(5));
         }
 
-        let damage = faults.damage_at.load(Ordering::SeqCst);
-        if outward.is_some() && damage > position && damage <= position + read as u64 {
-            let at = usize::try_from(damage - position - 1).expect("within the buffer");
+        let corrupt_position = faults.corrupt_at.load(Ordering::SeqCst);
+        if outward.is_some()
+            && corrupt_position > position
+            && corrupt_position <= position + read as u64
+        {
+            let at = usize::try_from(corrupt_position - position - 1).expect("within the buffer");
             buffer[at] ^= 0x10;
-            faults.damage_at.store(0, Ordering::SeqCst);
+            faults.corrupt_at.store(0, Ordering::SeqCst);
         }
 
         position += read as u64;
@@ -389,7 +399,7 @@ fn pass(faults: &LinkFaults, mut from: TcpStream, mut to: TcpStream, outward: Op
         }
     }
 
-    // Whichever end is left learns that it is over.
+    // Propagate the close to the other end.
     let _ = to.shutdown(Shutdown::Both);
     let _ = from.shutdown(Shutdown::Both);
 }

@@ -1,4 +1,4 @@
-//! States on their way: whole, resumed, given up.
+//! Snapshot transfer tests: complete, resumed and aborted transfers.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -6,15 +6,16 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use kvorum_core::MemberId;
 use kvorum_proto::kvorumpb::RaftMessage;
+use tower::BoxError;
 
-use super::super::{PeerEvent, SnapshotChunks, SnapshotIntake, SnapshotStaging, Staged};
-use super::rig::{FaultyProxy, TestMember, TestMemberConfig, eventually, staged};
+use super::super::{PeerEvent, SnapshotChunks, SnapshotSink, SnapshotStaging, Staged};
+use super::harness::{FaultyProxy, TestMember, TestMemberConfig, eventually, staged};
 
-/// Chunks that say their number; counts how often one was made.
-struct Numbered {
+/// Chunks that contain their own number. Counts how many were produced.
+struct NumberedChunks {
     count: u64,
     next: u64,
-    made: Arc<AtomicU64>,
+    produced: Arc<AtomicU64>,
 }
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -23,12 +24,12 @@ fn chunk(number: u64) -> Vec<u8> {
     number.to_be_bytes().repeat(CHUNK_BYTES / 8)
 }
 
-impl SnapshotChunks for Numbered {
-    fn next_chunk(&mut self) -> Result<Option<Bytes>, String> {
+impl SnapshotChunks for NumberedChunks {
+    fn next_chunk(&mut self) -> Result<Option<Bytes>, BoxError> {
         if self.next == self.count {
             return Ok(None);
         }
-        self.made.fetch_add(1, Ordering::SeqCst);
+        self.produced.fetch_add(1, Ordering::SeqCst);
         self.next += 1;
         Ok(Some(chunk(self.next - 1).into()))
     }
@@ -39,84 +40,84 @@ impl SnapshotChunks for Numbered {
     }
 }
 
-/// Keeps what comes in.
+/// In-memory staging area.
 #[derive(Clone, Default)]
-struct Shelf {
-    begun: Arc<AtomicU64>,
-    taken: Arc<AtomicU64>,
-    /// The chunk that does not fit; 0 for none.
+struct MemoryStaging {
+    started: Arc<AtomicU64>,
+    written: Arc<AtomicU64>,
+    /// Number of the chunk at which the storage is full; 0 for unlimited.
     full_at: u64,
-    /// Chunks wait here while a test holds it.
+    /// Writes block while a test holds this lock.
     gate: Arc<Mutex<()>>,
 }
 
-struct Intake {
-    shelf: Shelf,
+struct MemorySink {
+    storage: MemoryStaging,
     content: Vec<Vec<u8>>,
 }
 
-impl Shelf {
+impl MemoryStaging {
     fn staging(self) -> SnapshotStaging {
         Arc::new(move || {
-            self.begun.fetch_add(1, Ordering::SeqCst);
-            Ok(Box::new(Intake {
-                shelf: self.clone(),
+            self.started.fetch_add(1, Ordering::SeqCst);
+            Ok(Box::new(MemorySink {
+                storage: self.clone(),
                 content: Vec::new(),
             }))
         })
     }
 }
 
-impl SnapshotIntake for Intake {
-    fn due(&self) -> u64 {
+impl SnapshotSink for MemorySink {
+    fn next_chunk_number(&self) -> u64 {
         self.content.len() as u64
     }
 
-    fn take(&mut self, chunk: &[u8]) -> Result<(), String> {
-        drop(self.shelf.gate.lock().expect("not poisoned"));
-        if self.shelf.full_at != 0 && self.due() >= self.shelf.full_at {
-            return Err("the shelf is full".into());
+    fn write(&mut self, chunk: &[u8]) -> Result<(), BoxError> {
+        drop(self.storage.gate.lock().expect("not poisoned"));
+        if self.storage.full_at != 0 && self.next_chunk_number() >= self.storage.full_at {
+            return Err("storage is full".into());
         }
         self.content.push(chunk.to_vec());
-        self.shelf.taken.fetch_add(1, Ordering::SeqCst);
+        self.storage.written.fetch_add(1, Ordering::SeqCst);
         Ok(())
     }
 
-    fn finish(self: Box<Self>) -> Result<Staged, String> {
+    fn finish(self: Box<Self>) -> Result<Staged, BoxError> {
         Ok(Box::new(self.content))
     }
 }
 
-struct Scene {
+struct Fixture {
     sender: TestMember,
     receiver: TestMember,
     proxy: FaultyProxy,
-    shelf: Shelf,
-    made: Arc<AtomicU64>,
+    storage: MemoryStaging,
+    produced: Arc<AtomicU64>,
 }
 
-impl Scene {
-    fn new(shelf: Shelf) -> Self {
-        let mut config = TestMemberConfig::of(2);
-        config.staging = shelf.clone().staging();
-        let sender = TestMemberConfig::of(1).live();
-        let receiver = config.live();
-        let proxy = FaultyProxy::before(receiver.address);
-        sender.knows(&[(2, proxy.url())]);
-        receiver.knows(&[(1, sender.url())]);
+impl Fixture {
+    fn new(storage: MemoryStaging) -> Self {
+        let mut config = TestMemberConfig::new(2);
+        config.staging = storage.clone().staging();
+        let sender = TestMemberConfig::new(1).start();
+        let receiver = config.start();
+        let proxy = FaultyProxy::new(receiver.address);
+        sender.set_members(&[(2, proxy.url())]);
+        receiver.set_members(&[(1, sender.url())]);
         sender.wait_connected(2);
 
         Self {
             sender,
             receiver,
             proxy,
-            shelf,
-            made: Arc::default(),
+            storage,
+            produced: Arc::default(),
         }
     }
 
     fn send(&self, count: u64) {
-        send(&self.sender, count, &self.made);
+        send(&self.sender, count, &self.produced);
     }
 
     fn arrived(&self) -> (RaftMessage, Vec<Vec<u8>>) {
@@ -129,11 +130,11 @@ impl Scene {
     }
 }
 
-fn send(from: &TestMember, count: u64, made: &Arc<AtomicU64>) {
-    let chunks = Numbered {
+fn send(from: &TestMember, count: u64, produced: &Arc<AtomicU64>) {
+    let chunks = NumberedChunks {
         count,
         next: 0,
-        made: made.clone(),
+        produced: produced.clone(),
     };
     let raft = RaftMessage {
         term: 5,
@@ -144,113 +145,113 @@ fn send(from: &TestMember, count: u64, made: &Arc<AtomicU64>) {
 }
 
 fn sent(by: &TestMember) -> bool {
-    by.wait("the end of the sending", |event| match event {
+    by.wait("the transfer result", |event| match event {
         PeerEvent::SnapshotSent { ok, .. } => Some(ok),
         _ => None,
     })
 }
 
 #[test]
-fn a_snapshot_arrives_whole_and_both_sides_know() {
-    let scene = Scene::new(Shelf::default());
+fn transfers_complete_snapshot() {
+    let fixture = Fixture::new(MemoryStaging::default());
     for count in [0, 1, 100] {
-        scene.send(count);
-        let (raft, content) = scene.arrived();
+        fixture.send(count);
+        let (raft, content) = fixture.arrived();
         assert_eq!(raft.term, 5);
         let all: Vec<_> = (0..count).map(chunk).collect();
         assert!(content == all, "{count} chunks");
-        assert!(sent(&scene.sender));
+        assert!(sent(&fixture.sender));
     }
 }
 
 #[test]
-fn a_broken_transfer_goes_on_where_it_was() {
-    let scene = Scene::new(Shelf::default());
+fn resumes_interrupted_transfer() {
+    let fixture = Fixture::new(MemoryStaging::default());
     let count = 400;
-    scene.send(count);
+    fixture.send(count);
     for part in 1..=3 {
-        eventually("some of it has come", || {
-            scene.shelf.taken.load(Ordering::SeqCst) >= part * 60
+        eventually("some chunks have arrived", || {
+            fixture.storage.written.load(Ordering::SeqCst) >= part * 60
         });
-        scene.proxy.cut();
+        fixture.proxy.cut();
     }
 
-    let (_, content) = scene.arrived();
+    let (_, content) = fixture.arrived();
     assert!(content == (0..count).map(chunk).collect::<Vec<_>>());
-    assert!(sent(&scene.sender));
-    assert_eq!(scene.shelf.begun.load(Ordering::SeqCst), 1);
+    assert!(sent(&fixture.sender));
+    assert_eq!(fixture.storage.started.load(Ordering::SeqCst), 1);
 
-    let made = scene.made.load(Ordering::SeqCst);
+    let produced = fixture.produced.load(Ordering::SeqCst);
     // Each cut loses at most the chunks in flight.
     assert!(
-        made <= count + 3 * (crate::peer::snapshot::WINDOW + 1),
-        "{made} chunks were made for {count}"
+        produced <= count + 3 * (crate::peer::snapshot::WINDOW + 1),
+        "{produced} chunks were produced for {count}"
     );
 }
 
 #[test]
-fn a_receiver_without_room_says_so() {
-    let scene = Scene::new(Shelf {
+fn aborts_when_receiver_is_full() {
+    let fixture = Fixture::new(MemoryStaging {
         full_at: 3,
-        ..Shelf::default()
+        ..MemoryStaging::default()
     });
-    scene.send(10);
-    assert!(!sent(&scene.sender));
-    scene.receiver.wait("the receiver gives up", |event| {
+    fixture.send(10);
+    assert!(!sent(&fixture.sender));
+    fixture.receiver.wait("the receiver gives up", |event| {
         matches!(event, PeerEvent::SnapshotAborted { .. }).then_some(())
     });
 }
 
 #[test]
-fn a_second_sender_waits_for_the_first() {
-    let scene = Scene::new(Shelf::default());
-    let other = TestMemberConfig::of(3).live();
-    other.knows(&[(2, scene.receiver.url())]);
+fn second_sender_waits_for_first() {
+    let fixture = Fixture::new(MemoryStaging::default());
+    let other = TestMemberConfig::new(3).start();
+    other.set_members(&[(2, fixture.receiver.url())]);
     other.wait_connected(2);
 
-    let gate = scene.shelf.gate.lock().expect("not poisoned");
-    scene.send(20);
-    eventually("the first has begun", || {
-        scene.shelf.begun.load(Ordering::SeqCst) == 1
+    let gate = fixture.storage.gate.lock().expect("not poisoned");
+    fixture.send(20);
+    eventually("the first transfer has started", || {
+        fixture.storage.started.load(Ordering::SeqCst) == 1
     });
-    send(&other, 30, &scene.made);
+    send(&other, 30, &fixture.produced);
     std::thread::sleep(std::time::Duration::from_millis(100));
     drop(gate);
-    assert_eq!(scene.arrived().1.len(), 20);
-    assert_eq!(scene.arrived().1.len(), 30);
-    assert!(sent(&scene.sender) && sent(&other));
+    assert_eq!(fixture.arrived().1.len(), 20);
+    assert_eq!(fixture.arrived().1.len(), 30);
+    assert!(sent(&fixture.sender) && sent(&other));
 }
 
 #[test]
-fn a_peer_that_is_gone_is_given_up() {
-    let scene = Scene::new(Shelf::default());
-    let gate = scene.shelf.gate.lock().expect("not poisoned");
-    scene.send(100);
-    eventually("it has begun", || {
-        scene.shelf.begun.load(Ordering::SeqCst) == 1
+fn aborts_when_peer_is_down() {
+    let fixture = Fixture::new(MemoryStaging::default());
+    let gate = fixture.storage.gate.lock().expect("not poisoned");
+    fixture.send(100);
+    eventually("the transfer has started", || {
+        fixture.storage.started.load(Ordering::SeqCst) == 1
     });
-    scene.proxy.set_down(true);
-    scene.proxy.cut();
+    fixture.proxy.set_down(true);
+    fixture.proxy.cut();
     drop(gate);
-    assert!(!sent(&scene.sender));
-    assert!(scene.proxy.passed().iter().any(|bytes| !bytes.is_empty()));
+    assert!(!sent(&fixture.sender));
+    assert!(fixture.proxy.passed().iter().any(|bytes| !bytes.is_empty()));
 }
 
 #[test]
-fn entries_pass_while_a_snapshot_is_on_its_way() {
-    let scene = Scene::new(Shelf::default());
-    let gate = scene.shelf.gate.lock().expect("not poisoned");
-    scene.send(50);
+fn delivers_messages_during_transfer() {
+    let fixture = Fixture::new(MemoryStaging::default());
+    let gate = fixture.storage.gate.lock().expect("not poisoned");
+    fixture.send(50);
     let mut next = 0;
-    for lane in [
+    for channel in [
         kvorum_core::replica::PeerChannel::Control,
         kvorum_core::replica::PeerChannel::Append,
     ] {
-        scene
+        fixture
             .sender
-            .send_until_heard(&scene.receiver, lane, &mut next);
+            .send_until_received(&fixture.receiver, channel, &mut next);
     }
 
     drop(gate);
-    assert_eq!(scene.arrived().1.len(), 50);
+    assert_eq!(fixture.arrived().1.len(), 50);
 }

@@ -1,4 +1,4 @@
-//! Hostile connections: they get nothing, keep nothing for long, and keep no member out.
+//! Hostile connections must gain nothing, hold no resources for long, and not lock members out.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,18 +7,18 @@ use std::time::{Duration, Instant};
 use kvorum_core::replica::PeerChannel;
 
 use super::super::PeerEvent;
+use super::harness::{FaultyProxy, TIMEOUT, TestMemberConfig, eventually};
 use super::number_of;
-use super::rig::{FaultyProxy, SOON, TestMemberConfig, eventually};
 
 fn connect(to: SocketAddr) -> TcpStream {
     let socket = TcpStream::connect(to).expect("listening");
-    socket.set_read_timeout(Some(SOON)).expect("valid");
+    socket.set_read_timeout(Some(TIMEOUT)).expect("valid");
     socket
 }
 
-/// Sends this and reads until the member closes the connection. Returns what it sent, and the time.
+/// Sends `bytes` and reads until the member closes the connection. Returns the response and the elapsed time.
 fn closed_after(to: SocketAddr, bytes: &[u8]) -> (Vec<u8>, Duration) {
-    let begin = Instant::now();
+    let start = Instant::now();
     let mut socket = connect(to);
 
     // It may be closed before everything was written.
@@ -30,18 +30,18 @@ fn closed_after(to: SocketAddr, bytes: &[u8]) -> (Vec<u8>, Duration) {
         Err(error) => panic!("the connection stays open: {error}"),
     }
 
-    (response, begin.elapsed())
+    (response, start.elapsed())
 }
 
 /// Returns what member 1 sends to member 2 on an append stream with five messages.
 fn recorded() -> Vec<u8> {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
-    let proxy = FaultyProxy::before(two.address);
-    one.knows(&[(2, proxy.url())]);
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    let proxy = FaultyProxy::new(two.address);
+    one.set_members(&[(2, proxy.url())]);
 
     let mut next = 0;
-    one.send_until_heard(&two, PeerChannel::Append, &mut next);
+    one.send_until_received(&two, PeerChannel::Append, &mut next);
     for number in 100..105 {
         one.send(2, PeerChannel::Append, number, 50);
     }
@@ -56,8 +56,8 @@ fn recorded() -> Vec<u8> {
 }
 
 #[test]
-fn anything_but_http_2_is_cut_off_at_once() {
-    let one = TestMemberConfig::of(1).live();
+fn closes_non_http2_connections_immediately() {
+    let one = TestMemberConfig::new(1).start();
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     for bytes in [
         b"GET /members HTTP/1.1\r\n\r\n".as_slice(),
@@ -67,19 +67,19 @@ fn anything_but_http_2_is_cut_off_at_once() {
         &[preface.as_slice(), b"\0\0\x04\x08\0\0\0\0\0\0\0\0\0"].concat(),
     ] {
         // A stall of the host may delay one attempt, but a member that waits for the deadline delays all of them.
-        let limit = one.peers.state.handshake_limit();
+        let limit = one.peers.state.handshake_timeout();
         eventually("it is closed before the deadline", || {
             closed_after(one.address, bytes).1 < limit
         });
     }
 
-    assert!(one.told().is_empty());
+    assert!(one.take_events().is_empty());
 }
 
 #[test]
-fn damaged_streams_end_and_bring_nothing_that_was_not_sent() {
+fn corrupt_streams_close_without_bogus_messages() {
     let valid = recorded();
-    let two = TestMemberConfig::of(2).live();
+    let two = TestMemberConfig::new(2).start();
     let mut random = 1_u64;
     let mut below = |limit: usize| {
         random = random
@@ -110,28 +110,28 @@ fn damaged_streams_end_and_bring_nothing_that_was_not_sent() {
         assert!(!is_open, "the connection stays open");
     }
 
-    for event in two.told() {
-        // Without TLS, a flipped bit may also change the id of the sender.
+    for event in two.take_events() {
+        // Without TLS, a flipped bit may also change the ID of the sender.
         if let PeerEvent::Message { message, .. } = event {
             let number = number_of(&message);
             assert!(number < 105, "{number}");
         }
     }
 
-    let one = TestMemberConfig::of(1).live();
-    one.knows(&[(2, two.url())]);
-    one.send_until_heard(&two, PeerChannel::Append, &mut 1000);
+    let one = TestMemberConfig::new(1).start();
+    one.set_members(&[(2, two.url())]);
+    one.send_until_received(&two, PeerChannel::Append, &mut 1000);
 }
 
 #[test]
-fn silence_and_dripping_end_with_the_deadline() {
-    let one = TestMemberConfig::of(1).live();
-    let deadline = one.peers.state.handshake_limit();
-    let (_, took) = closed_after(one.address, b"");
-    assert!(took >= deadline / 2, "{took:?}");
+fn idle_and_slow_handshakes_time_out() {
+    let one = TestMemberConfig::new(1).start();
+    let deadline = one.peers.state.handshake_timeout();
+    let (_, elapsed) = closed_after(one.address, b"");
+    assert!(elapsed >= deadline / 2, "{elapsed:?}");
 
     let mut socket = connect(one.address);
-    let begin = Instant::now();
+    let start = Instant::now();
     for byte in b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" {
         if socket.write_all(&[*byte]).is_err() {
             break;
@@ -140,35 +140,35 @@ fn silence_and_dripping_end_with_the_deadline() {
     }
 
     let _ = socket.read_to_end(&mut Vec::new());
-    assert!(begin.elapsed() >= deadline / 2);
+    assert!(start.elapsed() >= deadline / 2);
 }
 
 #[test]
-fn a_crowd_without_calls_keeps_no_member_out() {
-    let one = TestMemberConfig::of(1).live();
-    let two = TestMemberConfig::of(2).live();
-    let crowd: Vec<_> = (0..300).map(|_| connect(one.address)).collect();
-    two.knows(&[(1, one.url())]);
+fn connection_flood_does_not_block_members() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    let flood: Vec<_> = (0..300).map(|_| connect(one.address)).collect();
+    two.set_members(&[(1, one.url())]);
     two.wait_connected(1);
     let mut next = 0;
-    two.send_until_heard(&one, PeerChannel::Append, &mut next);
-    drop(crowd);
+    two.send_until_received(&one, PeerChannel::Append, &mut next);
+    drop(flood);
 }
 
 #[test]
-fn half_a_message_costs_what_came_of_it() {
+fn partial_message_times_out() {
     let valid = recorded();
-    let two = TestMemberConfig::of(2).live();
+    let two = TestMemberConfig::new(2).start();
 
     // A data frame with the beginning of a message of 70 MiB.
     let frame = b"\0\0\x05\0\0\0\0\0\x01\0\x04\x60\0\0";
     let address = two.address;
     std::thread::scope(|scope| {
-        let half = scope.spawn(|| closed_after(address, &[&valid[..], frame].concat()));
-        // Each takes about twice as long, however busy the machine is.
+        let partial = scope.spawn(|| closed_after(address, &[&valid[..], frame].concat()));
+        // Each call takes about twice the idle timeout, regardless of the load on the host.
         closed_after(address, b"");
         closed_after(address, b"");
-        assert!(half.is_finished(), "the rest is waited for");
+        assert!(partial.is_finished(), "the connection is still open");
     });
     eventually("its messages have arrived", || two.wait_number() == 104);
 }

@@ -1,4 +1,4 @@
-//! TLS between members: who has no certificate of the right authority is nobody.
+//! Tests of mutual TLS between members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use rcgen::{
 
 use super::super::tls::{PeerTlsConfig, TrustedPeers};
 use super::super::{CertificateFileError, CertificateFiles, PeerTls};
-use super::rig::{FaultyProxy, TestMember, TestMemberConfig, eventually};
+use super::harness::{FaultyProxy, TestMember, TestMemberConfig, eventually};
 use crate::clocks::monotonic::system_unix_ms;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -46,36 +46,36 @@ impl Authority {
 }
 
 fn member(id: u64, options: &CertificateFiles) -> TestMember {
-    let mut config = TestMemberConfig::of(id);
+    let mut config = TestMemberConfig::new(id);
     config.tls = Some(PeerTls::new(options).expect("usable files"));
-    config.live()
+    config.start()
 }
 
 /// Checks that the first transport can connect to the second.
-fn gets_in(one: &CertificateFiles, two: &CertificateFiles) {
+fn assert_connects(one: &CertificateFiles, two: &CertificateFiles) {
     let one = member(1, one);
     let two = member(2, two);
-    one.knows(&[(2, two.url())]);
+    one.set_members(&[(2, two.url())]);
     one.wait_connected(2);
 }
 
 /// Returns `true` if the first transport cannot connect to the second for some attempts.
-fn is_kept_out(one: &CertificateFiles, two: &CertificateFiles) -> bool {
+fn is_rejected(one: &CertificateFiles, two: &CertificateFiles) -> bool {
     let one = member(1, one);
     let two = member(2, two);
-    one.knows(&[(2, two.url())]);
+    one.set_members(&[(2, two.url())]);
     std::thread::sleep(Duration::from_millis(700));
-    !one.is_connected(2) && two.told().is_empty()
+    !one.is_connected(2) && two.take_events().is_empty()
 }
 
 #[test]
-fn members_of_one_authority_find_each_other() {
+fn members_of_same_ca_connect() {
     let authority = Authority::new();
-    gets_in(&authority.good(), &authority.good());
+    assert_connects(&authority.good(), &authority.good());
 }
 
 #[test]
-fn whoever_lacks_the_right_certificate_is_kept_out() {
+fn rejects_invalid_certificates() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
     let authority = Authority::new();
@@ -83,58 +83,58 @@ fn whoever_lacks_the_right_certificate_is_kept_out() {
     let good = authority.good();
     let mut foreign = other.good();
     foreign.trusted_ca.clone_from(&good.trusted_ca);
-    assert!(is_kept_out(&foreign, &good), "signed by somebody else");
-    assert!(is_kept_out(&good, &foreign), "answers with a foreign one");
+    assert!(is_rejected(&foreign, &good), "client signed by another CA");
+    assert!(is_rejected(&good, &foreign), "server signed by another CA");
 
     let server = authority.files("127.0.0.1", "member", &[ServerAuth]);
-    assert!(is_kept_out(&server, &good), "not meant for clients");
+    assert!(is_rejected(&server, &good), "not meant for clients");
     let client = authority.files("127.0.0.1", "member", &[ClientAuth]);
-    assert!(is_kept_out(&good, &client), "not meant for servers");
+    assert!(is_rejected(&good, &client), "not meant for servers");
 
     let elsewhere = authority.files("elsewhere.example", "member", &[ClientAuth, ServerAuth]);
-    assert!(is_kept_out(&good, &elsewhere), "has another name");
+    assert!(is_rejected(&good, &elsewhere), "has another name");
 
-    // Only the dialled one is named.
-    gets_in(&elsewhere, &good);
+    // Only the server's name is verified.
+    assert_connects(&elsewhere, &good);
 }
 
 #[test]
-fn allowed_names_keep_out_the_rest_of_the_authority() {
+fn enforces_allowed_names() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
     let authority = Authority::new();
     let client = authority.files("127.0.0.1", "some-client", &[ClientAuth, ServerAuth]);
     let mut strict = authority.good();
     strict.allowed_cns = vec!["member".into()];
-    gets_in(&authority.good(), &strict);
-    assert!(is_kept_out(&client, &strict));
+    assert_connects(&authority.good(), &strict);
+    assert!(is_rejected(&client, &strict));
 
     let mut named = authority.good();
     named.allowed_hostnames = vec!["127.0.0.1".into(), "a.example".into()];
-    gets_in(&authority.good(), &named);
+    assert_connects(&authority.good(), &named);
     let elsewhere = authority.files("b.example", "member", &[ClientAuth, ServerAuth]);
-    assert!(is_kept_out(&elsewhere, &named));
+    assert!(is_rejected(&elsewhere, &named));
 }
 
-/// That is how the operator shuts out a stolen key. The peer itself has no reason to connect again.
+/// This is how an operator locks out a stolen key. The peer itself has no reason to reconnect.
 #[test]
-fn an_open_connection_ends_when_its_authority_is_no_longer_trusted() {
+fn closes_connection_when_ca_is_no_longer_trusted() {
     let authority = Authority::new();
     let mut files = authority.good();
     let tls = PeerTls::new(&files).expect("usable files");
-    let mut config = TestMemberConfig::of(2);
+    let mut config = TestMemberConfig::new(2);
     config.tls = Some(tls.clone());
 
     let one = member(1, &authority.good());
-    let two = config.live();
-    one.knows(&[(2, two.url())]);
+    let two = config.start();
+    one.set_members(&[(2, two.url())]);
     one.wait_connected(2);
     files.trusted_ca = Authority::new().good().trusted_ca;
     tls.replace(&PeerTls::new(&files).expect("usable files"));
     eventually("the connection ends", || !one.is_connected(2));
 }
 
-/// The cluster's own CA.
+/// The cluster CA.
 struct ClusterCa {
     domain: TrustDomain,
     root: RootCa,
@@ -179,7 +179,7 @@ impl ClusterCa {
 }
 
 #[test]
-fn messages_pass_whenever_a_certificate_is_renewed() {
+fn delivers_messages_across_certificate_renewals() {
     let ca = ClusterCa::new();
     let tls = [1, 2].map(|id| {
         let member = PeerTls::default();
@@ -188,22 +188,22 @@ fn messages_pass_whenever_a_certificate_is_renewed() {
     });
 
     let [one, two] = [1, 2].map(|id| {
-        let mut config = TestMemberConfig::of(id);
+        let mut config = TestMemberConfig::new(id);
         config.tls = Some(tls[id as usize - 1].clone());
-        config.live()
+        config.start()
     });
-    let proxy = FaultyProxy::before(two.address);
-    one.knows(&[(2, proxy.url().replace("http", "https"))]);
+    let proxy = FaultyProxy::new(two.address);
+    one.set_members(&[(2, proxy.url().replace("http", "https"))]);
 
     let mut number = 0;
     for _ in 0..20 {
-        // Renewals meet each step of a new connection.
+        // Renew continuously, so that a renewal hits every step of connection setup.
         eventually("a connection", || {
             ca.renew(1, &tls[0]);
             one.is_connected(2)
         });
         for channel in [PeerChannel::Control, PeerChannel::Append] {
-            one.send_until_heard(&two, channel, &mut number);
+            one.send_until_received(&two, channel, &mut number);
         }
 
         proxy.cut();
@@ -214,16 +214,16 @@ fn messages_pass_whenever_a_certificate_is_renewed() {
 #[test]
 fn plain_and_tls_do_not_mix() {
     let authority = Authority::new();
-    let plain = TestMemberConfig::of(1).live();
+    let plain = TestMemberConfig::new(1).start();
     let secure = member(2, &authority.good());
-    plain.knows(&[(2, format!("http://{}", secure.address))]);
-    secure.knows(&[(1, format!("https://{}", plain.address))]);
+    plain.set_members(&[(2, format!("http://{}", secure.address))]);
+    secure.set_members(&[(1, format!("https://{}", plain.address))]);
     std::thread::sleep(Duration::from_millis(400));
     assert!(!plain.is_connected(2) && !secure.is_connected(1));
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named() {
+fn errors_identify_invalid_file() {
     let good = Authority::new().good();
     let broken = |change: fn(&mut CertificateFiles)| {
         let mut options = good.clone();

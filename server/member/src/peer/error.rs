@@ -1,0 +1,92 @@
+//! Errors of peer connections.
+
+use std::error::Error;
+use std::io;
+use std::time::Duration;
+
+use kvorum_pki::CertificateError;
+use kvorum_pki::tls::describe_io_error;
+use tonic::Status;
+
+/// Why a connection to or from a peer failed or was closed.
+#[derive(Debug, thiserror::Error)]
+pub enum TransportError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// TLS failure, described with the recommended action.
+    #[error("{0}")]
+    Tls(String),
+    /// TCP, HTTP/2 or gRPC failure, described by its root cause.
+    #[error("{0}")]
+    Connection(String),
+    #[error("invalid peer URL")]
+    InvalidUrl,
+    #[error("timed out")]
+    Timeout,
+    #[error("handshake timed out")]
+    HandshakeTimeout,
+    #[error("no data received for {} ms", .0.as_millis())]
+    Unresponsive(Duration),
+    #[error("the peer closed the connection; see its log for the reason")]
+    ClosedDuringHandshake,
+    #[error("the peer closed the stream")]
+    StreamClosed,
+    #[error("empty response")]
+    EmptyResponse,
+    #[error(
+        "plain HTTP to peers is not allowed: use https:// peer URLs, or set peer-allow-plain on every member"
+    )]
+    PlaintextDisabled,
+    #[error("received a TLS handshake on a plain HTTP peer address")]
+    UnexpectedTls,
+    #[error("unknown protocol: the remote side is not a member")]
+    UnknownProtocol,
+    #[error("this member has no certificate yet")]
+    NoCertificate,
+    #[error("this member cannot sign certificates yet")]
+    CannotSign,
+    #[error("invalid TLS server name {0:?}")]
+    InvalidServerName(String),
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    #[error("the peer's certificate is revoked in peer-crl-file")]
+    RevokedByCrl,
+    #[error("client certificate authentication failed: it has none of the allowed names")]
+    NameNotAllowed,
+    #[error("the peer's certificate is not a member certificate")]
+    NotMemberCertificate,
+    #[error("not a peer certificate from a CA in peer-trusted-ca-file")]
+    UntrustedCa,
+    /// The certificate of an open connection is rejected by a newer TLS configuration.
+    #[error("the peer's certificate is no longer accepted: {0}")]
+    NoLongerAccepted(Box<Self>),
+}
+
+impl TransportError {
+    pub(super) fn tls(error: &io::Error) -> Self {
+        Self::Tls(describe_io_error(error))
+    }
+}
+
+impl From<Status> for TransportError {
+    fn from(status: Status) -> Self {
+        Self::Connection(describe(&status))
+    }
+}
+
+impl From<hyper::Error> for TransportError {
+    fn from(error: hyper::Error) -> Self {
+        Self::Connection(describe(&error))
+    }
+}
+
+/// Returns the message of an error's root cause, which HTTP/2 errors hide.
+pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
+    let mut cause = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+
+    let status = cause.downcast_ref::<Status>();
+    status.map_or_else(|| cause.to_string(), |status| status.message().to_owned())
+}
