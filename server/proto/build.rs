@@ -1,5 +1,4 @@
-//! Compiles the `.proto` files without protoc, lists the RPCs, and keeps the descriptors for the conversion of messages to
-//! JSON.
+//! Compiles the `.proto` files without protoc, lists the RPCs, and embeds the descriptors for JSON conversion.
 
 use std::{env, fmt::Write as _, fs, path::PathBuf};
 
@@ -21,8 +20,8 @@ const FILES: &[&str] = &[
     "ca.proto",
 ];
 
-/// Service that no client may call.
-const BETWEEN_MEMBERS: &str = "kvorumpb.PeerTransport";
+/// Peer-only service, which clients cannot call.
+const PEER_SERVICE: &str = "kvorumpb.PeerTransport";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
@@ -34,7 +33,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let mut embedded = descriptors.clone();
     for file in &mut embedded.file {
-        // Comments.
+        // Strip comments to keep the binary small.
         file.source_code_info = None;
     }
 
@@ -50,13 +49,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Generates `kvorum_proto::METHODS`: the RPCs of all services for clients.
+/// Generates `kvorum_proto::METHODS`: the RPCs of all client-facing services.
 fn methods(pool: &DescriptorPool) -> Result<String, std::fmt::Error> {
     let mut table = String::from(
-        "/// RPCs of all services for clients: etcd's, and our own.\npub const METHODS: &[Method] = &[\n",
+        "/// RPCs of all client-facing services: etcd's, and our own.\npub const METHODS: &[Method] = &[\n",
     );
-    let for_clients = |service: &ServiceDescriptor| service.full_name() != BETWEEN_MEMBERS;
-    for service in pool.services().filter(for_clients) {
+    let is_client_facing = |service: &ServiceDescriptor| service.full_name() != PEER_SERVICE;
+    for service in pool.services().filter(is_client_facing) {
         for method in service.methods() {
             writeln!(
                 table,

@@ -1,10 +1,10 @@
 //! Replaces musl's `memcmp`, which compares one byte at a time, with one that compares eight.
 //!
-//! Every lookup in the key index compares keys with long common prefixes, so musl's version adds about 15 % to the CPU
+//! Every lookup in the key index compares keys with long common prefixes, so musl's version adds about 15% to the CPU
 //! time of a put. With another C library, this crate exports nothing.
 
 #![no_std]
-// Keeps the compiler from turning the loops into calls of `memcmp`.
+// Keeps the compiler from turning the loops into calls to `memcmp`.
 #![no_builtins]
 
 /// Compares two slices of equal length in lexicographic order. The sign of the result is that of `left - right`.
@@ -41,7 +41,7 @@ mod exports {
     /// Unless `length` is 0, both pointers must be valid for reads of `length` bytes.
     #[unsafe(no_mangle)]
     unsafe extern "C" fn memcmp(left: *const u8, right: *const u8, length: usize) -> i32 {
-        // C code may pass null pointers then, which a slice must not have.
+        // C code may pass null pointers with length 0, which are invalid for a slice.
         if length == 0 {
             return 0;
         }
@@ -56,13 +56,13 @@ mod tests {
     use super::compare;
 
     #[test]
-    fn the_first_different_byte_decides_at_every_length_and_position() {
+    fn first_differing_byte_decides() {
         for length in 0..=33 {
             let equal = [0x80; 33];
             assert_eq!(compare(&equal[..length], &equal[..length]), 0);
 
             for position in 0..length {
-                // All later bytes point the other way.
+                // All later bytes compare the opposite way.
                 let mut lower = [0xff; 33];
                 lower[..position].fill(0x80);
                 lower[position] = 0x7f;

@@ -34,7 +34,7 @@ fn watch_events_are_field_11() {
 }
 
 #[test]
-fn compare_range_end_is_field_64_after_the_union() {
+fn compare_range_end_is_field_64() {
     use pb::compare::TargetUnion;
 
     let unions = [
@@ -73,7 +73,7 @@ fn hashed_password_is_field_4_on_add_and_3_on_change() {
 }
 
 #[test]
-fn status_sends_the_fields_of_3_6() {
+fn status_has_etcd_3_6_fields() {
     let status = pb::StatusResponse {
         storage_version: "3.6.0".into(),
         db_size_quota: 1,
@@ -86,7 +86,7 @@ fn status_sends_the_fields_of_3_6() {
 }
 
 #[test]
-fn a_put_is_the_bytes_etcd_sends() {
+fn put_encoding_matches_etcd() {
     let put = pb::PutRequest {
         key: Bytes::from_static(b"foo"),
         value: Bytes::from_static(b"bar"),
@@ -102,7 +102,7 @@ fn a_put_is_the_bytes_etcd_sends() {
 }
 
 #[test]
-fn fields_of_a_later_etcd_are_skipped() {
+fn skips_unknown_fields() {
     let mut encoded = pb::RangeRequest {
         limit: 3,
         ..Default::default()
@@ -114,7 +114,7 @@ fn fields_of_a_later_etcd_are_skipped() {
 }
 
 #[test]
-fn keys_are_slices_of_the_received_buffer() {
+fn decodes_keys_without_copying() {
     let put = pb::PutRequest {
         key: Bytes::from_static(b"shared"),
         ..Default::default()
@@ -125,14 +125,14 @@ fn keys_are_slices_of_the_received_buffer() {
 }
 
 #[test]
-fn an_entry_batch_survives_the_log() {
+fn entry_batch_round_trips() {
     let command = kvorumpb::Command {
         request_id: 9,
         op: Some(kvorumpb::command::Op::LeaseExpire(kvorumpb::LeaseExpire {
             id: 1,
             term: 2,
         })),
-        stamp: None,
+        proposal_id: None,
         caller: None,
     };
     let batch = kvorumpb::EntryBatch {
