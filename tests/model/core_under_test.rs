@@ -236,7 +236,7 @@ impl CoreUnderTest {
         let command = Command {
             request_id: self.index.0,
             op: Some(op),
-            stamp: None,
+            proposal_id: None,
             caller: None,
         };
 

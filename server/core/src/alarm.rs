@@ -93,19 +93,19 @@ fn signed(bytes: usize) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX / 2)
 }
 
-/// Estimates how much a put adds to the store, bytes.
+/// Estimates how much a put adds to the store, in bytes.
 #[must_use]
 pub fn put_cost(r: &pb::PutRequest) -> i64 {
     signed(PUT_BYTES + r.key.len() + r.value.len())
 }
 
-/// Estimates how much a lease adds to the store, bytes.
+/// Estimates how much a lease adds to the store, in bytes.
 #[must_use]
 pub fn lease_cost() -> i64 {
     LEASE_BYTES
 }
 
-/// Estimates how much the larger branch of a transaction adds to the store, bytes; 0 if it puts nothing.
+/// Estimates how much the larger branch of a transaction adds to the store, in bytes; 0 if it puts nothing.
 #[must_use]
 pub fn txn_cost(r: &pb::TxnRequest) -> i64 {
     let branch =

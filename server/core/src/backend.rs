@@ -15,16 +15,17 @@ pub struct Record {
     pub kv: Bytes,
 }
 
-/// Returns the disk space that a record with so many bytes of key-value pair takes at most in the state store, bytes.
+/// Returns an upper bound on the disk space, in bytes, that a record takes in the state store, given the size of its
+/// encoded key-value pair.
 ///
-/// Small records share pages, which are at least half full. A large one gets a power of two, and may leave the page before it
-/// nearly empty.
+/// Small records share pages, which are at least half full. A large record gets a page whose size is a power of two,
+/// and may leave the preceding page nearly empty.
 #[must_use]
 pub const fn stored_bytes_max(kv_bytes: usize) -> usize {
     const PAGE_BYTES: usize = 4096;
     /// Revision, checksum and offsets.
     const HEADER_BYTES: usize = 32;
-    /// Entries of two pages in the pages above them.
+    /// Entries for two pages in their parent pages.
     const PARENT_BYTES: usize = 256;
     match kv_bytes + HEADER_BYTES {
         small if small <= PAGE_BYTES / 2 => 2 * small,
@@ -35,13 +36,13 @@ pub const fn stored_bytes_max(kv_bytes: usize) -> usize {
 /// Kind of a [`BackendError`]. Decides what a member does next: data that is corrupt here may be intact on its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackendErrorKind {
-    /// Stored data is damaged or missing.
+    /// Stored data is corrupt or missing.
     Corrupt,
-    /// A read or write failed, or the store takes no more writes.
+    /// A read or write failed, or the store no longer accepts writes.
     Io,
 }
 
-/// Failed read or write of the state store. Ends the process, as applying an entry must not fail.
+/// Failed read or write of the state store. Fatal, because applying an entry must not fail.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct BackendError {
@@ -52,7 +53,7 @@ pub struct BackendError {
 }
 
 impl BackendError {
-    /// Creates the error for damaged or missing data.
+    /// Creates an error for corrupt or missing data.
     #[must_use]
     pub fn corrupt(message: impl Into<String>) -> Self {
         Self {
@@ -61,7 +62,7 @@ impl BackendError {
         }
     }
 
-    /// Creates the error for a failed read or write.
+    /// Creates an error for a failed read or write.
     #[must_use]
     pub fn io(message: impl Into<String>) -> Self {
         Self {
@@ -120,7 +121,7 @@ pub struct FlushMetadata {
     pub writes: Vec<MetadataWrite>,
 }
 
-/// What a receiver checks before a snapshot replaces its state.
+/// Properties of a snapshot that the receiver checks before installing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateSummary {
     /// Revision of the store.

@@ -4,52 +4,48 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaError {
     /// The cluster has no CA, or uses an external one.
-    #[error("this cluster has no certificate authority of its own")]
+    #[error("this cluster has no built-in certificate authority")]
     NotInitialized,
-    /// The cluster has a CA already.
-    #[error("this cluster has a certificate authority already")]
+    /// The cluster already has a CA.
+    #[error("this cluster already has a certificate authority")]
     Exists,
     /// A field is missing, too long or invalid.
-    #[error("a field of the request is missing, too long, or makes no sense")]
+    #[error("a request field is missing, too long, or invalid")]
     Malformed,
     /// Roots, issuer or rotation have changed since the request was made.
-    #[error("the certificate authority has changed meanwhile: try again")]
+    #[error("the certificate authority was modified concurrently; try again")]
     VersionMismatch,
     /// The token was never created, was revoked or was purged.
-    #[error(
-        "unknown token: it was never made here, or it was revoked or forgotten since; make a new one"
-    )]
+    #[error("unknown token: not issued by this cluster, revoked, or purged; create a new one")]
     TokenUnknown,
     /// The token has expired.
-    #[error("expired token: its time is up; make a new one")]
+    #[error("expired token: create a new one")]
     TokenExpired,
     /// The token was redeemed with another key.
-    #[error("used token: another machine has joined with it, or has begun to; make a new one")]
+    #[error("used token: another host has already redeemed it; create a new one")]
     TokenUsed,
     /// The token was created for another role.
-    #[error("wrong role: this token was made for another purpose")]
+    #[error("wrong role: this token was created for a different role")]
     TokenRole,
     /// The maximum number of tokens, certificates or revocations is reached.
-    #[error("too many tokens, certificates or revocations are kept already")]
+    #[error("limit of stored tokens, certificates or revocations reached")]
     TooMany,
-    /// The certificate or user to accept again is not revoked.
-    #[error("there is no such denial")]
+    /// The certificate or user to reinstate is not revoked.
+    #[error("revocation not found")]
     NotRevoked,
     /// The revocation cannot be undone, as the certificate was issued by a removed member for itself.
-    #[error(
-        "this certificate is refused because its member was removed, which cannot be taken back"
-    )]
+    #[error("this certificate is permanently revoked because its member was removed")]
     MemberRemoved,
     /// Another rotation is in progress.
-    #[error("a rotation is under way already")]
+    #[error("a rotation is already in progress")]
     RotationInProgress,
     /// No rotation is in progress.
-    #[error("no rotation is under way")]
+    #[error("no rotation is in progress")]
     NoRotation,
     /// The user is revoked.
-    #[error("this user was revoked: `kvorum cert unrevoke --user NAME` takes that back")]
+    #[error("this user was revoked; to undo that, run `kvorum cert unrevoke --user NAME`")]
     UserRevoked,
     /// Members or clients still need the old root.
-    #[error("the rotation still waits for members or clients")]
+    #[error("the rotation is still waiting for members or clients")]
     RotationNotReady,
 }

@@ -1,34 +1,35 @@
-//! Time of day for a cluster whose clocks may be wrong. No single reading of a wall clock may do lasting harm.
+//! Wall-clock time for a cluster whose clocks may be wrong. No single clock reading may cause permanent data loss.
 //!
 //! Two times are derived from the readings. The *current time* is the median of the members' clocks, and is used for
-//! everything that heals when the clocks do. The *settled time* follows it, but advances at most ten times as fast as
-//! the monotonic clock; everything that deletes data uses it. So a clock that is a year ahead for a minute costs ten
-//! minutes of retention, and a real year without power delays deletions by 41 days.
+//! everything that recovers once the clocks are corrected. The *settled time* follows it, but advances at most ten
+//! times as fast as the monotonic clock; everything that deletes data uses it. A clock that is a year ahead for a
+//! minute therefore costs ten minutes of retention, and a year of downtime delays deletions by 41 days.
 
-/// Difference from the median up to which a clock counts as right, milliseconds.
+/// Maximum offset from the median at which a clock is considered correct, in milliseconds.
 pub const CLOCK_TOLERANCE_MS: i64 = 60_000;
 /// Maximum speed of the settled time relative to the monotonic clock.
 const CATCH_UP_FACTOR: i64 = 10;
 
-/// Time of day as far as a member can know it.
+/// A member's best estimate of the wall-clock time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterTime {
-    /// Current time, milliseconds since 1970. If it is not known, this is the settled time, which is a lower bound.
+    /// Current time, in milliseconds since the Unix epoch. If it is not known, this is the settled time, which is a
+    /// lower bound.
     pub now_ms: i64,
-    /// Time that has passed on the monotonic clock, too, milliseconds since 1970. Never above `now_ms`.
+    /// Settled time, in milliseconds since the Unix epoch. Never exceeds `now_ms`.
     pub settled_ms: i64,
     /// False if every clock shows a time before this version was built.
     pub is_known: bool,
 }
 
 impl ClusterTime {
-    /// Returns the current time in seconds since 1970.
+    /// Returns the current time in seconds since the Unix epoch.
     #[must_use]
     pub const fn now_s(self) -> i64 {
         self.now_ms / 1000
     }
 
-    /// Returns the settled time in seconds since 1970.
+    /// Returns the settled time in seconds since the Unix epoch.
     #[must_use]
     pub const fn settled_s(self) -> i64 {
         self.settled_ms / 1000
@@ -55,7 +56,8 @@ impl TimeEstimator {
         }
     }
 
-    /// Returns the time, given this member's wall clock and those of the connected peers, in milliseconds since 1970.
+    /// Returns the time, given this member's wall clock and those of the connected peers, in milliseconds since the
+    /// Unix epoch.
     pub fn estimate(&mut self, own_ms: i64, peers_ms: &[i64], monotonic_ms: u64) -> ClusterTime {
         let elapsed_ms = monotonic_ms.saturating_sub(self.monotonic_ms).cast_signed();
         self.monotonic_ms = self.monotonic_ms.max(monotonic_ms);
@@ -93,8 +95,8 @@ impl TimeEstimator {
             .iter()
             .min_by_key(|reading| reading.abs_diff(reference))?;
 
-        let is_right = own_ms.abs_diff(median) <= CLOCK_TOLERANCE_MS.unsigned_abs();
-        Some(if is_right { own_ms } else { median })
+        let is_within_tolerance = own_ms.abs_diff(median) <= CLOCK_TOLERANCE_MS.unsigned_abs();
+        Some(if is_within_tolerance { own_ms } else { median })
     }
 }
 
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_plausible_clock_the_settled_time_continues() {
+    fn settled_time_advances_without_plausible_clock() {
         for (saved, start) in [(Some(NOW), NOW), (None, BUILT)] {
             let time = TimeEstimator::new(BUILT, saved).estimate(0, &[5], 1000);
             assert_eq!((time.now_ms, time.settled_ms), (start + 1000, start + 1000));
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_settled_time_follows_a_jump_only_as_time_passes() {
+    fn settled_time_follows_jump_gradually() {
         let mut estimator = TimeEstimator::new(BUILT, Some(NOW));
         let mut settled = |own, elapsed: i64| {
             estimator

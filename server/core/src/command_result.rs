@@ -1,4 +1,4 @@
-//! Results of applied commands. The API layer adds cluster id, member id and term to the response header.
+//! Results of applied commands. The API layer adds cluster ID, member ID and term to the response header.
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
@@ -20,33 +20,33 @@ pub struct RangeResult {
 /// Result of an applied command. Response headers contain only the revision.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CommandResult {
-    /// Put.
+    /// Response to a put.
     Put(pb::PutResponse),
-    /// Delete.
+    /// Response to a delete.
     DeleteRange(pb::DeleteRangeResponse),
-    /// Transaction.
+    /// Response to a transaction.
     Txn(pb::TxnResponse),
-    /// Compaction.
+    /// Response to a compaction.
     Compaction(pb::CompactionResponse),
-    /// Lease grant.
+    /// Response to a lease grant.
     LeaseGrant(pb::LeaseGrantResponse),
-    /// Lease revocation.
+    /// Response to a lease revocation.
     LeaseRevoke(pb::LeaseRevokeResponse),
-    /// Alarm request of any action.
+    /// Response to an alarm request.
     Alarm(pb::AlarmResponse),
-    /// Change of users and roles.
+    /// Result of a user or role change.
     Auth(AuthResult),
-    /// Change of the membership: all members after it.
+    /// Member list after a membership change.
     Members(Vec<pb::Member>),
-    /// Redemption of a join token: the redeemed token.
+    /// The redeemed join token.
     TokenRedeemed(Box<kvorumpb::JoinToken>),
-    /// Change of the console's tables.
+    /// Result of a change to the console tables.
     Console(Result<(), crate::console_error::ConsoleError>),
-    /// Command that only the cluster itself sends.
+    /// An internal command succeeded.
     Done,
 }
 
-/// Result of a change of users and roles.
+/// Result of a user or role change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuthResult {
     /// Auth revision after the change.

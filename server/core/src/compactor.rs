@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 /// Amount of history to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
-    /// History of this duration, milliseconds.
+    /// History of this duration, in milliseconds.
     Period(u64),
     /// Number of revisions before the current one.
     Revisions(i64),
@@ -27,7 +27,7 @@ pub struct Compactor {
     /// Revisions at the polls of one period, oldest first.
     revisions: VecDeque<i64>,
     next_poll_ms: u64,
-    /// Time of the last compaction, initially that of the start.
+    /// Time of the last compaction; initially the start time.
     last_compaction_ms: u64,
     last_revision: i64,
     /// False until the first compaction, which is due after a whole period. Later ones are due every `interval_ms`.
@@ -51,7 +51,7 @@ impl Compactor {
         compactor
     }
 
-    /// Returns the time of the next call of `poll`.
+    /// Returns the time of the next call to `poll`.
     #[must_use]
     pub fn next_poll_ms(&self) -> u64 {
         self.next_poll_ms
@@ -134,7 +134,7 @@ mod tests {
     const MINUTE_MS: u64 = 60_000;
 
     /// Store whose revision grows between polls.
-    struct Story {
+    struct TestStore {
         compactor: Compactor,
         now_ms: u64,
         revision: i64,
@@ -142,7 +142,7 @@ mod tests {
         succeeds: bool,
     }
 
-    impl Story {
+    impl TestStore {
         fn new(retention: Retention) -> Self {
             Self {
                 compactor: Compactor::new(retention, 0, 1),
@@ -153,7 +153,7 @@ mod tests {
             }
         }
 
-        /// Polls `poll_times` times. Returns the compactions as time in minutes and revision.
+        /// Polls `polls` times. Returns the compactions as time in minutes and revision.
         fn poll_times(&mut self, polls: usize, step: i64) -> Vec<(u64, i64)> {
             let mut compacted = Vec::new();
             for _ in 0..polls {
@@ -175,8 +175,8 @@ mod tests {
     }
 
     #[test]
-    fn two_hours_are_kept_and_compacted_every_hour() {
-        let mut test_store = Story::new(Retention::Period(2 * HOUR_MS));
+    fn two_hour_retention_compacts_hourly() {
+        let mut test_store = TestStore::new(Retention::Period(2 * HOUR_MS));
         assert_eq!(test_store.poll_times(19, 1), []);
         assert_eq!(test_store.poll_times(1, 1), [(120, 1)]);
         // Then every hour, at the revision of two hours and one poll before.
@@ -187,24 +187,24 @@ mod tests {
     }
 
     #[test]
-    fn five_minutes_are_kept_and_compacted_every_five_minutes() {
-        let mut test_store = Story::new(Retention::Period(5 * MINUTE_MS));
+    fn five_minute_retention_compacts_every_five_minutes() {
+        let mut test_store = TestStore::new(Retention::Period(5 * MINUTE_MS));
         assert_eq!(test_store.poll_times(9, 1), []);
         assert_eq!(test_store.poll_times(1, 1), [(5, 1)]);
         assert_eq!(test_store.poll_times(30, 1), [(10, 10), (15, 20), (20, 30)]);
     }
 
     #[test]
-    fn a_day_is_polled_every_six_minutes() {
-        let mut test_store = Story::new(Retention::Period(24 * HOUR_MS));
+    fn one_day_retention_polls_every_six_minutes() {
+        let mut test_store = TestStore::new(Retention::Period(24 * HOUR_MS));
         assert_eq!(test_store.poll_times(239, 1), []);
         assert_eq!(test_store.poll_times(11, 1), [(1440, 1), (1500, 10)]);
         assert_eq!(test_store.compactor.revisions.len(), 241);
     }
 
     #[test]
-    fn a_new_leader_compacts_with_the_history_it_recorded_as_follower() {
-        let mut test_store = Story::new(Retention::Period(HOUR_MS));
+    fn new_leader_uses_samples_taken_as_follower() {
+        let mut test_store = TestStore::new(Retention::Period(HOUR_MS));
         test_store.is_leader = false;
         assert_eq!(test_store.poll_times(33, 1), []);
         test_store.is_leader = true;
@@ -213,8 +213,8 @@ mod tests {
     }
 
     #[test]
-    fn an_unchanged_store_is_compacted_once() {
-        let mut test_store = Story::new(Retention::Period(5 * MINUTE_MS));
+    fn unchanged_store_is_compacted_once() {
+        let mut test_store = TestStore::new(Retention::Period(5 * MINUTE_MS));
         assert_eq!(test_store.poll_times(10, 0), [(5, 1)]);
         assert_eq!(test_store.poll_times(50, 0), []);
         // After the next write, its revision has to become a period old first.
@@ -222,8 +222,8 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_compaction_is_retried_at_each_poll() {
-        let mut test_store = Story::new(Retention::Period(10 * MINUTE_MS));
+    fn failed_compaction_is_retried() {
+        let mut test_store = TestStore::new(Retention::Period(10 * MINUTE_MS));
         test_store.succeeds = false;
         assert_eq!(test_store.poll_times(12, 1), [(10, 1), (11, 1), (12, 2)]);
         test_store.succeeds = true;
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn retention_by_revisions_is_polled_every_five_minutes() {
-        let mut test_store = Story::new(Retention::Revisions(10));
+        let mut test_store = TestStore::new(Retention::Revisions(10));
         assert_eq!(test_store.poll_times(8, 1), []);
         assert_eq!(test_store.poll_times(2, 1), [(50, 1)]);
         assert_eq!(test_store.poll_times(2, 100), [(55, 101), (60, 201)]);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn polls_before_the_due_time_have_no_effect() {
+    fn early_poll_has_no_effect() {
         let mut compactor = Compactor::new(Retention::Period(HOUR_MS), 1000, 5);
         assert_eq!(compactor.next_poll_ms(), 361_000);
         assert_eq!(compactor.poll(360_999, 9, true), None);

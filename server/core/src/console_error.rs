@@ -1,6 +1,9 @@
 //! Errors of changes to the console tables.
 
-/// Reason to reject a change of the console tables.
+/// Reason to reject a change to the console tables.
+///
+/// A failed setup link redemption stores the error message in the audit log, which is replicated state. Changing a
+/// message therefore requires a new rules version, or members of different versions would diverge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsoleError {
     /// A digest, key or hash is invalid, or the operation is only known to later versions.
@@ -23,7 +26,7 @@ pub enum ConsoleError {
     /// The setup link has expired.
     #[error("the link has expired")]
     LinkExpired,
-    /// The setup link is for the first administrator, but there is one.
+    /// The setup link is for the first administrator, but one already exists.
     #[error("the link was for the first administrator, and there is one already")]
     LinkNotNeeded,
 }

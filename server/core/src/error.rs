@@ -41,10 +41,10 @@ pub enum Error {
     /// The lease does not exist.
     #[error("requested lease not found")]
     LeaseNotFound,
-    /// The lease id is in use.
+    /// The lease ID is in use.
     #[error("lease already exists")]
     LeaseExists,
-    /// The member id is in use.
+    /// The member ID is in use.
     #[error("member ID already exists")]
     MemberExists,
     /// Another member has this peer URL.
@@ -59,7 +59,7 @@ pub enum Error {
     /// The change would leave too few voters that have been started.
     #[error("not enough started members")]
     NotEnoughStarted,
-    /// The change could cost the quorum, given the members that are connected now.
+    /// The change could lose the quorum, given the currently connected members.
     #[error("unhealthy cluster")]
     Unhealthy,
     /// Only learners can be promoted.
@@ -81,7 +81,7 @@ pub enum Error {
     #[error("too many requests")]
     TooManyRequests,
     /// The memory budget for large requests is exhausted.
-    #[error("no memory for a large request now")]
+    #[error("memory limit for large requests reached")]
     MemoryLimit,
     /// The request timed out.
     #[error("request timed out")]
@@ -92,7 +92,7 @@ pub enum Error {
     /// No leader is known.
     #[error("no leader")]
     NoLeader,
-    /// No leader is known, and no leader has received the request. It is safe to repeat, even if it writes.
+    /// No leader is known, and no leader has received the request. It is safe to retry, even if it writes.
     #[error("no leader; the request was not executed")]
     NotExecuted,
     /// Only the leader can serve this request.

@@ -3,6 +3,10 @@
 //! The code is synchronous and has no side effects: time and random seeds are passed in, and everything to be done
 //! outside (append to the log, send messages, respond to clients) is returned as data. The same code runs in
 //! production threads and in the simulator.
+//!
+//! Start reading at [`replica`], which connects the Raft node ([`raft_node`]) to the [`state_machine`]. The state
+//! machine applies commands to the key-value store ([`mvcc`]), [`lease`]s, [`auth`], [`membership`], [`ca`] and
+//! [`console`] tables. [`watch`] delivers the resulting events, and [`backend`] is the interface to the state store.
 
 // `clippy.toml` lists what would break that. No module may allow it.
 #![forbid(clippy::disallowed_methods, clippy::disallowed_types)]

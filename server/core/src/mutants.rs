@@ -42,12 +42,12 @@ pub enum Mutant {
 }
 
 #[cfg(feature = "mutants")]
-mod chosen {
+mod selected {
     use super::Mutant;
     use std::cell::Cell;
 
     thread_local! {
-        static CHOSEN: Cell<Option<Mutant>> = const { Cell::new(None) };
+        static SELECTED: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
 
     impl Mutant {
@@ -99,24 +99,24 @@ mod chosen {
 
     /// Selects a mutant for this thread, or none.
     pub fn set(mutant: Option<Mutant>) {
-        CHOSEN.with(|chosen| chosen.set(mutant));
+        SELECTED.with(|selected| selected.set(mutant));
     }
 
     /// Returns the mutant selected for this thread.
     #[must_use]
-    pub fn chosen() -> Option<Mutant> {
-        CHOSEN.with(Cell::get)
+    pub fn selected() -> Option<Mutant> {
+        SELECTED.with(Cell::get)
     }
 
     pub(crate) fn on(mutant: Mutant) -> bool {
-        CHOSEN.with(Cell::get) == Some(mutant)
+        SELECTED.with(Cell::get) == Some(mutant)
     }
 }
 
 #[cfg(feature = "mutants")]
-pub(crate) use chosen::on;
+pub(crate) use selected::on;
 #[cfg(feature = "mutants")]
-pub use chosen::{chosen, set};
+pub use selected::{selected, set};
 
 #[cfg(not(feature = "mutants"))]
 pub(crate) const fn on(_: Mutant) -> bool {

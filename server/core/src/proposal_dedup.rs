@@ -9,7 +9,7 @@ use kvorum_proto::kvorumpb::ProposalId;
 use crate::backend::MetadataWrite;
 use crate::mutants::{self, Mutant};
 
-/// Maximum number of sessions. The one unused for longest is removed first. A member opens one at each start.
+/// Maximum number of sessions; the least recently used is evicted first. A member opens a new session at each start.
 const SESSIONS_MAX: usize = 128;
 /// Prefix of the meta keys of sessions.
 const META_SESSION: &str = "session/";
@@ -111,7 +111,7 @@ impl ProposalSession {
         }
 
         let floor = from.get_u64();
-        let touched = from.get_u64();
+        let last_used = from.get_u64();
         let mut applied = BTreeSet::new();
         while from.has_remaining() {
             applied.insert(from.get_u64());
@@ -120,7 +120,7 @@ impl ProposalSession {
         Some(Self {
             floor,
             applied,
-            last_used: touched,
+            last_used,
         })
     }
 }
@@ -129,7 +129,7 @@ impl ProposalSession {
 mod tests {
     use super::*;
 
-    fn stamp(sequence: u64, floor: u64) -> ProposalId {
+    fn proposal(sequence: u64, floor: u64) -> ProposalId {
         ProposalId {
             session: 5,
             sequence,
@@ -138,36 +138,36 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_applied_once_in_any_order() {
+    fn applies_each_sequence_once() {
         let mut sessions = ProposalSessions::default();
-        assert!(sessions.record(&stamp(2, 1), 10));
-        assert!(sessions.record(&stamp(1, 1), 11));
-        assert!(!sessions.record(&stamp(2, 1), 12));
-        assert!(!sessions.record(&stamp(1, 2), 13));
-        assert!(sessions.record(&stamp(3, 3), 14));
+        assert!(sessions.record(&proposal(2, 1), 10));
+        assert!(sessions.record(&proposal(1, 1), 11));
+        assert!(!sessions.record(&proposal(2, 1), 12));
+        assert!(!sessions.record(&proposal(1, 2), 13));
+        assert!(sessions.record(&proposal(3, 3), 14));
     }
 
     #[test]
-    fn sessions_are_restored_from_their_writes() {
+    fn restores_from_metadata_writes() {
         let mut sessions = ProposalSessions::default();
         for sequence in [4, 7, 9] {
-            assert!(sessions.record(&stamp(sequence, 3), 20));
+            assert!(sessions.record(&proposal(sequence, 3), 20));
         }
 
         let mut restored = ProposalSessions::default();
         for change in sessions.take_changes() {
             let MetadataWrite::MetaPut(key, value) = change else {
-                panic!("nothing is forgotten yet")
+                panic!("unexpected eviction")
             };
             assert!(restored.restore(&key, &value));
         }
 
-        assert!(!restored.record(&stamp(7, 3), 21));
-        assert!(restored.record(&stamp(5, 3), 21));
+        assert!(!restored.record(&proposal(7, 3), 21));
+        assert!(restored.record(&proposal(5, 3), 21));
     }
 
     #[test]
-    fn the_least_recently_used_session_is_removed_first() {
+    fn evicts_least_recently_used_session() {
         let mut sessions = ProposalSessions::default();
         for id in 0..=SESSIONS_MAX as u64 {
             let proposal_id = ProposalId {

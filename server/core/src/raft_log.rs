@@ -1,4 +1,4 @@
-//! Contents of the Raft log on disk as plain types. `raft_node` converts them to those of the raft library.
+//! Contents of the Raft log on disk as plain types. `raft_node` converts them to those of the Raft library.
 
 use bytes::Bytes;
 
@@ -22,7 +22,7 @@ pub struct Entry {
     pub index: u64,
     /// Type of `data`.
     pub kind: EntryKind,
-    /// Payload.
+    /// Encoded payload; see [`EntryKind`].
     pub data: Bytes,
 }
 
@@ -63,11 +63,12 @@ pub struct LogRead {
     pub first: u64,
     /// Index of the last entry. The result may end earlier.
     pub last: u64,
-    /// Term of all of them. Entries that were overwritten have another one.
+    /// Term of all requested entries. An entry with a different term has been overwritten.
     pub term: u64,
 }
 
-/// Part of the log that peers still need: for each group, the last entry that none of them needs.
+/// How much of the log the peers still need. Each field is the highest index that can be released without affecting
+/// that group of peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRetention {
     /// Peers that are connected or are receiving a snapshot.

@@ -1,7 +1,7 @@
 //! Replicated state machine. Applies committed commands and returns their results and key events.
 //!
-//! Applying an entry cannot fail. A rejected command has an error as its result; only a state store that cannot be
-//! read ends the process.
+//! Applying an entry cannot fail. A rejected command has an error as its result; only a failure to read the state store
+//! is fatal.
 
 use std::sync::Arc;
 
@@ -25,16 +25,16 @@ use crate::proposal_dedup::ProposalSessions;
 use crate::types::{LeaseId, RequestId};
 
 const META_CLUSTER_VERSION: &str = "cluster_version";
-/// Meta key of a state that was imported from a member of an etcd cluster. Members import at different log indexes, so
+/// Meta key that marks a state imported from a member of an etcd cluster. Members import at different log indexes, so
 /// their digests differ. The first corruption check in the log resets the digests and removes the key.
 pub const META_IMPORTED: &str = "imported";
 
 /// Options of the state machine. Must be equal on all members.
 #[derive(Clone, Copy, Debug)]
 pub struct StateMachineOptions {
-    /// Logical size from which puts are rejected, bytes; `i64::MAX` for no quota.
+    /// Logical size from which puts are rejected, in bytes; `i64::MAX` for no quota.
     pub quota_bytes: i64,
-    /// Minimum lease TTL, seconds. Shorter ones are raised to it.
+    /// Minimum lease TTL, in seconds. Shorter ones are raised to it.
     pub lease_ttl_min_s: i64,
 }
 
@@ -65,7 +65,7 @@ pub struct ApplyContext {
     pub index: u64,
     /// Term of the entry.
     pub term: u64,
-    /// Clock of this member, milliseconds. Used only for the lease deadlines of the leader.
+    /// Clock of this member, in milliseconds. Used only for the lease deadlines of the leader.
     pub now_ms: u64,
 }
 
@@ -185,7 +185,7 @@ impl StateMachine {
         self.feature_level
     }
 
-    /// Returns the quota, bytes.
+    /// Returns the quota, in bytes.
     #[must_use]
     pub fn quota_bytes(&self) -> i64 {
         self.options.quota_bytes
@@ -194,7 +194,7 @@ impl StateMachine {
     /// Applies one command from `feature_level::decode_batch`.
     ///
     /// # Errors
-    /// Returns an error if the state store cannot be read. The process must end then.
+    /// Returns an error if the state store cannot be read. The process must then exit.
     ///
     /// # Panics
     /// Panics if the command has no operation.
@@ -206,15 +206,16 @@ impl StateMachine {
     ) -> Result<ApplyResult, BackendError> {
         assert!(command.op.is_some(), "unknown commands are never applied");
         let mut effects = CommandEffects::default();
-        let proposal_id = command.stamp.as_ref();
+        let proposal_id = command.proposal_id.as_ref();
         let is_new = proposal_id.is_none_or(|s| self.sessions.record(s, context.index));
         let result = match command.op.as_ref().filter(|_| is_new) {
             Some(op) => match self.check_preconditions(store, command, op) {
                 Ok(quota) => {
-                    let done = self.apply_op(store, context, op, &mut effects);
-                    // A put above the quota is applied, but the client receives an error, as in etcd. Thus members
-                    // with different quotas stay equal.
-                    done.and_then(|response| quota.map(|()| response).map_err(ReadError::Rejected))
+                    let result = self.apply_op(store, context, op, &mut effects);
+                    // As in etcd, a put that exceeds the quota is applied, but the client receives an error. This keeps
+                    // members with different quotas from diverging.
+                    result
+                        .and_then(|response| quota.map(|()| response).map_err(ReadError::Rejected))
                 }
                 Err(error) => Err(ReadError::Rejected(error)),
             },
@@ -306,6 +307,8 @@ impl StateMachine {
             Op::LeaseGrant(r) => self.grant(store, context, r),
             Op::LeaseRevoke(r) => self.revoke(store, LeaseId(r.id), effects),
             Op::LeaseExpire(r) => {
+                // A leader blocks renewals of an expiring lease only during its own term. If the entry has another
+                // term, a later leader may have acknowledged a renewal, so the expiry is void.
                 if r.term == context.term {
                     self.revoke(store, LeaseId(r.id), effects)
                 } else {
@@ -508,6 +511,7 @@ impl StateMachine {
     /// Restores all tables from the state store and attaches the keys in `store` to their leases.
     pub fn restore(&mut self, store: &MvccStore, restored: &crate::backend::RecoveredState) {
         self.restore_tables(restored);
+        // The lease table does not store its keys. Each key's record names its lease.
         for (key, latest) in store.live_keys().filter(|(_, l)| l.lease != 0) {
             self.lessor.attach(LeaseId(latest.lease), key);
         }
@@ -573,7 +577,7 @@ fn header(store: &MvccStore) -> Option<pb::ResponseHeader> {
     })
 }
 
-/// Estimates how much a command adds to the store, bytes; 0 for commands without a quota check.
+/// Estimates how much a command adds to the store, in bytes; 0 for commands without a quota check.
 fn cost(op: &Op) -> i64 {
     match op {
         Op::Put(r) => alarm::put_cost(r),

@@ -1,4 +1,4 @@
-//! Typed numbers of the core.
+//! Revision, ID and log position types.
 
 use std::fmt;
 
@@ -54,23 +54,23 @@ number!(
     Index, u64
 );
 number!(
-    /// Member id: the first 8 bytes of a SHA-1 digest.
+    /// Member ID: the first 8 bytes of a SHA-1 digest.
     MemberId, u64
 );
 number!(
-    /// Cluster id: the first 8 bytes of a SHA-1 digest over the initial members.
+    /// Cluster ID: the first 8 bytes of a SHA-1 digest over the initial members.
     ClusterId, u64
 );
 number!(
-    /// Lease id. 0 means none.
+    /// Lease ID. 0 means none.
     LeaseId, i64
 );
 number!(
-    /// Id of a watcher within its watch stream.
+    /// ID of a watcher within its watch stream.
     WatchId, i64
 );
 number!(
-    /// Id of a proposal. Never reused, so that a duplicate of a forwarded proposal is applied once.
+    /// ID of a proposal. Never reused, so that a duplicate of a forwarded proposal is applied once.
     RequestId, u64
 );
 

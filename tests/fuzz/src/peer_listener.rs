@@ -15,7 +15,7 @@ use kvorum_member::peer::{
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
     HandshakeRequest, PeerMembersRequest, PeerMessage, PeerRequest, RaftEntry, RaftMessage,
-    SnapshotPart, peer_message::Body, peer_request::Ask,
+    SnapshotPart, peer_message::Body, peer_request,
 };
 use prost::Message;
 
@@ -242,7 +242,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     };
     let snapshot = [offer, chunk, end].map(|part| part.encode_to_vec());
     let request = PeerRequest {
-        ask: Some(Ask::Members(PeerMembersRequest {})),
+        request: Some(peer_request::Request::Members(PeerMembersRequest {})),
     };
     let messages = [message.encode_to_vec(), Vec::new()];
     let calls: [&[Vec<u8>]; 5] = [

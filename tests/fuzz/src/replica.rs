@@ -17,7 +17,7 @@ use kvorum_core::{Index, MemberId, RequestId, Revision, StateMachine, StateMachi
 use kvorum_proto::etcdserverpb::PutRequest;
 use kvorum_proto::kvorumpb::{
     Command, EntryBatch, ForwardedRequest, ForwardedRequests, PeerMessage, ProposalId, RaftEntry,
-    RaftMessage, command::Op, forwarded_request::Ask, peer_message::Body,
+    RaftMessage, command::Op, forwarded_request, peer_message::Body,
 };
 use prost::Message as _;
 
@@ -103,7 +103,7 @@ fn put() -> Command {
             key: "k".into(),
             ..PutRequest::default()
         })),
-        stamp: Some(ProposalId {
+        proposal_id: Some(ProposalId {
             session: 2,
             sequence: 1,
             floor: 1,
@@ -226,13 +226,15 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
 
     let request = ForwardedRequest {
         sequence: 1,
-        ask: Some(Ask::Propose(put().encode_to_vec().into())),
+        request: Some(forwarded_request::Request::Propose(
+            put().encode_to_vec().into(),
+        )),
         caller: None,
     };
     let body = Some(Body::Forward(ForwardedRequests {
         session: 2,
         floor: 1,
-        asks: vec![request],
+        requests: vec![request],
     }));
 
     let mut forwarded = vec![ENCODED];

@@ -420,7 +420,7 @@ fn wrong_secret_does_not_consume_token() {
             response.expect("a response").result
         })
     };
-    let Some(JoinResult::Refused(rejected)) = send_join(&[7; 16]) else {
+    let Some(JoinResult::Rejected(rejected)) = send_join(&[7; 16]) else {
         panic!("the wrong secret was accepted");
     };
 

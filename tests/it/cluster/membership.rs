@@ -219,7 +219,10 @@ async fn rejects_wiped_member_that_starts_first() {
 
     let (status, log) = cluster.wait_exit(emptied);
     assert_eq!(status.code(), Some(3), "{log}");
-    assert!(log.contains("knows this member with other data"), "{log}");
+    assert!(
+        log.contains("reports that this member has lost its data"),
+        "{log}"
+    );
 
     cluster.restart(healthy);
     cluster.wait_ready(stale);

@@ -65,7 +65,7 @@ fn append(data: &Path, last: u64, commit: u64) {
     let entries = (2..=last).map(|index| {
         let command = Command {
             request_id: 1 << 44 | index,
-            stamp: None,
+            proposal_id: None,
             caller: None,
             op: Some(Op::Put(put(&format!("tail/{index}"), "v"))),
         };

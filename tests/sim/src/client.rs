@@ -612,7 +612,7 @@ fn ask(id: RequestId, what: &ClientOp) -> ReplicaRequest {
     ReplicaRequest::Propose(Command {
         request_id: id.0,
         op: Some(op),
-        stamp: None,
+        proposal_id: None,
         caller: None,
     })
 }

@@ -27,10 +27,10 @@ const FASTEST_PERMILLE: u64 = 1_100;
 struct Sessions(BTreeMap<u64, (u64, BTreeSet<u64>)>);
 
 impl Sessions {
-    fn admits(&mut self, stamp: &ProposalId) -> bool {
-        let (floor, seen) = self.0.entry(stamp.session).or_default();
-        *floor = stamp.floor.max(*floor);
-        stamp.sequence >= *floor && seen.insert(stamp.sequence)
+    fn admits(&mut self, proposal_id: &ProposalId) -> bool {
+        let (floor, seen) = self.0.entry(proposal_id.session).or_default();
+        *floor = proposal_id.floor.max(*floor);
+        proposal_id.sequence >= *floor && seen.insert(proposal_id.sequence)
     }
 }
 
@@ -110,7 +110,7 @@ impl<'a> Replay<'a> {
 
     fn command(&mut self, index: u64, term: u64, at_us: u64, command: &Command) -> Checked {
         if command
-            .stamp
+            .proposal_id
             .as_ref()
             .is_some_and(|s| !self.sessions.admits(s))
         {

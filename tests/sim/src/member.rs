@@ -311,7 +311,8 @@ impl Member {
         };
 
         let options = replica_options(self.id, plan, (boot, seed), supported);
-        let replica = Replica::new(options, start, machine).map_err(Refusal::Damaged)?;
+        let replica = Replica::new(options, start, machine)
+            .map_err(|error| Refusal::Damaged(error.to_string()))?;
         let running = Running {
             replica,
             out: ReplicaOutput::default(),

@@ -161,11 +161,12 @@ impl Simulation {
             return Ok(());
         };
 
-        let snapshot = (raft, staged.summary());
+        let summary = staged.summary();
         let store = running.store.clone();
         match running.replica.on_snapshot_received(
             MemberId(from),
-            snapshot,
+            raft,
+            summary,
             &store,
             &mut running.out,
         ) {

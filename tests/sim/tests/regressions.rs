@@ -169,7 +169,7 @@ fn issue_18089_a_compaction_at_a_deletion_keeps_its_event() {
 fn issue_18667_all_members_judge_a_transaction_alike() {
     let bug = Mutant::UncheckedRange;
     passes_but_not_with(bug, || {
-        let chosen = mutants::chosen();
+        let chosen = mutants::selected();
         // The bug is in members that answer nobody.
         mutants::set(None);
         let mut answers = AppliedHistory::new();

@@ -1,5 +1,5 @@
-//! Answer to "may this user read or write these keys?", with the permissions that decide. For administrators; requests
-//! are checked by `AuthStore::authorize`, which decides alike while authentication is enabled.
+//! Explains to administrators whether a user may read or write a key range, and which permissions decide that. Requests
+//! are checked by `AuthStore::authorize`, which reaches the same decision while authentication is enabled.
 
 use kvorum_proto::authpb::{Permission, permission::Type};
 
@@ -7,7 +7,7 @@ use super::interval_set::OwnedInterval;
 use super::store::{AuthStore, ROOT_ROLE};
 use crate::mvcc::interval::Interval;
 
-/// Access to keys.
+/// Kind of access to keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyAccess {
     /// Read and watch.
@@ -26,29 +26,30 @@ impl KeyAccess {
     }
 }
 
-/// Permission with the role that has it.
+/// Permission and the role that grants it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RolePermission<'a> {
     /// Name of the role.
     pub role: &'a str,
-    /// Its permission.
+    /// Permission granted by the role.
     pub permission: &'a Permission,
 }
 
-/// Decision about the access of a user to an interval of keys.
+/// Whether a user may access a key interval, and why.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AccessDecision<'a> {
     /// Allowed by the role `root`, which permits everything.
     Root,
-    /// Allowed by these permissions: one that covers all keys, or as few as cover them together.
+    /// Allowed by these permissions, the smallest set that covers all keys.
     Allowed(Vec<RolePermission<'a>>),
-    /// Denied. These permissions of the user come nearest: they cover some of the keys, or are for the other access.
+    /// Denied. Lists the user's closest permissions, which cover only some of the keys or grant the other kind of
+    /// access.
     Denied(Vec<RolePermission<'a>>),
 }
 
 impl AuthStore {
-    /// Decides whether the roles of a user allow the access to all keys of an interval, whether or not authentication is
-    /// enabled. Returns `None` if the user does not exist.
+    /// Decides whether the roles of a user allow the access to all keys of an interval, whether or not authentication
+    /// is enabled. Returns `None` if the user does not exist.
     #[must_use]
     pub fn decide_access(
         &self,
@@ -61,25 +62,27 @@ impl AuthStore {
             return Some(AccessDecision::Root);
         }
 
-        let wanted = first_key_if_empty(keys);
+        let requested = first_key_if_empty(keys);
         let roles = user.roles.iter().filter_map(|name| {
             let role = self.role(name)?;
             Some((name.as_str(), &role.key_permission))
         });
         let permissions = roles.flat_map(|(role, permissions)| {
-            let of_role = move |permission| RolePermission { role, permission };
-            permissions.iter().map(of_role)
+            let with_role = move |permission| RolePermission { role, permission };
+            permissions.iter().map(with_role)
         });
-        let near = permissions.filter_map(|it| {
-            let granted = Interval::new(&it.permission.key, &it.permission.range_end);
+        let overlapping = permissions.filter_map(|entry| {
+            let granted = Interval::new(&entry.permission.key, &entry.permission.range_end);
             let granted = OwnedInterval::from_interval(granted)?;
-            granted.overlaps(&wanted).then_some((granted, it))
+            granted.overlaps(&requested).then_some((granted, entry))
         });
 
-        let near: Vec<_> = near.collect();
-        Some(match find_cover(&near, access, &wanted) {
+        let overlapping: Vec<_> = overlapping.collect();
+        Some(match find_cover(&overlapping, access, &requested) {
             Some(cover) => AccessDecision::Allowed(cover),
-            None => AccessDecision::Denied(near.into_iter().map(|(_, it)| it).collect()),
+            None => {
+                AccessDecision::Denied(overlapping.into_iter().map(|(_, entry)| entry).collect())
+            }
         })
     }
 }
@@ -95,36 +98,36 @@ fn first_key_if_empty(keys: Interval<'_>) -> OwnedInterval {
     })
 }
 
-/// Returns the fewest permissions that cover all wanted keys together, or `None` if some keys are not covered.
+/// Returns the fewest permissions that cover all requested keys together, or `None` if some keys are not covered.
 fn find_cover<'a>(
-    near: &[(OwnedInterval, RolePermission<'a>)],
+    overlapping: &[(OwnedInterval, RolePermission<'a>)],
     access: KeyAccess,
-    wanted: &OwnedInterval,
+    requested: &OwnedInterval,
 ) -> Option<Vec<RolePermission<'a>>> {
-    let granted = near
+    let granted = overlapping
         .iter()
-        .filter(|(_, it)| access.is_granted_by(it.permission));
+        .filter(|(_, entry)| access.is_granted_by(entry.permission));
     let mut cover = Vec::new();
 
     // First key that is not covered yet.
-    let mut next = &*wanted.begin;
+    let mut next = &*requested.begin;
     loop {
         let at_next = granted.clone().filter(|(keys, _)| {
             &*keys.begin <= next && keys.end.as_deref().is_none_or(|end| next < end)
         });
-        let farthest = at_next.max_by(|(a, _), (b, _)| reach(a).cmp(&reach(b)));
+        let farthest = at_next.max_by(|(a, _), (b, _)| end_sort_key(a).cmp(&end_sort_key(b)));
         let (keys, permission) = farthest?;
         cover.push(*permission);
 
-        match (keys.end.as_deref(), wanted.end.as_deref()) {
+        match (keys.end.as_deref(), requested.end.as_deref()) {
             (Some(end), None) => next = end,
-            (Some(end), Some(wanted_end)) if end < wanted_end => next = end,
+            (Some(end), Some(requested_end)) if end < requested_end => next = end,
             _ => return Some(cover),
         }
     }
 }
 
-/// Returns what to compare ends by: no end is the greatest.
-fn reach(keys: &OwnedInterval) -> (bool, Option<&[u8]>) {
+/// Returns the sort key of an interval's end. An unbounded end sorts last.
+fn end_sort_key(keys: &OwnedInterval) -> (bool, Option<&[u8]>) {
     (keys.end.is_none(), keys.end.as_deref())
 }

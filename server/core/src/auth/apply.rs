@@ -1,5 +1,4 @@
-//! Application of user and role changes. Each change is validated first, then applied completely or not at all. (etcd:
-//! server/auth/store.go)
+//! Applies user and role changes. Each change is validated first, then applied atomically. (etcd: server/auth/store.go)
 
 use bytes::Bytes;
 use kvorum_proto::authpb::{Permission, Role, User, UserAddOptions};
@@ -11,7 +10,7 @@ use super::store::{
 use crate::error::Error;
 use crate::mvcc::interval::Interval;
 
-/// Length of a token digest, bytes.
+/// Length of a token digest, in bytes.
 const DIGEST_BYTES: usize = 32;
 
 /// Change of the set of valid tokens. Members apply these events in log order.
@@ -58,7 +57,7 @@ impl From<AuthMutation> for ValidatedAuthChange {
 }
 
 impl AuthStore {
-    /// Applies the auth change in the entry at `index`, completely or not at all. Appends the metadata writes to
+    /// Applies the auth change in the entry at `index`, atomically. Appends the metadata writes to
     /// persist to `writes`.
     ///
     /// # Errors
@@ -71,7 +70,7 @@ impl AuthStore {
     ) -> Result<AuthApplyResult, Error> {
         let plan = match &op.op {
             Some(op) => this.plan(op, index)?,
-            // A kind of change that only later versions know.
+            // An operation added in a later version.
             None => return Err(Error::InvalidAuthMgmt),
         };
         let tables_changed = !plan.mutations.is_empty();
@@ -86,7 +85,7 @@ impl AuthStore {
         })
     }
 
-    /// Sets the password of a user. The user root is created if it does not exist, and receives the role root.
+    /// Sets a user's password. The root user is created if necessary and is granted the root role.
     pub fn set_password(
         this: &mut std::sync::Arc<Self>,
         name: &str,
@@ -100,11 +99,11 @@ impl AuthStore {
 
         let mut mutations = Vec::new();
         if name == ROOT_USER {
-            if let Err(place) = user
+            if let Err(position) = user
                 .roles
                 .binary_search_by(|role| role.as_str().cmp(ROOT_ROLE))
             {
-                user.roles.insert(place, ROOT_ROLE.to_owned());
+                user.roles.insert(position, ROOT_ROLE.to_owned());
             }
             if this.role(ROOT_ROLE).is_none() {
                 mutations.push(AuthMutation::PutRole(Role {
@@ -189,7 +188,7 @@ impl AuthStore {
         if self.is_enabled() && name == ROOT_USER {
             return Err(Error::InvalidAuthMgmt);
         }
-        self.known_user(name)?;
+        self.require_user(name)?;
         Ok(ValidatedAuthChange {
             mutations: vec![AuthMutation::DropUser(name.to_owned())],
             event: Some(AuthEvent::UserTokensRevoked(name.to_owned())),
@@ -197,7 +196,7 @@ impl AuthStore {
     }
 
     fn plan_password(&self, r: &kvorumpb::UserPassword) -> Result<ValidatedAuthChange, Error> {
-        let user = self.known_user(&r.name)?;
+        let user = self.require_user(&r.name)?;
         let password = if has_no_password(user) {
             Bytes::new()
         } else {
@@ -214,9 +213,9 @@ impl AuthStore {
     }
 
     fn plan_grant_role(&self, r: &kvorumpb::UserRole) -> Result<ValidatedAuthChange, Error> {
-        let user = self.known_user(&r.user)?;
+        let user = self.require_user(&r.user)?;
         if r.role != ROOT_ROLE {
-            self.known_role(&r.role)?;
+            self.require_role(&r.role)?;
         }
 
         // Sorted, as in etcd.
@@ -233,7 +232,7 @@ impl AuthStore {
         if self.is_enabled() && r.user == ROOT_USER && r.role == ROOT_ROLE {
             return Err(Error::InvalidAuthMgmt);
         }
-        let user = self.known_user(&r.user)?;
+        let user = self.require_user(&r.user)?;
         match without_role(user, &r.role) {
             Some(user) => Ok(AuthMutation::PutUser(user).into()),
             None => Err(Error::RoleNotGranted),
@@ -260,7 +259,7 @@ impl AuthStore {
             return Err(Error::InvalidAuthMgmt);
         }
 
-        self.known_role(name)?;
+        self.require_role(name)?;
         let users = self.users().filter_map(|user| without_role(user, name));
         let mut mutations = vec![AuthMutation::DropRole(name.to_owned())];
         mutations.extend(users.map(AuthMutation::PutUser));
@@ -277,11 +276,11 @@ impl AuthStore {
             return Err(Error::InvalidAuthMgmt);
         }
 
-        let mut role = self.known_role(&r.role)?.clone();
+        let mut role = self.require_role(&r.role)?.clone();
         let permissions = &mut role.key_permission;
         let same = |p: &&mut Permission| p.key == new.key && p.range_end == new.range_end;
-        if let Some(known) = permissions.iter_mut().find(same) {
-            known.perm_type = new.perm_type;
+        if let Some(existing) = permissions.iter_mut().find(same) {
+            existing.perm_type = new.perm_type;
         } else {
             let position = permissions.partition_point(|p| p.key <= new.key);
             permissions.insert(position, new.clone());
@@ -294,7 +293,7 @@ impl AuthStore {
         &self,
         r: &kvorumpb::RoleInterval,
     ) -> Result<ValidatedAuthChange, Error> {
-        let mut role = self.known_role(&r.role)?.clone();
+        let mut role = self.require_role(&r.role)?.clone();
         let before = role.key_permission.len();
         let same = |p: &Permission| p.key == r.key && p.range_end == r.range_end;
         role.key_permission.retain(|p| !same(p));
@@ -334,11 +333,11 @@ impl AuthStore {
         })
     }
 
-    fn known_user(&self, name: &str) -> Result<&User, Error> {
+    fn require_user(&self, name: &str) -> Result<&User, Error> {
         self.user(name).ok_or(Error::UserNotFound)
     }
 
-    fn known_role(&self, name: &str) -> Result<&Role, Error> {
+    fn require_role(&self, name: &str) -> Result<&Role, Error> {
         self.role(name).ok_or(Error::RoleNotFound)
     }
 }
@@ -347,7 +346,7 @@ impl AuthStore {
 fn without_role(user: &User, role: &str) -> Option<User> {
     let mut user = user.clone();
     let before = user.roles.len();
-    user.roles.retain(|known| known != role);
+    user.roles.retain(|existing| existing != role);
     (user.roles.len() < before).then_some(user)
 }
 

@@ -29,7 +29,7 @@ impl AuthInfo {
         Self(AuthInfoKind::Anonymous)
     }
 
-    /// The cluster itself, for commands that no client has requested.
+    /// The cluster itself, for commands that do not originate from a client.
     #[must_use]
     pub const fn internal() -> Self {
         Self(AuthInfoKind::Internal)
@@ -41,7 +41,7 @@ impl AuthInfo {
         Self::new(name.into(), auth_revision, false)
     }
 
-    /// User signed in to the console, whose permissions are checked even while authentication is disabled.
+    /// User logged in to the console, whose permissions are checked even while authentication is disabled.
     #[must_use]
     pub fn console_user(name: impl Into<Arc<str>>, auth_revision: u64) -> Self {
         Self::new(name.into(), auth_revision, true)
@@ -90,13 +90,13 @@ impl AuthInfo {
         }
     }
 
-    /// Returns `true` for a user signed in to the console.
+    /// Returns `true` for a user logged in to the console.
     #[must_use]
     pub const fn is_by_console(&self) -> bool {
         matches!(self.as_user(), Some(user) if user.by_console)
     }
 
-    /// Returns `true` for commands of the cluster itself.
+    /// Returns `true` for commands issued by the cluster itself.
     #[must_use]
     pub const fn is_internal(&self) -> bool {
         matches!(self.0, AuthInfoKind::Internal)

@@ -85,7 +85,7 @@ impl Authorizer<'_> {
             RequiredPermission::RoleHolderOrRoot(_) => self.check_root(),
             RequiredPermission::Read(interval) => self.check_keys(|r| r.read.covers(interval)),
             RequiredPermission::Write(interval) => self.check_keys(|r| r.write.covers(interval)),
-            // The root role suffices, whatever the auth revision. (etcd: checkLeasePutsKeys)
+            // The root role suffices, regardless of the auth revision. (etcd: checkLeasePutsKeys)
             RequiredPermission::LeaseRead(_)
             | RequiredPermission::LeaseWrite(_)
             | RequiredPermission::AllLeasesRead
@@ -124,7 +124,7 @@ impl Authorizer<'_> {
 
     fn has_role(&self, role: &str) -> bool {
         let user = self.store.user(self.user);
-        user.is_some_and(|user| user.roles.iter().any(|known| known == role))
+        user.is_some_and(|user| user.roles.iter().any(|granted| granted == role))
     }
 
     /// Checks a key permission. Requires that the caller was authenticated at the current auth revision.

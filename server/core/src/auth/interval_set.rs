@@ -32,7 +32,7 @@ impl OwnedInterval {
         self.end.as_deref().is_none_or(|end| key <= end)
     }
 
-    /// Returns `true` if both intervals have keys in common.
+    /// Returns `true` if the intervals have a key in common.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let ends_after = |a: &Self, b: &Self| a.end.as_deref().is_none_or(|end| &*b.begin < end);
         ends_after(self, other) && ends_after(other, self)
@@ -57,12 +57,12 @@ impl IntervalSet {
             match merged.last_mut() {
                 Some(last) if last.touches(&interval.begin) => {
                     // `None` is the greatest end.
-                    let farther = match (&last.end, &interval.end) {
-                        (Some(known), Some(new)) => new > known,
+                    let extends_last = match (&last.end, &interval.end) {
+                        (Some(existing), Some(new)) => new > existing,
                         (Some(_), None) => true,
                         (None, _) => false,
                     };
-                    if farther {
+                    if extends_last {
                         last.end = interval.end;
                     }
                 }
@@ -77,7 +77,7 @@ impl IntervalSet {
     pub(super) fn covers(&self, interval: Interval<'_>) -> bool {
         let (Interval::Key(begin) | Interval::FromKey(begin) | Interval::Range(begin, _)) =
             interval;
-        let after = self.0.partition_point(|known| &*known.begin <= begin);
+        let after = self.0.partition_point(|existing| &*existing.begin <= begin);
         let Some(found) = after.checked_sub(1).and_then(|at| self.0.get(at)) else {
             return false;
         };
@@ -85,8 +85,8 @@ impl IntervalSet {
         let end = found.end.as_deref();
         match interval {
             Interval::FromKey(_) => end.is_none(),
-            Interval::Range(_, wanted_end) if begin < wanted_end => {
-                end.is_none_or(|end| wanted_end <= end)
+            Interval::Range(_, range_end) if begin < range_end => {
+                end.is_none_or(|end| range_end <= end)
             }
             _ => end.is_none_or(|end| begin < end),
         }

@@ -1,4 +1,4 @@
-//! Users, roles and permissions, replicated so that all members decide alike at the same log index.
+//! Users, roles and permissions. They are replicated, so all members reach the same decision at the same log index.
 //!
 //! A request is reduced to the permissions it requires (`required_permissions`), and `AuthStore::authorize` checks all
 //! of them, whether the request is applied, read or watched. Passwords and tokens are not handled here: the API layer

@@ -97,7 +97,7 @@ impl AuthStore {
         self.enabled
     }
 
-    /// Returns the auth revision, which grows with every change.
+    /// Returns the auth revision, which increases with every change.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.revision
@@ -114,7 +114,7 @@ impl AuthStore {
         self.users.values().map(|entry| &entry.user)
     }
 
-    /// Returns a role.
+    /// Looks up a role by name.
     #[must_use]
     pub fn role(&self, name: &str) -> Option<&Role> {
         self.roles.get(name).map(|role| &**role)
@@ -125,14 +125,14 @@ impl AuthStore {
         self.roles.values().map(|role| &**role)
     }
 
-    /// Returns the permissions of a role. The root role has all permissions, whatever was granted to it.
+    /// Returns the permissions of a role. The root role has all permissions, regardless of what was granted to it.
     ///
     /// # Errors
     /// Returns `RoleNotFound` if the role does not exist.
     pub fn permissions(&self, role: &str) -> Result<Vec<Permission>, Error> {
-        let known = self.role(role).ok_or(Error::RoleNotFound)?;
+        let stored = self.role(role).ok_or(Error::RoleNotFound)?;
         if role != ROOT_ROLE {
-            return Ok(known.key_permission.clone());
+            return Ok(stored.key_permission.clone());
         }
         Ok(vec![Permission {
             perm_type: Type::Readwrite as i32,
@@ -141,19 +141,21 @@ impl AuthStore {
         }])
     }
 
-    /// Returns `true` if a user with the role root can sign in, by password or certificate.
+    /// Returns `true` if a user with the root role can log in, by password or certificate.
     #[must_use]
     pub fn has_administrator(&self) -> bool {
         let mut users = self.users.values();
-        users.any(|it| {
-            it.permissions.root && (!it.user.password.is_empty() || has_no_password(&it.user))
+        users.any(|entry| {
+            entry.permissions.root
+                && (!entry.user.password.is_empty() || has_no_password(&entry.user))
         })
     }
 
-    /// Returns `true` if the user exists and has the role root.
+    /// Returns `true` if the user exists and has the root role.
     #[must_use]
     pub fn is_root(&self, user: &str) -> bool {
-        self.user_permissions(user).is_some_and(|it| it.root)
+        self.user_permissions(user)
+            .is_some_and(|permissions| permissions.root)
     }
 
     /// Returns `true` if the permissions of this caller are checked.
@@ -162,7 +164,7 @@ impl AuthStore {
         !auth_info.is_internal() && (self.enabled || auth_info.is_by_console())
     }
 
-    /// Returns the hash to verify the password of a user with.
+    /// Returns the hash against which a user's password is verified.
     ///
     /// # Errors
     /// Returns an error if the user does not exist or has no password.
@@ -309,7 +311,7 @@ impl AuthStore {
             .insert(name_to_string(&role.name), Arc::new(role));
     }
 
-    /// Takes over the enabled flag and the auth revision of another cluster.
+    /// Imports the enabled flag and the auth revision of another cluster.
     pub fn import_state(&mut self, enabled: bool, revision: u64) {
         self.enabled = enabled;
         self.revision = revision.max(FIRST_REVISION);

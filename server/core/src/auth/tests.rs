@@ -12,7 +12,7 @@ use kvorum_proto::kvorumpb::{self, auth_op::Op};
 use super::{AuthApplyResult, AuthEvent, AuthInfo, AuthStore, RequiredPermission};
 use crate::error::Error;
 
-/// Auth tables changed like by the log.
+/// Auth tables that are changed the way log entries change them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tables {
     pub(super) auth: Arc<AuthStore>,
@@ -29,49 +29,49 @@ impl Tables {
         let changed = AuthStore::apply(&mut self.auth, &op, self.index, &mut writes);
         assert!(changed.is_ok() || writes.is_empty(), "{writes:?}");
 
-        for note in writes {
-            match note {
+        for write in writes {
+            match write {
                 crate::backend::MetadataWrite::MetaPut(key, value) => {
                     self.rows.insert(key, value);
                 }
                 crate::backend::MetadataWrite::MetaDelete(key) => {
-                    self.rows.remove(&key).expect("only what is there goes");
+                    self.rows.remove(&key).expect("deleted row exists");
                 }
-                lease => panic!("{lease:?} is no change of users"),
+                lease => panic!("unexpected write: {lease:?}"),
             }
         }
 
         changed
     }
 
-    pub(super) fn done(&mut self, op: Op) {
-        self.change(op).expect("it is allowed");
+    pub(super) fn must_change(&mut self, op: Op) {
+        self.change(op).expect("change succeeds");
     }
 
     /// Adds a user with a password and these roles, and creates missing roles.
     pub(super) fn with_user(mut self, name: &str, roles: &[&str]) -> Self {
-        self.done(add(name));
+        self.must_change(add(name));
         for role in roles {
             if *role != "root" && self.auth.role(role).is_none() {
-                self.done(Op::RoleAdd((*role).into()));
+                self.must_change(Op::RoleAdd((*role).into()));
             }
-            self.done(grant_role(name, role));
+            self.must_change(grant_role(name, role));
         }
         self
     }
 
     pub(super) fn with_grant(mut self, role: &str, kind: Type, key: &[u8], end: &[u8]) -> Self {
         if self.auth.role(role).is_none() {
-            self.done(Op::RoleAdd(role.into()));
+            self.must_change(Op::RoleAdd(role.into()));
         }
-        self.done(grant(role, kind, key, end));
+        self.must_change(grant(role, kind, key, end));
         self
     }
 
     /// Enables authentication, with a root user.
     pub(super) fn enabled(self) -> Self {
         let mut tables = self.with_user("root", &["root"]);
-        tables.done(Op::Enable(kvorumpb::AuthEnable {}));
+        tables.must_change(Op::Enable(kvorumpb::AuthEnable {}));
         tables
     }
 
@@ -79,8 +79,12 @@ impl Tables {
         AuthInfo::user(user, self.auth.revision())
     }
 
-    pub(super) fn may(&self, user: &str, need: RequiredPermission<'_>) -> Result<(), Error> {
-        self.auth.authorize(&self.caller(user), &[need])
+    pub(super) fn authorize(
+        &self,
+        user: &str,
+        required: RequiredPermission<'_>,
+    ) -> Result<(), Error> {
+        self.auth.authorize(&self.caller(user), &[required])
     }
 }
 
@@ -133,6 +137,6 @@ fn token(user: &str, auth_revision: u64) -> Op {
     })
 }
 
-fn forgotten(user: &str) -> Option<AuthEvent> {
+fn tokens_revoked(user: &str) -> Option<AuthEvent> {
     Some(AuthEvent::UserTokensRevoked(user.into()))
 }

@@ -1,4 +1,4 @@
-//! Application of changes to the CA state, each completely or not at all.
+//! Applies changes to the CA state atomically.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
@@ -17,9 +17,9 @@ use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
 const DOMAIN_BYTES: usize = 16;
-/// Maximum length of a serial number, bytes. (RFC 5280, 4.1.2.2)
+/// Maximum length of a serial number, in bytes. (RFC 5280, 4.1.2.2)
 const SERIAL_BYTES: usize = 20;
-/// Maximum number of client certificates, and of revocations, that are stored.
+/// Maximum number of stored client certificates. The same limit applies to revocations.
 pub(super) const ROWS_MAX: usize = 1 << 16;
 /// Maximum number of certificates that one new certificate replaces.
 const REPLACES_MAX: usize = 64;
@@ -82,7 +82,7 @@ impl CaState {
         Ok(CommandResult::Done)
     }
 
-    /// Rejects a change of roots, issuer or rotation that was made for another version than the current one.
+    /// Rejects a change to roots, issuer or rotation that is not based on the current version.
     pub(super) fn check_version(&self, after: u64) -> Result<(), CaError> {
         if after == self.metadata.authority {
             Ok(())

@@ -1,7 +1,7 @@
 //! Deletion of expired rows.
 //!
-//! The leader proposes the purge as a separate operation, with its settled time. Other changes carry the current time
-//! of the member that proposes them, which may be ahead, and delete nothing.
+//! The leader proposes the purge as a separate operation, using its settled time. Other changes delete nothing, because
+//! they carry the proposer's current time, which may be ahead.
 
 use kvorum_proto::kvorumpb::{JoinToken, PurgeExpired};
 
@@ -10,11 +10,11 @@ use super::apply::ROWS_MAX;
 use super::persistence::CaTableKey;
 use super::renewal::RENEWAL_GRACE_S;
 
-/// Time for which certificates and revocations are kept after they expire, seconds.
+/// Time for which certificates and revocations are kept after they expire, in seconds.
 const RETENTION_S: i64 = 24 * 3600;
-/// Time for which tokens are kept after they expire, seconds.
+/// Time for which tokens are kept after they expire, in seconds.
 const TOKEN_RETENTION_S: i64 = 7 * 24 * 3600;
-/// Assumed maximum lifetime of a certificate that is not listed, seconds. Its issuing certificate is valid for one
+/// Assumed maximum lifetime of a certificate that is not listed, in seconds. Its issuing certificate is valid for one
 /// year.
 const CERTIFICATE_LIFETIME_MAX_S: i64 = 400 * 24 * 3600;
 
@@ -25,21 +25,21 @@ fn is_old(expired_unix_s: i64, retention_s: i64, now_unix_s: i64) -> bool {
 impl CaState {
     /// Returns when the certificate with this serial number expires, or the latest possible time if it is not known.
     pub(super) fn not_after(&self, serial: &[u8], now_unix_s: i64) -> i64 {
-        let listed = self.certificates.get(serial).map(|c| c.not_after_unix_s);
+        let recorded = self.certificates.get(serial).map(|c| c.not_after_unix_s);
         let statuses = self.member_statuses.values();
         let presented = statuses.filter(|status| status.serial == serial);
         let presented = presented.map(|status| status.not_after_unix_s);
-        let known = listed.into_iter().chain(presented).next();
+        let known = recorded.into_iter().chain(presented).next();
         known.unwrap_or_else(|| now_unix_s.saturating_add(CERTIFICATE_LIFETIME_MAX_S))
     }
 
-    /// Returns the purge that is due, if any, with the time to propose it with. Certificates stay listed while they can
-    /// be renewed, and revocations permanently, unless their table is half full.
+    /// Returns the purge that is due, if any, and the time to put in its proposal. Unless their table is half full,
+    /// certificates are kept while they can be renewed, and revocations are kept permanently.
     #[must_use]
     pub fn due_purge(&self, settled_unix_s: i64) -> Option<(PurgeExpired, i64)> {
-        let is_crowded = |rows: usize| rows > ROWS_MAX / 2;
-        let keep_revocations = !is_crowded(self.revoked_serials.len());
-        let unix_s = if is_crowded(self.certificates.len()) {
+        let is_half_full = |rows: usize| rows > ROWS_MAX / 2;
+        let keep_revocations = !is_half_full(self.revoked_serials.len());
+        let unix_s = if is_half_full(self.certificates.len()) {
             settled_unix_s
         } else {
             settled_unix_s.saturating_sub(RENEWAL_GRACE_S)
@@ -114,8 +114,8 @@ mod tests {
             now_unix_s,
             op: Some(op),
         };
-        let done = ca.apply(&change, &ClusterMembership::default(), &mut writes);
-        let mut again = ca.clone();
+        let result = ca.apply(&change, &ClusterMembership::default(), &mut writes);
+        let mut restored = ca.clone();
 
         for write in writes {
             if let MetadataWrite::MetaDelete(key) = &write {
@@ -127,15 +127,15 @@ mod tests {
                 );
             }
             if let MetadataWrite::MetaPut(key, value) = write {
-                assert!(again.restore(&key, &value));
+                assert!(restored.restore(&key, &value));
             }
         }
 
-        assert_eq!(&again, ca, "what is kept is what is known");
-        done.map(drop)
+        assert_eq!(&restored, ca, "persisted state matches memory");
+        result.map(drop)
     }
 
-    fn founded() -> CaState {
+    fn initialized_ca() -> CaState {
         let mut ca = CaState::default();
         let issuer = IssuingCaRecord {
             der: Bytes::from_static(b"issuer"),
@@ -151,17 +151,17 @@ mod tests {
             sealed_root_key: Bytes::from_static(b"key"),
             issuer: Some(issuer),
         };
-        run(&mut ca, NOW, Op::Init(init)).expect("the first");
+        run(&mut ca, NOW, Op::Init(init)).expect("CA initialized");
         ca
     }
 
-    fn serial(of: u8) -> Bytes {
-        vec![of; 16].into()
+    fn serial(byte: u8) -> Bytes {
+        vec![byte; 16].into()
     }
 
-    fn listed(of: u8, not_after_unix_s: i64) -> Op {
+    fn issue(byte: u8, not_after_unix_s: i64) -> Op {
         Op::Issued(CertificateEntry {
-            serial: serial(of),
+            serial: serial(byte),
             kind: CertificateKind::Client.into(),
             subject: "ann".into(),
             not_after_unix_s,
@@ -170,7 +170,7 @@ mod tests {
         })
     }
 
-    fn denied(subject: Subject) -> Op {
+    fn revoke(subject: Subject) -> Op {
         Op::Deny(Revocation {
             subject: Some(subject),
             ..Revocation::default()
@@ -187,45 +187,45 @@ mod tests {
         }
     }
 
-    fn forget() -> Op {
+    fn purge_op() -> Op {
         Op::Forget(PurgeExpired::default())
     }
 
     #[test]
-    fn only_the_leaders_clock_deletes_rows() {
-        let mut ca = founded();
-        run(&mut ca, NOW, listed(1, NOW + 90 * DAY)).expect("listed");
-        run(&mut ca, NOW, denied(Subject::Serial(serial(1)))).expect("denied");
+    fn only_purge_deletes_rows() {
+        let mut ca = initialized_ca();
+        run(&mut ca, NOW, issue(1, NOW + 90 * DAY)).expect("issued");
+        run(&mut ca, NOW, revoke(Subject::Serial(serial(1)))).expect("revoked");
         let ahead = NOW + 1000 * DAY;
-        run(&mut ca, ahead, denied(Subject::User("bob".into()))).expect("denied");
-        run(&mut ca, ahead, Op::TokenCreate(token(1, ahead))).expect("a token");
+        run(&mut ca, ahead, revoke(Subject::User("bob".into()))).expect("revoked");
+        run(&mut ca, ahead, Op::TokenCreate(token(1, ahead))).expect("token created");
         assert_eq!(ca.certificates.len(), 1);
         assert!(ca.is_serial_revoked(&serial(1)));
         assert_eq!(
             ca.due_purge(NOW + 120 * DAY),
             None,
-            "it can still be renewed"
+            "certificate is still renewable"
         );
 
-        run(&mut ca, NOW + 90 * DAY, forget()).expect("nothing is old");
+        run(&mut ca, NOW + 90 * DAY, purge_op()).expect("purged");
         assert_eq!(ca.certificates.len(), 1);
         let (purge, unix_s) = ca.due_purge(NOW + 121 * DAY).expect("due");
-        run(&mut ca, unix_s, Op::Forget(purge)).expect("a day later");
+        run(&mut ca, unix_s, Op::Forget(purge)).expect("purged");
         assert_eq!(ca.certificates.len(), 0);
         assert!(ca.is_serial_revoked(&serial(1)));
         assert_eq!(ca.due_purge(NOW + 500 * DAY), None);
     }
 
     #[test]
-    fn revocations_expire_with_the_certificate_but_not_for_users() {
-        let mut ca = founded();
-        run(&mut ca, NOW, listed(1, NOW + 90 * DAY)).expect("listed");
+    fn serial_revocations_expire_but_user_revocations_do_not() {
+        let mut ca = initialized_ca();
+        run(&mut ca, NOW, issue(1, NOW + 90 * DAY)).expect("issued");
         for subject in [
             Subject::Serial(serial(1)),
             Subject::Serial(serial(2)),
             Subject::User("bob".into()),
         ] {
-            run(&mut ca, NOW, denied(subject)).expect("denied");
+            run(&mut ca, NOW, revoke(subject)).expect("revoked");
         }
 
         for (days, known, unknown) in [
@@ -234,7 +234,7 @@ mod tests {
             (400, false, true),
             (401, false, false),
         ] {
-            run(&mut ca, NOW + days * DAY, forget()).expect("it leads");
+            run(&mut ca, NOW + days * DAY, purge_op()).expect("purged");
             assert_eq!(ca.is_serial_revoked(&serial(1)), known, "{days}");
             assert_eq!(ca.is_serial_revoked(&serial(2)), unknown, "{days}");
         }
@@ -244,19 +244,19 @@ mod tests {
 
     #[test]
     fn only_unusable_tokens_are_evicted() {
-        let mut ca = founded();
+        let mut ca = initialized_ca();
         let create = |ca: &mut CaState, number, now| {
             let op = Op::TokenCreate(token(number, now));
             run(ca, now, op)
         };
         for number in 0..1024 {
-            create(&mut ca, number, NOW + (number == 7) as i64 * -60).expect("room");
+            create(&mut ca, number, NOW + (number == 7) as i64 * -60).expect("token created");
         }
 
         assert_eq!(
             create(&mut ca, 2000, NOW),
             Err(CaError::TooMany),
-            "all are good"
+            "all tokens are still usable"
         );
 
         let redeem = TokenRedeem {
@@ -268,15 +268,18 @@ mod tests {
 
         // Token 7 has expired, and token 9 was used.
         let later = NOW + 1750;
-        for (new, gone) in [(2001, 7), (2002, 9)] {
-            create(&mut ca, new, later).expect("room");
-            assert!(!ca.tokens.contains_key(&token(gone, NOW).id), "{gone}");
+        for (new, evicted) in [(2001, 7), (2002, 9)] {
+            create(&mut ca, new, later).expect("token created");
+            assert!(
+                !ca.tokens.contains_key(&token(evicted, NOW).id),
+                "{evicted}"
+            );
         }
 
         assert_eq!(
             create(&mut ca, 2003, later),
             Err(CaError::TooMany),
-            "all are good"
+            "all tokens are still usable"
         );
         assert_eq!(ca.tokens.len(), 1024);
     }

@@ -1,4 +1,4 @@
-//! Join tokens. A token admits one key, whose request may be repeated until the token expires.
+//! Join tokens. A token is bound to the first key that redeems it, and that key can retry until the token expires.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{JoinToken, TokenRedeem, TokenRedeemed, TokenRole};
@@ -6,13 +6,13 @@ use kvorum_proto::kvorumpb::{JoinToken, TokenRedeem, TokenRedeemed, TokenRole};
 use super::persistence::CaTableKey;
 use super::{CaError, CaState};
 
-/// Maximum lifetime of a token, seconds.
+/// Maximum lifetime of a token, in seconds.
 pub const TOKEN_LIFETIME_MAX_S: i64 = 24 * 3600;
 /// Maximum number of stored tokens, including expired ones.
 const TOKENS_MAX: usize = 1024;
 const ID_BYTES: usize = 16;
 const DIGEST_BYTES: usize = 32;
-/// Maximum length of a member or user name, bytes.
+/// Maximum length of a member or user name, in bytes.
 pub(super) const NAME_BYTES: usize = 256;
 
 fn is_well_formed(token: &JoinToken, now_unix_s: i64) -> bool {

@@ -3,6 +3,8 @@
 //!
 //! Nothing here parses certificates or generates keys. The member that proposes a change supplies them, with private
 //! keys sealed, together with the current time.
+//!
+//! [`CaState`] holds the tables. Start reading at `CaState::apply` in `apply.rs`.
 
 mod apply;
 mod garbage_collection;
@@ -43,9 +45,9 @@ pub const ISSUING_KEY_AAD: &[u8] = b"kvorum issuing key";
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CaState {
     metadata: CaMetadata,
-    /// Trusted roots by id, oldest first.
+    /// Trusted roots by ID, oldest first.
     pub roots: BTreeMap<u64, RootCaRecord>,
-    /// Join tokens by id, including used and recently expired ones.
+    /// Join tokens by ID, including used and recently expired ones.
     pub tokens: BTreeMap<String, JoinToken>,
     revoked_serials: BTreeMap<Bytes, Revocation>,
     /// Revocations by user name.
@@ -54,7 +56,7 @@ pub struct CaState {
     pub certificates: BTreeMap<Bytes, CertificateEntry>,
     /// Latest certificate status reported by each member.
     pub member_statuses: BTreeMap<MemberId, MemberCaStatus>,
-    /// Copy of the removed member ids in `ClusterMembership`; not stored with the CA state.
+    /// Copy of the removed member IDs in `ClusterMembership`; not stored with the CA state.
     removed_members: BTreeSet<MemberId>,
     /// Revocations that follow from `removed_members`, by serial number.
     removal_revocations: BTreeMap<Bytes, Revocation>,
@@ -69,13 +71,13 @@ impl CaState {
         !self.metadata.domain.is_empty()
     }
 
-    /// Returns the id of the trust domain, 16 bytes; empty without a CA.
+    /// Returns the ID of the trust domain, 16 bytes; empty without a CA.
     #[must_use]
     pub fn trust_domain(&self) -> &Bytes {
         &self.metadata.domain
     }
 
-    /// Returns the version of roots, issuer and rotation. A change of these names the version it is based on.
+    /// Returns the version of roots, issuer and rotation. A change to any of them carries the version it is based on.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.metadata.authority

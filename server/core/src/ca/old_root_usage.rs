@@ -1,8 +1,8 @@
 //! Client certificates of the old root that may still be in use during a root rotation.
 //!
-//! A client may go on using a certificate after its replacement was issued: the response may have been lost, or a copy
-//! may be installed on another machine. Listeners therefore report the certificates that clients present, and a
-//! replaced certificate counts as unused once it was not presented for a part of the grace period.
+//! A client may keep using a certificate after its replacement was issued: the response may have been lost, or a copy
+//! may be installed on another host. Listeners therefore report the certificates that clients present, and a replaced
+//! certificate counts as unused once it has not been presented for a fraction of the grace period.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,8 @@ impl CaState {
             c.root != rotation.new_root && c.kind() != CertificateKind::Node && is_valid
         });
 
-        // A clock that was ahead has dated a certificate if its renewal is older. It would be valid for that long.
+        // A certificate that appears newer than its own renewal was issued while a clock was ahead. Waiting for it to
+        // expire would delay the rotation by the clock's error.
         let mut renewed: BTreeMap<&String, i64> = BTreeMap::new();
         for next in self
             .certificates

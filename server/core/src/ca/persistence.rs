@@ -108,8 +108,8 @@ impl CaState {
     }
 
     /// Returns the state to use in a cluster that is restored from a snapshot: roots, revocations and a rotation in
-    /// progress. Excludes the status of members, as the new cluster has other members, and tokens, as those redeemed
-    /// after the snapshot could be used a second time.
+    /// progress. Excludes the status of members, as the new cluster has different members, and tokens, as those
+    /// redeemed after the snapshot could be used a second time.
     #[must_use]
     pub fn for_restored_cluster(&self) -> Self {
         let mut next = self.clone();

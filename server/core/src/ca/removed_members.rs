@@ -1,9 +1,9 @@
-//! Revocation of administrator certificates that members issued to themselves before they were removed.
+//! Revocation of the administrator certificates that a removed member had issued to itself.
 //!
-//! The revocation needs no log entry: it follows from the list of certificates and the removed members, which are
-//! equal on all members, and takes effect with the entry that removes the member. The leader records it with a
-//! timestamp later. Issuers that are unknown but were not removed, such as the members of a cluster before a restore,
-//! keep their certificates.
+//! The revocation needs no log entry: it is derived from the certificate list and the set of removed members, which are
+//! identical on all members, so it takes effect with the entry that removes the member. The leader later records it
+//! with a timestamp. Certificates of issuers that are unknown but were not removed, such as the members of a cluster
+//! before a restore, remain valid.
 
 use std::collections::BTreeSet;
 
@@ -13,9 +13,9 @@ use kvorum_proto::kvorumpb::{CertificateEntry, CertificateKind, Revocation, revo
 use super::CaState;
 use crate::types::MemberId;
 
-/// Reason stored with such a revocation.
+/// Reason stored with such a revocation. It is part of the replicated state and must not change.
 pub const REVOKED_BY_REMOVAL: &str = "its member was removed";
-/// Prefix of the issuer name of a certificate that a member issued to itself, followed by the member id.
+/// Prefix of the issuer name of a certificate that a member issued to itself, followed by the member ID.
 const MEMBER_PREFIX: &str = "member ";
 
 /// Returns the issuer name of certificates that a member issues to itself.
@@ -51,7 +51,7 @@ impl CaState {
     pub(super) fn update_removal_revocations(&mut self) {
         let revocation = |certificate: &CertificateEntry| Revocation {
             subject: Some(Subject::Serial(certificate.serial.clone())),
-            // Until the leader records the time of the revocation.
+            // Placeholder until the leader records the time of the revocation.
             since_unix_s: certificate.issued_unix_s,
             denied_by: REVOKED_BY_REMOVAL.to_owned(),
             not_after_unix_s: certificate.not_after_unix_s,
@@ -94,8 +94,8 @@ mod tests {
     const NOW: i64 = 1_800_000_000;
     const DAY: i64 = 24 * 3600;
 
-    fn serial(of: u8) -> Bytes {
-        vec![of; 16].into()
+    fn serial(byte: u8) -> Bytes {
+        vec![byte; 16].into()
     }
 
     fn run(ca: &mut CaState, op: Op) -> Result<(), CaError> {
@@ -104,14 +104,14 @@ mod tests {
             now_unix_s: NOW,
             op: Some(op),
         };
-        let done = ca.apply(&change, &ClusterMembership::default(), &mut writes);
+        let result = ca.apply(&change, &ClusterMembership::default(), &mut writes);
         for write in writes {
             if let MetadataWrite::MetaPut(key, _) = &write {
                 assert!(ca.to_metadata_writes().contains(&write), "{key}");
             }
         }
 
-        done.map(drop)
+        result.map(drop)
     }
 
     fn issuer(root: u64) -> IssuingCaRecord {
@@ -125,7 +125,7 @@ mod tests {
         }
     }
 
-    fn ready() -> CaState {
+    fn initialized_ca() -> CaState {
         let mut ca = CaState::default();
         let init = CaInit {
             domain: vec![7; 16].into(),
@@ -133,18 +133,18 @@ mod tests {
             sealed_root_key: vec![2; 80].into(),
             issuer: Some(issuer(0)),
         };
-        run(&mut ca, Op::Init(init)).expect("the first");
+        run(&mut ca, Op::Init(init)).expect("CA initialized");
         ca
     }
 
-    fn list(ca: &mut CaState, of: u8, kind: CertificateKind, by: &str) {
+    fn issue(ca: &mut CaState, byte: u8, kind: CertificateKind, issued_by: &str) {
         let certificate = CertificateEntry {
-            serial: serial(of),
+            serial: serial(byte),
             kind: kind.into(),
             subject: "root".into(),
             not_after_unix_s: NOW + 90 * DAY,
             root: 1,
-            issued_by: by.into(),
+            issued_by: issued_by.into(),
             ..CertificateEntry::default()
         };
         run(ca, Op::Issued(certificate)).expect("allowed");
@@ -155,22 +155,22 @@ mod tests {
     }
 
     #[test]
-    fn removal_revokes_only_certificates_the_member_issued_to_itself() {
-        let mut ca = ready();
-        list(&mut ca, 1, CertificateKind::Admin, "member a1");
-        list(&mut ca, 2, CertificateKind::Admin, "member b2");
+    fn removal_revokes_only_self_issued_certificates() {
+        let mut ca = initialized_ca();
+        issue(&mut ca, 1, CertificateKind::Admin, "member a1");
+        issue(&mut ca, 2, CertificateKind::Admin, "member b2");
 
         // Issued for users or tokens, or with a name that only resembles a member.
-        list(&mut ca, 3, CertificateKind::Admin, "root");
-        list(&mut ca, 4, CertificateKind::Admin, "token 1234");
-        list(&mut ca, 5, CertificateKind::Client, "member a1");
-        list(&mut ca, 6, CertificateKind::Admin, "member 0a1");
-        list(&mut ca, 7, CertificateKind::Admin, "member a1 ");
+        issue(&mut ca, 3, CertificateKind::Admin, "root");
+        issue(&mut ca, 4, CertificateKind::Admin, "token 1234");
+        issue(&mut ca, 5, CertificateKind::Client, "member a1");
+        issue(&mut ca, 6, CertificateKind::Admin, "member 0a1");
+        issue(&mut ca, 7, CertificateKind::Admin, "member a1 ");
         assert_eq!(ca.next_unrecorded_revocation(), None);
 
         ca.set_removed_members(&removed(&[0xa1]));
-        for of in 1..=7 {
-            assert_eq!(ca.is_serial_revoked(&serial(of)), of == 1, "{of}");
+        for byte in 1..=7 {
+            assert_eq!(ca.is_serial_revoked(&serial(byte)), byte == 1, "{byte}");
         }
 
         let revocations: Vec<_> = ca.revoked_serials().collect();
@@ -180,14 +180,14 @@ mod tests {
         assert_eq!(revocations[0].not_after_unix_s, NOW + 90 * DAY);
 
         // A certificate that is listed after the removal is revoked as well.
-        list(&mut ca, 8, CertificateKind::Admin, "member a1");
+        issue(&mut ca, 8, CertificateKind::Admin, "member a1");
         assert!(ca.is_serial_revoked(&serial(8)));
     }
 
     #[test]
-    fn the_recorded_revocation_cannot_be_undone() {
-        let mut ca = ready();
-        list(&mut ca, 1, CertificateKind::Admin, "member a1");
+    fn recorded_revocation_cannot_be_undone() {
+        let mut ca = initialized_ca();
+        issue(&mut ca, 1, CertificateKind::Admin, "member a1");
         ca.set_removed_members(&removed(&[0xa1]));
         let revocation = Revocation {
             subject: Some(Subject::Serial(serial(1))),
@@ -198,7 +198,7 @@ mod tests {
 
         run(&mut ca, Op::Deny(revocation.clone())).expect("allowed");
         assert_eq!(ca.next_unrecorded_revocation(), None);
-        assert_eq!(ca.revoked_serials().count(), 1, "told once");
+        assert_eq!(ca.revoked_serials().count(), 1, "no duplicates");
 
         let result = run(&mut ca, Op::Allow(revocation));
         assert_eq!(result, Err(CaError::MemberRemoved));
@@ -206,10 +206,10 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_cluster_keeps_the_revocations_of_removed_members() {
-        let mut ca = ready();
-        list(&mut ca, 1, CertificateKind::Admin, "member a1");
-        list(&mut ca, 2, CertificateKind::Admin, "member b2");
+    fn restore_keeps_revocations_of_removed_members() {
+        let mut ca = initialized_ca();
+        issue(&mut ca, 1, CertificateKind::Admin, "member a1");
+        issue(&mut ca, 2, CertificateKind::Admin, "member b2");
         ca.set_removed_members(&removed(&[0xa1]));
 
         let mut next = CaState::default();
@@ -221,17 +221,20 @@ mod tests {
 
         next.set_removed_members(&BTreeSet::new());
         assert!(next.is_serial_revoked(&serial(1)));
-        assert!(!next.is_serial_revoked(&serial(2)), "it is merely gone");
+        assert!(
+            !next.is_serial_revoked(&serial(2)),
+            "member is unknown, not removed"
+        );
 
-        // The new cluster has removed a member with the same id.
+        // The new cluster has removed a member with the same ID.
         next.set_removed_members(&removed(&[0xb2]));
         assert!(next.is_serial_revoked(&serial(2)));
     }
 
     #[test]
-    fn a_rotation_does_not_wait_for_revoked_certificates() {
-        let mut ca = ready();
-        list(&mut ca, 1, CertificateKind::Admin, "member a1");
+    fn rotation_ignores_revoked_certificates() {
+        let mut ca = initialized_ca();
+        issue(&mut ca, 1, CertificateKind::Admin, "member a1");
         let begin = RotationBegin {
             waits_for_clients: false,
             after: ca.version(),
@@ -240,7 +243,7 @@ mod tests {
             grace_s: 30 * DAY,
             begun_by: "root".into(),
         };
-        run(&mut ca, Op::RotationBegin(begin)).expect("begun");
+        run(&mut ca, Op::RotationBegin(begin)).expect("rotation started");
 
         let change = IssuerChange {
             after: ca.version(),
@@ -259,6 +262,6 @@ mod tests {
             ca.rotation_progress(&no_members, NOW).stage(),
             RotationStage::RemoveOldRoot
         );
-        run(&mut ca, Op::Ack(MemberCaStatus::default())).expect("nobody's");
+        run(&mut ca, Op::Ack(MemberCaStatus::default())).expect("unknown member is ignored");
     }
 }

@@ -1,21 +1,21 @@
 //! Renewal of client certificates without an administrator.
 //!
-//! A certificate and its renewals form a *series*, which is named by the serial number of the first. A revocation
-//! applies to the whole series: otherwise a thief could renew a stolen certificate before it is revoked, or renew its
-//! predecessor afterward.
+//! A certificate and its renewals form a *series*, identified by the serial number of the first certificate. A
+//! revocation applies to the whole series: otherwise an attacker could renew a stolen certificate before it is revoked,
+//! or renew its predecessor afterward.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::CertificateEntry;
 
 use super::CaState;
 
-/// Time after its expiry in which a certificate can still be renewed, seconds of settled time.
+/// How long after its expiration a certificate can still be renewed, in seconds of settled time.
 pub const RENEWAL_GRACE_S: i64 = 30 * 24 * 3600;
 /// Maximum number of unexpired certificates in a series, so that one client cannot fill the list.
 const SERIES_MAX: usize = 128;
 /// Prefix of the issuer name of a renewed certificate, followed by the first serial number of its series.
 const RENEWAL_PREFIX: &str = "renewal of ";
-/// Time by which a certificate may seem to be from the future, seconds.
+/// Tolerated clock skew for a certificate's issue time, in seconds.
 const SKEW_S: i64 = 3600;
 
 /// Reasons why the holder of a certificate cannot renew it.
@@ -24,18 +24,19 @@ pub enum RenewalError {
     /// The certificate is not listed, or its grace period is over.
     #[error("the certificate expired too long ago, or the cluster has no record of it")]
     Unlisted,
-    /// Its series or its user is revoked.
+    /// The certificate's series or user is revoked.
     #[error("the certificate was revoked")]
     Revoked,
-    /// It was issued with `no_renewal`, before feature level 3 or by a member to itself, or an administrator has replaced it.
+    /// The certificate was issued with `no_renewal`, before feature level 3 or by a member to itself, or an
+    /// administrator has replaced it.
     #[error("the certificate was issued without the right to renew it, or has been replaced")]
     NotRenewable,
-    /// Its series has too many unexpired certificates.
+    /// The series has too many unexpired certificates.
     #[error("the certificate was renewed too often")]
     TooMany,
 }
 
-/// Returns the issuer name of the renewals in the series that begins with this serial number.
+/// Returns the issuer name of the renewals in the series that starts with this serial number.
 #[must_use]
 pub fn renewal_issuer_name(first_serial: &Bytes) -> String {
     format!("{RENEWAL_PREFIX}{first_serial:x}")
@@ -60,7 +61,8 @@ pub fn first_serial(certificate: &CertificateEntry) -> Bytes {
 }
 
 impl CaState {
-    /// Returns the serial numbers in the series of a certificate, starting with the first, which may no longer be listed.
+    /// Returns the serial numbers in the series of a certificate, starting with the first, which may no longer be
+    /// listed.
     #[must_use]
     pub fn series(&self, serial: &Bytes) -> Vec<Bytes> {
         let first = self
@@ -77,8 +79,8 @@ impl CaState {
             .collect()
     }
 
-    /// Returns the first serial numbers of a certificate's series and of all series that an administrator has replaced
-    /// by it. The oldest comes last.
+    /// Returns the first serial number of a certificate's series, followed by those of all series that it replaced,
+    /// directly or indirectly. The oldest comes last.
     #[must_use]
     pub fn lineage(&self, serial: &Bytes) -> Vec<Bytes> {
         let first_of = |serial: &Bytes| self.certificates.get(serial).map(first_serial);
@@ -113,9 +115,6 @@ impl CaState {
     }
 
     /// Returns the certificate with this serial number if its holder may renew it.
-    ///
-    /// # Errors
-    /// Returns the reason if it may not.
     pub fn renewable(
         &self,
         serial: &Bytes,
@@ -152,8 +151,8 @@ impl CaState {
         }
     }
 
-    /// Returns `true` in the last third of a certificate's lifetime, if a clock that was ahead has dated it, or if
-    /// another root signs now.
+    /// Returns `true` if a certificate is in the last third of its lifetime, has an issue time in the future, or
+    /// belongs to a root other than the current issuer's.
     #[must_use]
     pub fn is_due_for_renewal(&self, certificate: &CertificateEntry, now_unix_s: i64) -> bool {
         let lifetime_s = certificate

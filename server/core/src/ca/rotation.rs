@@ -15,12 +15,12 @@ use super::{CaError, CaState};
 use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
-/// Maximum length of a certificate, bytes.
+/// Maximum length of a certificate, in bytes.
 pub(super) const DER_BYTES: usize = 16 << 10;
-/// Maximum grace period, seconds.
+/// Maximum grace period, in seconds.
 const GRACE_MAX_S: i64 = 366 * 24 * 3600;
 
-/// Returns `true` for the length of a certificate or sealed key.
+/// Returns `true` if the length is valid for a certificate or sealed key.
 pub(super) fn is_der(der: &Bytes) -> bool {
     (1..=DER_BYTES).contains(&der.len())
 }
@@ -171,7 +171,7 @@ impl CaState {
         Ok(())
     }
 
-    /// Adds a trusted root and returns its id.
+    /// Adds a trusted root and returns its ID.
     pub(super) fn add_root(&mut self, der: &Bytes, sealed_key: &Bytes, now_unix_s: i64) -> u64 {
         self.metadata.newest_root += 1;
         self.metadata.bundle += 1;

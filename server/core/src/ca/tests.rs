@@ -16,13 +16,13 @@ use crate::command_result::CommandResult;
 use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
-mod rotating;
+mod rotation;
 
 const NOW: i64 = 1_800_000_000;
 const DAY: i64 = 24 * 3600;
 
-fn bytes(of: u8, len: usize) -> Bytes {
-    vec![of; len].into()
+fn bytes(byte: u8, len: usize) -> Bytes {
+    vec![byte; len].into()
 }
 
 fn issuer(root: u64) -> IssuingCaRecord {
@@ -58,7 +58,7 @@ fn token(id: u8, role: TokenRole) -> JoinToken {
     }
 }
 
-fn burn(id: u8, csr: u8) -> TokenRedeem {
+fn redeem(id: u8, csr: u8) -> TokenRedeem {
     TokenRedeem {
         id: format!("{id:016}"),
         key_sha256: bytes(csr, 32),
@@ -129,7 +129,7 @@ impl Cluster {
 
     fn ready(ids: &[u64]) -> Self {
         let mut cluster = Self::of(ids);
-        cluster.does(init());
+        cluster.must_apply(init());
         cluster
     }
 
@@ -144,38 +144,38 @@ impl Cluster {
         if reply.is_err() {
             assert!(
                 writes.is_empty() && self.ca == before,
-                "a refusal left a mark"
+                "a rejected change modified the state"
             );
         }
 
-        for note in writes {
-            match note {
+        for write in writes {
+            match write {
                 MetadataWrite::MetaPut(key, value) => drop(self.meta.insert(key, value)),
                 MetadataWrite::MetaDelete(key) => drop(self.meta.remove(&key)),
-                _ => panic!("trust keeps no leases"),
+                _ => panic!("unexpected lease write"),
             }
         }
 
         reply
     }
 
-    fn does(&mut self, op: Op) {
+    fn must_apply(&mut self, op: Op) {
         self.apply(op).expect("allowed");
     }
 
     fn restored(&self) -> CaState {
-        let mut again = CaState::default();
+        let mut restored = CaState::default();
         for (key, value) in &self.meta {
-            assert!(again.restore(key, value), "{key}");
+            assert!(restored.restore(key, value), "{key}");
         }
-        again
+        restored
     }
 
     fn stage(&self) -> RotationStage {
         self.ca.rotation_progress(&self.members, self.now).stage()
     }
 
-    fn begin(&mut self, grace_s: i64) -> Result<CommandResult, CaError> {
+    fn start_rotation(&mut self, grace_s: i64) -> Result<CommandResult, CaError> {
         let after = self.ca.version();
         self.apply(Op::RotationBegin(RotationBegin {
             waits_for_clients: false,
@@ -201,25 +201,25 @@ impl Cluster {
     fn ack_all(&mut self, root: u64) {
         let bundle = self.ca.bundle_version();
         for id in self.members.list().iter().map(|m| m.id) {
-            self.does(ack(id, bundle, root));
+            self.must_apply(ack(id, bundle, root));
         }
     }
 }
 
 #[test]
-fn nothing_happens_before_there_is_an_authority_and_there_is_one_only() {
+fn ca_must_be_initialized_exactly_once() {
     let mut cluster = Cluster::of(&[1]);
     let early = cluster.apply(Op::TokenCreate(token(1, TokenRole::Voter)));
     assert_eq!(early, Err(CaError::NotInitialized));
     assert!(!cluster.ca.is_initialized());
-    cluster.does(init());
+    cluster.must_apply(init());
     assert_eq!(cluster.apply(init()), Err(CaError::Exists));
     assert_eq!(cluster.ca.roots.len(), 1);
     assert_eq!(cluster.ca.issuer().map(|i| i.root), Some(1));
 }
 
 #[test]
-fn each_wrong_use_of_a_token_has_words_of_its_own() {
+fn token_misuse_has_distinct_errors() {
     let mut cluster = Cluster::ready(&[1]);
     for (id, role) in [
         (1, TokenRole::Voter),
@@ -227,44 +227,44 @@ fn each_wrong_use_of_a_token_has_words_of_its_own() {
         (3, TokenRole::Learner),
         (4, TokenRole::Admin),
     ] {
-        cluster.does(Op::TokenCreate(token(id, role)));
+        cluster.must_apply(Op::TokenCreate(token(id, role)));
     }
 
-    let mut wrong = BTreeSet::new();
-    let mut expect = |found: Result<CommandResult, CaError>, refused: CaError| {
-        assert_eq!(found, Err(refused));
-        assert!(wrong.insert(refused.to_string()), "{refused}");
+    let mut messages = BTreeSet::new();
+    let mut expect = |result: Result<CommandResult, CaError>, error: CaError| {
+        assert_eq!(result, Err(error));
+        assert!(messages.insert(error.to_string()), "{error}");
     };
     expect(
-        cluster.apply(Op::TokenRedeem(burn(9, 1))),
+        cluster.apply(Op::TokenRedeem(redeem(9, 1))),
         CaError::TokenUnknown,
     );
     expect(
-        cluster.apply(Op::TokenRedeem(burn(2, 1))),
+        cluster.apply(Op::TokenRedeem(redeem(2, 1))),
         CaError::TokenRole,
     );
-    cluster.does(Op::TokenRedeem(burn(1, 1)));
-    cluster.does(Op::TokenRedeem(burn(1, 1)));
+    cluster.must_apply(Op::TokenRedeem(redeem(1, 1)));
+    cluster.must_apply(Op::TokenRedeem(redeem(1, 1)));
     expect(
-        cluster.apply(Op::TokenRedeem(burn(1, 2))),
+        cluster.apply(Op::TokenRedeem(redeem(1, 2))),
         CaError::TokenUsed,
     );
-    cluster.does(Op::TokenRedeem(burn(3, 5)));
+    cluster.must_apply(Op::TokenRedeem(redeem(3, 5)));
 
     // A client need not know the role of its token, but it cannot join as a member.
     assert_eq!(
-        cluster.apply(Op::TokenRedeem(burn(4, 1))),
+        cluster.apply(Op::TokenRedeem(redeem(4, 1))),
         Err(CaError::TokenRole)
     );
 
-    cluster.does(Op::TokenRedeem(TokenRedeem {
+    cluster.must_apply(Op::TokenRedeem(TokenRedeem {
         role: TokenRole::Client.into(),
-        ..burn(4, 1)
+        ..redeem(4, 1)
     }));
     cluster.now += 1800;
 
     expect(
-        cluster.apply(Op::TokenRedeem(burn(1, 1))),
+        cluster.apply(Op::TokenRedeem(redeem(1, 1))),
         CaError::TokenExpired,
     );
 }
@@ -287,15 +287,15 @@ fn invalid_tokens_are_rejected() {
 
     let mut cluster = Cluster::ready(&[1]);
     for change in changes {
-        let mut wrong = token(1, TokenRole::Voter);
-        change(&mut wrong);
-        let refused = cluster.apply(Op::TokenCreate(wrong));
-        assert_eq!(refused, Err(CaError::Malformed));
+        let mut invalid = token(1, TokenRole::Voter);
+        change(&mut invalid);
+        let error = cluster.apply(Op::TokenCreate(invalid));
+        assert_eq!(error, Err(CaError::Malformed));
     }
 
-    cluster.does(Op::TokenCreate(token(1, TokenRole::Voter)));
-    let double = cluster.apply(Op::TokenCreate(token(1, TokenRole::Client)));
-    assert_eq!(double, Err(CaError::Malformed));
+    cluster.must_apply(Op::TokenCreate(token(1, TokenRole::Voter)));
+    let duplicate = cluster.apply(Op::TokenCreate(token(1, TokenRole::Client)));
+    assert_eq!(duplicate, Err(CaError::Malformed));
 }
 
 #[test]
@@ -309,107 +309,107 @@ fn only_one_of_two_concurrent_ca_changes_succeeds() {
         });
         Op::Issuer(IssuerChange { after, issuer })
     };
-    cluster.does(change(20));
+    cluster.must_apply(change(20));
     assert_eq!(cluster.apply(change(21)), Err(CaError::VersionMismatch));
 }
 
 #[test]
-fn a_rotation_does_not_wait_for_removed_members() {
+fn rotation_ignores_removed_members() {
     let mut cluster = Cluster::ready(&[1, 2]);
     cluster.ack_all(1);
-    cluster.begin(0).expect("allowed");
+    cluster.start_rotation(0).expect("allowed");
     let bundle = cluster.ca.bundle_version();
-    cluster.does(ack(1, bundle, 1));
+    cluster.must_apply(ack(1, bundle, 1));
     assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
 
     cluster.members = Cluster::of(&[1]).members;
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
-    cluster.does(ack(2, bundle, 1));
+    cluster.must_apply(ack(2, bundle, 1));
     assert_eq!(
         cluster.ca.member_statuses.get(&MemberId(2)),
         None,
-        "it is no member"
+        "member was removed"
     );
 }
 
 /// Seeded random numbers, for reproducible failures.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
-    fn roll(&mut self, sides: u64) -> u64 {
+impl Rng {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 = self
             .0
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % sides
+        (self.0 >> 33) % bound
     }
 
-    fn byte(&mut self, sides: u64) -> u8 {
-        u8::try_from(self.roll(sides)).unwrap_or(0)
+    fn byte(&mut self, bound: u64) -> u8 {
+        u8::try_from(self.below(bound)).unwrap_or(0)
     }
 
     fn op(&mut self, cluster: &Cluster) -> Op {
         // Sometimes based on an outdated version.
-        let after = cluster.ca.version() - self.roll(8) / 7;
-        let user = format!("u{}", self.roll(3));
-        match self.roll(14) {
+        let after = cluster.ca.version() - self.below(8) / 7;
+        let user = format!("u{}", self.below(3));
+        match self.below(14) {
             0 => {
                 let role = [TokenRole::Voter, TokenRole::Learner, TokenRole::Client];
-                let mut made = token(self.byte(6), role[self.roll(3) as usize]);
-                made.expires_unix_s = cluster.now + 1 + self.roll(3000).cast_signed();
-                Op::TokenCreate(made)
+                let mut created = token(self.byte(6), role[self.below(3) as usize]);
+                created.expires_unix_s = cluster.now + 1 + self.below(3000).cast_signed();
+                Op::TokenCreate(created)
             }
             1 => Op::TokenRevoke(format!("{:016}", self.byte(6))),
-            2..=4 => Op::TokenRedeem(burn(self.byte(6), self.byte(4))),
+            2..=4 => Op::TokenRedeem(redeem(self.byte(6), self.byte(4))),
             5 => Op::TokenIssued(TokenRedeemed {
                 id: format!("{:016}", self.byte(6)),
-                member_id: self.roll(5),
+                member_id: self.below(5),
             }),
             6 => Op::Deny(deny(Subject::User(user))),
             7 => Op::Allow(deny(Subject::User(user))),
             8 => Op::Issuer(IssuerChange {
                 after,
-                issuer: Some(issuer(self.roll(4))),
+                issuer: Some(issuer(self.below(4))),
             }),
             9 => Op::RotationBegin(RotationBegin {
                 waits_for_clients: false,
                 after,
                 root_der: bytes(11, 300),
                 sealed_root_key: bytes(12, 80),
-                grace_s: self.roll(2000).cast_signed(),
+                grace_s: self.below(2000).cast_signed(),
                 begun_by: user,
             }),
             10 => Op::RotationDrop(RotationFinish { after }),
             11 => Op::Deny(deny(Subject::Serial(bytes(self.byte(4), 16)))),
-            12 => certificate(self.byte(8), &user, self.roll(4)),
+            12 => certificate(self.byte(8), &user, self.below(4)),
             _ => {
-                let bundle = cluster.ca.bundle_version() - self.roll(2);
-                ack(1 + self.roll(3), bundle, self.roll(4))
+                let bundle = cluster.ca.bundle_version() - self.below(2);
+                ack(1 + self.below(3), bundle, self.below(4))
             }
         }
     }
 }
 
 #[test]
-fn random_changes_never_admit_two_requests_per_token() {
+fn token_never_admits_two_keys() {
     for seed in 0..300 {
-        let mut random = Dice(seed);
+        let mut random = Rng(seed);
         let mut cluster = Cluster::ready(&[1, 2, 3]);
 
         // Certificate request admitted by each token.
-        let mut let_in: BTreeMap<String, Bytes> = BTreeMap::new();
+        let mut admitted: BTreeMap<String, Bytes> = BTreeMap::new();
         for _ in 0..200 {
-            cluster.now += random.roll(120).cast_signed();
+            cluster.now += random.below(120).cast_signed();
             let op = random.op(&cluster);
             let before = cluster.ca.clone();
             let stage = cluster.stage();
             let reply = cluster.apply(op.clone());
             match (&op, &reply) {
-                (Op::TokenCreate(t), Ok(_)) => drop(let_in.remove(&t.id)),
+                (Op::TokenCreate(t), Ok(_)) => drop(admitted.remove(&t.id)),
                 (Op::TokenRedeem(b), Ok(_)) => {
-                    let first = let_in.entry(b.id.clone()).or_insert(b.key_sha256.clone());
+                    let first = admitted.entry(b.id.clone()).or_insert(b.key_sha256.clone());
                     assert_eq!(*first, b.key_sha256, "seed {seed}");
-                    let known = before.tokens.get(&b.id).expect("known before");
+                    let known = before.tokens.get(&b.id).expect("token exists");
                     assert!(cluster.now < known.expires_unix_s, "seed {seed}");
                 }
                 (Op::RotationDrop(_), Ok(_)) => {
@@ -418,10 +418,10 @@ fn random_changes_never_admit_two_requests_per_token() {
                 _ => {}
             }
 
-            let issuer = cluster.ca.issuer().expect("there is one");
+            let issuer = cluster.ca.issuer().expect("issuer exists");
             assert!(
                 cluster.ca.roots.contains_key(&issuer.root),
-                "seed {seed}: what is signed with is trusted"
+                "seed {seed}: the issuer's root is trusted"
             );
             assert!((1..=2).contains(&cluster.ca.roots.len()));
             assert_eq!(cluster.restored(), cluster.ca, "seed {seed}");
@@ -430,25 +430,25 @@ fn random_changes_never_admit_two_requests_per_token() {
 }
 
 #[test]
-fn a_restored_cluster_keeps_revocations_but_no_tokens() {
+fn restore_keeps_revocations_and_drops_tokens() {
     let mut cluster = Cluster::ready(&[1, 2]);
     let user = Subject::User("mallory".into());
     let serial = Subject::Serial(bytes(8, 16));
-    cluster.does(Op::TokenCreate(token(1, TokenRole::Voter)));
-    cluster.does(certificate(5, "alice", 1));
-    cluster.does(Op::Deny(deny(user)));
-    cluster.does(Op::Deny(deny(serial)));
-    cluster.does(ack(1, 1, 1));
+    cluster.must_apply(Op::TokenCreate(token(1, TokenRole::Voter)));
+    cluster.must_apply(certificate(5, "alice", 1));
+    cluster.must_apply(Op::Deny(deny(user)));
+    cluster.must_apply(Op::Deny(deny(serial)));
+    cluster.must_apply(ack(1, 1, 1));
 
-    let begin = RotationBegin {
+    let start_rotation = RotationBegin {
         waits_for_clients: false,
         after: cluster.ca.version(),
         root_der: bytes(1, 300),
         sealed_root_key: bytes(2, 80),
         ..RotationBegin::default()
     };
-    cluster.does(Op::RotationBegin(begin));
-    cluster.does(Op::RotationForce(RotationForce {
+    cluster.must_apply(Op::RotationBegin(start_rotation));
+    cluster.must_apply(Op::RotationForce(RotationForce {
         after: cluster.ca.version(),
         without_members: vec![2],
         end_grace: false,
@@ -460,7 +460,7 @@ fn a_restored_cluster_keeps_revocations_but_no_tokens() {
         let mut ca = CaState::default();
         for row in rows {
             let MetadataWrite::MetaPut(name, value) = row else {
-                panic!("only rows that are put");
+                panic!("expected only puts");
             };
             assert!(ca.restore(&name, &value));
         }
@@ -476,7 +476,7 @@ fn a_restored_cluster_keeps_revocations_but_no_tokens() {
 
     let denied = (next.revoked_users.len(), next.revoked_serials().count());
     assert_eq!(denied, (1, 1));
-    let rotation = next.rotation().expect("goes on");
+    let rotation = next.rotation().expect("rotation in progress");
     assert!(rotation.without_members.is_empty() && !rotation.without_unreached);
     assert_eq!(CaState::default().to_metadata_writes(), []);
 }

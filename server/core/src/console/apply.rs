@@ -1,4 +1,4 @@
-//! Application of changes to the console tables, each completely or not at all.
+//! Applies changes to the console tables atomically.
 
 use kvorum_proto::kvorumpb::{
     AuditEvent, ConsoleOp, LoginFailed, PasswordChange, SessionEnd, SessionKey, console_op::Op,
@@ -10,11 +10,8 @@ use crate::auth::AuthStore;
 use crate::backend::MetadataWrite;
 
 impl ConsoleStore {
-    /// Applies a change. Appends the metadata writes to persist to `writes`. After a setup link or a password change, the
-    /// caller sets the password of the user in `auth`.
-    ///
-    /// # Errors
-    /// Returns the reason if the change is rejected.
+    /// Applies a change. Appends the metadata writes to persist to `writes`. After a setup link or a password change,
+    /// the caller sets the password of the user in `auth`.
     pub fn apply(
         &mut self,
         change: &ConsoleOp,
@@ -43,9 +40,9 @@ impl ConsoleStore {
             Some(Op::SessionKey(change)) => return txn.change_session_key(change),
             Some(Op::Password(change)) => return txn.check_password_change(change, auth),
             Some(Op::SessionEnd(end)) => txn.end_session(end),
-            // Refused attempts displace only each other, as everybody can make them.
+            // Anyone can cause rejected attempts, so they only evict each other.
             Some(Op::Audit(event)) if !event.result.is_empty() && event.result != "ok" => {
-                txn.push(EventKind::Refusal, event.clone());
+                txn.push(EventKind::Rejected, event.clone());
             }
             Some(Op::Audit(event)) => txn.push_event(event.clone()),
             None => return Err(ConsoleError::Malformed),
@@ -61,10 +58,11 @@ impl ConsoleTxn<'_> {
             who: fail.user.clone(),
             from: fail.source.clone(),
             what: "sign in".into(),
+            // Stored in the replicated audit log, so the wording is fixed.
             result: "refused".into(),
             ..Default::default()
         };
-        self.push(EventKind::Refusal, event);
+        self.push(EventKind::Rejected, event);
         if !fail.subject.is_empty() {
             self.count_failed_login(&fail.subject);
         }
@@ -96,7 +94,7 @@ impl ConsoleTxn<'_> {
             return Err(ConsoleError::Malformed);
         }
 
-        // Two members may propose the first key at once.
+        // Two members may propose the first key concurrently.
         if self.console_store.session_key.is_some() && !change.replace {
             return Ok(());
         }

@@ -1,9 +1,9 @@
-//! Replicated tables of the console, so that any member can serve it: audit log, setup links, failed logins, and what
-//! its signed sessions need.
+//! Replicated console tables, which let any member serve the console: audit log, setup links, failed logins and session
+//! state. Start reading at `ConsoleStore::apply` in `apply.rs`.
 //!
-//! Users, roles and passwords are those of the store ([`crate::auth`]). Codes of links are stored as SHA-256 digests. The
-//! key that signs sessions is stored as it is: who can read the data directory can replace the member anyway. Times come
-//! from the clock of the member that proposed the change.
+//! Users, roles and passwords come from [`crate::auth`]. Link codes are stored as SHA-256 digests. The session signing
+//! key is stored unencrypted, because anyone who can read the data directory can impersonate the member anyway.
+//! Timestamps come from the clock of the member that proposed the change.
 
 mod apply;
 mod login_throttle;
@@ -21,42 +21,43 @@ use kvorum_proto::kvorumpb::{AuditEvent, SessionEnd, SetupLink};
 pub use crate::console_error::ConsoleError;
 pub use login_throttle::{FailedLogins, LoginThrottle};
 
-/// Version of the rules for new changes. Since 1, rows of versions with accounts of their own are deleted, and links
-/// give no password to users who have none. Since 2, events of users without the role root displace only their own.
+/// Version of the apply rules for new changes. Since version 1, rows of the former console accounts are deleted, and a
+/// setup link cannot give a password to a user who has none. Since version 2, events of non-root users are stored
+/// separately.
 pub const RULES: u32 = 2;
-/// Version of the rules from feature level 3. No row is deleted by date, as a clock that is ahead would revive ended
-/// sessions.
+/// Version of the apply rules from feature level 3. Rows are never deleted by date, because a clock that is ahead would
+/// revive terminated sessions.
 pub const RULES_WITHOUT_PURGE: u32 = 3;
 /// Maximum number of stored events. The oldest are removed first.
 pub const EVENTS_MAX: usize = 1000;
-/// Maximum number of stored failed logins. Separate from the other events, which an attacker could otherwise displace.
+/// Maximum number of stored failed logins. Separate from the other events, which an attacker could otherwise evict.
 pub const FAILED_LOGINS_MAX: usize = 500;
-/// Length of the key that signs sessions, bytes.
+/// Length of the key that signs sessions, in bytes.
 pub const SESSION_KEY_BYTES: usize = 32;
-/// Maximum number of sessions that were ended before their time. The one that expires first is removed first.
+/// Maximum number of stored sessions that were terminated early. The one that expires first is evicted first.
 const ENDED_MAX: usize = 1024;
-/// Maximum length of a text in an event, bytes.
+/// Maximum length of a text field of an event, in bytes.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Kind of an event. Events displace only others of their kind, so that nobody can wipe out what matters more.
+/// Kind of an audit event. Events only evict others of the same kind, so that a flood cannot erase more important ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum EventKind {
     /// Changes by administrators and by the cluster itself.
     Administration,
-    /// Changes and logins of users without the role root.
+    /// Changes and logins by non-root users.
     User,
-    /// Failed logins and other refused attempts, which everybody can make.
-    Refusal,
+    /// Failed logins and other rejected attempts, which anyone can cause.
+    Rejected,
 }
 
 impl EventKind {
-    const ALL: [Self; 3] = [Self::Administration, Self::User, Self::Refusal];
+    const ALL: [Self; 3] = [Self::Administration, Self::User, Self::Rejected];
 
     /// Returns the maximum number of stored events.
     const fn max(self) -> usize {
         match self {
             Self::Administration | Self::User => EVENTS_MAX,
-            Self::Refusal => FAILED_LOGINS_MAX,
+            Self::Rejected => FAILED_LOGINS_MAX,
         }
     }
 }
@@ -65,20 +66,20 @@ impl EventKind {
 #[derive(Clone, Default, PartialEq)]
 pub struct ConsoleStore {
     session_key: Option<Bytes>,
-    /// By id of the session.
+    /// Keyed by session ID.
     ended_sessions: BTreeMap<Bytes, Arc<SessionEnd>>,
-    /// By digest of the link code.
+    /// Keyed by the digest of the link code.
     links: BTreeMap<Bytes, Arc<SetupLink>>,
-    /// Audit log by kind and number, which grows with time and is common to all kinds.
+    /// Audit log by kind and sequence number. All kinds share one sequence.
     events: [BTreeMap<u64, Arc<AuditEvent>>; EventKind::ALL.len()],
     throttle: LoginThrottle,
-    /// Keys of the rows that versions with accounts of their own have left.
+    /// Keys of rows left by versions in which the console had its own accounts.
     obsolete_rows: BTreeSet<String>,
 }
 
 impl std::fmt::Debug for ConsoleStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Without the key.
+        // Omits the session key.
         f.debug_struct("ConsoleStore")
             .field("ended_sessions", &self.ended_sessions)
             .field("links", &self.links)
@@ -89,19 +90,19 @@ impl std::fmt::Debug for ConsoleStore {
 }
 
 impl ConsoleStore {
-    /// Returns the key that signs sessions; `None` before the first one.
+    /// Returns the session signing key, or `None` if there is none yet.
     #[must_use]
     pub fn session_key(&self) -> Option<&Bytes> {
         self.session_key.as_ref()
     }
 
-    /// Returns `true` if a session was ended before its time.
+    /// Returns `true` if a session was terminated before it expired.
     #[must_use]
     pub fn has_ended(&self, session: &[u8]) -> bool {
         self.ended_sessions.contains_key(session)
     }
 
-    /// Returns the failed logins that all members count together.
+    /// Returns the cluster-wide failed login counters.
     #[must_use]
     pub fn throttle(&self) -> &LoginThrottle {
         &self.throttle
@@ -116,15 +117,15 @@ impl ConsoleStore {
                 let number = events.peek().map(|(number, _)| **number);
                 (number, events)
             });
-            let (_, newest) = numbered.max_by_key(|(number, _)| *number)?;
-            newest.next().map(|(_, event)| event.as_ref())
+            let (_, latest) = numbered.max_by_key(|(number, _)| *number)?;
+            latest.next().map(|(_, event)| event.as_ref())
         })
     }
 
     /// Returns the number of the next event.
     fn next_number(&self) -> u64 {
-        let newest = self.events.iter().filter_map(BTreeMap::last_key_value);
-        let newest = newest.map(|(number, _)| *number);
-        newest.max().unwrap_or(0).saturating_add(1)
+        let latest = self.events.iter().filter_map(BTreeMap::last_key_value);
+        let latest = latest.map(|(number, _)| *number);
+        latest.max().unwrap_or(0).saturating_add(1)
     }
 }

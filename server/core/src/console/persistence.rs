@@ -17,20 +17,22 @@ const SESSION_KEY: &str = "key";
 const ENDED_SESSION: &str = "ended";
 const LINK: &str = "link";
 const THROTTLE: &str = "throttle";
+
 /// Returns the name of the table for events of this kind.
 const fn table(kind: EventKind) -> &'static str {
     match kind {
         EventKind::Administration => "event",
         EventKind::User => "user-event",
-        EventKind::Refusal => "refusal",
+        EventKind::Rejected => "refusal",
     }
 }
 
-/// Tables of versions whose console had accounts of its own.
+/// Tables of versions in which the console had its own accounts.
 const OBSOLETE: [&str; 3] = ["account", "session", "attempt"];
 
-/// Time for which expired rows are kept, milliseconds. Long, because the clock that finds them expired is that of any
-/// proposing member and may be wrong. Validity is checked on each use, with the clock of the member that serves it.
+/// How long expired rows are kept, in milliseconds. The retention is long because the purge uses the clock of whichever
+/// member proposes a change, and that clock may be wrong. Validity is checked on each use, against the clock of the
+/// serving member.
 const RETENTION_MS: i64 = 31 * 24 * 60 * 60 * 1000;
 
 /// Console change in progress, with the metadata writes to persist.
@@ -94,7 +96,7 @@ impl ConsoleTxn<'_> {
         }
     }
 
-    /// Appends an event of the user that it names, or of the cluster.
+    /// Appends an event, classified by the user who caused it.
     pub(super) fn push_event(&mut self, event: AuditEvent) {
         let user = self.auth.user(&event.who);
         let is_user = user.is_some_and(|user| user.roles.iter().all(|role| role != ROOT_ROLE));
@@ -106,7 +108,7 @@ impl ConsoleTxn<'_> {
         self.push(kind, event);
     }
 
-    /// Appends an event, and removes the oldest of its kind above the limit.
+    /// Appends an event, and evicts old events of its kind if the limit is exceeded.
     pub(super) fn push(&mut self, kind: EventKind, event: AuditEvent) {
         let row = |number: u64| format!("{number:016x}");
         let event = self.prepare_event(event);
@@ -120,8 +122,8 @@ impl ConsoleTxn<'_> {
         let mut removed = Vec::new();
         while events.len() > kind.max() {
             let oldest = match kind {
-                EventKind::User => oldest_of_the_busiest(events),
-                EventKind::Administration | EventKind::Refusal => events.keys().next().copied(),
+                EventKind::User => oldest_event_of_busiest_user(events),
+                EventKind::Administration | EventKind::Rejected => events.keys().next().copied(),
             };
             let Some(oldest) = oldest else { break };
             events.remove(&oldest);
@@ -135,16 +137,16 @@ impl ConsoleTxn<'_> {
 
     pub(super) fn count_failed_login(&mut self, subject: &str) {
         let throttle = &mut self.console_store.throttle;
-        let failed = throttle.get(subject, self.now_ms).and_another(self.now_ms);
-        let forgotten = throttle.set(subject, failed);
+        let failed = throttle.get(subject, self.now_ms).incremented(self.now_ms);
+        let evicted = throttle.set(subject, failed);
         let row = kvorumpb::FailedLogins {
             subject: subject.to_owned(),
             count: failed.count,
             last_unix_ms: failed.last_unix_ms,
         };
         self.put_row(THROTTLE, subject, &row);
-        if let Some(forgotten) = forgotten {
-            self.delete_row(THROTTLE, &forgotten);
+        if let Some(evicted) = evicted {
+            self.delete_row(THROTTLE, &evicted);
         }
     }
 
@@ -154,7 +156,7 @@ impl ConsoleTxn<'_> {
         self.writes.extend(deleted);
     }
 
-    /// Sets number and time of the event and shortens its texts.
+    /// Assigns the event's sequence number and timestamp, and truncates its text fields.
     fn prepare_event(&self, mut event: AuditEvent) -> AuditEvent {
         event.number = self.console_store.next_number();
         event.unix_ms = self.now_ms;
@@ -188,8 +190,8 @@ impl ConsoleTxn<'_> {
     }
 }
 
-/// Returns the number of the oldest event of the user with the most events, so that nobody displaces those of others.
-fn oldest_of_the_busiest(events: &BTreeMap<u64, Arc<AuditEvent>>) -> Option<u64> {
+/// Returns the number of the oldest event of the user with the most events, so that one user cannot evict another's.
+fn oldest_event_of_busiest_user(events: &BTreeMap<u64, Arc<AuditEvent>>) -> Option<u64> {
     let mut by_user: BTreeMap<&str, (usize, u64)> = BTreeMap::new();
     for (number, event) in events {
         by_user.entry(&event.who).or_insert((0, *number)).0 += 1;
@@ -226,7 +228,7 @@ impl ConsoleStore {
             name => {
                 let kinds = self.events.iter_mut().zip(EventKind::ALL);
                 let events = kinds.into_iter().find(|(_, kind)| table(*kind) == name);
-                // Other tables are those of later versions.
+                // Unknown tables belong to later versions.
                 if let Some((events, _)) = events {
                     decode_row(value, |row: AuditEvent| {
                         events.insert(row.number, Arc::new(row));

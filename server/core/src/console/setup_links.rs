@@ -1,4 +1,4 @@
-//! One-time setup links, which set the password of a user: of the first administrator, or a lost one.
+//! One-time setup links, which set the first administrator's password or reset a lost one.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{AuditEvent, SetupLink, SetupLinkCreate, SetupLinkRedeem};
@@ -11,16 +11,13 @@ use crate::auth::{AuthStore, ROOT_USER};
 const DIGEST_BYTES: usize = 32;
 /// Maximum number of links. The one that expires first is removed first.
 const LINKS_MAX: usize = 16;
-/// Maximum lifetime of a link, milliseconds.
+/// Maximum lifetime of a link, in milliseconds.
 const LIFETIME_MAX_MS: i64 = 24 * 60 * 60 * 1000;
-/// Time for which expired links are kept, milliseconds, so that they can be reported as expired rather than unknown.
+/// Time for which expired links are kept, in milliseconds, so that they can be reported as expired rather than unknown.
 const RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 
 impl ConsoleStore {
     /// Returns the link with this code digest, if it can be used now.
-    ///
-    /// # Errors
-    /// Returns the reason if it cannot be used.
     pub fn link(
         &self,
         digest: &[u8],
@@ -62,7 +59,7 @@ impl ConsoleTxn<'_> {
             self.remove_link(&digest);
         }
 
-        let lifetime_ms = create.life_ms.clamp(0, LIFETIME_MAX_MS);
+        let lifetime_ms = create.lifetime_ms.clamp(0, LIFETIME_MAX_MS);
         self.put_link(SetupLink {
             digest: create.code.clone(),
             expires_unix_ms: self.now_ms.saturating_add(lifetime_ms),
@@ -112,8 +109,8 @@ impl ConsoleTxn<'_> {
         self.check_link_user(&redeem.user, auth)
     }
 
-    /// Checks that a link may set the password of a user. It always may for root, who is created if necessary: whoever
-    /// creates links owns the machine and must get in.
+    /// Checks that a link may set a user's password. This is always allowed for root, which is created if necessary:
+    /// anyone who can create links controls the host and must be able to regain access.
     fn check_link_user(&self, user: &str, auth: &AuthStore) -> Result<(), ConsoleError> {
         match auth.user(user) {
             _ if user == ROOT_USER => Ok(()),

@@ -1,4 +1,4 @@
-//! Tests of the console tables, each with a restart from the persisted rows at its end.
+//! Tests of the console tables, including their restoration from the persisted rows.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -20,14 +20,14 @@ const MINUTE: i64 = 60 * 1000;
 
 /// Console tables with their persisted rows.
 #[derive(Default)]
-struct Kept {
+struct Fixture {
     console: ConsoleStore,
     auth: Arc<AuthStore>,
     rows: BTreeMap<String, Bytes>,
     now_ms: i64,
 }
 
-impl Kept {
+impl Fixture {
     fn run(&mut self, op: Op) -> Result<(), ConsoleError> {
         self.run_under(RULES, op)
     }
@@ -46,7 +46,7 @@ impl Kept {
             match write {
                 MetadataWrite::MetaPut(key, value) => drop(self.rows.insert(key, value)),
                 MetadataWrite::MetaDelete(key) => drop(self.rows.remove(&key)),
-                other => panic!("the console keeps rows of the meta table only: {other:?}"),
+                other => panic!("unexpected write: {other:?}"),
             }
         }
 
@@ -67,7 +67,7 @@ impl Kept {
     fn create_link(&mut self, code: u8, first_run: bool, user: &str) -> Result<(), ConsoleError> {
         self.run(Op::LinkCreate(SetupLinkCreate {
             code: digest(code),
-            life_ms: 15 * MINUTE,
+            lifetime_ms: 15 * MINUTE,
             first_run,
             user: user.into(),
             ..Default::default()
@@ -86,27 +86,27 @@ impl Kept {
         Ok(())
     }
 
-    /// Counts a wrong password, and returns the pause after it.
+    /// Records a failed login and returns the resulting backoff.
     fn fail(&mut self, subject: &str) -> i64 {
         let fail = LoginFailed {
             subject: subject.into(),
             ..Default::default()
         };
         assert_eq!(self.run(Op::Fail(fail)), Ok(()));
-        self.pause_ms(subject)
+        self.backoff_ms(subject)
     }
 
-    fn pause_ms(&self, subject: &str) -> i64 {
+    fn backoff_ms(&self, subject: &str) -> i64 {
         let failed = self.console.throttle().get(subject, self.now_ms);
         failed.retry_after_ms(self.now_ms)
     }
 
     fn assert_restorable(&self) {
-        let mut again = ConsoleStore::default();
+        let mut restored = ConsoleStore::default();
         for (key, value) in &self.rows {
-            assert!(again.restore(key, value), "{key} is nobody's row");
+            assert!(restored.restore(key, value), "unknown row {key}");
         }
-        assert_eq!(again, self.console);
+        assert_eq!(restored, self.console);
     }
 }
 
@@ -115,49 +115,53 @@ fn digest(n: u8) -> Bytes {
 }
 
 #[test]
-fn the_first_link_makes_root_and_is_worthless_after() {
-    let mut kept = Kept::default();
-    assert_eq!(kept.create_link(1, true, ROOT_USER), Ok(()));
-    assert_eq!(kept.create_link(2, true, ROOT_USER), Ok(()));
-    assert_eq!(kept.use_link(1, "eve"), Err(ConsoleError::Malformed));
-    assert_eq!(kept.use_link(1, ROOT_USER), Ok(()));
-    assert!(kept.auth.has_administrator() && kept.auth.is_root(ROOT_USER));
+fn first_run_link_creates_root_once() {
+    let mut fixture = Fixture::default();
+    assert_eq!(fixture.create_link(1, true, ROOT_USER), Ok(()));
+    assert_eq!(fixture.create_link(2, true, ROOT_USER), Ok(()));
+    assert_eq!(fixture.use_link(1, "eve"), Err(ConsoleError::Malformed));
+    assert_eq!(fixture.use_link(1, ROOT_USER), Ok(()));
+    assert!(fixture.auth.has_administrator() && fixture.auth.is_root(ROOT_USER));
 
-    let used = kept.use_link(1, ROOT_USER);
+    let used = fixture.use_link(1, ROOT_USER);
     assert_eq!(used, Err(ConsoleError::LinkUnknown));
-    let late = kept.use_link(2, ROOT_USER);
+    let late = fixture.use_link(2, ROOT_USER);
     assert_eq!(late, Err(ConsoleError::LinkNotNeeded));
 
-    let again = kept.create_link(3, true, ROOT_USER);
-    assert_eq!(again, Err(ConsoleError::LinkNotNeeded));
+    let result = fixture.create_link(3, true, ROOT_USER);
+    assert_eq!(result, Err(ConsoleError::LinkNotNeeded));
 
     // A lost password.
-    assert_eq!(kept.create_link(4, false, ROOT_USER), Ok(()));
-    assert_eq!(kept.use_link(4, ROOT_USER), Ok(()));
+    assert_eq!(fixture.create_link(4, false, ROOT_USER), Ok(()));
+    assert_eq!(fixture.use_link(4, ROOT_USER), Ok(()));
 
-    let nobody = kept.create_link(5, false, "eve");
-    assert_eq!(nobody, Err(ConsoleError::NoUser));
-    kept.assert_restorable();
+    let unknown_user = fixture.create_link(5, false, "eve");
+    assert_eq!(unknown_user, Err(ConsoleError::NoUser));
+    fixture.assert_restorable();
 }
 
 #[test]
-fn a_link_expires_to_the_second() {
-    for (late_ms, expected) in [
+fn link_expires() {
+    for (elapsed_ms, expected) in [
         (15 * MINUTE - 1, Ok(())),
         (15 * MINUTE, Err(ConsoleError::LinkExpired)),
         (60 * MINUTE, Err(ConsoleError::LinkExpired)),
         (33 * 24 * 60 * MINUTE, Err(ConsoleError::LinkUnknown)),
     ] {
-        let mut kept = Kept::default();
-        assert_eq!(kept.create_link(1, true, ROOT_USER), Ok(()));
-        kept.now_ms = late_ms;
-        assert_eq!(kept.use_link(1, ROOT_USER), expected, "after {late_ms} ms");
+        let mut fixture = Fixture::default();
+        assert_eq!(fixture.create_link(1, true, ROOT_USER), Ok(()));
+        fixture.now_ms = elapsed_ms;
+        assert_eq!(
+            fixture.use_link(1, ROOT_USER),
+            expected,
+            "after {elapsed_ms} ms"
+        );
     }
 }
 
 #[test]
-fn the_first_session_key_stays_until_it_is_replaced() {
-    let mut kept = Kept::default();
+fn session_key_changes_only_on_replace() {
+    let mut fixture = Fixture::default();
     let set = |key, replace| {
         Op::SessionKey(SessionKey {
             key: digest(key),
@@ -165,159 +169,165 @@ fn the_first_session_key_stays_until_it_is_replaced() {
             ..Default::default()
         })
     };
-    assert_eq!(kept.run(set(1, false)), Ok(()));
-    assert_eq!(kept.run(set(2, false)), Ok(()));
-    assert_eq!(kept.console.session_key(), Some(&digest(1)));
-    assert_eq!(kept.run(set(3, true)), Ok(()));
-    assert_eq!(kept.console.session_key(), Some(&digest(3)));
+    assert_eq!(fixture.run(set(1, false)), Ok(()));
+    assert_eq!(fixture.run(set(2, false)), Ok(()));
+    assert_eq!(fixture.console.session_key(), Some(&digest(1)));
+    assert_eq!(fixture.run(set(3, true)), Ok(()));
+    assert_eq!(fixture.console.session_key(), Some(&digest(3)));
 
     let short = SessionKey::default();
-    let refused = kept.run(Op::SessionKey(short));
-    assert_eq!(refused, Err(ConsoleError::Malformed));
-    kept.assert_restorable();
+    let result = fixture.run(Op::SessionKey(short));
+    assert_eq!(result, Err(ConsoleError::Malformed));
+    fixture.assert_restorable();
 }
 
 #[test]
-fn ended_sessions_take_bounded_room_and_the_newest_stay() {
-    let mut kept = Kept::default();
+fn ended_sessions_are_bounded() {
+    let mut fixture = Fixture::default();
     for n in 0..2 * ENDED_MAX as i64 {
         let end = SessionEnd {
             id: Bytes::copy_from_slice(&n.to_be_bytes()),
             expires_unix_ms: n,
             ..Default::default()
         };
-        assert_eq!(kept.run(Op::SessionEnd(end)), Ok(()));
+        assert_eq!(fixture.run(Op::SessionEnd(end)), Ok(()));
     }
 
-    let ended = |n: i64| kept.console.has_ended(&n.to_be_bytes());
+    let ended = |n: i64| fixture.console.has_ended(&n.to_be_bytes());
     assert!(!ended(0) && ended(ENDED_MAX as i64) && ended(2 * ENDED_MAX as i64 - 1));
-    kept.assert_restorable();
+    fixture.assert_restorable();
 
     // The clock of the proposing member may be a month ahead.
-    kept.now_ms = 30 * 24 * 60 * MINUTE;
-    assert_eq!(kept.run(Op::Audit(AuditEvent::default())), Ok(()));
-    assert!(kept.console.has_ended(&(ENDED_MAX as i64).to_be_bytes()));
+    fixture.now_ms = 30 * 24 * 60 * MINUTE;
+    assert_eq!(fixture.run(Op::Audit(AuditEvent::default())), Ok(()));
+    assert!(fixture.console.has_ended(&(ENDED_MAX as i64).to_be_bytes()));
 
-    kept.now_ms *= 2;
-    assert_eq!(kept.run(Op::Audit(AuditEvent::default())), Ok(()));
-    assert!(kept.console.ended_sessions.is_empty());
-    kept.assert_restorable();
+    fixture.now_ms *= 2;
+    assert_eq!(fixture.run(Op::Audit(AuditEvent::default())), Ok(()));
+    assert!(fixture.console.ended_sessions.is_empty());
+    fixture.assert_restorable();
 }
 
 #[test]
-fn events_are_bounded_and_nobody_can_displace_those_that_matter_more() {
-    let mut kept = Kept::default();
-    kept.add_user("alice");
+fn events_are_bounded_per_kind() {
+    let mut fixture = Fixture::default();
+    fixture.add_user("alice");
     for _ in 0..EVENTS_MAX + 50 {
         let event = AuditEvent {
             who: "é".repeat(400),
             ..Default::default()
         };
-        assert_eq!(kept.run(Op::Audit(event)), Ok(()));
+        assert_eq!(fixture.run(Op::Audit(event)), Ok(()));
     }
 
-    let done = |kept: &Kept| {
-        let events = kept.console.events(u64::MAX);
-        let done = events.filter(|event| event.result != "refused" && event.who.starts_with('é'));
-        done.cloned().collect::<Vec<_>>()
+    let admin_events = |fixture: &Fixture| {
+        let events = fixture.console.events(u64::MAX);
+        let admin_events =
+            events.filter(|event| event.result != "refused" && event.who.starts_with('é'));
+        admin_events.cloned().collect::<Vec<_>>()
     };
-    let before = done(&kept);
+    let before = admin_events(&fixture);
     assert_eq!((before.len(), before[0].who.len()), (EVENTS_MAX, 256));
 
     for _ in 0..2 * FAILED_LOGINS_MAX {
-        assert_eq!(kept.run(Op::Fail(LoginFailed::default())), Ok(()));
+        assert_eq!(fixture.run(Op::Fail(LoginFailed::default())), Ok(()));
     }
 
-    kept.add_user("bob");
+    fixture.add_user("bob");
     for who in iter::once("bob").chain(iter::repeat_n("alice", EVENTS_MAX + 50)) {
         let event = AuditEvent {
             who: who.into(),
             ..Default::default()
         };
-        assert_eq!(kept.run(Op::Audit(event)), Ok(()));
+        assert_eq!(fixture.run(Op::Audit(event)), Ok(()));
     }
 
     assert!(
-        kept.console
+        fixture
+            .console
             .events(u64::MAX)
             .any(|event| event.who == "bob")
     );
-    assert_eq!(done(&kept), before);
+    assert_eq!(admin_events(&fixture), before);
 
-    let events: Vec<_> = kept.console.events(u64::MAX).collect();
+    let events: Vec<_> = fixture.console.events(u64::MAX).collect();
     assert_eq!(events.len(), 2 * EVENTS_MAX + FAILED_LOGINS_MAX);
     assert!(events.is_sorted_by(|a, b| a.number > b.number));
 
-    let older = kept.console.events(events[3].number).next();
-    assert_eq!(older, Some(events[4]), "a page ends anywhere");
-    kept.assert_restorable();
+    let older = fixture.console.events(events[3].number).next();
+    assert_eq!(older, Some(events[4]), "pagination resumes at any event");
+    fixture.assert_restorable();
 }
 
 #[test]
-fn pauses_double_to_a_quarter_of_an_hour_and_many_names_do_not_end_them() {
+fn backoff_doubles_and_survives_eviction() {
     const SECOND: i64 = 1000;
 
-    let mut kept = Kept {
+    let mut fixture = Fixture {
         now_ms: 1_700_000_000_000,
         ..Default::default()
     };
-    let pauses: Vec<i64> = (0..17).map(|_| kept.fail("user ada") / SECOND).collect();
+    let backoffs: Vec<i64> = (0..17).map(|_| fixture.fail("user ada") / SECOND).collect();
     let expected = [
         0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 900, 900, 900,
     ];
-    assert_eq!(pauses, expected);
+    assert_eq!(backoffs, expected);
 
     for n in 0..2 * SUBJECTS_MAX {
-        assert_eq!(kept.fail(&format!("user {n}")), 0);
+        assert_eq!(fixture.fail(&format!("user {n}")), 0);
     }
 
-    assert_eq!(kept.pause_ms("user ada"), 15 * MINUTE);
-    let rows = kept.rows.keys();
+    assert_eq!(fixture.backoff_ms("user ada"), 15 * MINUTE);
+    let rows = fixture.rows.keys();
     let counted = rows.filter(|key| key.starts_with("console/throttle/"));
     assert_eq!(counted.count(), SUBJECTS_MAX);
 
-    kept.assert_restorable();
-    kept.now_ms += 15 * MINUTE;
-    assert_eq!(kept.pause_ms("user ada"), 0);
-    assert_eq!(kept.fail("user ada"), 15 * MINUTE);
+    fixture.assert_restorable();
+    fixture.now_ms += 15 * MINUTE;
+    assert_eq!(fixture.backoff_ms("user ada"), 0);
+    assert_eq!(fixture.fail("user ada"), 15 * MINUTE);
 
-    kept.now_ms += 25 * 60 * MINUTE;
-    assert_eq!(kept.fail("user ada"), 0, "a day without guesses is enough");
-    kept.now_ms += 32 * 24 * 60 * MINUTE;
-    assert_eq!(kept.run(Op::Audit(AuditEvent::default())), Ok(()));
-    assert_eq!(*kept.console.throttle(), LoginThrottle::default());
-    kept.assert_restorable();
+    fixture.now_ms += 25 * 60 * MINUTE;
+    assert_eq!(
+        fixture.fail("user ada"),
+        0,
+        "the counter resets after a day"
+    );
+    fixture.now_ms += 32 * 24 * 60 * MINUTE;
+    assert_eq!(fixture.run(Op::Audit(AuditEvent::default())), Ok(()));
+    assert_eq!(*fixture.console.throttle(), LoginThrottle::default());
+    fixture.assert_restorable();
 }
 
 #[test]
-fn a_link_gives_no_password_to_users_without_one_except_for_root() {
-    let mut kept = Kept::default();
-    kept.add_user("app");
-    kept.add_user(ROOT_USER);
-    let refused = kept.create_link(1, false, "app");
-    assert_eq!(refused, Err(ConsoleError::NoPassword));
-    assert_eq!(kept.create_link(2, false, ROOT_USER), Ok(()));
-    assert_eq!(kept.use_link(2, ROOT_USER), Ok(()));
-    kept.assert_restorable();
+fn link_rejects_no_password_user_except_root() {
+    let mut fixture = Fixture::default();
+    fixture.add_user("app");
+    fixture.add_user(ROOT_USER);
+    let result = fixture.create_link(1, false, "app");
+    assert_eq!(result, Err(ConsoleError::NoPassword));
+    assert_eq!(fixture.create_link(2, false, ROOT_USER), Ok(()));
+    assert_eq!(fixture.use_link(2, ROOT_USER), Ok(()));
+    fixture.assert_restorable();
 }
 
 #[test]
-fn rows_of_earlier_versions_go_with_the_first_change_under_the_new_rules() {
+fn deletes_obsolete_rows_under_new_rules() {
     let old = ["console/account/ada", "console/session/00"];
     let later = "console/of a later version/1";
-    let mut kept = Kept::default();
+    let mut fixture = Fixture::default();
     for key in old.into_iter().chain([later]) {
-        kept.rows.insert(key.into(), Bytes::new());
-        assert!(kept.console.restore(key, &Bytes::new()));
+        fixture.rows.insert(key.into(), Bytes::new());
+        assert!(fixture.console.restore(key, &Bytes::new()));
     }
 
     let event = || Op::Audit(AuditEvent::default());
-    assert_eq!(kept.run_under(0, event()), Ok(()));
-    assert!(old.iter().all(|key| kept.rows.contains_key(*key)));
+    assert_eq!(fixture.run_under(0, event()), Ok(()));
+    assert!(old.iter().all(|key| fixture.rows.contains_key(*key)));
 
-    kept.assert_restorable();
-    assert_eq!(kept.run(event()), Ok(()));
-    assert!(!old.iter().any(|key| kept.rows.contains_key(*key)));
-    assert!(kept.rows.contains_key(later));
-    kept.assert_restorable();
+    fixture.assert_restorable();
+    assert_eq!(fixture.run(event()), Ok(()));
+    assert!(!old.iter().any(|key| fixture.rows.contains_key(*key)));
+    assert!(fixture.rows.contains_key(later));
+    fixture.assert_restorable();
 }

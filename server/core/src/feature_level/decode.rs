@@ -10,7 +10,7 @@ use crate::raft_log::Entry;
 
 /// Decodes a message that a member has encoded. Returns `None` if it is invalid, or has an unknown field at any depth.
 ///
-/// All builds encode canonically, so a message has lost a field exactly if it has become shorter.
+/// All builds encode canonically, so a field was dropped if and only if the re-encoded message is shorter.
 #[must_use]
 pub fn decode_exact<M: Message + Default>(bytes: &Bytes) -> Option<M> {
     let message = M::decode(bytes.clone()).ok()?;

@@ -1,8 +1,8 @@
 //! Feature level: the replicated number that gates new commands, fields, peer messages and file formats.
 //!
 //! Each build supports a range of levels. The cluster's level rises only when all members support the next one, and
-//! only after a waiting period or on request (`replica/upgrade.rs`). Until then, every member can return to its previous
-//! binary. A member that meets anything it does not know stops; it never skips it (`decode`).
+//! only after a waiting period or on request (`replica/upgrade.rs`). Until then, every member can be rolled back to its
+//! previous binary. A member that encounters unknown data stops instead of skipping it (`decode`).
 //!
 //! To add a feature: add a constant to [`FeatureLevel`], raise [`SupportedLevels::THIS_BUILD`], and return the constant
 //! from `required_level` for the new commands.
@@ -103,7 +103,7 @@ pub enum Unsupported {
 pub struct FeatureLevelState {
     /// Level of the cluster.
     pub level: FeatureLevel,
-    /// Higher level that all members support, and for how long they have been running with it, milliseconds.
+    /// Higher level that all members support, and how long they have supported it, in milliseconds.
     pub next: Option<(FeatureLevel, u64)>,
 }
 
@@ -161,7 +161,8 @@ impl FeatureLevelState {
         }
 
         let row = MetadataWrite::MetaPut(META_FEATURE_LEVEL.into(), update.encode_to_vec().into());
-        // During the waiting period a member may return to a build that predates this row, so it is not in the digest.
+        // During the waiting period a member may be rolled back to a build that predates this row, so it is not in the
+        // digest.
         if new.level > self.level {
             store.add_metadata_write(row)
         } else {

@@ -1,4 +1,4 @@
-//! Lease deadlines, sorted.
+//! Lease deadlines in expiration order.
 
 use std::collections::BTreeSet;
 

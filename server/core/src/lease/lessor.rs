@@ -17,7 +17,7 @@ pub type LeaseKeys = BTreeSet<Box<[u8]>>;
 #[derive(Debug, Default)]
 struct Lease {
     ttl_s: i64,
-    /// Checkpointed remaining TTL, seconds; 0 if there is none.
+    /// Checkpointed remaining TTL, in seconds; 0 if there is none.
     remaining_s: i64,
     /// Deadline on the leader's clock; `None` on other members.
     expires_ms: Option<u64>,
@@ -36,38 +36,40 @@ impl Lease {
         MetadataWrite::LeasePut(id, lease.encode_to_vec().into())
     }
 
-    /// Returns the lease with its remaining time; `None` on members that do not count it.
-    fn running(&self, id: LeaseId, now_ms: u64) -> Option<RunningLease<'_>> {
-        // A new leader adds an election timeout, which is no part of the TTL.
+    /// Returns the lease with its remaining TTL, or `None` if this member does not track deadlines.
+    fn active(&self, id: LeaseId, now_ms: u64) -> Option<ActiveLease<'_>> {
+        // A new leader adds an election timeout, which is not part of the TTL.
         let granted_ms = u64::try_from(self.ttl_s)
             .unwrap_or_default()
             .saturating_mul(1000);
-        Some(RunningLease {
+        Some(ActiveLease {
             id,
             granted_s: self.ttl_s,
-            left_ms: self.expires_ms?.saturating_sub(now_ms).min(granted_ms),
+            remaining_ms: self.expires_ms?.saturating_sub(now_ms).min(granted_ms),
             keys: &self.keys,
         })
     }
 
     /// Returns the TTL that a new leader grants: the checkpointed remainder, if there is one.
     fn initial_ttl_ms(&self) -> u64 {
-        let s = if self.remaining_s > 0 {
+        let ttl_s = if self.remaining_s > 0 {
             self.remaining_s
         } else {
             self.ttl_s
         };
-        u64::try_from(s).unwrap_or_default().saturating_mul(1000)
+        u64::try_from(ttl_s)
+            .unwrap_or_default()
+            .saturating_mul(1000)
     }
 }
 
-/// Lease whose time this member counts.
+/// Lease whose deadline this member tracks.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RunningLease<'a> {
+pub(super) struct ActiveLease<'a> {
     pub(super) id: LeaseId,
-    /// Granted TTL, seconds.
+    /// Granted TTL, in seconds.
     pub(super) granted_s: i64,
-    pub(super) left_ms: u64,
+    pub(super) remaining_ms: u64,
     pub(super) keys: &'a LeaseKeys,
 }
 
@@ -76,7 +78,7 @@ pub(super) struct RunningLease<'a> {
 pub enum RenewResult {
     /// The lease was renewed for its full TTL.
     Renewed {
-        /// TTL, seconds.
+        /// TTL, in seconds.
         ttl_s: i64,
         /// True if a checkpointed remainder must be cleared through the log, as the next leader would shorten the
         /// lease otherwise.
@@ -93,9 +95,9 @@ pub enum RenewResult {
 /// Remaining TTL, granted TTL and keys of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseTimeToLive {
-    /// Remaining TTL, seconds.
+    /// Remaining TTL, in seconds.
     pub remaining_s: i64,
-    /// Granted TTL, seconds.
+    /// Granted TTL, in seconds.
     pub granted_s: i64,
     /// Attached keys, if requested.
     pub keys: Vec<Box<[u8]>>,
@@ -140,19 +142,26 @@ impl Lessor {
 
     /// Returns the keys attached to a lease.
     pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
-        let keys = self.leases.get(&id).into_iter().flat_map(|l| &l.keys);
+        let keys = self
+            .leases
+            .get(&id)
+            .into_iter()
+            .flat_map(|lease| &lease.keys);
         keys.map(|key| &**key)
     }
 
     /// Returns the keys attached to any lease.
     pub fn all_keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.leases.values().flat_map(|l| &l.keys).map(|key| &**key)
+        self.leases
+            .values()
+            .flat_map(|lease| &lease.keys)
+            .map(|key| &**key)
     }
 
     /// Adds a lease and returns its effective TTL in seconds, with the metadata write to persist.
     ///
     /// # Errors
-    /// Returns an error if the id is 0 or in use, or if the TTL is too large.
+    /// Returns an error if the ID is 0 or in use, or if the TTL is too large.
     pub fn grant(
         &mut self,
         id: LeaseId,
@@ -194,7 +203,7 @@ impl Lessor {
         Ok((lease.keys, MetadataWrite::LeaseDelete(id)))
     }
 
-    /// Attaches a key to a lease. Does nothing if the lease does not exist, as for id 0.
+    /// Attaches a key to a lease. Does nothing if the lease does not exist, as for ID 0.
     pub fn attach(&mut self, id: LeaseId, key: &[u8]) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.keys.insert(key.into());
@@ -224,6 +233,7 @@ impl Lessor {
             return RenewResult::Unknown;
         };
         if lease.is_expiring || lease.expires_ms.is_some_and(|at| at <= now_ms) {
+            // Once the revocation is proposed, it may commit at any time, so a renewal must not be acknowledged.
             return RenewResult::Expiring;
         }
 
@@ -250,7 +260,7 @@ impl Lessor {
         now_ms: u64,
     ) -> Option<LeaseTimeToLive> {
         let lease = self.leases.get(&id)?;
-        let left_ms = lease
+        let remaining_ms = lease
             .expires_ms
             .map_or(u64::MAX, |at| at.saturating_sub(now_ms));
         let keys = if with_keys {
@@ -260,7 +270,7 @@ impl Lessor {
         };
 
         // Truncated to whole seconds, as in etcd.
-        let remaining_s = i64::try_from(left_ms / 1000)
+        let remaining_s = i64::try_from(remaining_ms / 1000)
             .unwrap_or(i64::MAX)
             .min(lease.ttl_s);
         Some(LeaseTimeToLive {
@@ -270,7 +280,7 @@ impl Lessor {
         })
     }
 
-    /// Returns all leases: on the leader sorted by deadline, on other members by id.
+    /// Returns all leases: on the leader sorted by deadline, on other members by ID.
     #[must_use]
     pub fn ids(&self) -> Vec<LeaseId> {
         if self.primary {
@@ -280,25 +290,25 @@ impl Lessor {
         }
     }
 
-    /// Returns all leases by id, if this member is the primary lessor.
-    pub(super) fn running(&self, now_ms: u64) -> impl Iterator<Item = RunningLease<'_>> {
+    /// Returns all leases by ID, if this member is the primary lessor.
+    pub(super) fn active(&self, now_ms: u64) -> impl Iterator<Item = ActiveLease<'_>> {
         let leases = self.leases.iter();
-        leases.filter_map(move |(id, lease)| lease.running(*id, now_ms))
+        leases.filter_map(move |(id, lease)| lease.active(*id, now_ms))
     }
 
     /// Returns one lease, if this member is the primary lessor.
-    pub(super) fn running_lease(&self, id: LeaseId, now_ms: u64) -> Option<RunningLease<'_>> {
-        self.leases.get(&id)?.running(id, now_ms)
+    pub(super) fn active_lease(&self, id: LeaseId, now_ms: u64) -> Option<ActiveLease<'_>> {
+        self.leases.get(&id)?.active(id, now_ms)
     }
 
     /// Returns all leases by deadline, if this member is the primary lessor.
-    pub(super) fn ending_first(&self, now_ms: u64) -> impl Iterator<Item = RunningLease<'_>> {
+    pub(super) fn active_by_deadline(&self, now_ms: u64) -> impl Iterator<Item = ActiveLease<'_>> {
         let ids = self.expiry.ordered();
-        ids.filter_map(move |id| self.running_lease(id, now_ms))
+        ids.filter_map(move |id| self.active_lease(id, now_ms))
     }
 
-    /// Starts lease expiry when this member becomes leader. Each lease gets its remaining TTL plus `extend_ms`, as no
-    /// member counted time between the two leaders and a lease must not expire early. (etcd: Promote)
+    /// Starts lease expiry when this member becomes leader. Each lease gets its remaining TTL plus `extend_ms`, because
+    /// clients could not renew during the election and a lease must not expire early. (etcd: Promote)
     pub fn promote(&mut self, now_ms: u64, extend_ms: u64) {
         self.primary = true;
         for id in self.leases.keys().copied().collect::<Vec<_>>() {
@@ -329,7 +339,7 @@ impl Lessor {
             if taken.len() == limit {
                 break;
             }
-            if let Some(lease) = self.leases.get_mut(&id).filter(|l| !l.is_expiring) {
+            if let Some(lease) = self.leases.get_mut(&id).filter(|lease| !lease.is_expiring) {
                 lease.is_expiring = true;
                 taken.push(id);
             }
@@ -348,20 +358,21 @@ impl Lessor {
         }
     }
 
-    /// Returns the remaining TTLs to checkpoint, in seconds: of leases that have lost `step_s` since the last checkpoint,
-    /// or two fifths if that is less. Clients renew after a third, so a short lease is only listed if nobody renews it.
+    /// Returns the remaining TTLs to checkpoint, in seconds. A lease is due once `step_s`, or two fifths of its
+    /// remaining TTL if that is less, has elapsed since the last checkpoint. Clients renew after a third of the TTL, so
+    /// a short lease is only checkpointed if it is abandoned.
     #[must_use]
     pub fn due_checkpoints(&self, now_ms: u64, step_s: u64, limit: usize) -> Vec<(LeaseId, i64)> {
-        let running = self.leases.iter().filter(|(_, l)| !l.is_expiring);
-        running
-            .filter_map(|(id, l)| {
-                let left_ms = l.expires_ms?.saturating_sub(now_ms);
+        let active = self.leases.iter().filter(|(_, lease)| !lease.is_expiring);
+        active
+            .filter_map(|(id, lease)| {
+                let remaining_ms = lease.expires_ms?.saturating_sub(now_ms);
                 // Rounded up, so that the next leader does not expire the lease early.
-                let left_s = i64::try_from(left_ms.div_ceil(1000)).ok()?;
-                let known_ms = l.initial_ttl_ms();
-                let is_due =
-                    known_ms.saturating_sub(left_ms) >= (known_ms / 5 * 2).min(step_s * 1000);
-                (left_s > 0 && is_due).then_some((*id, left_s))
+                let remaining_s = i64::try_from(remaining_ms.div_ceil(1000)).ok()?;
+                let checkpointed_ms = lease.initial_ttl_ms();
+                let is_due = checkpointed_ms.saturating_sub(remaining_ms)
+                    >= (checkpointed_ms / 5 * 2).min(step_s * 1000);
+                (remaining_s > 0 && is_due).then_some((*id, remaining_s))
             })
             .take(limit)
             .collect()
@@ -376,10 +387,10 @@ impl Lessor {
 
     /// Loads one lease from the state store.
     pub fn restore(&mut self, id: LeaseId, encoded: &[u8]) {
-        if let Ok(l) = leasepb::Lease::decode(encoded) {
+        if let Ok(stored) = leasepb::Lease::decode(encoded) {
             let lease = Lease {
-                ttl_s: l.ttl,
-                remaining_s: l.remaining_ttl,
+                ttl_s: stored.ttl,
+                remaining_s: stored.remaining_ttl,
                 ..Lease::default()
             };
             self.leases.insert(id, lease);

@@ -1,6 +1,8 @@
 //! Leases: keys that are deleted together unless a client keeps the lease alive. (etcd: server/lease/lessor.go)
 //!
-//! Only the leader expires leases. Time is passed in as milliseconds.
+//! The lease table is replicated, but deadlines exist only on the leader: renewals do not go through the log, and the
+//! leader proposes a revocation when a lease expires. It also checkpoints remaining TTLs, so that frequent elections
+//! cannot keep an abandoned lease alive. Start reading at [`Lessor`].
 
 mod expiry;
 mod lessor;
@@ -12,5 +14,5 @@ mod tests;
 pub use lessor::{LeaseKeys, LeaseTimeToLive, Lessor, RenewResult};
 pub use report::{LeaseReport, LeaseStatus};
 
-/// Maximum TTL that clients can request, seconds.
+/// Maximum TTL that clients can request, in seconds.
 pub const TTL_MAX_S: i64 = 9_000_000_000;

@@ -1,69 +1,70 @@
 //! Overview of the leases for administrators. Computed on the replica thread, so its size and time are limited.
 
-use super::lessor::{Lessor, RunningLease};
+use super::lessor::{ActiveLease, Lessor};
 use crate::types::LeaseId;
 
-/// Maximum number of leases in a report without ids.
+/// Maximum number of leases in a report without IDs.
 const LEASES_MAX: usize = 200;
-/// Maximum number of leases in a report with ids.
+/// Maximum number of leases in a report with IDs.
 const IDS_MAX: usize = 1000;
-/// Number of leases whose permissions are checked at most.
+/// Maximum number of leases whose permissions are checked.
 const CHECKED_MAX: usize = 5000;
-/// Number of keys that are named for each lease, and their maximum length, bytes.
+/// Maximum number of keys listed for each lease.
 const KEYS_MAX: usize = 3;
+/// Maximum length of a listed key, in bytes.
 const KEY_BYTES_MAX: usize = 256;
-/// Number of keys among which they are looked for.
-const KEYS_SEEN_MAX: usize = 64;
+/// Maximum number of keys scanned for each lease.
+const KEYS_SCANNED_MAX: usize = 64;
 
 /// Leases of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseReport {
-    /// Number of all leases.
+    /// Total number of leases.
     pub total: usize,
-    /// Number of those without a renewal for more than half of their TTL.
+    /// Number of leases that have not been renewed for more than half of their TTL.
     pub late: usize,
     /// Number of keys that are attached to any lease.
     pub keys: usize,
-    /// The requested leases, or those that end first.
+    /// The requested leases, or those that expire first.
     pub leases: Vec<LeaseStatus>,
     /// True if there may be more leases to list.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// One lease of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseStatus {
-    /// Id.
+    /// Lease ID.
     pub id: LeaseId,
-    /// Granted TTL, seconds.
+    /// Granted TTL, in seconds.
     pub granted_s: i64,
-    /// Remaining TTL, milliseconds.
+    /// Remaining TTL, in milliseconds.
     pub left_ms: u64,
-    /// True if nobody has renewed it for more than half of its TTL. Clients renew after a third.
+    /// True if the lease has not been renewed for more than half of its TTL. Clients renew after a third.
     pub is_late: bool,
     /// Number of attached keys.
     pub key_count: usize,
-    /// The first attached keys, without very long ones.
+    /// The first attached keys, excluding very long ones.
     pub keys: Vec<Box<[u8]>>,
 }
 
-impl RunningLease<'_> {
+impl ActiveLease<'_> {
     fn is_late(&self) -> bool {
         let granted_ms = u64::try_from(self.granted_s)
             .unwrap_or_default()
             .saturating_mul(1000);
-        self.left_ms < granted_ms / 2
+        self.remaining_ms < granted_ms / 2
     }
 }
 
-impl From<RunningLease<'_>> for LeaseStatus {
-    fn from(lease: RunningLease<'_>) -> Self {
-        let keys = lease.keys.iter().take(KEYS_SEEN_MAX);
+impl From<ActiveLease<'_>> for LeaseStatus {
+    fn from(lease: ActiveLease<'_>) -> Self {
+        let keys = lease.keys.iter().take(KEYS_SCANNED_MAX);
         let keys = keys.filter(|key| key.len() <= KEY_BYTES_MAX);
         Self {
             id: lease.id,
             granted_s: lease.granted_s,
-            left_ms: lease.left_ms,
+            left_ms: lease.remaining_ms,
             is_late: lease.is_late(),
             key_count: lease.keys.len(),
             keys: keys.take(KEYS_MAX).cloned().collect(),
@@ -72,8 +73,9 @@ impl From<RunningLease<'_>> for LeaseStatus {
 }
 
 impl Lessor {
-    /// Returns the leases with these ids, or without ids those that end first. Leases for which `may_read`, called with
-    /// id and number of keys, returns `false` are only counted. Members that are not the primary lessor know of no time, and return nothing.
+    /// Returns the leases in `ids`, or those that expire first if `ids` is `None`. `may_read` receives each lease's ID
+    /// and key count; leases that it rejects are counted but not listed. The report is empty unless this member is the
+    /// primary lessor.
     #[must_use]
     pub fn report(
         &self,
@@ -82,7 +84,7 @@ impl Lessor {
         may_read: impl Fn(LeaseId, usize) -> bool,
     ) -> LeaseReport {
         let mut report = LeaseReport::default();
-        for lease in self.running(now_ms) {
+        for lease in self.active(now_ms) {
             report.total += 1;
             report.late += usize::from(lease.is_late());
             report.keys += lease.keys.len();
@@ -90,17 +92,17 @@ impl Lessor {
 
         if let Some(ids) = ids {
             let found = ids.iter().take(IDS_MAX);
-            let found = found.filter_map(|id| self.running_lease(*id, now_ms));
+            let found = found.filter_map(|id| self.active_lease(*id, now_ms));
             let readable = found.filter(|lease| may_read(lease.id, lease.keys.len()));
             report.leases = readable.map(LeaseStatus::from).collect();
         } else {
-            let first = self.ending_first(now_ms).take(CHECKED_MAX);
+            let first = self.active_by_deadline(now_ms).take(CHECKED_MAX);
             let readable = first
                 .filter(|lease| may_read(lease.id, lease.keys.len()))
                 .take(LEASES_MAX);
             report.leases = readable.map(LeaseStatus::from).collect();
             let is_full = report.leases.len() == LEASES_MAX && report.total > LEASES_MAX;
-            report.is_cut = is_full || report.total > CHECKED_MAX;
+            report.is_truncated = is_full || report.total > CHECKED_MAX;
         }
 
         report

@@ -13,7 +13,7 @@ fn leader() -> Lessor {
 }
 
 #[test]
-fn grants_are_checked_and_raised_to_the_minimum() {
+fn grant_validates_id_and_ttl() {
     let mut l = leader();
     assert_eq!(l.grant(LeaseId(0), 10, 0).err(), Some(Error::LeaseNotFound));
     assert_eq!(
@@ -25,7 +25,7 @@ fn grants_are_checked_and_raised_to_the_minimum() {
 }
 
 #[test]
-fn a_lease_ends_when_its_time_is_up_and_is_proposed_once() {
+fn expired_lease_is_proposed_once() {
     let mut l = leader();
     l.grant(ID, 10, 1000).expect("fresh id");
     assert!(l.take_expired(10_999, 10).is_empty());
@@ -54,20 +54,20 @@ fn renewal_counts_from_now() {
 }
 
 #[test]
-fn a_new_leader_goes_on_from_the_checkpoint_and_adds_an_election() {
+fn new_leader_resumes_from_checkpoint() {
     let mut l = leader();
     l.grant(ID, 600, 0).expect("fresh id");
     assert_eq!(l.due_checkpoints(100_000, 60, 10), [(ID, 500)]);
     assert!(l.checkpoint(ID, 500).is_some());
     assert!(
         l.due_checkpoints(100_000, 60, 10).is_empty(),
-        "nothing newer to tell"
+        "checkpoint is up to date"
     );
 
     l.demote();
     assert!(
         l.take_expired(u64::MAX, 10).is_empty(),
-        "only a leader counts"
+        "only the leader expires leases"
     );
     assert_eq!(l.renew(ID, 0), RenewResult::NotPrimary);
 
@@ -83,7 +83,7 @@ fn a_new_leader_goes_on_from_the_checkpoint_and_adds_an_election() {
 }
 
 #[test]
-fn an_abandoned_lease_ends_although_leaders_change_all_the_time() {
+fn abandoned_lease_expires_despite_leader_changes() {
     for (renews, leaders) in [(true, 20), (false, 3)] {
         let mut l = leader();
         l.grant(ID, 30, 0).expect("fresh id");
@@ -92,7 +92,7 @@ fn an_abandoned_lease_ends_although_leaders_change_all_the_time() {
         while l.take_expired(now_ms, 10).is_empty() && count < 20 {
             now_ms += 5000;
             for (id, left_s) in l.due_checkpoints(now_ms, 60, 10) {
-                assert!(!renews, "only of leases that nobody renews");
+                assert!(!renews, "renewed leases are not checkpointed");
                 l.checkpoint(id, left_s);
             }
 
@@ -111,7 +111,7 @@ fn an_abandoned_lease_ends_although_leaders_change_all_the_time() {
 }
 
 #[test]
-fn a_report_has_the_leases_that_end_first_and_counts_all() {
+fn report_lists_leases_by_deadline() {
     let mut l = leader();
     for number in 1..=300 {
         l.grant(LeaseId(number), 1000 - number, 0)
@@ -128,7 +128,7 @@ fn a_report_has_the_leases_that_end_first_and_counts_all() {
     let may_read = |id, _| id != LeaseId(299);
     let report = l.report(None, 400_000, may_read);
     assert_eq!((report.total, report.late, report.keys), (300, 99, 7));
-    assert_eq!((report.leases.len(), report.is_cut), (200, true));
+    assert_eq!((report.leases.len(), report.is_truncated), (200, true));
 
     let first = &report.leases[0];
     assert_eq!((first.id, first.left_ms), (LeaseId(298), 302_000));
@@ -136,13 +136,13 @@ fn a_report_has_the_leases_that_end_first_and_counts_all() {
     assert_eq!((first.key_count, first.keys.len()), (5, 3), "{first:?}");
 
     let ids = [299, 300, 999].map(LeaseId);
-    let asked = l.report(Some(&ids), 400_000, may_read);
-    let [renewed] = &asked.leases[..] else {
-        panic!("{asked:?}")
+    let by_id = l.report(Some(&ids), 400_000, may_read);
+    let [renewed] = &by_id.leases[..] else {
+        panic!("{by_id:?}")
     };
 
     assert_eq!((renewed.id, renewed.left_ms), (LeaseId(300), 700_000));
-    assert!(!renewed.is_late && !asked.is_cut);
+    assert!(!renewed.is_late && !by_id.is_truncated);
     l.demote();
     assert_eq!(l.report(None, 0, may_read).total, 0);
 }

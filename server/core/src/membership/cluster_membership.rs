@@ -13,14 +13,14 @@ use crate::types::MemberId;
 
 /// Prefix of the meta keys of members. The value is an encoded `etcdserverpb.Member`.
 const META_MEMBER: &str = "member/";
-/// Prefix of the meta keys of removed members, whose ids are never reused. The value is empty.
+/// Prefix of the meta keys of removed members, whose IDs are never reused. The value is empty.
 const META_REMOVED: &str = "removed/";
 /// Prefix of the meta keys of learners to promote once they have caught up. The value is empty.
 const META_PROMOTE: &str = "promote/";
 /// Prefix of the meta keys of incarnations. The value is an 8-byte big-endian number.
 const META_INCARNATION: &str = "incarnation/";
 
-/// Members of the cluster, by id, and the ids of removed members (etcd: `RaftCluster`).
+/// Members of the cluster, by ID, and the IDs of removed members (etcd: `RaftCluster`).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterMembership {
     members: BTreeMap<MemberId, pb::Member>,
@@ -40,24 +40,24 @@ impl ClusterMembership {
         }
     }
 
-    /// Returns the members, sorted by id.
+    /// Returns the members, sorted by ID.
     pub fn iter(&self) -> impl Iterator<Item = &pb::Member> {
         self.members.values()
     }
 
-    /// Returns a copy of all members, sorted by id.
+    /// Returns a copy of all members, sorted by ID.
     #[must_use]
     pub fn list(&self) -> Vec<pb::Member> {
         self.members.values().cloned().collect()
     }
 
-    /// Returns a member.
+    /// Looks up a member by ID.
     #[must_use]
     pub fn get(&self, id: MemberId) -> Option<&pb::Member> {
         self.members.get(&id)
     }
 
-    /// Returns the incarnation that a member has published. It had durable data when it did so.
+    /// Returns the incarnation that a member has published. Its presence proves that the member once had durable data.
     #[must_use]
     pub fn incarnation(&self, id: MemberId) -> Option<u64> {
         self.incarnations.get(&id).copied()
@@ -84,13 +84,13 @@ impl ClusterMembership {
         self.pending_promotions.iter().copied()
     }
 
-    /// Returns `true` if the member was removed. Its id is never reused.
+    /// Returns `true` if the member was removed. Its ID is never reused.
     #[must_use]
     pub fn is_removed(&self, id: MemberId) -> bool {
         self.removed.contains(&id)
     }
 
-    /// Returns the ids of removed members, which are never reused.
+    /// Returns the IDs of removed members, which are never reused.
     #[must_use]
     pub fn removed(&self) -> &BTreeSet<MemberId> {
         &self.removed
@@ -150,12 +150,11 @@ impl ClusterMembership {
         false
     }
 
-    /// Applies a change of voters and learners, completely or not at all. Appends the metadata writes to persist to
-    /// `writes`.
+    /// Applies a change of voters and learners atomically. Appends the metadata writes to persist to `writes`.
     ///
     /// # Errors
-    /// Returns an error if the change is invalid. Every member decides the same, and raft must not apply the change
-    /// either.
+    /// Returns an error if the change is invalid. Every member reaches the same result, and the change must then not be
+    /// passed to Raft either.
     pub fn apply_change(
         &mut self,
         change: &kvorumpb::MemberChange,
@@ -187,7 +186,7 @@ impl ClusterMembership {
             Some(Op::AddLearner(new)) => self.add(new, true, writes),
             Some(Op::Remove(id)) => self.remove(MemberId(*id), writes),
             Some(Op::Promote(id)) => self.promote(MemberId(*id), writes),
-            // A kind of change that only later versions know.
+            // An operation added in a later version.
             None => Err(Error::MemberNotFound),
         }
     }
@@ -299,7 +298,7 @@ impl ClusterMembership {
         writes: &mut Vec<MetadataWrite>,
     ) {
         let id = MemberId(attributes.member_id);
-        // First entry of a data directory whose initial state has no member list yet, as older versions wrote it.
+        // Older versions wrote an initial state without a member list. There, the first publish creates the member.
         if self.members.is_empty() && !self.is_removed(id) {
             let member = pb::Member {
                 id: attributes.member_id,

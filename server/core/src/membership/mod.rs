@@ -3,7 +3,7 @@
 //!
 //! A change is checked three times: by the member that receives the request, with its connections
 //! (`check_connections`); by the leader before the proposal, with the replication progress (`reconfig_check`); and by
-//! every member when it is applied, with replicated state only (`ClusterMembership::change`).
+//! every member when it is applied, with replicated state only (`ClusterMembership::apply_change`).
 
 mod cluster_membership;
 mod connectivity;

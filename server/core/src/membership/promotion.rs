@@ -6,11 +6,11 @@ use super::cluster_membership::ClusterMembership;
 use super::reconfig_check::{ReconfigContext, check};
 use crate::types::Index;
 
-/// Number of entries that a learner may lack when it is promoted. Under load, the newest entries are always in flight.
+/// Maximum number of entries by which a learner may lag when it is promoted. Under load, some are always in flight.
 const LAG_ENTRIES: u64 = 1000;
 
-/// Returns the next promotion that the leader should propose: of a learner that is to be promoted, has started, is
-/// connected, and has all but the newest entries.
+/// Returns the next promotion for the leader to propose. A learner is eligible if it is marked for promotion, has
+/// started, is connected, and lags by at most `LAG_ENTRIES`.
 #[must_use]
 pub fn next_promotion(
     members: &ClusterMembership,

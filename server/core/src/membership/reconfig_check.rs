@@ -12,28 +12,28 @@ use crate::types::{Index, MemberId};
 /// Connectivity and replication progress used by the checks.
 #[derive(Clone, Debug, Default)]
 pub struct ReconfigContext {
-    /// True if changes that could cost the quorum are rejected.
+    /// True if changes that could lose the quorum are rejected.
     pub strict: bool,
     /// Maximum number of learners.
     pub learners_max: usize,
     /// Member that runs the check.
     pub id: MemberId,
-    /// Members that have been connected to it for some time without interruption.
+    /// Peers that have been connected without interruption for some time.
     pub stable: BTreeSet<MemberId>,
-    /// Members that are connected to it.
+    /// Peers that are currently connected.
     pub connected: BTreeSet<MemberId>,
     /// On the leader: index of the last entry that each member, including the leader, is known to have.
     pub matched: BTreeMap<MemberId, Index>,
 }
 
-/// Part of the leader's log that a learner needs for its promotion, tenths.
+/// Fraction of the leader's log that a learner must have to be promoted, in tenths.
 const READY_TENTHS: u64 = 9;
 
-/// Checks a change on the member that receives the request. As in etcd, its own connections count, since a new leader
-/// does not know long enough which members are connected.
+/// Checks a change on the member that receives the request. As in etcd, this uses that member's own connections,
+/// because a new leader has not observed its peers for long enough.
 ///
 /// # Errors
-/// Returns an error if the change could cost the quorum.
+/// Returns an error if the change could lose the quorum.
 pub fn check_connections(
     members: &ClusterMembership,
     change: &kvorumpb::MemberChange,
@@ -58,7 +58,7 @@ pub fn check_connections(
 /// Checks a change on the leader before it is proposed.
 ///
 /// # Errors
-/// Returns an error if the change is invalid or could cost the quorum.
+/// Returns an error if the change is invalid or could lose the quorum.
 pub fn check(
     members: &ClusterMembership,
     change: &kvorumpb::MemberChange,
@@ -76,7 +76,7 @@ pub fn check(
         }
 
         after.apply_op(op, &mut unused_writes)?;
-        // Learners that are promoted automatically do not count towards the limit.
+        // Learners that are promoted automatically do not count toward the limit.
         let is_new_learner = matches!(op, Some(Op::AddLearner(new)) if !new.promote);
         if is_new_learner && after.permanent_learners().count() > context.learners_max {
             return Err(Error::TooManyLearners);
@@ -93,7 +93,7 @@ const fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Returns the number of voters and the number of started ones, which have published their name. Leaves out the member
+/// Returns the number of voters and how many of them have started, that is, published their name. Excludes the member
 /// `without`.
 fn count_started(members: &ClusterMembership, without: Option<MemberId>) -> (usize, usize) {
     let rest = members.voters().filter(|m| Some(MemberId(m.id)) != without);
@@ -149,7 +149,7 @@ impl ReconfigContext {
         self.check_started_without(members, id)?;
         let is_learner = members.get(id).is_some_and(|m| m.is_learner);
 
-        // A disconnected member does not contribute to the quorum now either.
+        // Removing a disconnected member is safe, because it does not contribute to the quorum anyway.
         let is_disconnected = id != self.id && !self.connected.contains(&id);
         if !self.strict || is_learner || is_disconnected {
             return Ok(());

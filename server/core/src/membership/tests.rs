@@ -51,20 +51,20 @@ fn new(id: u64) -> NewMember {
     }
 }
 
-/// Context of a leader with id 1 that has long been connected to these members.
-fn known(steady: &[u64]) -> ReconfigContext {
-    let steady: BTreeSet<_> = steady.iter().map(|id| MemberId(*id)).collect();
+/// Context of a leader with ID 1 that has long been connected to these members.
+fn leader_context(stable: &[u64]) -> ReconfigContext {
+    let stable: BTreeSet<_> = stable.iter().map(|id| MemberId(*id)).collect();
     ReconfigContext {
         strict: true,
         learners_max: 1,
         id: MemberId(1),
-        connected: steady.clone(),
-        matched: steady
+        connected: stable.clone(),
+        matched: stable
             .iter()
             .chain([&MemberId(1)])
             .map(|id| (*id, Index(100)))
             .collect(),
-        stable: steady,
+        stable: stable,
     }
 }
 
@@ -72,25 +72,22 @@ fn known(steady: &[u64]) -> ReconfigContext {
 fn check(
     members: &ClusterMembership,
     change: &MemberChange,
-    known: &ReconfigContext,
+    leader_context: &ReconfigContext,
 ) -> Result<(), Error> {
-    check_connections(members, change, known)?;
-    super::check(members, change, known)
+    check_connections(members, change, leader_context)?;
+    super::check(members, change, leader_context)
 }
 
-fn applied(
-    members: &mut ClusterMembership,
-    ops: impl IntoIterator<Item = Op>,
-) -> Result<(), Error> {
+fn apply(members: &mut ClusterMembership, ops: impl IntoIterator<Item = Op>) -> Result<(), Error> {
     members
         .apply_change(&change(ops), &mut Vec::new())
         .map(drop)
 }
 
 #[test]
-fn adding_a_voter_needs_enough_started_and_connected_ones() {
+fn add_voter_requires_started_and_connected_quorum() {
     // Started members, voters, connected peers of the leader, expected result: etcd's test table for these rules.
-    for (started, voters, steady, verdict) in [
+    for (started, voters, stable, expected) in [
         (1, 1, &[][..], Ok(())),
         (2, 2, &[2], Ok(())),
         (1, 2, &[], Err(Error::NotEnoughStarted)),
@@ -101,37 +98,44 @@ fn adding_a_voter_needs_enough_started_and_connected_ones() {
         (2, 2, &[], Err(Error::Unhealthy)),
     ] {
         let members = cluster(started, voters);
-        let verdict_found = check(&members, &change([Op::Add(new(9))]), &known(steady));
-        assert_eq!(verdict_found, verdict, "{started} of {voters}, {steady:?}");
-        let lax = ReconfigContext {
+        let result = check(
+            &members,
+            &change([Op::Add(new(9))]),
+            &leader_context(stable),
+        );
+        assert_eq!(result, expected, "{started} of {voters}, {stable:?}");
+        let non_strict = ReconfigContext {
             strict: false,
-            ..known(steady)
+            ..leader_context(stable)
         };
-        assert_eq!(check(&members, &change([Op::Add(new(9))]), &lax), Ok(()));
+        assert_eq!(
+            check(&members, &change([Op::Add(new(9))]), &non_strict),
+            Ok(())
+        );
     }
 }
 
 #[test]
-fn a_learner_needs_connections_and_room() {
+fn add_learner_checks_connections_and_limit() {
     let mut members = cluster(3, 3);
     let add = |id| change([Op::AddLearner(new(id))]);
-    assert_eq!(check(&members, &add(9), &known(&[2, 3])), Ok(()));
+    assert_eq!(check(&members, &add(9), &leader_context(&[2, 3])), Ok(()));
     assert_eq!(
-        check(&members, &add(9), &known(&[2])),
+        check(&members, &add(9), &leader_context(&[2])),
         Err(Error::Unhealthy)
     );
 
-    applied(&mut members, [Op::AddLearner(new(9))]).expect("allowed");
-    let full = check(&members, &add(10), &known(&[2, 3]));
+    apply(&mut members, [Op::AddLearner(new(9))]).expect("allowed");
+    let full = check(&members, &add(10), &leader_context(&[2, 3]));
     assert_eq!(full, Err(Error::TooManyLearners));
 
-    let exists = check(&members, &add(9), &known(&[2, 3]));
+    let exists = check(&members, &add(9), &leader_context(&[2, 3]));
     assert_eq!(exists, Err(Error::MemberExists));
 }
 
 #[test]
-fn removing_a_voter_needs_a_quorum_of_the_rest() {
-    for (started, voters, steady, id, verdict) in [
+fn remove_voter_requires_remaining_quorum() {
+    for (started, voters, stable, id, expected) in [
         (1, 1, &[][..], 1, Err(Error::NotEnoughStarted)),
         (1, 1, &[], 5, Err(Error::MemberNotFound)),
         (1, 2, &[], 2, Ok(())),
@@ -146,36 +150,39 @@ fn removing_a_voter_needs_a_quorum_of_the_rest() {
         (3, 5, &[2, 3], 3, Err(Error::NotEnoughStarted)),
     ] {
         let members = cluster(started, voters);
-        let verdict_found = check(&members, &change([Op::Remove(id)]), &known(steady));
-        assert_eq!(verdict_found, verdict, "{started}/{voters} - {id}");
+        let result = check(&members, &change([Op::Remove(id)]), &leader_context(stable));
+        assert_eq!(result, expected, "{started}/{voters} - {id}");
     }
 }
 
 #[test]
-fn the_last_voter_stays_even_where_nothing_is_checked() {
+fn last_voter_cannot_be_removed() {
     let mut members = cluster(1, 1);
-    applied(&mut members, [Op::AddLearner(new(2))]).expect("allowed");
-    let lax = ReconfigContext::default();
+    apply(&mut members, [Op::AddLearner(new(2))]).expect("allowed");
+    let non_strict = ReconfigContext::default();
     let remove = change([Op::Remove(1)]);
-    assert_eq!(check(&members, &remove, &lax), Err(Error::NotEnoughStarted));
+    assert_eq!(
+        check(&members, &remove, &non_strict),
+        Err(Error::NotEnoughStarted)
+    );
     let before = members.clone();
-    let refused = applied(&mut members, [Op::Remove(1)]);
-    assert_eq!(refused, Err(Error::NotEnoughStarted));
-    assert_eq!(members, before, "all or nothing");
+    let result = apply(&mut members, [Op::Remove(1)]);
+    assert_eq!(result, Err(Error::NotEnoughStarted));
+    assert_eq!(members, before, "a rejected change has no effect");
 }
 
 #[test]
-fn only_a_learner_that_has_caught_up_is_promoted() {
+fn promote_requires_caught_up_learner() {
     let mut members = cluster(3, 3);
-    applied(&mut members, [Op::AddLearner(new(4))]).expect("allowed");
+    apply(&mut members, [Op::AddLearner(new(4))]).expect("allowed");
     let promote = |id| change([Op::Promote(id)]);
     let at = |matched| {
-        let mut known = known(&[2, 3, 4]);
-        known.matched.insert(MemberId(4), Index(matched));
-        known
+        let mut context = leader_context(&[2, 3, 4]);
+        context.matched.insert(MemberId(4), Index(matched));
+        context
     };
 
-    for (id, matched, verdict) in [
+    for (id, matched, expected) in [
         (4, 100, Ok(())),
         (4, 90, Ok(())),
         (4, 89, Err(Error::LearnerNotReady)),
@@ -183,19 +190,23 @@ fn only_a_learner_that_has_caught_up_is_promoted() {
         (1, 100, Err(Error::MemberNotLearner)),
         (9, 100, Err(Error::MemberNotFound)),
     ] {
-        assert_eq!(check(&members, &promote(id), &at(matched)), verdict, "{id}");
+        assert_eq!(
+            check(&members, &promote(id), &at(matched)),
+            expected,
+            "{id}"
+        );
     }
 
-    applied(&mut members, [Op::Promote(4)]).expect("allowed");
-    let again = applied(&mut members, [Op::Promote(4)]);
+    apply(&mut members, [Op::Promote(4)]).expect("allowed");
+    let again = apply(&mut members, [Op::Promote(4)]);
     assert_eq!(again, Err(Error::MemberNotLearner));
     assert_eq!(members.voters().count(), 4);
 }
 
 #[test]
-fn invalid_changes_have_etcds_errors() {
+fn invalid_changes_return_etcd_errors() {
     let mut members = cluster(2, 2);
-    applied(&mut members, [Op::Remove(2)]).expect("allowed");
+    apply(&mut members, [Op::Remove(2)]).expect("allowed");
     let same_url = NewMember {
         peer_urls: vec![url(1)],
         ..new(3)
@@ -205,7 +216,7 @@ fn invalid_changes_have_etcds_errors() {
         ..new(3)
     };
 
-    for (op, refusal) in [
+    for (op, expected) in [
         (Op::Add(new(1)), Error::MemberExists),
         (Op::Add(new(2)), Error::MemberNotFound),
         (Op::AddLearner(same_url), Error::PeerUrlExists),
@@ -215,8 +226,8 @@ fn invalid_changes_have_etcds_errors() {
         (Op::Promote(2), Error::MemberNotFound),
         (Op::Promote(1), Error::MemberNotLearner),
     ] {
-        let refused = applied(&mut members, [op.clone()]);
-        assert_eq!(refused, Err(refusal), "{op:?}");
+        let result = apply(&mut members, [op.clone()]);
+        assert_eq!(result, Err(expected), "{op:?}");
     }
 
     let unknown_kind = MemberChange {
@@ -233,7 +244,7 @@ fn invalid_changes_have_etcds_errors() {
 }
 
 #[test]
-fn a_dead_member_is_replaced_at_its_own_address_in_one_change() {
+fn replaces_member_with_same_url() {
     let mut members = cluster(3, 3);
     let replacement = NewMember {
         id: 30,
@@ -241,7 +252,7 @@ fn a_dead_member_is_replaced_at_its_own_address_in_one_change() {
         promote: true,
     };
     let replace = change([Op::Remove(3), Op::AddLearner(replacement)]);
-    assert_eq!(check(&members, &replace, &known(&[2])), Ok(()));
+    assert_eq!(check(&members, &replace, &leader_context(&[2])), Ok(()));
 
     let mut writes = Vec::new();
     members
@@ -255,36 +266,36 @@ fn a_dead_member_is_replaced_at_its_own_address_in_one_change() {
         [MemberId(30)]
     );
 
-    // Repeated: the old member is gone.
+    // A retry fails, because the old member no longer exists.
     let again = members.apply_change(&replace, &mut Vec::new());
     assert_eq!(again, Err(Error::MemberNotFound));
 
     // A voter that the quorum needs cannot be replaced by a learner.
     let needed = change([Op::Remove(2), Op::AddLearner(new(20))]);
     assert_eq!(
-        check(&cluster(3, 3), &needed, &known(&[2])),
+        check(&cluster(3, 3), &needed, &leader_context(&[2])),
         Err(Error::Unhealthy)
     );
 }
 
 #[test]
-fn the_member_list_is_restored_from_its_writes() {
+fn restores_from_metadata_writes() {
     let mut members = ClusterMembership::default();
     let mut writes = ClusterMembership::initial([member(1, "a", false), member(2, "b", false)])
         .to_metadata_writes();
-    for note in &writes {
-        let MetadataWrite::MetaPut(key, value) = note else {
-            unreachable!("founders delete nothing")
+    for write in &writes {
+        let MetadataWrite::MetaPut(key, value) = write else {
+            unreachable!("expected only puts")
         };
         assert!(members.restore(key, value));
     }
 
-    let wish = NewMember {
+    let promoted = NewMember {
         promote: true,
         ..new(4)
     };
     let steps = [
-        change([Op::Add(new(3)), Op::AddLearner(wish)]),
+        change([Op::Add(new(3)), Op::AddLearner(promoted)]),
         change([Op::Remove(2)]),
     ];
     for step in &steps {
@@ -297,29 +308,29 @@ fn the_member_list_is_restored_from_its_writes() {
     };
     members.update(&update, &mut writes).expect("allowed");
 
-    let told = PublishMember {
+    let attributes = PublishMember {
         member_id: 4,
         name: "d".into(),
         client_urls: vec!["https://d:2379".into()],
         ..Default::default()
     };
-    members.publish(&told, &mut writes);
+    members.publish(&attributes, &mut writes);
 
-    let mut kept: BTreeMap<String, bytes::Bytes> = BTreeMap::new();
-    for note in writes {
-        match note {
+    let mut stored: BTreeMap<String, bytes::Bytes> = BTreeMap::new();
+    for write in writes {
+        match write {
             MetadataWrite::MetaPut(key, value) => {
-                kept.insert(key, value);
+                stored.insert(key, value);
             }
             MetadataWrite::MetaDelete(key) => {
-                kept.remove(&key).expect("was put before");
+                stored.remove(&key).expect("deleted row exists");
             }
             other => panic!("{other:?}"),
         }
     }
 
     let mut restored = ClusterMembership::default();
-    for (key, value) in &kept {
+    for (key, value) in &stored {
         assert!(restored.restore(key, value), "{key}");
     }
 
@@ -328,7 +339,7 @@ fn the_member_list_is_restored_from_its_writes() {
     let mut again = ClusterMembership::default();
     for row in restored.to_metadata_writes() {
         let MetadataWrite::MetaPut(key, value) = row else {
-            unreachable!("rows are put")
+            unreachable!("expected only puts")
         };
         again.restore(&key, &value);
     }
@@ -337,7 +348,7 @@ fn the_member_list_is_restored_from_its_writes() {
 }
 
 #[test]
-fn an_update_touches_only_the_peer_urls_of_a_member() {
+fn update_changes_only_peer_urls() {
     let mut members = cluster(2, 2);
     let update = |member_id, url: &str| MemberUpdate {
         member_id,
@@ -347,75 +358,75 @@ fn an_update_touches_only_the_peer_urls_of_a_member() {
     assert_eq!(try_update(9, "http://x:1"), Err(Error::MemberNotFound));
     assert_eq!(try_update(2, &url(1)), Err(Error::PeerUrlExists));
 
-    // A member's own URL is no conflict.
+    // A member's own URL does not conflict.
     assert!(try_update(2, &url(2)).is_ok());
     assert!(try_update(2, "http://x:1").is_ok());
 
-    let changed = members.get(MemberId(2)).expect("is a member");
+    let changed = members.get(MemberId(2)).expect("member exists");
     assert_eq!(changed.peer_ur_ls, ["http://x:1"]);
     assert_eq!(changed.name, "m");
 }
 
 #[test]
-fn only_members_are_heard_when_they_publish() {
+fn publish_ignores_non_members() {
     let mut members = cluster(1, 2);
-    applied(&mut members, [Op::Remove(2)]).expect("allowed");
-    let told = |member_id| PublishMember {
+    apply(&mut members, [Op::Remove(2)]).expect("allowed");
+    let attributes = |member_id| PublishMember {
         member_id,
         name: "ghost".into(),
         ..Default::default()
     };
 
     let mut writes = Vec::new();
-    members.publish(&told(2), &mut writes);
-    members.publish(&told(3), &mut writes);
+    members.publish(&attributes(2), &mut writes);
+    members.publish(&attributes(3), &mut writes);
     assert!(writes.is_empty());
     assert_eq!(members.list().len(), 1);
 
     // A voter cannot request a promotion.
-    let wish = PublishMember {
+    let promoted = PublishMember {
         promote: true,
-        ..told(1)
+        ..attributes(1)
     };
-    members.publish(&wish, &mut writes);
+    members.publish(&promoted, &mut writes);
     assert_eq!(members.pending_promotions().count(), 0);
 }
 
 #[test]
-fn a_learner_is_promoted_automatically_only_on_request() {
+fn auto_promotes_only_on_request() {
     let mut members = cluster(3, 3);
-    applied(&mut members, [Op::AddLearner(new(4))]).expect("allowed");
-    let mut known = known(&[2, 3, 4]);
-    let tell = |members: &mut ClusterMembership, promote| {
-        let told = PublishMember {
+    apply(&mut members, [Op::AddLearner(new(4))]).expect("allowed");
+    let mut context = leader_context(&[2, 3, 4]);
+    let publish = |members: &mut ClusterMembership, promote| {
+        let attributes = PublishMember {
             member_id: 4,
             name: "d".into(),
             promote,
             ..Default::default()
         };
-        members.publish(&told, &mut Vec::new());
+        members.publish(&attributes, &mut Vec::new());
     };
-    tell(&mut members, false);
-    assert_eq!(next_promotion(&members, &known, Index(100)), None);
+    publish(&mut members, false);
+    assert_eq!(next_promotion(&members, &context, Index(100)), None);
 
-    tell(&mut members, true);
-    let due = next_promotion(&members, &known, Index(100)).expect("caught up");
+    publish(&mut members, true);
+    let due = next_promotion(&members, &context, Index(100)).expect("caught up");
     assert_eq!(due.ops, change([Op::Promote(4)]).ops);
 
     // Too far behind, or disconnected.
-    known.matched.insert(MemberId(1), Index(5000));
-    known.matched.insert(MemberId(4), Index(3999));
-    assert_eq!(next_promotion(&members, &known, Index(5000)), None);
+    context.matched.insert(MemberId(1), Index(5000));
+    context.matched.insert(MemberId(4), Index(3999));
+    assert_eq!(next_promotion(&members, &context, Index(5000)), None);
 
-    known.matched.insert(MemberId(4), Index(4600));
-    assert!(next_promotion(&members, &known, Index(5000)).is_some());
-    known.connected.remove(&MemberId(4));
-    assert_eq!(next_promotion(&members, &known, Index(5000)), None);
+    context.matched.insert(MemberId(4), Index(4600));
+    assert!(next_promotion(&members, &context, Index(5000)).is_some());
+    context.connected.remove(&MemberId(4));
+    assert_eq!(next_promotion(&members, &context, Index(5000)), None);
 }
 
 #[test]
-fn the_cluster_version_is_the_lowest_and_never_falls() {
-    for (current, members, decided) in [
+fn cluster_version_is_minimum_and_never_decreases() {
+    for (current, members, expected) in [
         (None, &[Some("3.6.14"), Some("3.6.2")][..], Some("3.6.0")),
         (None, &[Some("3.6.14"), None], Some(MIN_CLUSTER_VERSION)),
         (Some("3.0.0"), &[Some("3.6.14"), None], None),
@@ -433,13 +444,13 @@ fn the_cluster_version_is_the_lowest_and_never_falls() {
         (Some("3.7.0"), &[Some("3.6.14")], None),
         (None, &[Some("nonsense")], Some(MIN_CLUSTER_VERSION)),
     ] {
-        let found = next_cluster_version(current, members.iter().copied());
-        assert_eq!(found.as_deref(), decided, "{current:?} {members:?}");
+        let result = next_cluster_version(current, members.iter().copied());
+        assert_eq!(result.as_deref(), expected, "{current:?} {members:?}");
     }
 }
 
 #[test]
-fn contact_counts_from_its_beginning_and_ends_with_silence() {
+fn connectivity_resets_after_idle_timeout() {
     let mut contacts = PeerConnectivity::new(1000);
     let id = MemberId(2);
     contacts.record_message(id, 0);
@@ -447,13 +458,13 @@ fn contact_counts_from_its_beginning_and_ends_with_silence() {
     assert!(contacts.connected_for(1800, 1800).contains(&id));
     assert!(
         contacts.connected_for(1901, 0).is_empty(),
-        "silent for too long"
+        "idle for too long"
     );
 
     contacts.record_message(id, 3000);
     assert!(
         contacts.connected_for(3500, 1000).is_empty(),
-        "a new beginning"
+        "the duration restarts after a gap"
     );
 
     contacts.record_connected(id, 3600);
@@ -465,7 +476,7 @@ fn contact_counts_from_its_beginning_and_ends_with_silence() {
 }
 
 #[test]
-fn peer_urls_are_read_as_etcd_reads_them() {
+fn parses_peer_urls_like_etcd() {
     let good = [
         ("http://localhost:2380", "http://localhost:2380"),
         (" HTTPS://a.example:1 ", "https://a.example:1"),
@@ -473,8 +484,12 @@ fn peer_urls_are_read_as_etcd_reads_them() {
         ("unix://a:1", "unix://a:1"),
         ("http://a:0", "http://a:0"),
     ];
-    for (given, kept) in good {
-        assert_eq!(peer_urls(&[given.into()]), Ok(vec![kept.into()]), "{given}");
+    for (input, stored) in good {
+        assert_eq!(
+            peer_urls(&[input.into()]),
+            Ok(vec![stored.into()]),
+            "{input}"
+        );
     }
 
     for bad in [
@@ -519,7 +534,7 @@ fn peer_urls_are_read_as_etcd_reads_them() {
         ("http://10.0.0.1:1", false),
         ("http://a.example:1", false),
     ] {
-        let parsed = PeerUrl::parse(url).expect("a URL");
+        let parsed = PeerUrl::parse(url).expect("valid URL");
         assert_eq!(parsed.is_loopback(), loopback, "{url}");
     }
 }

@@ -46,8 +46,9 @@ impl PeerUrl {
         let bracketed = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
         let host = match bracketed {
             Some(address) => {
-                let known: Result<std::net::Ipv6Addr, _> = address.parse();
-                known.map_err(|_| Error::MemberBadUrls)?;
+                address
+                    .parse::<std::net::Ipv6Addr>()
+                    .map_err(|_| Error::MemberBadUrls)?;
                 address
             }
             None if is_name(host) => host,
@@ -74,7 +75,7 @@ impl PeerUrl {
         }
     }
 
-    /// Returns `true` if the URL points to the local machine.
+    /// Returns `true` if the URL points to the local host.
     #[must_use]
     pub fn is_loopback(&self) -> bool {
         if self.is_unix {
@@ -116,8 +117,8 @@ fn is_name(host: &str) -> bool {
 ///
 /// # Errors
 /// Returns `MemberBadUrls` if there are none or one of them is invalid.
-pub fn peer_urls(given: &[String]) -> Result<Vec<String>, Error> {
-    let parsed: Result<Vec<PeerUrl>, Error> = given.iter().map(|url| PeerUrl::parse(url)).collect();
+pub fn peer_urls(input: &[String]) -> Result<Vec<String>, Error> {
+    let parsed: Result<Vec<PeerUrl>, Error> = input.iter().map(|url| PeerUrl::parse(url)).collect();
     let mut urls: Vec<String> = parsed?.iter().map(PeerUrl::to_string).collect();
     if urls.is_empty() {
         return Err(Error::MemberBadUrls);

@@ -1,4 +1,4 @@
-//! Cluster version: the newest version that all members support. (etcd: server/etcdserver/version/monitor.go)
+//! Cluster version: the highest version that all members support. (etcd: server/etcdserver/version/monitor.go)
 
 /// Version of a new cluster until all members have reported their versions.
 pub const MIN_CLUSTER_VERSION: &str = "3.0.0";
@@ -24,6 +24,6 @@ pub fn next_cluster_version<'a>(
     };
     let is_newer = current
         .and_then(parse)
-        .is_none_or(|now| now < (major, minor));
+        .is_none_or(|current| current < (major, minor));
     is_newer.then(|| format!("{major}.{minor}.0"))
 }

@@ -1,4 +1,4 @@
-//! Versions that compactions would remove: counted, with a sample for their size.
+//! Estimates what a compaction would remove, by counting versions and sampling their sizes.
 
 use std::ops::Bound;
 
@@ -6,23 +6,24 @@ use super::range::PAGE_KEYS;
 use super::store::MvccStore;
 use super::version_sample::VersionSample;
 
-/// Sampled versions of each compaction. Their sizes may differ a lot, and decide whether a compaction helps a full store.
+/// Maximum number of sampled versions per compaction. The sample is large because sizes vary widely and determine
+/// whether a compaction frees enough space.
 const SAMPLES_MAX: usize = 1024;
 
 /// Versions that a compaction would remove.
 pub type RemovedVersions = VersionSample<SAMPLES_MAX>;
 
-/// Count in progress.
+/// Paged scan that previews one or more compactions.
 #[derive(Debug)]
 pub struct CompactionPreview {
-    /// Revisions of the compactions, with what each removes.
+    /// Each compact revision, with the versions that it would remove.
     compactions: Vec<(i64, RemovedVersions)>,
     /// First key of the next page; `None` at the end.
     from: Option<Vec<u8>>,
 }
 
 impl CompactionPreview {
-    /// Starts a count for a compaction at each of these revisions.
+    /// Starts a preview of a compaction at each of these revisions.
     #[must_use]
     pub fn new(revisions: &[i64]) -> Self {
         let compactions = revisions.iter();
@@ -34,7 +35,7 @@ impl CompactionPreview {
         }
     }
 
-    /// Visits the keys of one locked section. Returns `true` if more remain.
+    /// Visits up to `PAGE_KEYS` keys. Returns `true` if more remain.
     pub fn page(&mut self, store: &MvccStore) -> bool {
         let Some(from) = self.from.take() else {
             return false;
@@ -54,7 +55,7 @@ impl CompactionPreview {
         false
     }
 
-    /// Returns what each compaction removes.
+    /// Returns the versions that each compaction would remove.
     #[must_use]
     pub fn finish(self) -> Vec<RemovedVersions> {
         let compactions = self.compactions.into_iter();

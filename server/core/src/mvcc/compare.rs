@@ -13,9 +13,6 @@ use crate::backend::BackendError;
 
 /// Evaluates the compares of a transaction, and of the nested ones in the chosen branches, against the state before
 /// the transaction. Appends to `out` one flag per transaction, in execution order, and returns the number of compares.
-///
-/// # Errors
-/// Returns an error if the state store cannot be read.
 pub fn evaluate_compares(
     store: &MvccStore,
     txn: &pb::TxnRequest,
@@ -54,7 +51,7 @@ pub fn selected_ops(txn: &pb::TxnRequest, succeeded: bool) -> &[pb::RequestOp] {
 fn evaluate_compare(store: &MvccStore, compare: &pb::Compare) -> Result<bool, BackendError> {
     let interval = Interval::new(&compare.key, &compare.range_end);
     if let Interval::Key(key) = interval {
-        // A range would search for both of its ends.
+        // Fast path: a range lookup would search the tree twice, once for each bound.
         return evaluate_key(store, compare, store.latest(key));
     }
 
@@ -84,36 +81,41 @@ fn evaluate_key(
     compare: &pb::Compare,
     latest: Option<LatestVersion>,
 ) -> Result<bool, BackendError> {
-    let l = latest.unwrap_or_default();
+    let meta = latest.unwrap_or_default();
     let target = CompareTarget::try_from(compare.target);
-    let number = |have: i64, want: i64| matches_ordering(compare.result, have.cmp(&want));
+    let compare_number =
+        |actual: i64, expected: i64| matches_ordering(compare.result, actual.cmp(&expected));
     Ok(match (target, &compare.target_union) {
         (Ok(CompareTarget::Value), union) => {
             if latest.is_none() {
                 return Ok(false);
             }
 
-            let want = match union {
+            let expected = match union {
                 Some(TargetUnion::Value(v)) => v.as_ref(),
                 _ => &[],
             };
-            let have = KeyValue::decode(store.load_newest(l.revision)?).ok();
+            let actual = KeyValue::decode(store.load_latest(meta.revision)?).ok();
 
             matches_ordering(
                 compare.result,
-                have.unwrap_or_default().value.as_ref().cmp(want),
+                actual.unwrap_or_default().value.as_ref().cmp(expected),
             )
         }
-        (Ok(CompareTarget::Version), Some(TargetUnion::Version(v))) => number(l.version, *v),
-        (Ok(CompareTarget::Version), _) => number(l.version, 0),
-        (Ok(CompareTarget::Create), Some(TargetUnion::CreateRevision(v))) => {
-            number(l.create_revision, *v)
+        (Ok(CompareTarget::Version), Some(TargetUnion::Version(v))) => {
+            compare_number(meta.version, *v)
         }
-        (Ok(CompareTarget::Create), _) => number(l.create_revision, 0),
-        (Ok(CompareTarget::Mod), Some(TargetUnion::ModRevision(v))) => number(l.revision.main, *v),
-        (Ok(CompareTarget::Mod), _) => number(l.revision.main, 0),
-        (Ok(CompareTarget::Lease), Some(TargetUnion::Lease(v))) => number(l.lease, *v),
-        (Ok(CompareTarget::Lease), _) => number(l.lease, 0),
+        (Ok(CompareTarget::Version), _) => compare_number(meta.version, 0),
+        (Ok(CompareTarget::Create), Some(TargetUnion::CreateRevision(v))) => {
+            compare_number(meta.create_revision, *v)
+        }
+        (Ok(CompareTarget::Create), _) => compare_number(meta.create_revision, 0),
+        (Ok(CompareTarget::Mod), Some(TargetUnion::ModRevision(v))) => {
+            compare_number(meta.revision.main, *v)
+        }
+        (Ok(CompareTarget::Mod), _) => compare_number(meta.revision.main, 0),
+        (Ok(CompareTarget::Lease), Some(TargetUnion::Lease(v))) => compare_number(meta.lease, *v),
+        (Ok(CompareTarget::Lease), _) => compare_number(meta.lease, 0),
         // etcd treats a compare with an unknown target as equal.
         (Err(_), _) => matches_ordering(compare.result, std::cmp::Ordering::Equal),
     })

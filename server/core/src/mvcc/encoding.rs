@@ -24,7 +24,7 @@ pub struct KeyValueRef<'a> {
     pub mod_revision: i64,
     /// Number of puts in this generation; 0 for a tombstone.
     pub version: i64,
-    /// Value.
+    /// Value; empty for a tombstone.
     pub value: &'a [u8],
     /// Attached lease, 0 for none.
     pub lease: i64,
@@ -62,7 +62,7 @@ pub fn encode(arena: &mut BytesMut, kv: &KeyValueRef<'_>) -> Bytes {
     arena.split().freeze()
 }
 
-/// Size of the buffers that hold consecutive records, bytes. Few allocations are needed, and a buffer is freed as a
+/// Size of the buffers that hold consecutive records, in bytes. Few allocations are needed, and a buffer is freed as a
 /// whole because records are evicted in order.
 pub const ARENA_BYTES: usize = 32 * 1024;
 
@@ -112,7 +112,7 @@ pub fn framed_len(len: usize) -> usize {
 /// Metadata of an encoded pair, as kept in the index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyValueMeta<'a> {
-    /// Key.
+    /// Key, borrowed from the encoded pair.
     pub key: &'a [u8],
     /// Revision of the first put of the generation.
     pub create_revision: i64,

@@ -1,4 +1,4 @@
-//! Flushes and compactions, in portions for the store thread.
+//! Flushes and compactions, split into small steps for the store thread.
 
 use std::ops::Bound;
 
@@ -78,19 +78,19 @@ impl MvccStore {
         self.recent.scan(from, to, limit).cloned().collect()
     }
 
-    /// Returns the number of bytes written since the last flush began.
+    /// Returns the number of bytes written since the last flush started.
     #[must_use]
     pub fn bytes_since_flush(&self) -> usize {
         self.recent.bytes_since_flush()
     }
 
-    /// Returns the disk space that the records of the next flush need at most, bytes.
+    /// Returns an upper bound on the disk space that the next flush needs for its records, in bytes.
     #[must_use]
     pub fn flush_bytes_max(&self) -> usize {
         self.recent.flush_bytes_max()
     }
 
-    /// Returns the number of bytes in memory above the budget, which must wait for a flush.
+    /// Returns by how many bytes the cache exceeds its budget. Only a flush can free them.
     #[must_use]
     pub fn unflushed_bytes(&self) -> usize {
         self.recent
@@ -109,8 +109,8 @@ impl MvccStore {
         self.persist_compact_revision(revision);
     }
 
-    /// Makes `revision` the compact revision of the next start. If it is above the current revision, that start
-    /// continues from it: this is how an offline tool bumps the revision.
+    /// Persists `revision` as the compact revision. If it is above the current revision, the store continues from it
+    /// after the next start: this is how an offline tool bumps the revision.
     pub fn persist_compact_revision(&mut self, revision: i64) {
         self.add_metadata_write(MetadataWrite::MetaPut(
             META_SCHEDULED_COMPACT.into(),
@@ -131,8 +131,8 @@ impl MvccStore {
         let start = from.as_deref().map_or(Bound::Unbounded, Bound::Included);
         let mut removed_keys: Vec<Box<[u8]>> = Vec::new();
         let walk = self.index.range_mut::<[u8], _>((start, Bound::Unbounded));
-        for (seen, (key, index)) in walk.enumerate() {
-            if seen == keys {
+        for (visited, (key, index)) in walk.enumerate() {
+            if visited == keys {
                 cursor.next = Some(key.clone());
                 break;
             }

@@ -26,8 +26,8 @@ impl KvHasher {
         hasher
     }
 
-    /// Adds the next record in revision order. `is_included` is the result of `MvccStore::hash_includes` and matters only for
-    /// records at or below the compact revision.
+    /// Adds the next record in revision order. `is_included` is the result of `MvccStore::hash_includes` and matters
+    /// only for records at or below the compact revision.
     pub fn add(&mut self, record: &Record, is_included: bool) {
         let main = record.revision.main;
         if main > self.at || (main <= self.compact && !is_included) {
@@ -113,14 +113,14 @@ const fn tables() -> [[u32; 256]; 8] {
 }
 
 impl MvccStore {
-    /// Returns `true` if the hash at main revision `at` includes this record at or below the compact revision. Those
-    /// are the newest records of each key at `at`. If no key exists at `at`, they are the records visible at the
-    /// compact revision, as etcd then skips nothing that is still stored. (etcd: `Keep` in
+    /// Returns `true` if the hash at main revision `at` includes this record, which is at or below the compact
+    /// revision. The hash includes the latest record of each key at `at`. If no key exists at `at`, it includes the
+    /// records visible at the compact revision, because etcd then skips nothing that is still stored. (etcd: `Keep` in
     /// server/storage/mvcc/index.go, and `len(h.keep) > 0`)
     #[must_use]
     pub fn hash_includes(&self, record: &Record, at: i64, any_key: bool) -> bool {
-        let seen_from = if any_key { at } else { self.compacted() };
-        self.revision_at(key_of(&record.kv), seen_from) == Some(record.revision)
+        let visible_at = if any_key { at } else { self.compacted() };
+        self.revision_at(key_of(&record.kv), visible_at) == Some(record.revision)
     }
 
     /// Returns `true` if any key exists at main revision `at`.
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_does_not_depend_on_the_portions() {
+    fn checksum_is_independent_of_chunking() {
         let bytes: Vec<u8> = (0..100u8).map(|n| n.wrapping_mul(37)).collect();
         let bitwise = |bytes: &[u8]| {
             let mut crc = u32::MAX;
@@ -155,8 +155,8 @@ mod tests {
             let (left, right) = bytes.split_at(cut);
             hasher.update(left);
             hasher.update(right);
-            let whole = [b"key".as_slice(), &bytes].concat();
-            assert_eq!(hasher.finish(), bitwise(&whole), "cut at {cut}");
+            let input = [b"key".as_slice(), &bytes].concat();
+            assert_eq!(hasher.finish(), bitwise(&input), "cut at {cut}");
         }
     }
 }

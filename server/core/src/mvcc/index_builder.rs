@@ -16,7 +16,7 @@ use crate::types::{Index, Revision, Term};
 pub struct IndexBuilder {
     changes: Vec<(Box<[u8]>, LatestVersion)>,
     kv_bytes: usize,
-    newest: i64,
+    max_revision: i64,
 }
 
 impl IndexBuilder {
@@ -37,7 +37,7 @@ impl IndexBuilder {
         };
         self.changes.push((meta.key.into(), latest));
         self.kv_bytes += len;
-        self.newest = self.newest.max(revision.main);
+        self.max_revision = self.max_revision.max(revision.main);
     }
 
     /// Builds the store. `compact` is the last compact revision, `applied` the last entry whose effects are in the
@@ -67,7 +67,7 @@ impl IndexBuilder {
             .values()
             .filter(|k| k.latest().is_some())
             .count();
-        let current = self.newest.max(compact.unwrap_or(0)).max(1);
+        let current = self.max_revision.max(compact.unwrap_or(0)).max(1);
         store.restore_counters(current, compact, live as u64, applied);
         store
     }

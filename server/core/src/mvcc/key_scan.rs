@@ -1,6 +1,7 @@
-//! Live keys under a prefix at one revision, visited in short locked sections.
+//! Paged scan of the live keys under a prefix at one revision.
 //!
-//! Writers wait for one section at most, so that a search or a count may visit every key of a large store.
+//! The store is locked for one page at a time, so a search or count can visit every key of a large store without
+//! blocking writers for long.
 
 use std::ops::Bound;
 
@@ -12,28 +13,28 @@ use super::store::MvccStore;
 use crate::error::Error;
 use crate::types::Revision;
 
-/// Part of a locked section that skipping keys takes, in visited keys: the tree is searched from its root.
+/// Cost of skipping a prefix, in visited keys. A skip searches the tree from its root.
 const SKIP_COST: usize = 8;
 
 /// Key that exists at the revision of the scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LiveKey<'s> {
-    /// Key.
+    /// Key, borrowed from the index.
     pub key: &'s [u8],
     /// Revision of its record.
     pub revision: Revision,
-    /// Lease of the key now, 0 for none. Known only if the key was not deleted since the revision of the scan.
+    /// Current lease of the key. 0 if it has none, or was deleted after the scan's revision.
     pub lease: i64,
     /// Revision at which the key was created, 0 if it was deleted since the revision of the scan.
     pub create_revision: i64,
 }
 
-/// Continuation of a scan after a key.
+/// How a scan continues after a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanStep {
-    /// With the next key.
+    /// Continue with the next key.
     NextKey,
-    /// With the first key that does not begin with this many bytes of the visited one.
+    /// Skip all keys that share this many leading bytes with the visited key.
     SkipPrefix(usize),
 }
 
@@ -43,13 +44,13 @@ pub struct KeyScan {
     revision: i64,
     current: i64,
     end: Option<Vec<u8>>,
-    /// Start of the next section; `None` after the last key.
+    /// Start of the next page; `None` after the last key.
     from: Option<Vec<u8>>,
 }
 
 impl KeyScan {
-    /// Starts a scan of the keys with `prefix`, from the key `from` on, which may be empty. A `revision` of 0 or less
-    /// is the newest.
+    /// Starts a scan of the keys with `prefix` at the key `from`, which may be empty. A `revision` of 0 or less means
+    /// the latest.
     ///
     /// # Errors
     /// Returns an error if the revision is compacted or in the future.
@@ -73,7 +74,7 @@ impl KeyScan {
         self.revision
     }
 
-    /// Returns the newest revision at the start of the scan.
+    /// Returns the latest revision at the start of the scan.
     #[must_use]
     pub const fn current(&self) -> i64 {
         self.current
@@ -85,7 +86,7 @@ impl KeyScan {
         self.from.as_deref()
     }
 
-    /// Visits the live ones of up to `PAGE_KEYS` keys. Returns `true` if more remain.
+    /// Scans up to `PAGE_KEYS` keys and calls `visit` for the live ones. Returns `true` if more remain.
     ///
     /// # Errors
     /// Returns `Compacted` if the revision was compacted since the start.
@@ -114,14 +115,14 @@ impl KeyScan {
                     continue;
                 };
 
-                // The same generation of the key, which may have a newer value meanwhile.
+                // Use the index metadata only if it belongs to the same generation. The value may have changed since.
                 let latest = index.latest();
-                let latest = latest.filter(|it| it.create_revision <= self.revision);
+                let latest = latest.filter(|latest| latest.create_revision <= self.revision);
                 let step = visit(LiveKey {
                     key,
                     revision,
-                    lease: latest.map_or(0, |it| it.lease),
-                    create_revision: latest.map_or(0, |it| it.create_revision),
+                    lease: latest.map_or(0, |latest| latest.lease),
+                    create_revision: latest.map_or(0, |latest| latest.create_revision),
                 });
                 if let ScanStep::SkipPrefix(len) = step {
                     budget = budget.saturating_sub(SKIP_COST);
@@ -135,7 +136,7 @@ impl KeyScan {
     }
 }
 
-/// Returns the revision of a read that asks for `requested`, 0 or less being the newest.
+/// Resolves the revision of a read. 0 or less means the latest.
 ///
 /// # Errors
 /// Returns an error if it is compacted or in the future.

@@ -1,5 +1,5 @@
-//! Outline of a prefix listing: the number of its entries, and some of them at equal distances, from which a client
-//! reaches any other entry by skipping a few.
+//! Outline of a prefix listing: the number of entries, and evenly spaced entries (*marks*) from which a client can
+//! reach any position with a short skip.
 
 use super::key_scan::{KeyScan, LiveKey, ScanStep};
 use super::prefix_listing::common_prefix_len;
@@ -8,7 +8,7 @@ use crate::error::Error;
 
 /// Maximum number of marks. Even, as every second one is dropped when there are too many.
 pub const MARKS_MAX: usize = 256;
-/// Keys of a group that are visited one by one before the rest is skipped.
+/// Number of keys in a group that are visited individually before the rest is skipped.
 const GROUP_KEYS: usize = 32;
 
 /// Outline of a listing.
@@ -16,11 +16,11 @@ const GROUP_KEYS: usize = 32;
 pub struct ListingOutline {
     /// Revision at which the keys were read.
     pub revision: i64,
-    /// Newest revision at the start of the read.
+    /// Latest revision at the start of the read.
     pub current: i64,
     /// Number of entries: keys without a common prefix, and common prefixes.
     pub entries: u64,
-    /// Number of keys with a lease, groups left out.
+    /// Number of keys with a lease, excluding keys in groups.
     pub leased: u64,
     /// First entry.
     pub first: Option<Vec<u8>>,
@@ -32,7 +32,7 @@ pub struct ListingOutline {
     pub distance: u64,
 }
 
-/// Outline in progress.
+/// Paged scan that builds a [`ListingOutline`].
 #[derive(Debug)]
 pub struct OutlineScan {
     scan: KeyScan,
@@ -44,7 +44,7 @@ pub struct OutlineScan {
 }
 
 impl OutlineScan {
-    /// Starts the outline of the listing of `prefix` with this delimiter; an empty one groups no keys.
+    /// Starts the outline of the listing of `prefix` with this delimiter; an empty delimiter disables grouping.
     ///
     /// # Errors
     /// Returns an error if the revision is compacted or in the future.
@@ -71,7 +71,7 @@ impl OutlineScan {
         })
     }
 
-    /// Visits the keys of one locked section. Returns `true` if more remain.
+    /// Visits up to `PAGE_KEYS` keys. Returns `true` if more remain.
     ///
     /// # Errors
     /// Returns `Compacted` if the revision was compacted since the start.

@@ -39,13 +39,13 @@ impl LogicalSize {
         assert!(self.records >= 0, "only counted records are removed");
     }
 
-    /// Returns the size of the records, bytes.
+    /// Returns the size of the records, in bytes.
     #[must_use]
     pub fn in_use(&self) -> i64 {
         EMPTY_BYTES + self.records
     }
 
-    /// Returns the size in whole pages, bytes. Reported as `dbSize` and compared with the quota.
+    /// Returns the size in whole pages, in bytes. Reported as `dbSize` and compared with the quota.
     #[must_use]
     pub fn total(&self) -> i64 {
         (self.in_use() + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES

@@ -1,4 +1,8 @@
 //! Multi-version store: every change of every key, addressable by revision.
+//!
+//! Start reading at [`MvccStore`], which holds the in-memory [`key_index`] and the [`recent_records`]. Writes go
+//! through [`txn`], reads through [`range`] and [`read_txn`], and [`flush`] moves records to the state store. The
+//! remaining modules validate requests, compute hashes, and run the paged scans behind the console.
 
 pub mod compaction_preview;
 pub mod compare;

@@ -1,15 +1,15 @@
 //! Operation counts for metrics, counted as in etcd. (etcd: server/storage/mvcc/metrics_txn.go)
 
-/// Numbers of operations of one request, including those in transactions.
+/// Operation counts for one request, including those in transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpCounts {
     /// Ranges, including compares and reads of the keys that a put or delete replaces.
     pub ranges: u64,
-    /// Puts.
+    /// Number of puts.
     pub puts: u64,
     /// Deletes, regardless of the number of deleted keys.
     pub deletes: u64,
-    /// Size of the keys and values that were put, bytes.
+    /// Size of the keys and values that were put, in bytes.
     pub put_bytes: u64,
     /// Requests with more than one operation.
     pub txns: u64,
@@ -26,7 +26,7 @@ impl OpCounts {
         }
     }
 
-    /// Returns the sum of both.
+    /// Adds two sets of counts.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {

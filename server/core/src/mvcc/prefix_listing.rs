@@ -2,8 +2,8 @@
 //! keys below the prefix.
 //!
 //! The scan skips the rest of a common prefix once it has counted enough keys, and continues from a cursor, so that
-//! each locked section visits at most `PAGE_KEYS` keys. Deleted keys that are not compacted yet cost a visit without a
-//! result; a page that meets too many of them ends early and returns a cursor.
+//! each page visits at most `PAGE_KEYS` keys under the lock. Deleted keys that are not compacted yet cost a visit
+//! without a result; a page that encounters too many of them ends early and returns a cursor.
 
 use kvorum_proto::prefix_range_end;
 
@@ -18,7 +18,7 @@ pub const COMMON_PREFIX_COUNT_MAX: u64 = 1000;
 /// Maximum number of keys visited to count the keys below the prefix.
 pub const COUNTED_KEYS_MAX: usize = 10_000;
 
-/// Number of keys that are visited in a group that is left out.
+/// Number of keys visited in each skipped group.
 const SKIPPED_ENTRY_KEYS: usize = 2;
 
 /// Parameters of a listing page.
@@ -30,11 +30,11 @@ pub struct PrefixListingRequest {
     pub delimiter: Vec<u8>,
     /// Start of the page: empty, `next` of the previous page, or any other key with the prefix.
     pub from: Vec<u8>,
-    /// Number of entries to leave out after `from`. They cost a visit each, so this is for small distances.
+    /// Number of entries to skip after `from`. Each costs a visit, so keep this small.
     pub skip: usize,
     /// Maximum number of entries in the page; at least one.
     pub limit: usize,
-    /// Revision to read at; 0 or less for the newest.
+    /// Revision to read at; 0 or less for the latest.
     pub revision: i64,
 }
 
@@ -52,7 +52,7 @@ pub enum PrefixEntry {
     },
     /// Key without a common prefix.
     Key {
-        /// Key.
+        /// Full key, including the listed prefix.
         key: Vec<u8>,
         /// Revision of its record.
         revision: Revision,
@@ -86,7 +86,7 @@ pub struct PrefixScan {
     scan_from: Option<Vec<u8>>,
     /// Number of keys that the scan may still visit.
     scan_budget: usize,
-    /// Number of entries that remain to be left out. Until it is 0, the page has the next one of them at most.
+    /// Number of entries still to skip. Until it is 0, the page holds at most the entry being skipped.
     to_skip: usize,
     /// Key from which counting continues; `None` once it is complete.
     count_from: Option<Vec<u8>>,
@@ -114,7 +114,7 @@ impl PrefixScan {
         let at = readable_revision(store, request.revision)?;
 
         // The number of current keys is known without counting.
-        let known = (request.prefix.is_empty() && at == current).then(|| store.key_count());
+        let total = (request.prefix.is_empty() && at == current).then(|| store.key_count());
         let entries_max = request.limit.max(1).saturating_add(1);
         let skip_budget = request.skip.saturating_mul(SKIPPED_ENTRY_KEYS);
         let prefix_keys_max = usize::try_from(COMMON_PREFIX_COUNT_MAX).unwrap_or(usize::MAX);
@@ -124,7 +124,7 @@ impl PrefixScan {
             page: PrefixListingPage {
                 revision: at,
                 current,
-                count: known.unwrap_or_default(),
+                count: total.unwrap_or_default(),
                 count_capped: false,
                 entries: Vec::new(),
                 next: None,
@@ -134,7 +134,7 @@ impl PrefixScan {
                 .saturating_mul(prefix_keys_max.saturating_add(1))
                 .saturating_add(skip_budget),
             to_skip: request.skip,
-            count_from: known.is_none().then(|| request.prefix.clone()),
+            count_from: total.is_none().then(|| request.prefix.clone()),
             count_budget: COUNTED_KEYS_MAX,
             request,
         })
@@ -163,7 +163,7 @@ impl PrefixScan {
         Ok(self.count_from.is_some())
     }
 
-    /// Collects entries from `from` on, until keys can be skipped or this locked section ends.
+    /// Collects entries from `from` on, until keys can be skipped or `lock_budget` is used up.
     fn scan(&mut self, store: &MvccStore, from: &[u8], lock_budget: &mut usize) {
         let Some(bounds) = bounds(from, self.end.as_deref()) else {
             return;
@@ -266,7 +266,7 @@ impl PrefixScan {
         self.page.next = self.next_scan_key(key);
     }
 
-    /// Counts keys below the prefix from `from` on, until this locked section ends.
+    /// Counts keys below the prefix from `from` on, until `lock_budget` is used up.
     fn count(&mut self, store: &MvccStore, from: &[u8], lock_budget: &mut usize) {
         let Some(bounds) = bounds(from, self.end.as_deref()) else {
             return;

@@ -1,4 +1,4 @@
-//! Space of the keys under a prefix, by folder: keys and retained versions are counted, sizes are estimated from a sample.
+//! Storage usage under a prefix, by folder. Keys and retained versions are counted; sizes are estimated from a sample.
 
 use kvorum_proto::prefix_range_end;
 
@@ -9,15 +9,15 @@ use super::range::PAGE_KEYS;
 use super::store::MvccStore;
 use super::version_sample::VersionSample;
 
-/// Maximum number of folders. Of more, those with the fewest versions are left out.
+/// Maximum number of folders. Beyond it, those with the fewest versions are omitted.
 const FOLDERS_MAX: usize = 1000;
-/// Sampled versions of each folder.
+/// Maximum number of sampled versions per folder.
 const SAMPLES_MAX: usize = 128;
 
 /// Keys with a common prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FolderUsage {
-    /// Common prefix with its delimiter; `None` for the keys that are in no folder.
+    /// Common prefix with its delimiter; `None` for keys directly under the scanned prefix.
     pub prefix: Option<Vec<u8>>,
     /// Number of live keys.
     pub keys: u64,
@@ -32,20 +32,20 @@ impl FolderUsage {
     }
 }
 
-/// Count in progress.
+/// Paged scan that computes the usage of each folder.
 #[derive(Debug)]
 pub struct UsageScan {
     prefix_len: usize,
     delimiter: Vec<u8>,
     end: Option<Vec<u8>>,
     from: Option<Vec<u8>>,
-    /// Keys that are in no folder.
+    /// Keys directly under the scanned prefix.
     direct: FolderUsage,
     folders: Vec<FolderUsage>,
 }
 
 impl UsageScan {
-    /// Starts a count of the keys with `prefix`.
+    /// Starts a scan of the keys with `prefix`.
     #[must_use]
     pub fn new(prefix: &[u8], delimiter: &[u8]) -> Self {
         Self {
@@ -58,7 +58,7 @@ impl UsageScan {
         }
     }
 
-    /// Visits the keys of one locked section. Returns `true` if more remain.
+    /// Visits up to `PAGE_KEYS` keys. Returns `true` if more remain.
     pub fn page(&mut self, store: &MvccStore) -> bool {
         let Some(from) = self.from.take() else {
             return false;
@@ -103,11 +103,11 @@ impl UsageScan {
 
     fn keep_largest(&mut self) {
         self.folders
-            .sort_by_key(|it| std::cmp::Reverse(it.versions.count));
+            .sort_by_key(|folder| std::cmp::Reverse(folder.versions.count));
         self.folders.truncate(FOLDERS_MAX);
     }
 
-    /// Returns the folders with the most versions, and the keys that are in none.
+    /// Returns the folders with the most versions, followed by an entry for the keys outside any folder.
     #[must_use]
     pub fn finish(mut self) -> Vec<FolderUsage> {
         self.keep_largest();

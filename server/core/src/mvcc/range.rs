@@ -24,7 +24,7 @@ use crate::types::Revision;
 pub enum ReadError {
     /// The request is rejected with this error.
     Rejected(Error),
-    /// The state store cannot be read; the process must end.
+    /// The state store cannot be read; the process must exit.
     Backend(BackendError),
 }
 
@@ -83,7 +83,7 @@ pub fn fetch(rows: &[RangeRow], records: &Arc<dyn RecordReader>) -> Result<Vec<B
     let missing: Vec<Revision> = missing.map(|row| row.revision).collect();
     let stored = match missing.as_slice() {
         [] => Vec::new(),
-        some => records.get_many(some)?,
+        revisions => records.get_many(revisions)?,
     };
     let mut stored = stored.into_iter();
     let mut kvs = Vec::with_capacity(rows.len());
@@ -132,19 +132,23 @@ impl<'r> RangeScan<'r> {
         Ok(Self::pinned(request, current))
     }
 
-    /// Starts a read inside a transaction, which sees the transaction's own writes up to `newest`.
+    /// Starts a read inside a transaction, which sees the transaction's own writes up to `visible_revision`.
     #[must_use]
-    pub fn in_txn(request: &'r pb::RangeRequest, newest: i64) -> Self {
-        Self::pinned(request, newest)
+    pub fn in_txn(request: &'r pb::RangeRequest, visible_revision: i64) -> Self {
+        Self::pinned(request, visible_revision)
     }
 
-    fn pinned(request: &'r pb::RangeRequest, newest: i64) -> Self {
-        let latest = request.revision <= 0 || request.revision >= newest;
+    fn pinned(request: &'r pb::RangeRequest, visible_revision: i64) -> Self {
+        let latest = request.revision <= 0 || request.revision >= visible_revision;
         Self {
             request,
-            revision: if latest { newest } else { request.revision },
+            revision: if latest {
+                visible_revision
+            } else {
+                request.revision
+            },
             latest,
-            header_revision: newest,
+            header_revision: visible_revision,
             rows: Vec::new(),
             taken_rows: 0,
             count: 0,
@@ -230,7 +234,7 @@ impl<'r> RangeScan<'r> {
         Ok(false)
     }
 
-    /// Returns `true` if nothing was written since the read began, so that the newest version in the index is valid.
+    /// Returns `true` if nothing was written since the read started, so that the latest version in the index is valid.
     fn is_latest(&self, store: &MvccStore) -> bool {
         self.latest && store.current() <= self.revision
     }
@@ -250,15 +254,15 @@ impl<'r> RangeScan<'r> {
     fn collect(&mut self, store: &MvccStore, key: &[u8], index: &KeyIndex, revision: Revision) {
         let meta = self.index_metadata(index, revision);
         let kv = match meta {
-            Some(l) => Some(encoding::encode(
+            Some(latest) => Some(encoding::encode(
                 &mut self.arena,
                 &KeyValueRef {
                     key,
-                    create_revision: l.create_revision,
+                    create_revision: latest.create_revision,
                     mod_revision: revision.main,
-                    version: l.version,
+                    version: latest.version,
                     value: &[],
-                    lease: l.lease,
+                    lease: latest.lease,
                 },
             )),
             None => store.recent_kv(revision),
@@ -285,7 +289,7 @@ impl<'r> RangeScan<'r> {
         self.revision
     }
 
-    /// Returns the store revision at which the read began, for the response header.
+    /// Returns the store revision at which the read started, for the response header.
     #[must_use]
     pub fn header_revision(&self) -> i64 {
         self.header_revision
@@ -332,7 +336,7 @@ impl<'r> RangeScan<'r> {
     }
 }
 
-/// Reads a whole range at once, for callers that have exclusive access to the store.
+/// Reads a whole range in one call, for callers that have exclusive access to the store.
 ///
 /// # Errors
 /// Returns the errors of `RangeScan::page` and `RangeScan::finish`.
@@ -341,7 +345,7 @@ pub fn read_range(store: &MvccStore, mut scan: RangeScan<'_>) -> Result<RangeRes
     scan.finish(store.records())
 }
 
-/// Returns `true` if the result has the order and number of pairs in which they are found.
+/// Returns `true` if the request needs no sorting or filtering, so pairs can be returned in scan order.
 #[must_use]
 pub fn is_unsorted(r: &pb::RangeRequest) -> bool {
     let key = pb::range_request::SortTarget::Key as i32;
@@ -363,10 +367,10 @@ fn sorts_by_value(r: &pb::RangeRequest) -> bool {
 /// Returns `true` if the revision filters of the request accept this encoded pair.
 #[must_use]
 pub fn matches_filters(r: &pb::RangeRequest, kv: &Bytes) -> bool {
-    !has_filters(r) || KeyValue::decode(kv.clone()).is_ok_and(|kv| passes(r, &kv))
+    !has_filters(r) || KeyValue::decode(kv.clone()).is_ok_and(|kv| passes_filters(r, &kv))
 }
 
-fn passes(r: &pb::RangeRequest, kv: &KeyValue) -> bool {
+fn passes_filters(r: &pb::RangeRequest, kv: &KeyValue) -> bool {
     (r.max_mod_revision == 0 || kv.mod_revision <= r.max_mod_revision)
         && (r.min_mod_revision == 0 || kv.mod_revision >= r.min_mod_revision)
         && (r.max_create_revision == 0 || kv.create_revision <= r.max_create_revision)

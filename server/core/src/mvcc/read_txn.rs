@@ -1,4 +1,4 @@
-//! Read-only transaction in steps. Everything is read at one revision without locking the store for the whole time.
+//! Read-only transactions. All ranges are read at one revision, without locking the store for the whole time.
 
 use kvorum_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;

@@ -1,24 +1,24 @@
-//! Cache of the newest records: all that are not flushed yet, and as many others as fit.
+//! Cache of the latest records: all that are not flushed yet, and as many others as fit.
 //!
-//! Used for point reads of recently written keys, for watchers that are catching up, and for flushes. Revisions only
-//! grow, so that the position of a record can be computed from its revision.
+//! Used for point reads of recently written keys, for watchers that are catching up, and for flushes. Records are in
+//! revision order, so a record's position can be estimated from its revision.
 
 use std::collections::VecDeque;
 
 use crate::backend::{Record, stored_bytes_max};
 use crate::types::Revision;
 
-/// Memory per record besides the encoded pair, bytes: the slot and a part of the buffer header.
+/// Memory per record besides the encoded pair, in bytes: the slot and a part of the buffer header.
 const SLOT_BYTES: usize = size_of::<Record>() + 8;
 
-/// Records from some revision to the newest.
+/// Records from some revision to the latest.
 #[derive(Debug)]
 pub struct RecentRecords {
     records: VecDeque<Record>,
     bytes: usize,
-    /// Bytes added since the last flush began.
+    /// Bytes added since the last flush started.
     bytes_since_flush: usize,
-    /// Disk space that these need at most, bytes.
+    /// Upper bound on the disk space that those records need, in bytes.
     flush_bytes_max: usize,
     flushed_revision: Revision,
     budget_bytes: usize,
@@ -77,6 +77,7 @@ impl RecentRecords {
             low -= 1;
         }
 
+        // Exponential search for an upper bound, then binary search below it.
         let mut step = 1;
         let mut high = low;
         while self
@@ -135,13 +136,13 @@ impl RecentRecords {
         self.flushed_revision
     }
 
-    /// Returns the number of bytes added since the last call of `begin_flush`.
+    /// Returns the number of bytes added since the last call to `begin_flush`.
     #[must_use]
     pub fn bytes_since_flush(&self) -> usize {
         self.bytes_since_flush
     }
 
-    /// Returns the disk space that the records since the last call of `begin_flush` need at most, bytes.
+    /// Returns an upper bound on the disk space for the records added since the last `begin_flush`, in bytes.
     #[must_use]
     pub fn flush_bytes_max(&self) -> usize {
         self.flush_bytes_max
@@ -153,13 +154,13 @@ impl RecentRecords {
         self.flush_bytes_max = 0;
     }
 
-    /// Returns the memory budget, bytes.
+    /// Returns the memory budget, in bytes.
     #[must_use]
     pub fn budget_bytes(&self) -> usize {
         self.budget_bytes
     }
 
-    /// Returns the memory in use, bytes.
+    /// Returns the memory in use, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn order_and_borders_count() {
+    fn depends_on_order_and_boundaries() {
         let digest = |parts: &[&[u8]]| {
             let mut digest = StateDigest::default();
             parts.iter().for_each(|p| digest.add_bytes(p));

@@ -1,4 +1,4 @@
-//! Multi-version store: the index of all keys, the newest records, and counters.
+//! Multi-version store: the index of all keys, the latest records, and counters.
 //!
 //! Writers lock it for a few commands at a time, readers for one page. Values that are not in memory are read from the
 //! state store without locking it.
@@ -43,7 +43,7 @@ pub(super) struct AppliedState {
     pub(super) digest: u64,
 }
 
-/// In-memory part of the multi-version store: key index, newest records and counters.
+/// In-memory part of the multi-version store: key index, latest records and counters.
 pub struct MvccStore {
     pub(super) index: BTreeMap<Box<[u8]>, KeyIndex>,
     pub(crate) recent: RecentRecords,
@@ -106,7 +106,7 @@ impl MvccStore {
         }
     }
 
-    /// Returns the revision of the newest transaction; 1 for an empty store.
+    /// Returns the revision of the latest transaction; 1 for an empty store.
     #[must_use]
     pub fn current(&self) -> i64 {
         self.current
@@ -144,8 +144,8 @@ impl MvccStore {
         Index(self.applied_state.index.0 + in_progress)
     }
 
-    /// Records that an entry is applied completely. Only such a state can be flushed, as half an entry on disk would
-    /// be applied twice after a crash.
+    /// Records that an entry is fully applied. Flushes stop at this point, because a partially flushed entry would be
+    /// applied twice after a crash.
     ///
     /// # Panics
     /// Panics if the index or the term decreases.
@@ -181,7 +181,8 @@ impl MvccStore {
         self.metadata_writes.push(change);
     }
 
-    /// Queues a metadata write of this member only. Not part of the digest, which must be equal on all members.
+    /// Queues a metadata write that is local to this member. It is excluded from the digest, which must match on all
+    /// members.
     pub fn add_local_metadata_write(&mut self, change: MetadataWrite) {
         self.metadata_writes.push(change);
     }
@@ -204,7 +205,7 @@ impl MvccStore {
         &self.records
     }
 
-    /// Returns the newest version of a key.
+    /// Returns the latest version of a key.
     #[must_use]
     pub fn latest(&self, key: &[u8]) -> Option<LatestVersion> {
         self.index.get(key).and_then(KeyIndex::latest)
@@ -232,9 +233,6 @@ impl MvccStore {
     }
 
     /// Returns the encoded pair at `revision` from memory or from the state store; `None` if it was compacted.
-    ///
-    /// # Errors
-    /// Returns an error if the state store cannot be read.
     pub fn load(&self, revision: Revision) -> Result<Option<Bytes>, BackendError> {
         match self.recent_kv(revision) {
             Some(kv) => Ok(Some(kv)),
@@ -242,12 +240,12 @@ impl MvccStore {
         }
     }
 
-    /// Returns the encoded pair of a key's newest revision.
+    /// Returns the encoded pair of a key's latest revision.
     ///
     /// # Errors
-    /// Returns an error if the state store cannot be read or has lost the record. Compactions never remove the newest
+    /// Returns an error if the state store cannot be read or has lost the record. Compactions never remove the latest
     /// pair of a key.
-    pub fn load_newest(&self, revision: Revision) -> Result<Bytes, BackendError> {
+    pub fn load_latest(&self, revision: Revision) -> Result<Bytes, BackendError> {
         self.load(revision)?.ok_or_else(|| {
             let Revision { main, sub } = revision;
             BackendError::corrupt(format!(
@@ -256,7 +254,7 @@ impl MvccStore {
         })
     }
 
-    /// Begins a write transaction. Has no effect until there is a change.
+    /// Starts a write transaction. Has no effect until there is a change.
     #[must_use]
     pub fn begin(&self) -> OpenRevision {
         OpenRevision {
@@ -265,10 +263,10 @@ impl MvccStore {
         }
     }
 
-    /// Ends a transaction. The revision advances only if there was a change.
+    /// Commits a transaction. The revision advances only if there was a change.
     ///
     /// # Panics
-    /// Panics if another transaction was committed since this one began.
+    /// Panics if another transaction was committed since this one started.
     pub fn commit(&mut self, write: &OpenRevision) {
         assert_eq!(write.main, self.current + 1, "transactions do not overlap");
         if !write.events.is_empty() {
@@ -285,7 +283,7 @@ impl MvccStore {
         lease: i64,
     ) -> Option<LatestVersion> {
         let revision = write.next();
-        // Not `entry` alone, which would copy a key that exists.
+        // Try `get_mut` first, because `entry` would allocate a copy of an existing key.
         let entry = match self.index.get_mut(key) {
             Some(entry) => entry,
             None => self.index.entry(key.into()).or_default(),
@@ -363,7 +361,7 @@ impl MvccStore {
     pub(super) fn set_compacted(&mut self, revision: i64) {
         assert!(
             (self.compact_revision..=self.current).contains(&revision),
-            "compaction at {revision} is outside of the history of {self:?}"
+            "compaction at {revision} is outside the history of {self:?}"
         );
         self.compact_revision = revision;
     }
@@ -384,7 +382,7 @@ impl MvccStore {
         self.recent = RecentRecords::new(flushed, self.recent.budget_bytes());
     }
 
-    /// Returns the live keys with their newest versions.
+    /// Returns the live keys with their latest versions.
     pub fn live_keys(&self) -> impl Iterator<Item = (&[u8], LatestVersion)> {
         self.index
             .iter()

@@ -1,4 +1,4 @@
-//! Tests of the parts of the store.
+//! Unit tests of the store's components.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use crate::types::{Index, Revision, Term};
 
 /// State store without records.
 #[derive(Debug)]
-struct Empty;
+struct EmptyReader;
 
-impl RecordReader for Empty {
+impl RecordReader for EmptyReader {
     fn get(&self, _: Revision) -> Result<Option<Record>, BackendError> {
         Ok(None)
     }
@@ -41,7 +41,7 @@ fn record(main: i64, sub: u32) -> Record {
 }
 
 #[test]
-fn an_interval_reads_ends_as_etcd_does() {
+fn interval_interprets_range_end_like_etcd() {
     assert_eq!(Interval::new(b"a", b""), Interval::Key(b"a"));
     assert_eq!(Interval::new(b"a", b"\0"), Interval::FromKey(b"a"));
     assert!(Interval::new(b"\0", b"\0").contains(b"\xff\xff"));
@@ -50,18 +50,18 @@ fn an_interval_reads_ends_as_etcd_does() {
 }
 
 #[test]
-fn a_key_is_read_as_it_was_at_each_revision() {
+fn key_index_resolves_each_revision() {
     let mut key = KeyIndex::default();
     key.put(rev(2), 0);
     key.put(rev(5), 7);
     key.tombstone(rev(6));
 
-    let again = key.put(rev(9), 0);
-    assert_eq!((again.create_revision, again.version), (9, 1));
-    let seen: Vec<_> = (1..=9)
+    let recreated = key.put(rev(9), 0);
+    assert_eq!((recreated.create_revision, recreated.version), (9, 1));
+    let visible: Vec<_> = (1..=9)
         .map(|at| key.revision_at(at).map(|r| r.main))
         .collect();
-    let want = [
+    let expected = [
         None,
         Some(2),
         Some(2),
@@ -72,11 +72,11 @@ fn a_key_is_read_as_it_was_at_each_revision() {
         None,
         Some(9),
     ];
-    assert_eq!(seen, want);
+    assert_eq!(visible, expected);
 }
 
 #[test]
-fn compaction_keeps_records_for_reads_and_watches_at_its_revision() {
+fn compaction_keeps_records_visible_at_its_revision() {
     let history = || {
         let mut key = KeyIndex::default();
         key.put(rev(2), 0);
@@ -99,14 +99,14 @@ fn compaction_keeps_records_for_reads_and_watches_at_its_revision() {
     assert_eq!(
         compact(6),
         [2, 4],
-        "the deletion itself stays for watches (etcd #18089)"
+        "the tombstone is kept for watches (etcd #18089)"
     );
     assert_eq!(compact(7), [2, 4, 6]);
     assert_eq!(compact(20), [2, 4, 6]);
 }
 
 #[test]
-fn a_deleted_key_leaves_the_index_with_the_compaction_after_its_deletion() {
+fn compaction_after_delete_removes_key() {
     let mut key = KeyIndex::default();
     key.put(rev(2), 0);
     key.tombstone(rev(3));
@@ -123,7 +123,7 @@ fn recent_records_are_found_by_revision() {
     let mut recent = RecentRecords::new(Revision::last_of(1), 0);
     let mut all = Vec::new();
     for main in 2..60 {
-        for sub in 0..u32::try_from(main % 5 + 1).expect("small") {
+        for sub in 0..u32::try_from(main % 5 + 1).expect("fits in u32") {
             all.push(record(main, sub));
         }
     }
@@ -143,16 +143,16 @@ fn recent_records_are_found_by_revision() {
 
     assert_eq!(recent.get(Revision { main: 30, sub: 77 }), None);
     assert_eq!(recent.get(rev(99)), None);
-    let some: Vec<_> = recent
+    let scanned: Vec<_> = recent
         .scan(rev(40), Revision::last_of(41), 100)
         .cloned()
         .collect();
-    let want: Vec<_> = all
+    let expected: Vec<_> = all
         .iter()
         .filter(|r| (40..=41).contains(&r.revision.main))
         .cloned()
         .collect();
-    assert_eq!(some, want);
+    assert_eq!(scanned, expected);
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn unflushed_records_are_never_evicted() {
 }
 
 #[test]
-fn a_pair_is_encoded_canonically_and_its_numbers_are_read_in_place() {
+fn encodes_canonically_and_decodes_meta() {
     let pair = KeyValueRef {
         key: b"k",
         create_revision: 2,
@@ -177,9 +177,9 @@ fn a_pair_is_encoded_canonically_and_its_numbers_are_read_in_place() {
     let kv = encoding::encode(&mut BytesMut::new(), &pair);
     assert_eq!(kv.as_ref(), b"\x0a\x01k\x10\x02\x18\xac\x02\x30\x05");
 
-    let numbers = decode_meta(&kv).expect("it is a pair");
+    let meta = decode_meta(&kv).expect("valid key-value pair");
     assert_eq!(
-        (numbers.key, numbers.create_revision, numbers.lease),
+        (meta.key, meta.create_revision, meta.lease),
         (b"k".as_slice(), 2, 5)
     );
     assert_eq!(key_of(&kv), b"k");
@@ -195,8 +195,8 @@ fn a_pair_is_encoded_canonically_and_its_numbers_are_read_in_place() {
 }
 
 #[test]
-fn a_restored_store_reads_as_the_one_before() {
-    let mut store = MvccStore::new(Arc::new(Empty), 1 << 20);
+fn rebuilt_index_matches_original() {
+    let mut store = MvccStore::new(Arc::new(EmptyReader), 1 << 20);
     let mut log = Vec::new();
     for (key, delete) in [
         ("b", false),
@@ -215,32 +215,32 @@ fn a_restored_store_reads_as_the_one_before() {
         log.extend(write.events.into_iter().map(|e| e.record));
     }
 
-    let mut restore = IndexBuilder::default();
+    let mut builder = IndexBuilder::default();
     for r in &log {
-        let numbers = decode_meta(&r.kv).expect("it is a pair");
-        restore.add(r.revision, r.tombstone, &numbers, r.kv.len());
+        let meta = decode_meta(&r.kv).expect("valid key-value pair");
+        builder.add(r.revision, r.tombstone, &meta, r.kv.len());
     }
 
-    let again = restore.finish(Arc::new(Empty), 0, None, (Index(5), Term(1)));
+    let rebuilt = builder.finish(Arc::new(EmptyReader), 0, None, (Index(5), Term(1)));
     assert_eq!(
-        (again.current(), again.key_count(), again.size()),
+        (rebuilt.current(), rebuilt.key_count(), rebuilt.size()),
         (6, 2, store.size())
     );
 
     for key in [b"a", b"b", b"c"] {
-        assert_eq!(again.history(key), store.history(key));
-        assert_eq!(again.latest(key), store.latest(key));
+        assert_eq!(rebuilt.history(key), store.history(key));
+        assert_eq!(rebuilt.latest(key), store.latest(key));
     }
 }
 
 #[test]
-fn an_empty_store_has_the_hash_of_its_bucket_name() {
+fn empty_store_hash_covers_bucket_name() {
     // CRC-32C of "key".
     assert_eq!(KvHasher::new(-1, 1).finish(), crc32c_of(b"key"));
 }
 
 #[test]
-fn a_transaction_is_serializable_if_all_its_ranges_are() {
+fn txn_is_serializable_if_all_ranges_are() {
     let range = |serializable| pb::RequestOp {
         request: Some(Op::RequestRange(pb::RangeRequest {
             serializable,
@@ -257,7 +257,7 @@ fn a_transaction_is_serializable_if_all_its_ranges_are() {
     assert!(is_serializable(&txn(vec![local.clone()], vec![])));
     assert!(is_serializable(&txn(vec![], vec![local.clone()])));
     assert!(!is_serializable(&txn(vec![local], vec![range(false)])));
-    assert!(!is_serializable(&txn(vec![], vec![])), "it only compares");
+    assert!(!is_serializable(&txn(vec![], vec![])), "no ranges");
 }
 
 /// Bitwise CRC-32C, to verify the tables.
@@ -278,15 +278,15 @@ fn crc32c_of(bytes: &[u8]) -> u32 {
 }
 
 #[test]
-fn members_that_imported_at_different_entries_agree_from_the_first_corruption_check() {
+fn first_corruption_check_resets_imported_digest() {
     use kvorum_proto::kvorumpb::{Command, CorruptionCheck, command::Op};
 
     use crate::backend::RecoveredState;
     use crate::state_machine::META_IMPORTED;
     use crate::{ApplyContext, StateMachine, StateMachineOptions};
 
-    let digest_after_check = |machine: &mut StateMachine, digest| {
-        let mut store = MvccStore::new(Arc::new(Empty), 1 << 20);
+    let digest_after_check = |state_machine: &mut StateMachine, digest| {
+        let mut store = MvccStore::new(Arc::new(EmptyReader), 1 << 20);
         store.set_digest(digest);
         let check = Command {
             op: Some(Op::DigestCheck(CorruptionCheck {})),
@@ -295,7 +295,7 @@ fn members_that_imported_at_different_entries_agree_from_the_first_corruption_ch
         let index = 9;
         let term = 1;
         let now_ms = 0;
-        machine
+        state_machine
             .apply(
                 &mut store,
                 ApplyContext {
@@ -310,15 +310,15 @@ fn members_that_imported_at_different_entries_agree_from_the_first_corruption_ch
     };
 
     let [mut first, mut second] = [(); 2].map(|()| {
-        let mut machine = StateMachine::new(StateMachineOptions {
+        let mut state_machine = StateMachine::new(StateMachineOptions {
             quota_bytes: i64::MAX,
             lease_ttl_min_s: 1,
         });
-        machine.restore_tables(&RecoveredState {
+        state_machine.restore_tables(&RecoveredState {
             meta: vec![(META_IMPORTED.to_owned(), bytes::Bytes::new())],
             ..RecoveredState::default()
         });
-        machine
+        state_machine
     });
 
     assert_eq!(

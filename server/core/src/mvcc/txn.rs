@@ -1,5 +1,5 @@
 //! Single writes and write transactions. Everything is checked before the first change, so that a transaction is
-//! applied completely or not at all. (etcd: server/etcdserver/txn/txn.go)
+//! applied atomically. (etcd: server/etcdserver/txn/txn.go)
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
@@ -25,7 +25,7 @@ pub struct WriteTxn<'a> {
     store: &'a mut MvccStore,
     lessor: &'a mut Lessor,
     revision_writes: OpenRevision,
-    /// Ranges made during the checks. etcd counts them as a separate transaction.
+    /// Ranges read during the checks. etcd counts them as a separate transaction.
     check_ops: OpCounts,
     run_ops: OpCounts,
 }
@@ -42,7 +42,7 @@ fn decode(kv: Bytes) -> Option<KeyValue> {
 }
 
 impl<'a> WriteTxn<'a> {
-    /// Begins a write transaction.
+    /// Starts a write transaction.
     pub fn new(store: &'a mut MvccStore, lessor: &'a mut Lessor) -> Self {
         let write = store.begin();
         Self {
@@ -106,10 +106,12 @@ impl<'a> WriteTxn<'a> {
         let reads = r.prev_kv || r.ignore_value || r.ignore_lease;
         self.run_ops.ranges += u64::from(reads);
 
-        // The search for the key is the largest part of a put, so most search only once.
+        // The index lookup dominates the cost of a put, so skip this extra one unless the request needs it.
         let before = reads.then(|| self.store.latest(&r.key)).flatten();
         let old = match before {
-            Some(l) if r.prev_kv || r.ignore_value => decode(self.store.load_newest(l.revision)?),
+            Some(latest) if r.prev_kv || r.ignore_value => {
+                decode(self.store.load_latest(latest.revision)?)
+            }
             _ => None,
         };
         let value = match &old {
@@ -118,7 +120,7 @@ impl<'a> WriteTxn<'a> {
         };
 
         let lease = if r.ignore_lease {
-            before.map_or(0, |l| l.lease)
+            before.map_or(0, |latest| latest.lease)
         } else {
             r.lease
         };
@@ -128,7 +130,7 @@ impl<'a> WriteTxn<'a> {
         self.run_ops.puts += 1;
         self.run_ops.put_bytes += (r.key.len() + value.len()) as u64;
 
-        let old_lease = replaced.map_or(0, |l| l.lease);
+        let old_lease = replaced.map_or(0, |latest| latest.lease);
         if old_lease != lease {
             self.lessor.detach(LeaseId(old_lease), &r.key);
             self.lessor.attach(LeaseId(lease), &r.key);
@@ -141,9 +143,6 @@ impl<'a> WriteTxn<'a> {
     }
 
     /// Applies a delete.
-    ///
-    /// # Errors
-    /// Returns an error if the state store cannot be read.
     pub fn delete_range(
         &mut self,
         r: &pb::DeleteRangeRequest,
@@ -162,9 +161,9 @@ impl<'a> WriteTxn<'a> {
         let mut prev_kvs = Vec::new();
         for key in &keys {
             if r.prev_kv
-                && let Some(l) = self.store.latest(key)
+                && let Some(latest) = self.store.latest(key)
             {
-                prev_kvs.extend(decode(self.store.load_newest(l.revision)?));
+                prev_kvs.extend(decode(self.store.load_latest(latest.revision)?));
             }
             self.remove(key);
         }
@@ -195,6 +194,8 @@ impl<'a> WriteTxn<'a> {
     /// Returns an error if an operation of the chosen branches is invalid. Nothing is changed then.
     pub fn txn(&mut self, r: &pb::TxnRequest) -> Result<pb::TxnResponse, ReadError> {
         let mut branches = Vec::new();
+        // Three passes: choose the branches against the initial state, validate them, then write. There is no rollback,
+        // so only the first two passes may reject the request.
         self.check_ops.ranges += compare::evaluate_compares(self.store, r, &mut branches)?;
         self.check_txn(r, &mut branches.iter().copied())?;
         let mut response = self.run_txn(r, &mut branches.iter().copied())?;
@@ -269,7 +270,7 @@ pub fn is_read_only(r: &pb::TxnRequest) -> bool {
 }
 
 /// Returns `true` if a read-only transaction has ranges and all of them are serializable. A transaction with compares
-/// only is linearizable, unlike in etcd, whose isTxnSerializable allows reading outdated state.
+/// only is linearizable, unlike in etcd, whose isTxnSerializable allows reading stale state.
 #[must_use]
 pub fn is_serializable(r: &pb::TxnRequest) -> bool {
     let is_serializable_range = |op: &pb::RequestOp| match &op.request {

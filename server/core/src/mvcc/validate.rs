@@ -55,7 +55,7 @@ pub fn delete_range(r: &pb::DeleteRangeRequest) -> Result<(), Error> {
     }
 }
 
-/// Validates an alarm request. etcd panics on invalid ones, so there is no text of etcd's to match.
+/// Validates an alarm request. etcd panics on invalid ones, so there is no etcd error message to match.
 ///
 /// # Errors
 /// Returns `UnknownAlarm` if type or action is not in its enum.
@@ -117,8 +117,7 @@ impl<'a> TxnWriteSet<'a> {
 }
 
 /// Returns `true` if a delete of `interval` conflicts with a put of `key`. etcd compares with the raw `range_end`, so
-/// that an open end ("\0") matches nothing. This must be the same here, as every request that etcd accepts must be
-/// accepted.
+/// an open end ("\0") matches nothing. kvorum does the same, because it must accept every request that etcd accepts.
 fn deletes(interval: &Interval<'_>, key: &[u8]) -> bool {
     !matches!(interval, Interval::FromKey(_)) && interval.contains(key)
 }

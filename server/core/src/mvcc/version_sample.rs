@@ -3,15 +3,15 @@
 use super::key_index::KeyIndex;
 use crate::types::Revision;
 
-/// Counted versions of keys, with at most `MAX` of them. `MAX` is even, as every second sample is dropped when there are
-/// more.
+/// Count of key versions, with an evenly spaced sample of at most `MAX` of them. `MAX` must be even, because every
+/// second sample is dropped when the limit is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VersionSample<const MAX: usize> {
     /// Number of versions, deletions included.
     pub count: u64,
-    /// Some of the versions, equally distributed.
+    /// Revisions of the sampled versions.
     pub revisions: Vec<Revision>,
-    /// Versions from one sample to the next.
+    /// Number of versions between two samples.
     distance: u64,
 }
 
@@ -20,21 +20,21 @@ impl<const MAX: usize> VersionSample<MAX> {
     pub(super) fn add(&mut self, index: &KeyIndex, changes: usize) {
         let end = self.count + changes as u64;
         self.distance = self.distance.max(1);
-        let mut place = self.count.next_multiple_of(self.distance);
-        while place < end {
+        let mut position = self.count.next_multiple_of(self.distance);
+        while position < end {
             if self.revisions.len() == MAX {
                 let mut is_kept = false;
                 self.revisions.retain(|_| {
                     is_kept = !is_kept;
                     is_kept
                 });
-                // The number of samples was even, so this place is also a multiple of the doubled distance.
+                // The number of samples was even, so this position is also a multiple of the doubled distance.
                 self.distance *= 2;
             }
 
-            let change = usize::try_from(place - self.count).unwrap_or(usize::MAX);
+            let change = usize::try_from(position - self.count).unwrap_or(usize::MAX);
             self.revisions.push(index.change_revision(change));
-            place += self.distance;
+            position += self.distance;
         }
 
         self.count = end;
@@ -66,17 +66,21 @@ mod tests {
         }
 
         assert_eq!(sample.count, 2546);
-        let places: Vec<i64> = sample.revisions.iter().map(|it| it.main - 1).collect();
-        assert!((8..=16).contains(&places.len()));
+        let positions: Vec<i64> = sample
+            .revisions
+            .iter()
+            .map(|revision| revision.main - 1)
+            .collect();
+        assert!((8..=16).contains(&positions.len()));
 
-        let distance = places[1];
+        let distance = positions[1];
         assert!(
-            places
+            positions
                 .iter()
                 .zip(0..)
-                .all(|(place, n)| *place == n * distance),
-            "{places:?}"
+                .all(|(position, n)| *position == n * distance),
+            "{positions:?}"
         );
-        assert!(places.last().expect("some") + distance >= 2546);
+        assert!(positions.last().expect("not empty") + distance >= 2546);
     }
 }

@@ -38,8 +38,8 @@ impl RaftNode {
         ids
     }
 
-    /// Returns what the peers of this leader need of the log. A peer that needs a snapshot anyway needs nothing until
-    /// that is under way.
+    /// Returns how much of the log this leader's peers still need. A peer that requires a snapshot anyway holds back
+    /// nothing until the transfer has started.
     #[must_use]
     pub fn log_retention(&self, is_connected: impl Fn(MemberId) -> bool) -> LogRetention {
         let raft = &self.raw.raft;
@@ -49,14 +49,14 @@ impl RaftNode {
         }
 
         for (id, progress) in raft.prs().iter().filter(|(id, _)| **id != raft.id) {
-            let (has, is_active) = match progress.state {
+            let (releasable, is_active) = match progress.state {
                 ProgressState::Snapshot => (progress.pending_snapshot, true),
                 _ if progress.next_idx < raft.raft_log.first_index() => continue,
                 _ => (progress.matched, is_connected(MemberId(*id))),
             };
-            retention.all = retention.all.min(has);
+            retention.all = retention.all.min(releasable);
             if is_active {
-                retention.connected = retention.connected.min(has);
+                retention.connected = retention.connected.min(releasable);
             }
         }
 
@@ -74,19 +74,20 @@ impl RaftNode {
             .raw
             .store()
             .evicted
-            .take_wanted()
+            .take_request()
             .filter(|_| !self.is_reading)?;
         self.is_reading = true;
         Some(read)
     }
 
-    /// Sends entries from the disk to the peers that wait for them. Without any, these peers get a snapshot.
+    /// Sends entries read from disk to the peers that are waiting for them. If the read returned none, these peers get
+    /// a snapshot instead.
     pub fn on_log_read(&mut self, read: LogRead, entries: Vec<Entry>) {
         self.is_reading = false;
         let peers = self.peers_behind_memory();
         let evicted = &mut self.raw.mut_store().evicted;
 
-        // A snapshot may have replaced the log meanwhile.
+        // A snapshot may have replaced the log during the read.
         if evicted.term(read.last) != Some(read.term) {
             return;
         }
@@ -100,6 +101,7 @@ impl RaftNode {
         let raft = &mut self.raw.raft;
         let next_index = |raft: &raft::Raft<_>, peer| raft.prs().get(peer).map(|p| p.next_idx);
         for peer in peers {
+            // Each call sends one message. Repeat until the peer's next index stops advancing.
             let mut before = None;
             while std::mem::replace(&mut before, next_index(raft, peer)) != before {
                 raft.send_append(peer);
@@ -107,7 +109,7 @@ impl RaftNode {
         }
     }
 
-    /// Adapts the number of messages in flight to the backlog that this acknowledgment shows.
+    /// Adjusts the limit of in-flight messages to the backlog that this acknowledgment reveals.
     pub(super) fn limit_inflight(&mut self, message: &RaftMessage) {
         if message.kind != MessageType::MsgAppendResponse as i32 {
             return;

@@ -9,6 +9,7 @@ use raft::eraftpb::{
 };
 use raft::{INVALID_ID, StateRole};
 
+use super::error::RaftStateError;
 use super::{RaftNode, Ready, convert};
 use crate::error::Error;
 use crate::feature_level::{Unsupported, decode_exact};
@@ -18,7 +19,7 @@ use crate::types::{Index, MemberId};
 /// Replication progress of a peer, as known to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerProgress {
-    /// Id of the peer.
+    /// ID of the peer.
     pub id: MemberId,
     /// Index of the last entry that the peer is known to have.
     pub matched: Index,
@@ -31,12 +32,12 @@ pub struct PeerProgress {
 /// Removal of this member from the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct Removal {
-    /// Index of the entry that removed it.
+    /// Index of the entry that removed this member.
     index: u64,
     /// True if another leader is known to have committed that entry.
-    is_known: bool,
-    /// Members that have said that this one was removed.
-    known_by: BTreeSet<MemberId>,
+    is_confirmed: bool,
+    /// Peers that have confirmed the removal.
+    confirmed_by: BTreeSet<MemberId>,
 }
 
 impl RaftNode {
@@ -51,22 +52,29 @@ impl RaftNode {
         voters.into_iter().map(MemberId).collect()
     }
 
-    /// Returns `true` if the members for which `is_there` returns `true` form a quorum, in both halves of a joint
+    /// Returns `true` if the members for which `is_available` returns `true` form a quorum, in both halves of a joint
     /// configuration.
     #[must_use]
-    pub fn has_quorum(&self, is_there: impl Fn(MemberId) -> bool) -> bool {
+    pub fn has_quorum(&self, is_available: impl Fn(MemberId) -> bool) -> bool {
         let state = self.raw.raft.prs().conf().to_conf_state();
-        let decides = |half: &[u64]| {
-            let there = half.iter().filter(|id| is_there(MemberId(**id))).count();
-            half.is_empty() || there * 2 > half.len()
+        let has_majority = |half: &[u64]| {
+            let available = half
+                .iter()
+                .filter(|id| is_available(MemberId(**id)))
+                .count();
+            half.is_empty() || available * 2 > half.len()
         };
-        decides(&state.voters) && decides(&state.voters_outgoing)
+        has_majority(&state.voters) && has_majority(&state.voters_outgoing)
     }
 
     /// Returns `true` if the member is a voter or learner of the current configuration, in either half of a joint one.
     #[must_use]
     pub fn is_in_configuration(&self, id: MemberId) -> bool {
-        self.raw.raft.prs().iter().any(|(known, _)| *known == id.0)
+        self.raw
+            .raft
+            .prs()
+            .iter()
+            .any(|(member, _)| *member == id.0)
     }
 
     /// Returns `true` if this member is a voter or learner.
@@ -76,7 +84,7 @@ impl RaftNode {
         raft.prs().iter().any(|(id, _)| *id == raft.id)
     }
 
-    /// Returns all peers in the configuration, sorted by id. Only on the leader is their progress known.
+    /// Returns all peers in the configuration, sorted by ID. Their progress is only meaningful on the leader.
     #[must_use]
     pub fn progress(&self) -> Vec<PeerProgress> {
         let raft = &self.raw.raft;
@@ -96,7 +104,7 @@ impl RaftNode {
         all
     }
 
-    /// Proposes a change of voters and learners, which is stored inside raft's configuration change.
+    /// Proposes a change of voters and learners, which is stored inside Raft's configuration change.
     ///
     /// # Errors
     /// Returns an error if this member is not the leader or another change is in progress.
@@ -115,7 +123,7 @@ impl RaftNode {
         proposed.map_err(|_| Error::NotLeader)
     }
 
-    /// Returns `true` while a change is in the log but not applied, or a joint configuration is not left yet. Raft
+    /// Returns `true` while a change is in the log but not applied, or the configuration is joint. Raft
     /// would ignore another change.
     #[must_use]
     pub fn has_pending_change(&self) -> bool {
@@ -128,7 +136,7 @@ impl RaftNode {
     ///
     /// # Errors
     /// Returns an error if the entry is not a valid change.
-    pub fn apply_conf_change(&mut self, entry: &Entry) -> Result<bytes::Bytes, String> {
+    pub fn apply_conf_change(&mut self, entry: &Entry) -> Result<bytes::Bytes, RaftStateError> {
         let state = match entry.kind {
             EntryKind::ConfChangeV2 => {
                 let change = convert::conf_change_v2(&entry.data)?;
@@ -139,7 +147,7 @@ impl RaftNode {
                 self.raw.apply_conf_change(&change)
             }
         };
-        let state: eraftpb::ConfState = state.map_err(|e| e.to_string())?;
+        let state: eraftpb::ConfState = state?;
         self.raw
             .mut_store()
             .set_conf_state(entry.index, state.clone());
@@ -152,16 +160,16 @@ impl RaftNode {
             let leader = self.raw.raft.leader_id;
             self.removal = Some(Removal {
                 index: entry.index,
-                is_known: leader != INVALID_ID && leader != self.raw.raft.id,
-                known_by: BTreeSet::new(),
+                is_confirmed: leader != INVALID_ID && leader != self.raw.raft.id,
+                confirmed_by: BTreeSet::new(),
             });
         }
 
         Ok(convert::encode(&state))
     }
 
-    /// Writes the commit index after a configuration change. Otherwise, after a crash of all members, the remaining
-    /// ones might need the vote of a removed member that no longer exists.
+    /// Persists the commit index after a configuration change. Otherwise, if all members crash, they could restart with
+    /// the old configuration and wait for the vote of a removed member that no longer exists.
     pub(super) fn write_conf_commit(&mut self, out: &mut Ready) -> bool {
         let Some(at) = self
             .conf_changed_at
@@ -186,14 +194,14 @@ impl RaftNode {
         true
     }
 
-    /// Returns `true` for a leader that was removed from the cluster. It only tells the others that its removal is
-    /// committed: raft 0.7 panics if the log of such a leader grows, and lets it serve reads by itself once a single
-    /// voter is left. (Raft thesis, 4.2.2)
+    /// Returns `true` for a leader that was removed from the cluster. Its only remaining job is to inform the others
+    /// that the removal is committed: raft-rs 0.7 panics if the log of such a leader grows, and lets it serve reads
+    /// without a quorum once a single voter is left. (Raft thesis, 4.2.2)
     pub(super) fn is_removed_leader(&self) -> bool {
         self.removal.is_some() && self.raw.raft.state == StateRole::Leader
     }
 
-    /// Returns `true` if a removed leader must ignore this message: a read, or an acknowledgement that would commit
+    /// Returns `true` if a removed leader must ignore this message: a read, or an acknowledgment that would commit
     /// more entries. It handles all others, since members that lack entries up to the removal need them to elect a new
     /// leader.
     pub(super) fn must_ignore(&mut self, message: &RaftMessage) -> bool {
@@ -208,7 +216,7 @@ impl RaftNode {
         !message.reject && message.index.max(quorum_index) > committed
     }
 
-    /// Records the commit index sent by another leader.
+    /// Marks this member's removal as confirmed once another leader's commit index covers it.
     pub(super) fn observe_commit(&mut self, message: &RaftMessage) {
         let kind = message.kind;
         let from_leader =
@@ -217,7 +225,7 @@ impl RaftNode {
             && from_leader
             && message.commit >= removal.index
         {
-            removal.is_known = true;
+            removal.is_confirmed = true;
         }
     }
 
@@ -227,11 +235,15 @@ impl RaftNode {
         self.removal.as_ref().map(|removal| Index(removal.index))
     }
 
-    /// Returns `false` for a removed member while the others may not know that its removal is committed. They might
-    /// need its vote to find out.
+    /// Returns `false` for a removed member until a majority knows that the removal is committed. Until then, the
+    /// others may still use the old configuration and need this member's vote to elect a leader.
     #[must_use]
     pub fn can_stop_after_removal(&self) -> bool {
-        let Some(removal) = self.removal.as_ref().filter(|removal| !removal.is_known) else {
+        let Some(removal) = self
+            .removal
+            .as_ref()
+            .filter(|removal| !removal.is_confirmed)
+        else {
             return true;
         };
 
@@ -240,15 +252,15 @@ impl RaftNode {
             let progress = prs.get(id.0).filter(|_| self.is_removed_leader());
             progress.is_some_and(|p| p.committed_index >= removal.index)
         };
-        let knows = |id: &&MemberId| removal.known_by.contains(id) || has_committed(id);
+        let has_confirmed = |id: &&MemberId| removal.confirmed_by.contains(id) || has_committed(id);
         let voters = self.voters();
-        voters.iter().filter(knows).count() * 2 > voters.len()
+        voters.iter().filter(has_confirmed).count() * 2 > voters.len()
     }
 
-    /// Records that a peer has said that this member was removed.
-    pub fn on_told_removal(&mut self, by: MemberId) {
+    /// Records a peer's notice that this member was removed.
+    pub fn on_removal_notice(&mut self, by: MemberId) {
         if let Some(removal) = &mut self.removal {
-            removal.known_by.insert(by);
+            removal.confirmed_by.insert(by);
         }
     }
 
@@ -290,7 +302,7 @@ impl RaftNode {
         if raft.state == StateRole::Leader {
             raft.become_follower(raft.term, INVALID_ID);
         }
-        self.draw_election_timeout();
+        self.randomize_election_timeout();
     }
 }
 
@@ -339,7 +351,7 @@ fn conf_change_single(op: &kvorumpb::MemberOp) -> ConfChangeSingle {
 /// Returns the membership change inside a configuration change; `None` for the second half of a joint one.
 ///
 /// # Errors
-/// Returns an error if the entry contains anything that this build does not know.
+/// Returns an error if the entry contains data unknown to this build.
 pub fn decode_member_change(entry: &Entry) -> Result<Option<MemberChange>, Unsupported> {
     if entry.kind != EntryKind::ConfChangeV2 || entry.data.is_empty() {
         return Ok(None);

@@ -1,10 +1,11 @@
-//! Conversions between the messages of the raft library and plain types.
+//! Conversions between the messages of the Raft library and plain types.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb;
 use prost::Message;
 use raft::eraftpb::{self, ConfChangeTransition, ConfChangeType};
 
+use super::error::RaftStateError;
 use super::message_check::{self, MessageError};
 use super::snapshot::SnapshotMetadata;
 use crate::raft_log::{Entry, EntryKind, HardState};
@@ -56,24 +57,18 @@ pub(super) fn raft_hard_state(hs: HardState) -> eraftpb::HardState {
     }
 }
 
-fn unreadable(e: &prost::DecodeError) -> String {
-    format!("a raft configuration cannot be read: {e}")
-}
-
-fn change_type(value: i32) -> Result<ConfChangeType, String> {
+fn change_type(value: i32) -> Result<ConfChangeType, RaftStateError> {
     match value {
         0 => Ok(ConfChangeType::AddNode),
         1 => Ok(ConfChangeType::RemoveNode),
         2 => Ok(ConfChangeType::AddLearnerNode),
-        other => Err(format!(
-            "a raft configuration change has the unknown type {other}"
-        )),
+        other => Err(RaftStateError::UnknownChangeType(other)),
     }
 }
 
 /// Decodes a change of one member.
-pub(super) fn conf_change(data: &[u8]) -> Result<eraftpb::ConfChange, String> {
-    let c = kvorumpb::ConfChange::decode(data).map_err(|e| unreadable(&e))?;
+pub(super) fn conf_change(data: &[u8]) -> Result<eraftpb::ConfChange, RaftStateError> {
+    let c = kvorumpb::ConfChange::decode(data).map_err(RaftStateError::Decode)?;
     let mut change = eraftpb::ConfChange::default();
     change.set_id(c.id);
     change.set_change_type(change_type(c.change_type)?);
@@ -82,18 +77,14 @@ pub(super) fn conf_change(data: &[u8]) -> Result<eraftpb::ConfChange, String> {
 }
 
 /// Decodes a joint change.
-pub(super) fn conf_change_v2(data: &[u8]) -> Result<eraftpb::ConfChangeV2, String> {
-    let c = kvorumpb::ConfChangeV2::decode(data).map_err(|e| unreadable(&e))?;
+pub(super) fn conf_change_v2(data: &[u8]) -> Result<eraftpb::ConfChangeV2, RaftStateError> {
+    let c = kvorumpb::ConfChangeV2::decode(data).map_err(RaftStateError::Decode)?;
     let mut change = eraftpb::ConfChangeV2::default();
     change.set_transition(match c.transition {
         0 => ConfChangeTransition::Auto,
         1 => ConfChangeTransition::Implicit,
         2 => ConfChangeTransition::Explicit,
-        other => {
-            return Err(format!(
-                "a raft configuration change has the unknown transition {other}"
-            ));
-        }
+        other => return Err(RaftStateError::UnknownTransition(other)),
     });
 
     for s in &c.changes {
@@ -106,7 +97,7 @@ pub(super) fn conf_change_v2(data: &[u8]) -> Result<eraftpb::ConfChangeV2, Strin
     Ok(change)
 }
 
-/// Encodes a configuration with sorted ids, so that it is equal on all members. Raft's sets are unordered.
+/// Encodes a configuration with sorted IDs, so that it is equal on all members. Raft's sets are unordered.
 pub(super) fn encode(state: &eraftpb::ConfState) -> Bytes {
     let mut state = conf_state_message(state.clone());
     for ids in [
@@ -136,11 +127,8 @@ pub fn encode_conf_state(voters: &[u64]) -> Bytes {
 }
 
 /// Decodes a configuration from the meta table.
-///
-/// # Errors
-/// Returns an error if the bytes are invalid.
-pub fn decode_conf_state(bytes: &[u8]) -> Result<eraftpb::ConfState, String> {
-    let s = kvorumpb::ConfState::decode(bytes).map_err(|e| unreadable(&e))?;
+pub fn decode_conf_state(bytes: &[u8]) -> Result<eraftpb::ConfState, RaftStateError> {
+    let s = kvorumpb::ConfState::decode(bytes).map_err(RaftStateError::Decode)?;
     Ok(eraftpb::ConfState {
         voters: s.voters,
         learners: s.learners,
@@ -192,7 +180,7 @@ pub(super) fn snapshot_metadata(snapshot: &eraftpb::Snapshot) -> SnapshotMetadat
     }
 }
 
-/// Converts a raft message for sending to a peer.
+/// Converts a Raft message for sending to a peer.
 pub(super) fn message(mut m: eraftpb::Message) -> kvorumpb::RaftMessage {
     let entries = m.take_entries().into_iter().map(|e| kvorumpb::RaftEntry {
         kind: e.entry_type as i32,
@@ -246,7 +234,7 @@ fn received_entry(e: kvorumpb::RaftEntry) -> eraftpb::Entry {
     }
 }
 
-/// Converts a received message, which `message_check` has validated, for raft.
+/// Converts a received message, which `message_check` has validated, for Raft.
 pub(super) fn raft_message(m: kvorumpb::RaftMessage) -> Result<eraftpb::Message, MessageError> {
     let mut message = eraftpb::Message {
         msg_type: message_check::message_type(m.kind)?,

@@ -1,5 +1,5 @@
-//! Entries that have left memory and are still in the log on disk. Only their terms are known; the entries are read
-//! back when a peer needs them.
+//! Entries that were evicted from memory but are still in the log on disk. Only their terms are kept; the entries are
+//! read back when a peer needs them.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -13,12 +13,12 @@ pub(super) struct EvictedEntries {
     /// First index and term of each run of entries with one term. Never empty: the first index is that of the entry
     /// before the oldest available one.
     terms: VecDeque<(u64, u64)>,
-    /// Index of the newest evicted entry.
+    /// Index of the latest evicted entry.
     last: u64,
     /// Result of the last read.
     pub(super) cached: Vec<Entry>,
-    /// First entry that Raft has asked for in vain.
-    wanted: Cell<Option<u64>>,
+    /// First entry that Raft requested and that was not cached. A `Cell`, because `Storage::entries` takes `&self`.
+    requested: Cell<Option<u64>>,
 }
 
 impl EvictedEntries {
@@ -28,7 +28,7 @@ impl EvictedEntries {
             terms: [(index, term)].into(),
             last: index,
             cached: Vec::new(),
-            wanted: Cell::new(None),
+            requested: Cell::new(None),
         }
     }
 
@@ -49,7 +49,7 @@ impl EvictedEntries {
         self.last = entry.index;
     }
 
-    /// Forgets the entries up to `index`, which the log on disk no longer has.
+    /// Drops the entries up to `index`, which the log on disk no longer has.
     pub(super) fn release(&mut self, index: u64) {
         let index = index.min(self.last);
         if let Some(run) = self.run_of(index) {
@@ -75,15 +75,18 @@ impl EvictedEntries {
         {
             Ok(position) => Some(&self.cached[position..]),
             Err(_) => {
-                self.wanted.set(self.wanted.get().or(Some(index)));
+                self.requested.set(self.requested.get().or(Some(index)));
                 None
             }
         }
     }
 
     /// Takes the request for entries that are not cached.
-    pub(super) fn take_wanted(&self) -> Option<LogRead> {
-        let first = self.wanted.take().filter(|index| *index >= self.first())?;
+    pub(super) fn take_request(&self) -> Option<LogRead> {
+        let first = self
+            .requested
+            .take()
+            .filter(|index| *index >= self.first())?;
         let run = self.run_of(first)?;
         let last = self
             .terms

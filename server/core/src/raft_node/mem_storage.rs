@@ -7,6 +7,7 @@ use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::convert;
+use super::error::RaftStateError;
 use super::evicted::EvictedEntries;
 use crate::raft_log;
 use crate::types::{Index, Term};
@@ -20,7 +21,7 @@ pub struct RaftStart {
     pub hard_state: raft_log::HardState,
     /// Consecutive entries of the log.
     pub entries: Vec<raft_log::Entry>,
-    /// Last entry whose effects are in the state store. The log may begin right after it.
+    /// Last entry whose effects are in the state store. The log may start right after it.
     pub applied: Index,
     /// Term of that entry.
     pub applied_term: Term,
@@ -41,33 +42,37 @@ pub(super) struct MemStorage {
 }
 
 impl MemStorage {
-    pub(super) fn new(start: RaftStart) -> Result<Self, String> {
+    pub(super) fn new(start: RaftStart) -> Result<Self, RaftStateError> {
         let conf_state = convert::decode_conf_state(&start.conf_state)?;
         let applied = start.applied.0;
         let term = start.applied_term.0;
         let mut entries = VecDeque::from(start.entries);
         let mut previous = (applied, term);
+
         if entries.iter().any(|e| (e.index, e.term) == previous) {
-            // Applied entries are kept, as a peer that lacks only some of them would need a snapshot otherwise.
+            // Keep the applied entries, or a peer that lacks only a few of them would need a snapshot. The first entry
+            // only provides the index and term that precede the rest.
             let first = entries.pop_front();
             previous = first.map_or(previous, |e| (e.index, e.term));
         } else {
+            // The log does not contain the last applied entry, so nothing up to that index can be trusted.
             entries.retain(|e| e.index > applied);
         }
 
         if let Some(first) = entries.front()
             && first.index != previous.0 + 1
         {
-            return Err(format!(
-                "the log begins at entry {} but the state store ends at {applied}: entries between are missing",
-                first.index
-            ));
+            return Err(RaftStateError::LogGap {
+                first: first.index,
+                applied,
+            });
         }
         if let Some(older) = entries.iter().find(|e| e.index > applied && e.term < term) {
-            return Err(format!(
-                "log entry {} has term {}, but the state store has applied term {term}: they belong to different members",
-                older.index, older.term
-            ));
+            return Err(RaftStateError::TermMismatch {
+                index: older.index,
+                term: older.term,
+                applied_term: term,
+            });
         }
 
         let last = entries.back().map_or(applied, |e| e.index);
@@ -135,7 +140,7 @@ impl MemStorage {
         self.evicted.last() + self.entries.len() as u64
     }
 
-    /// Estimates the size of the entries after `index`, bytes; `usize::MAX` if some of them are evicted.
+    /// Estimates the size of the entries after `index`, in bytes; `usize::MAX` if some of them are evicted.
     pub(super) fn bytes_after(&self, index: u64) -> usize {
         let mean_bytes = self.bytes / self.entries.len().max(1);
         let count = |position| self.entries.len().saturating_sub(position);

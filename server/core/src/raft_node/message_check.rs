@@ -1,4 +1,4 @@
-//! Validation of messages from peers. The raft library trusts its peers and panics on invalid messages.
+//! Validation of messages from peers. The Raft library trusts its peers and panics on invalid messages.
 
 use std::collections::BTreeSet;
 
@@ -8,21 +8,21 @@ use raft::{RawNode, StateRole};
 
 use super::mem_storage::MemStorage;
 
-/// Maximum size of an entry, bytes. Far above any request that a member accepts.
+/// Maximum size of an entry, in bytes. This is far above any request that a member accepts.
 const ENTRY_MAX: usize = 64 << 20;
-/// Upper bound of plausible terms and indexes.
+/// Upper bound for plausible terms and indexes.
 const NUMBER_MAX: u64 = 1 << 62;
 
 /// Reason to reject a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// The message is invalid; no correct peer sends it.
+    /// The message is invalid; a correct peer would never send it.
     #[error("{0}")]
     Malformed(String),
     /// The leader relies on entries that this member has acknowledged but no longer has.
     #[error(
-        "the leader knows of {expected} log entries here, but the log ends at {last}: the data directory was wiped or \
-         replaced by an older one"
+        "the leader expects {expected} log entries on this member, but the log ends at {last}: the data directory was \
+         wiped or replaced by an older one"
     )]
     LostEntries {
         /// Commit index sent by the leader.
@@ -32,34 +32,34 @@ pub enum MessageError {
     },
     /// The leader has a different entry at an index that is committed here.
     #[error(
-        "the leader has another entry at index {index}, which is committed here: the data directory belongs to another \
-         history of this cluster"
+        "the leader has a conflicting entry at committed index {index}: the data directory belongs to another history \
+         of this cluster"
     )]
     Conflict {
         /// Index of the entry.
         index: u64,
     },
-    /// A peer knows this member with other data.
+    /// A peer has recorded a different incarnation for this member.
     #[error(
-        "member {by:x} knows this member with other data: the data directory was emptied or replaced"
+        "member {by:x} reports that this member has lost its data: the data directory was emptied or replaced"
     )]
     OwnDataLost {
-        /// Id of the peer.
+        /// ID of the peer.
         by: u64,
     },
-    /// The sender has lost the data with which it ran before. It is notified.
-    #[error("the sender has returned without its data, and must be replaced")]
+    /// The sender has lost its data since it last ran. It is notified.
+    #[error("the sender has lost its data and must be replaced")]
     SenderDataLost,
-    /// A snapshot is of a feature level at which this build cannot run.
+    /// A snapshot has a feature level that this build does not support.
     #[error(transparent)]
     Unsupported(#[from] crate::feature_level::Unsupported),
-    /// A snapshot is being installed. The peer will repeat the message.
+    /// A snapshot is being installed. The peer will resend the message.
     #[error("a snapshot is being installed")]
     InstallingSnapshot,
 }
 
-fn malformed(what: impl Into<String>) -> MessageError {
-    MessageError::Malformed(what.into())
+fn malformed(reason: impl Into<String>) -> MessageError {
+    MessageError::Malformed(reason.into())
 }
 
 /// Returns the type of a message, if peers may send it.
@@ -84,7 +84,7 @@ pub(super) fn message_type(value: i32) -> Result<MessageType, MessageError> {
     let known = all.into_iter().find(|t| *t as i32 == value);
     known.ok_or_else(|| {
         malformed(format!(
-            "a message of type {value} is not allowed between members"
+            "message type {value} is not allowed between members"
         ))
     })
 }
@@ -98,14 +98,14 @@ pub(super) fn check(
     let raft = &raw.raft;
     if m.to != raft.id || m.from == raft.id || m.from == 0 {
         return Err(malformed(format!(
-            "a message from {:x} to {:x} reached {:x}",
+            "misrouted message from {:x} to {:x} received by {:x}",
             m.from, m.to, raft.id
         )));
     }
 
-    // Only a forwarded read has no term. Raft panics when it forwards one that has.
+    // Forwarded reads, and only those, have no term. Raft panics when it forwards a read that has one.
     if (m.term == 0) != (kind == MessageType::MsgReadIndex) {
-        return Err(malformed(format!("{kind:?} with the term {}", m.term)));
+        return Err(malformed(format!("{kind:?} has invalid term {}", m.term)));
     }
 
     let numbers = [
@@ -157,9 +157,9 @@ fn from_leader(kind: MessageType) -> bool {
 }
 
 fn check_entries(m: &RaftMessage) -> Result<(), MessageError> {
-    // Raft gives the term 0 to every index beyond its log, so such a message would seem to match.
+    // Raft reports term 0 for every index beyond its log, so such a message would appear to match.
     if m.log_term == 0 && m.index > 0 {
-        return Err(malformed(format!("entry {} has the term 0", m.index)));
+        return Err(malformed(format!("entry {} has term 0", m.index)));
     }
 
     let mut term = m.log_term.max(1);
@@ -172,14 +172,14 @@ fn check_entries(m: &RaftMessage) -> Result<(), MessageError> {
         }
         if entry.term < term || entry.term > m.term {
             return Err(malformed(format!(
-                "entry {expected} has the term {}",
+                "entry {expected} has invalid term {}",
                 entry.term
             )));
         }
 
         if entry.data.len() > ENTRY_MAX || !(0..=2).contains(&entry.kind) {
             return Err(malformed(format!(
-                "entry {expected} is too large or of no known kind"
+                "entry {expected} is too large or has an unknown kind"
             )));
         }
 
@@ -200,7 +200,7 @@ fn check_committed(raw: &RawNode<MemStorage>, m: &RaftMessage) -> Result<(), Mes
     for entry in committed {
         if log
             .term(entry.index)
-            .is_ok_and(|here| here != 0 && here != entry.term)
+            .is_ok_and(|local_term| local_term != 0 && local_term != entry.term)
         {
             return Err(MessageError::Conflict { index: entry.index });
         }
@@ -223,7 +223,7 @@ fn check_heartbeat(raw: &RawNode<MemStorage>, m: &RaftMessage) -> Result<(), Mes
 
 fn check_snapshot(m: &RaftMessage) -> Result<(), MessageError> {
     let Some(metadata) = &m.snapshot else {
-        return Err(malformed("a snapshot without metadata"));
+        return Err(malformed("snapshot has no metadata"));
     };
 
     if metadata.index == 0
@@ -235,7 +235,9 @@ fn check_snapshot(m: &RaftMessage) -> Result<(), MessageError> {
             .as_ref()
             .is_some_and(is_valid_configuration)
     {
-        return Err(malformed("a snapshot without index, term or valid members"));
+        return Err(malformed(
+            "snapshot has an invalid index, term or configuration",
+        ));
     }
 
     Ok(())
@@ -272,11 +274,11 @@ fn is_valid_configuration(conf: &ConfState) -> bool {
 fn check_read(m: &RaftMessage) -> Result<(), MessageError> {
     match m.entries.as_slice() {
         [entry] if !entry.data.is_empty() => Ok(()),
-        _ => Err(malformed("a read index request without one context")),
+        _ => Err(malformed("ReadIndex message must have exactly one context")),
     }
 }
 
-/// Checks an acknowledgement. A peer cannot have entries that this leader does not have.
+/// Checks an acknowledgment. A peer cannot have entries that this leader does not have.
 fn check_response(raw: &RawNode<MemStorage>, m: &RaftMessage) -> Result<(), MessageError> {
     let raft = &raw.raft;
     let last = raft.raft_log.last_index();
@@ -296,9 +298,9 @@ mod tests {
 
     use super::*;
 
-    /// All configurations of two ids, and of the invalid id 0.
+    /// All configurations of two IDs, and of the invalid ID 0.
     #[test]
-    fn raft_restores_the_valid_configurations() {
+    fn raft_accepts_all_valid_configurations() {
         let lists: [&[u64]; 6] = [&[], &[1], &[2], &[1, 2], &[1, 1], &[0]];
         let mut valid = 0;
         for number in 0..2 * 6_usize.pow(4) {
@@ -321,7 +323,7 @@ mod tests {
 
             let storage = MemStorage::new_with_conf_state(state);
             let logger = slog::Logger::root(slog::Discard, slog::o!());
-            RawNode::new(&raft::Config::new(1), storage, &logger).expect("it is restored");
+            RawNode::new(&raft::Config::new(1), storage, &logger).expect("valid configuration");
             valid += 1;
         }
 

@@ -1,11 +1,15 @@
 //! Raft node: accepts proposals and returns log batches and committed entries.
 //!
-//! Only this module uses the types of the raft library. Log batches are written while the node continues (asynchronous
+//! Only this module uses the types of the Raft library. Log batches are written while the node continues (asynchronous
 //! ready); messages that depend on their durability wait for `on_persisted`.
+//!
+//! Start reading at [`RaftNode::ready`]. `mem_storage` holds the log tail, `catch_up` and `snapshot` serve peers that
+//! are behind, `conf_change` handles membership, and `message_check` validates input from peers.
 
 mod catch_up;
 mod conf_change;
 mod convert;
+mod error;
 mod evicted;
 mod mem_storage;
 mod message_check;
@@ -30,22 +34,22 @@ use mem_storage::MemStorage;
 
 pub use conf_change::{PeerProgress, decode_member_change, encode_member_change};
 pub use convert::{decode_conf_state, encode_conf_state, sole_voter};
+pub use error::RaftStateError;
 pub use mem_storage::RaftStart;
 pub use message_check::MessageError;
 pub use snapshot::SnapshotMetadata;
 
-/// Size at which an entry is closed, bytes, so that it does not delay others. A larger request gets an entry of its
-/// own.
+/// Target size of an entry, in bytes. Larger entries would delay others. A larger request gets its own entry.
 const ENTRY_BYTES: usize = 256 << 10;
-/// Size of the entries at which a message to a peer is closed, bytes.
+/// Maximum size of the entries in one message to a peer, in bytes.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of unacknowledged messages with entries to one peer.
 const INFLIGHT_MESSAGES_MAX: usize = 256;
 
-/// Options of a raft node.
+/// Options of a Raft node.
 #[derive(Clone, Copy, Debug)]
 pub struct RaftNodeOptions {
-    /// Id of this member.
+    /// ID of this member.
     pub id: u64,
     /// Minimum number of ticks without a leader before an election.
     pub election_ticks: usize,
@@ -58,7 +62,7 @@ pub struct RaftNodeOptions {
 /// Leader and term as known to this member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// Id of the leader, 0 for none.
+    /// ID of the leader, 0 for none.
     pub leader: u64,
     /// Current term.
     pub term: Term,
@@ -88,36 +92,40 @@ pub struct Ready {
 /// Raft node of one member, with the log tail in memory.
 pub struct RaftNode {
     raw: RawNode<MemStorage>,
+    /// Messages that must not be sent before a log batch is durable, by batch number.
     held_messages: BTreeMap<u64, Vec<Message>>,
+    /// Hard state to write with the next log batch.
     hard_state: Option<HardState>,
+    /// Previous hard state, for `assert_hard_state_advances`.
     checked_hard_state: HardState,
     reported_leadership: Leadership,
     is_sole_voter: bool,
-    /// Number of the last batch handed out, and of the last durable one.
+    /// Number of the last batch returned for writing.
     last_batch: u64,
+    /// Number of the last durable batch.
     durable_batch: u64,
     /// Snapshot being installed, with the batch number that it replaces.
     installing: Option<(u64, SnapshotMetadata)>,
     seed: u64,
     removal: Option<Removal>,
-    /// Index of the newest applied configuration change whose commit is not written yet.
+    /// Index of the latest applied configuration change whose commit is not written yet.
     conf_changed_at: Option<u64>,
-    /// Last commit index handed out for writing.
+    /// Last commit index returned for writing.
     saved_commit: u64,
-    /// Term and role for which the election timeout was drawn.
-    drawn_for: Option<(u64, StateRole)>,
+    /// Term and role for which the election timeout was randomized.
+    randomized_for: Option<(u64, StateRole)>,
     /// True while entries are being read from the log on disk.
     is_reading: bool,
 }
 
 impl std::fmt::Debug for RaftNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node")
+        f.debug_struct("RaftNode")
             .field("leadership", &self.reported_leadership)
             .field("voters", &self.voters())
             .field("committed", &self.committed())
             .field("last", &self.raw.raft.raft_log.last_index())
-            .field("left", &self.removal)
+            .field("removal", &self.removal)
             .field("progress", &self.progress())
             .finish_non_exhaustive()
     }
@@ -128,7 +136,7 @@ impl RaftNode {
     ///
     /// # Errors
     /// Returns an error if the recovered state is inconsistent.
-    pub fn new(options: RaftNodeOptions, start: RaftStart) -> Result<Self, String> {
+    pub fn new(options: RaftNodeOptions, start: RaftStart) -> Result<Self, RaftStateError> {
         let config = Config {
             id: options.id,
             election_tick: options.election_ticks,
@@ -142,12 +150,11 @@ impl RaftNode {
             max_committed_size_per_ready: 4 << 20,
             ..Config::default()
         };
-        config.validate().map_err(|e| e.to_string())?;
+        config.validate()?;
 
         let is_sole_voter = sole_voter(&start.conf_state) == Some(options.id);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let raw =
-            RawNode::new(&config, MemStorage::new(start)?, &logger).map_err(|e| e.to_string())?;
+        let raw = RawNode::new(&config, MemStorage::new(start)?, &logger)?;
         let mut node = Self {
             checked_hard_state: convert::hard_state(&raw.raft.hard_state()),
             raw,
@@ -162,22 +169,23 @@ impl RaftNode {
             removal: None,
             conf_changed_at: None,
             saved_commit: 0,
-            drawn_for: None,
+            randomized_for: None,
             is_reading: false,
         };
-        node.draw_election_timeout();
+        node.randomize_election_timeout();
         Ok(node)
     }
 
-    /// Sets a reproducible election timeout. The raft library itself uses the thread's random numbers.
-    fn draw_election_timeout(&mut self) {
+    /// Derives the randomized election timeout from the seed. The Raft library draws it from a thread-local generator
+    /// whenever term or role change, which would make simulations irreproducible.
+    fn randomize_election_timeout(&mut self) {
         let raft = &mut self.raw.raft;
-        let immediate = (raft.term, raft.state);
-        if self.drawn_for == Some(immediate) {
+        let term_and_role = (raft.term, raft.state);
+        if self.randomized_for == Some(term_and_role) {
             return;
         }
 
-        self.drawn_for = Some(immediate);
+        self.randomized_for = Some(term_and_role);
         let minimum = raft.election_timeout();
         let mixed = mix(self.seed ^ mix(raft.id ^ mix(raft.term << 2 | raft.state as u64)));
         let extra = usize::try_from(mixed % minimum as u64).unwrap_or(0);
@@ -190,32 +198,32 @@ impl RaftNode {
         self.is_sole_voter
     }
 
-    /// Advances the time by one tick. A sole voter campaigns immediately. A member that installs a snapshot never
-    /// does, and others only if `may_campaign` is set.
+    /// Advances the time by one tick. A sole voter campaigns immediately. Other members campaign only if `may_campaign`
+    /// is set and no snapshot is being installed.
     pub fn tick(&mut self, may_campaign: bool) {
         let raft = &self.raw.raft;
-        let leads = raft.state == StateRole::Leader;
+        let is_leader = raft.state == StateRole::Leader;
 
-        // A sole voter becomes leader immediately, for which raft requires a durable log.
+        // A sole voter becomes leader immediately, for which Raft requires a durable log.
         let durable = raft.raft_log.persisted == raft.raft_log.last_index();
-        if self.is_sole_voter && !leads && durable {
-            // Fails only if a campaign is in progress already.
+        if self.is_sole_voter && !is_leader && durable {
+            // Fails only if a campaign is already in progress.
             let _campaigning = self.raw.campaign();
         }
 
         let may_campaign =
             may_campaign && !self.is_installing() && (durable || !self.is_sole_voter);
-        if leads || may_campaign {
+        if is_leader || may_campaign {
             self.raw.tick();
         }
 
-        self.draw_election_timeout();
+        self.randomize_election_timeout();
     }
 
-    /// Validates a message from a peer and passes it to raft.
+    /// Validates a message from a peer and passes it to Raft.
     ///
     /// # Errors
-    /// Returns an error if no correct peer sends this message. It has no effect then.
+    /// Returns an error, without changing any state, if the message fails validation.
     pub fn step(&mut self, message: RaftMessage) -> Result<(), MessageError> {
         message_check::check(&self.raw, self.is_installing(), &message)?;
         if self.must_ignore(&message) {
@@ -228,7 +236,7 @@ impl RaftNode {
 
         // Raft's errors can be ignored here: they concern messages of an older term or of a removed member.
         let _ignored = self.raw.step(message);
-        self.draw_election_timeout();
+        self.randomize_election_timeout();
         Ok(())
     }
 
@@ -263,7 +271,7 @@ impl RaftNode {
     /// Proposes commands in as few entries as possible.
     ///
     /// # Errors
-    /// Returns an error if this member is not the leader. No command was proposed then.
+    /// Returns an error if this member is not the leader. In that case, no command was proposed.
     pub fn propose(&mut self, mut commands: Vec<kvorumpb::Command>) -> Result<(), Error> {
         if self.raw.raft.state != StateRole::Leader {
             return Err(if self.raw.raft.leader_id == 0 {
@@ -287,8 +295,8 @@ impl RaftNode {
         proposed.map_err(|_| Error::NoLeader)
     }
 
-    /// Requests the index that a linearizable read must wait for. Never reuse `context`: raft 0.7 may confirm a read
-    /// by responses to an older one with the same context (etcd #20418).
+    /// Requests the index that a linearizable read must wait for. Never reuse `context`: raft-rs 0.7 may confirm a read
+    /// with the responses to an older one that had the same context (etcd #20418).
     pub fn read_index(&mut self, context: Vec<u8>) {
         if !self.is_removed_leader() {
             self.raw.read_index(context);
@@ -302,7 +310,7 @@ impl RaftNode {
         self.raw.raft.state == StateRole::Leader && self.raw.raft.commit_to_current_term()
     }
 
-    /// Returns `true` during a leadership transfer. Raft accepts no proposals then.
+    /// Returns `true` during a leadership transfer. Raft rejects proposals during that time.
     #[must_use]
     pub fn is_transferring_leadership(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()
@@ -331,7 +339,7 @@ impl RaftNode {
         self.durable_batch = self.durable_batch.max(number);
         self.raft_persisted(number);
         self.release(number, ready);
-        self.draw_election_timeout();
+        self.randomize_election_timeout();
     }
 
     fn raft_persisted(&mut self, number: u64) {
@@ -385,6 +393,8 @@ impl RaftNode {
 
         out.committed
             .extend(rd.take_committed_entries().into_iter().map(convert::entry));
+        // Votes and acknowledgments promise that state survives a crash, so they wait for the log. The Raft library
+        // would also hold back heartbeat responses; sending them now keeps a slow disk from delaying reads.
         let held = rd.take_persisted_messages();
         let (mut held, unconditional): (Vec<_>, Vec<_>) =
             held.into_iter().partition(promises_durability);
@@ -396,7 +406,7 @@ impl RaftNode {
         self.raw.mut_store().append(&entries);
         let entries: Vec<Entry> = entries.into_iter().map(convert::entry).collect();
 
-        // A new commit index alone is not written; the next batch contains it.
+        // A change of only the commit index is not worth a sync: it can be relearned, and the next batch includes it.
         let must_write = rd.must_sync() && out.install.is_none();
         if must_write {
             let hard_state = self.hard_state.take();
@@ -409,6 +419,7 @@ impl RaftNode {
             self.last_batch = number;
         }
 
+        // Wait for the last batch even if this round wrote nothing: a response may cover entries of an earlier round.
         if !held.is_empty() {
             self.held_messages
                 .entry(self.last_batch)
@@ -422,7 +433,7 @@ impl RaftNode {
             self.raft_persisted(number);
         }
 
-        // No write is in progress, so everything handed out is durable.
+        // No write is in progress, so no `on_persisted` call will follow. Release the held messages now.
         if self.durable_batch >= self.last_batch && self.installing.is_none() {
             self.release(self.last_batch, out);
             if !must_write {
@@ -454,8 +465,8 @@ impl RaftNode {
     }
 }
 
-/// Returns `true` for messages that promise durable state, which must wait for the log. Heartbeat responses and
-/// messages before an election promise nothing. (Raft paper, 5.2 and 5.3)
+/// Returns `true` for messages that promise durable state and must therefore wait for the log. Heartbeats, pre-votes
+/// and ReadIndex messages promise nothing. (Raft paper, 5.2 and 5.3)
 fn promises_durability(message: &Message) -> bool {
     !matches!(
         message.msg_type,

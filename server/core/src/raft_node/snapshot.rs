@@ -4,6 +4,7 @@ use kvorum_proto::kvorumpb;
 use raft::SnapshotStatus;
 use raft::eraftpb::Snapshot;
 
+use super::error::RaftStateError;
 use super::{RaftNode, Ready, convert};
 use crate::types::{Index, MemberId, Term};
 
@@ -20,13 +21,10 @@ pub struct SnapshotMetadata {
 
 impl SnapshotMetadata {
     /// Converts to the form used between members.
-    ///
-    /// # Errors
-    /// Returns an error if the configuration cannot be decoded.
-    pub fn to_message(&self) -> Result<kvorumpb::SnapshotMetadata, String> {
+    pub fn to_message(&self) -> Result<kvorumpb::SnapshotMetadata, RaftStateError> {
         use prost::Message as _;
         let conf_state =
-            kvorumpb::ConfState::decode(self.conf_state.clone()).map_err(|e| e.to_string())?;
+            kvorumpb::ConfState::decode(self.conf_state.clone()).map_err(RaftStateError::Decode)?;
         Ok(kvorumpb::SnapshotMetadata {
             index: self.index.0,
             term: self.term.0,
@@ -54,7 +52,7 @@ impl RaftNode {
     /// Returns `true` while a snapshot is being installed.
     #[must_use]
     pub fn is_installing(&self) -> bool {
-        // Includes a received snapshot that is not handed out yet.
+        // Includes a received snapshot that `ready` has not returned yet.
         self.installing.is_some() || self.raw.raft.raft_log.unstable_snapshot().is_some()
     }
 
@@ -86,7 +84,7 @@ impl RaftNode {
         metadata.term
     }
 
-    /// Returns the current hard state, with which a new log must begin.
+    /// Returns the current hard state, with which a new log must start.
     #[must_use]
     pub fn hard_state(&self) -> crate::raft_log::HardState {
         convert::hard_state(&self.raw.raft.hard_state())

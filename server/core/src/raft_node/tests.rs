@@ -36,8 +36,8 @@ fn run_until_idle(node: &mut RaftNode) -> (Vec<LogBatch>, Vec<Entry>) {
     let mut committed = Vec::new();
     while node.ready(&mut ready) {
         let appends = std::mem::take(&mut ready.log_batches);
-        for group in &appends {
-            node.on_persisted(group.number, &mut ready);
+        for batch in &appends {
+            node.on_persisted(batch.number, &mut ready);
         }
 
         batches.extend(appends);
@@ -56,7 +56,7 @@ fn command(request_id: u64) -> Command {
     Command {
         request_id,
         op: None,
-        stamp: None,
+        proposal_id: None,
         caller: None,
     }
 }
@@ -72,7 +72,7 @@ fn ids(entries: &[Entry]) -> Vec<u64> {
 }
 
 #[test]
-fn a_sole_voter_leads_after_its_first_tick() {
+fn sole_voter_leads_after_first_tick() {
     let mut node = node(RaftStart::default());
     assert_eq!(node.propose(vec![command(1)]), Err(Error::NoLeader));
     node.tick(true);
@@ -81,12 +81,12 @@ fn a_sole_voter_leads_after_its_first_tick() {
 }
 
 #[test]
-fn nothing_is_committed_before_it_is_durable() {
+fn commits_only_durable_entries() {
     let mut node = node(RaftStart::default());
     node.tick(true);
     run_until_idle(&mut node);
     node.propose(vec![command(1), command(2)])
-        .expect("it leads");
+        .expect("node is leader");
 
     let mut ready = Ready::default();
     while node.ready(&mut ready) {}
@@ -100,7 +100,7 @@ fn nothing_is_committed_before_it_is_durable() {
 }
 
 #[test]
-fn commands_share_an_entry_up_to_its_size() {
+fn batches_commands_up_to_entry_size() {
     let mut node = node(RaftStart::default());
     node.tick(true);
     run_until_idle(&mut node);
@@ -116,46 +116,54 @@ fn commands_share_an_entry_up_to_its_size() {
         Command {
             request_id: id,
             op: Some(Op::Put(put)),
-            stamp: None,
+            proposal_id: None,
             caller: None,
         }
     };
-    node.propose((1..=5).map(put).collect()).expect("it leads");
+    node.propose((1..=5).map(put).collect())
+        .expect("node is leader");
 
     let (_, committed) = run_until_idle(&mut node);
-    assert_eq!(committed.len(), 3, "two of 100 KiB fit into one");
+    assert_eq!(
+        committed.len(),
+        3,
+        "two 100 KiB commands fit into one entry"
+    );
     assert_eq!(ids(&committed), [1, 2, 3, 4, 5]);
 }
 
 #[test]
-fn a_restart_goes_on_where_the_log_ends() {
+fn restart_replays_log() {
     let mut first = node(RaftStart::default());
     first.tick(true);
     let (mut batches, _) = run_until_idle(&mut first);
-    first.propose(vec![command(1)]).expect("it leads");
+    first.propose(vec![command(1)]).expect("node is leader");
     batches.extend(run_until_idle(&mut first).0);
 
-    let entries: Vec<Entry> = batches.iter().flat_map(|g| g.entries.clone()).collect();
+    let entries: Vec<Entry> = batches
+        .iter()
+        .flat_map(|batch| batch.entries.clone())
+        .collect();
     let hard_state = batches
         .iter()
         .rev()
-        .find_map(|g| g.hard_state)
+        .find_map(|batch| batch.hard_state)
         .unwrap_or_default();
-    let mut again = node(RaftStart {
+    let mut restarted = node(RaftStart {
         hard_state,
         entries,
         ..RaftStart::default()
     });
-    again.tick(true);
+    restarted.tick(true);
 
-    let (_, committed) = run_until_idle(&mut again);
+    let (_, committed) = run_until_idle(&mut restarted);
     assert_eq!(ids(&committed), [1]);
-    assert!(again.leadership().term > first.leadership().term);
+    assert!(restarted.leadership().term > first.leadership().term);
 }
 
 /// Otherwise a peer that lacks one entry needs a snapshot after a restart of all members.
 #[test]
-fn applied_entries_are_there_for_peers_after_a_restart() {
+fn restart_keeps_applied_entries() {
     let entries: Vec<Entry> = (3..=6)
         .map(|index| Entry {
             term: 1,
@@ -177,7 +185,7 @@ fn applied_entries_are_there_for_peers_after_a_restart() {
 }
 
 #[test]
-fn a_log_that_starts_after_a_gap_is_rejected() {
+fn rejects_log_gap() {
     let entry = Entry {
         term: 1,
         index: 9,
@@ -203,6 +211,6 @@ fn a_log_that_starts_after_a_gap_is_rejected() {
         heartbeat_ticks: 1,
         seed: 1,
     };
-    let refused = RaftNode::new(options, start).expect_err("entries 5 to 8 are missing");
-    assert!(refused.contains("begins at entry 9"), "{refused}");
+    let error = RaftNode::new(options, start).expect_err("entries 5 to 8 are missing");
+    assert!(error.to_string().contains("starts at entry 9"), "{error}");
 }

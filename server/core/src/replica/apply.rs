@@ -1,4 +1,4 @@
-//! Application of committed entries, in order.
+//! Applies committed entries in order.
 
 use std::collections::VecDeque;
 
@@ -20,19 +20,19 @@ use crate::types::{Index, RequestId, Term};
 const COMMANDS_PER_LOCK: usize = 32;
 /// Number of events after which they are published before more entries are applied.
 const EVENTS_PER_TURN: usize = 4096;
-/// Meta key of the raft configuration.
+/// Meta key of the Raft configuration.
 pub const META_CONF_STATE: &str = "conf_state";
 
-/// Failure to apply a committed entry. The member must end.
+/// Failure to apply a committed entry. The member must stop.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ApplyError {
     /// Failed read of the state store.
     #[error(transparent)]
     Backend(#[from] BackendError),
-    /// Entry of a later version. Nothing of it was applied.
+    /// Entry written by a later version. None of its commands were applied.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
-    /// Configuration change that Raft rejects. Its checksum was right, so all members have the same entry.
+    /// Configuration change that Raft rejects. Its checksum was valid, so all members have the same entry.
     #[error("{0}")]
     InvalidEntry(String),
 }
@@ -61,13 +61,16 @@ impl Replica {
                 _ => self.apply_conf_change(store, &entry, out)?,
             }
 
+            // The applied index and the proposal sessions change under one lock, so a flush contains both or neither.
+            // Otherwise, replay after a crash could skip a command as a duplicate.
             let index = Index(entry.index);
             let writes = self.state_machine.take_session_writes();
             store.with(|store| {
                 writes.into_iter().for_each(|c| store.add_metadata_write(c));
                 store.set_applied(index, Term(entry.term));
             });
-            (self.applied, self.applied_term) = (index, Term(entry.term));
+            self.applied = index;
+            self.applied_term = Term(entry.term);
             self.node.on_applied(index);
         }
 
@@ -139,8 +142,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Responds to the client of an applied command, if it is a client of this process. The request id does not show
-    /// that: other members and earlier starts may use the same one.
+    /// Responds to the client of an applied command, if that client is connected to this process. The request ID alone
+    /// is not sufficient, because other members and earlier runs may use the same ID.
     ///
     /// There is no response to a duplicate: the client received one for the first application.
     fn respond_applied(
@@ -150,12 +153,12 @@ impl Replica {
         applied: ApplyResult,
         out: &mut ReplicaOutput,
     ) {
-        let is_own = match &command.stamp {
+        let is_own = match &command.proposal_id {
             Some(id) => {
                 id.session == self.pending_requests.session()
                     && self.pending_requests.complete(id.sequence).is_some()
             }
-            // Only a sole voter proposes its clients' commands without a proposal id.
+            // Only a sole voter proposes its clients' commands without a proposal ID.
             None => self.proposed_term == Some(term),
         };
         if is_own && command.request_id != 0 {
@@ -171,7 +174,7 @@ impl Replica {
         out: &mut ReplicaOutput,
     ) -> Result<(), ApplyError> {
         let change = store.with(|store| self.change_members(store, entry))?;
-        // A change rejected by the membership rules must not reach raft either.
+        // A change rejected by the membership rules must not reach Raft either.
         if change.as_ref().is_none_or(|c| c.result.is_ok()) {
             let conf_state = self.node.apply_conf_change(entry);
             let conf_state = conf_state.map_err(|e| invalid_entry(entry, e))?;
@@ -199,7 +202,7 @@ impl Replica {
 }
 
 fn invalid_entry(entry: &Entry, reason: impl std::fmt::Display) -> ApplyError {
-    ApplyError::InvalidEntry(format!("entry {} cannot be read: {reason}", entry.index))
+    ApplyError::InvalidEntry(format!("invalid entry {}: {reason}", entry.index))
 }
 
 fn changes_member_view(command: &Command) -> bool {

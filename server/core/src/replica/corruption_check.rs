@@ -1,12 +1,12 @@
-//! Comparison of the members' states: the leader proposes a check, every member records its state digest there, and
-//! members that differ from the majority are told.
+//! Corruption check: the leader proposes a check entry, every member reports its state digest at that entry, and the
+//! leader notifies members that differ from the majority.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::output::Divergence;
 use crate::types::MemberId;
 
-/// Maximum number of remembered checks.
+/// Maximum number of checks to keep.
 const CHECKS_MAX: usize = 8;
 
 /// Digests at the last checks.
@@ -76,7 +76,7 @@ impl CorruptionChecker {
         }
     }
 
-    /// Forgets all reports after a change of the leader.
+    /// Discards all reports after a leader change.
     pub(super) fn clear_reports(&mut self) {
         self.reports.clear();
     }
@@ -95,7 +95,7 @@ mod tests {
     const ALL: [MemberId; 3] = [MemberId(1), MemberId(2), MemberId(3)];
 
     #[test]
-    fn a_differing_member_is_reported_once_a_majority_agrees() {
+    fn reports_minority_once_majority_agrees() {
         let mut digests = CorruptionChecker::default();
         assert_eq!(digests.record_report(9, ALL[0], 7, &ALL), None);
         assert_eq!(digests.record_report(9, ALL[1], 8, &ALL), None);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn different_digests_without_a_majority_are_reported() {
+    fn reports_missing_majority() {
         let mut digests = CorruptionChecker::default();
         for (member, digest) in ALL.into_iter().zip([1, 2]) {
             assert_eq!(digests.record_report(9, member, digest, &ALL), None);

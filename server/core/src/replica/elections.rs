@@ -1,5 +1,5 @@
-//! Reasons for leader changes, for whoever looks at the cluster later. A leader that hands over tells its successor why,
-//! and a new leader tells the others with its heartbeats. Nothing is decided by this.
+//! Reasons for leader changes, for diagnostics only. A leader that transfers leadership sends the reason to its
+//! successor, and the new leader passes it on in its heartbeats.
 
 use kvorum_proto::kvorumpb::{ElectionCause, ElectionReport, RaftMessage};
 use raft::eraftpb::MessageType;
@@ -7,50 +7,50 @@ use raft::eraftpb::MessageType;
 use crate::raft_node::Leadership;
 use crate::types::{MemberId, Term};
 
-/// Leader that was elected.
+/// Outcome of an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderElection {
     /// Term of the leader.
     pub term: Term,
-    /// Id of the leader.
+    /// ID of the leader.
     pub leader: MemberId,
-    /// Reason, as the leader tells it.
+    /// Reason for the election, as reported by the leader.
     pub report: ElectionReport,
 }
 
-/// What this member knows about the last leaders.
+/// Tracks recent leaders to explain leader changes.
 #[derive(Debug, Default)]
 pub(super) struct ElectionTracker {
     /// Last known leader, 0 for none.
     leader: u64,
-    /// Time of its last message.
-    heard_ms: u64,
-    /// Time at which this member gave it up.
+    /// Time of that leader's last message.
+    last_contact_ms: u64,
+    /// Time at which this member considered that leader lost.
     lost_ms: Option<u64>,
-    /// Reason of this leader for handing over.
-    handover: ElectionReport,
-    /// Reason of the leader that hands over to this member.
-    received: Option<ElectionReport>,
-    /// Election of this member, and its time.
+    /// Reason for this leader's outgoing transfer.
+    outgoing_transfer: ElectionReport,
+    /// Reason for a leadership transfer to this member.
+    incoming_transfer: Option<ElectionReport>,
+    /// Report and time of this member's own election.
     own: Option<(ElectionReport, u64)>,
-    /// Term of the last election that was returned.
-    returned: Term,
+    /// Term of the last election reported to the caller.
+    reported_term: Term,
 }
 
 impl ElectionTracker {
-    /// Records why this leader hands over.
-    pub(super) fn hand_over(&mut self, cause: ElectionCause, requested_by: String) {
-        self.handover = ElectionReport {
+    /// Records why this leader is transferring leadership.
+    pub(super) fn record_transfer(&mut self, cause: ElectionCause, requested_by: String) {
+        self.outgoing_transfer = ElectionReport {
             cause: cause.into(),
             requested_by,
             ..ElectionReport::default()
         };
     }
 
-    /// Adds what the receiver of a message should know.
+    /// Attaches the election report to a heartbeat, or the transfer reason to `MsgTimeoutNow`.
     pub(super) fn add_report(&self, message: &mut RaftMessage, now_ms: u64) {
         if message.kind == MessageType::MsgTimeoutNow as i32 {
-            message.election = Some(self.handover.clone());
+            message.election = Some(self.outgoing_transfer.clone());
         } else if message.kind == MessageType::MsgHeartbeat as i32
             && let Some((report, elected_ms)) = &self.own
         {
@@ -61,7 +61,7 @@ impl ElectionTracker {
         }
     }
 
-    /// Records a message of the current leader. Returns its election if this is the first time that it tells it.
+    /// Records a message from the current leader. Returns its election the first time that the leader reports it.
     pub(super) fn on_leader_message(
         &mut self,
         leader: MemberId,
@@ -70,15 +70,16 @@ impl ElectionTracker {
         report: Option<ElectionReport>,
         now_ms: u64,
     ) -> Option<LeaderElection> {
-        (self.leader, self.heard_ms) = (leader.0, now_ms);
+        self.leader = leader.0;
+        self.last_contact_ms = now_ms;
         if kind == MessageType::MsgTimeoutNow as i32 {
-            // A leader of an older version does not tell why.
-            self.received = Some(report.unwrap_or_default());
+            // A leader of an older version sends no reason.
+            self.incoming_transfer = Some(report.unwrap_or_default());
             return None;
         }
 
-        let report = report.filter(|_| term > self.returned)?;
-        self.returned = term;
+        let report = report.filter(|_| term > self.reported_term)?;
+        self.reported_term = term;
         Some(LeaderElection {
             term,
             leader,
@@ -91,61 +92,62 @@ impl ElectionTracker {
         &mut self,
         own: MemberId,
         before: Leadership,
-        now: Leadership,
+        current: Leadership,
         now_ms: u64,
     ) -> Option<LeaderElection> {
         if before.is_leader {
-            (self.leader, self.heard_ms) = (own.0, now_ms);
+            self.leader = own.0;
+            self.last_contact_ms = now_ms;
         }
 
-        if now.is_leader && !(before.is_leader && before.term == now.term) {
-            let report = self.explain(own, now_ms);
+        if current.is_leader && !(before.is_leader && before.term == current.term) {
+            let report = self.build_report(own, now_ms);
             self.own = Some((report.clone(), now_ms));
-            self.returned = now.term;
+            self.reported_term = current.term;
             return Some(LeaderElection {
-                term: now.term,
+                term: current.term,
                 leader: own,
                 report,
             });
         }
 
-        if !now.is_leader {
+        if !current.is_leader {
             self.own = None;
         }
 
-        if now.leader == 0 {
+        if current.leader == 0 {
             self.lost_ms.get_or_insert(now_ms);
         } else {
             self.lost_ms = None;
-            self.received = None;
+            self.incoming_transfer = None;
         }
 
         None
     }
 
-    /// Returns why this member was elected now.
-    fn explain(&mut self, own: MemberId, now_ms: u64) -> ElectionReport {
+    /// Builds the report for this member's election.
+    fn build_report(&mut self, own: MemberId, now_ms: u64) -> ElectionReport {
         let lost_ms = self.lost_ms.take().unwrap_or(now_ms);
-        let report = match self.received.take() {
-            Some(received) => received,
+        let report = match self.incoming_transfer.take() {
+            Some(report) => report,
             None if self.leader == 0 => {
                 return ElectionReport {
                     cause: ElectionCause::Started.into(),
                     ..ElectionReport::default()
                 };
             }
-            // It had lost its quorum, and nobody else was elected.
+            // This member lost its quorum and was reelected, with no other leader in between.
             None if self.leader == own.0 => ElectionReport::default(),
             None => ElectionReport {
                 cause: ElectionCause::Silent.into(),
-                silent_ms: lost_ms.saturating_sub(self.heard_ms),
+                silent_ms: lost_ms.saturating_sub(self.last_contact_ms),
                 ..ElectionReport::default()
             },
         };
 
         ElectionReport {
             previous: self.leader,
-            leaderless_ms: now_ms.saturating_sub(self.heard_ms),
+            leaderless_ms: now_ms.saturating_sub(self.last_contact_ms),
             ..report
         }
     }

@@ -1,7 +1,7 @@
-//! Pending requests of this member, on their way to the leader or through the log.
+//! Requests of this member that are waiting for the leader or the log.
 //!
-//! In a cluster, every command carries a proposal id (session, sequence, floor) and is repeated if the leader changes
-//! or does not respond. `proposal_dedup` ensures that it is applied only once.
+//! In a cluster, every command carries a proposal ID (session, sequence, floor) and is retried if the leader changes or
+//! does not respond. `proposal_dedup` ensures that it is applied only once.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::auth::AuthInfo;
 use crate::error::Error;
 use crate::types::{LeaseId, MemberId, RequestId};
 
-/// Size at which a message with forwarded requests is closed, bytes.
+/// Target size of a message with forwarded requests, in bytes.
 const MESSAGE_BYTES: usize = 512 << 10;
 
 /// Origin of a request that the leader handles.
@@ -27,7 +27,7 @@ pub(super) enum Requester {
     Peer(MemberId, u64, u64),
 }
 
-/// Request that the leader answers from its lease timers.
+/// Request that the leader serves from its lease timers.
 #[derive(Clone, Debug)]
 pub(super) struct LeaseRequest {
     pub(super) lease: LeaseId,
@@ -65,8 +65,9 @@ struct InFlightRequest {
     since_ms: u64,
     /// Time at which it was last sent to a leader.
     sent_ms: Option<u64>,
-    /// `false` for a membership change that a leader may have proposed, as that rejects the same change again.
-    can_be_repeated: bool,
+    /// `false` for a membership change that a leader may have proposed. Changes are not deduplicated, so a retry would
+    /// fail even though the change succeeded.
+    can_retry: bool,
     /// True once any leader may have received it.
     was_sent: bool,
 }
@@ -115,7 +116,7 @@ impl PendingRequests {
             pending,
             since_ms: now_ms,
             sent_ms: None,
-            can_be_repeated: true,
+            can_retry: true,
             was_sent: false,
         };
         self.in_flight.insert(sequence, in_flight);
@@ -126,16 +127,17 @@ impl PendingRequests {
     pub(super) fn take_unsent(&mut self, now_ms: u64) -> Vec<(u64, PendingRequest)> {
         let mut taken = Vec::with_capacity(self.unsent.len());
         for sequence in std::mem::take(&mut self.unsent) {
-            if let Some(o) = self.in_flight.get_mut(&sequence) {
-                (o.sent_ms, o.was_sent) = (Some(now_ms), true);
-                o.can_be_repeated = !matches!(o.pending, PendingRequest::Change(_));
-                taken.push((sequence, o.pending.clone()));
+            if let Some(request) = self.in_flight.get_mut(&sequence) {
+                request.sent_ms = Some(now_ms);
+                request.was_sent = true;
+                request.can_retry = !matches!(request.pending, PendingRequest::Change(_));
+                taken.push((sequence, request.pending.clone()));
             }
         }
         taken
     }
 
-    /// Returns the proposal id for a sequence number.
+    /// Returns the proposal ID for a sequence number.
     pub(super) fn proposal_id(&self, sequence: u64) -> ProposalId {
         ProposalId {
             session: self.session,
@@ -150,7 +152,7 @@ impl PendingRequests {
         let empty = || ForwardedRequests {
             session: self.session,
             floor,
-            asks: Vec::new(),
+            requests: Vec::new(),
         };
 
         let mut messages = Vec::new();
@@ -164,118 +166,132 @@ impl PendingRequests {
                 bytes = 0;
             }
             bytes += len;
-            message.asks.push(request);
+            message.requests.push(request);
         }
 
-        if !message.asks.is_empty() {
+        if !message.requests.is_empty() {
             messages.push(message);
         }
         messages
     }
 
     fn to_forwarded(&self, sequence: u64, pending: PendingRequest) -> ForwardedRequest {
-        use forwarded_request::Ask;
-
         let auth_info = match &pending {
             PendingRequest::Lease(_, request) => request.caller.to_wire(),
             PendingRequest::Command(_) | PendingRequest::Change(_) => None,
         };
         let request = match pending {
             PendingRequest::Command(mut command) => {
-                command.stamp = Some(self.proposal_id(sequence));
-                Ask::Propose(command.encode_to_vec().into())
+                command.proposal_id = Some(self.proposal_id(sequence));
+                forwarded_request::Request::Propose(command.encode_to_vec().into())
             }
             PendingRequest::Lease(_, LeaseRequest { lease, kind, .. }) => match kind {
-                LeaseRequestKind::KeepAlive => Ask::KeepAlive(lease.0),
-                LeaseRequestKind::TimeToLive { with_keys } => Ask::TimeLeft(TimeToLiveRequest {
-                    lease: lease.0,
-                    keys: with_keys,
-                }),
+                LeaseRequestKind::KeepAlive => forwarded_request::Request::KeepAlive(lease.0),
+                LeaseRequestKind::TimeToLive { with_keys } => {
+                    forwarded_request::Request::TimeToLive(TimeToLiveRequest {
+                        lease: lease.0,
+                        keys: with_keys,
+                    })
+                }
             },
-            PendingRequest::Change(change) => Ask::Change(change.encode_to_vec().into()),
+            PendingRequest::Change(change) => {
+                forwarded_request::Request::Change(change.encode_to_vec().into())
+            }
         };
 
         ForwardedRequest {
             sequence,
-            ask: Some(request),
+            request: Some(request),
             caller: auth_info,
         }
     }
 
-    /// Removes a request that has its response. Returns it if it was still pending.
+    /// Removes a request that received a response. Returns it if it was still pending.
     pub(super) fn complete(&mut self, sequence: u64) -> Option<PendingRequest> {
         Some(self.in_flight.remove(&sequence)?.pending)
     }
 
     /// Removes a membership change that was applied. Returns `false` if it is not pending here. A change has no
-    /// proposal id, so it is identified by its entire content.
+    /// proposal ID, so it is identified by its entire content.
     pub(super) fn complete_change(&mut self, change: &MemberChange) -> bool {
-        let is_it = |_: &u64, o: &mut InFlightRequest| matches!(&o.pending, PendingRequest::Change(c) if c == change);
-        self.in_flight.extract_if(.., is_it).count() > 0
+        let is_match = |_: &u64, request: &mut InFlightRequest| match &request.pending {
+            PendingRequest::Change(pending) => pending == change,
+            _ => false,
+        };
+        self.in_flight.extract_if(.., is_match).count() > 0
     }
 
-    /// Removes the changes that do nothing but remove this member, and returns their ids.
+    /// Removes the changes that only remove this member, and returns their IDs.
     pub(super) fn complete_removals(&mut self, member: MemberId) -> Vec<RequestId> {
         let removal = [MemberOp {
             op: Some(member_op::Op::Remove(member.0)),
         }];
-        let is_it = |_: &u64, o: &mut InFlightRequest| matches!(&o.pending, PendingRequest::Change(c) if c.ops == removal);
-        let removals = self.in_flight.extract_if(.., is_it);
-        removals.map(|(_, o)| o.pending.id()).collect()
+        let is_match = |_: &u64, request: &mut InFlightRequest| match &request.pending {
+            PendingRequest::Change(pending) => pending.ops == removal,
+            _ => false,
+        };
+        let removals = self.in_flight.extract_if(.., is_match);
+        removals.map(|(_, request)| request.pending.id()).collect()
     }
 
-    /// Schedules all requests again after a change of the leader, except those that must not be repeated.
+    /// Schedules all retryable requests to be resent after a leader change.
     pub(super) fn resend_all(&mut self) {
         self.unsent.clear();
-        for (sequence, o) in self.in_flight.iter_mut().filter(|(_, o)| o.can_be_repeated) {
-            o.sent_ms = None;
+        for (sequence, request) in self
+            .in_flight
+            .iter_mut()
+            .filter(|(_, request)| request.can_retry)
+        {
+            request.sent_ms = None;
             self.unsent.push(*sequence);
         }
     }
 
-    /// Schedules a request that no leader has proposed for the next tick.
-    pub(super) fn allow_repeat(&mut self, sequence: u64) {
-        if let Some(o) = self.in_flight.get_mut(&sequence) {
-            (o.can_be_repeated, o.sent_ms) = (true, None);
+    /// Schedules a retry on the next tick, for a request that no leader has proposed.
+    pub(super) fn allow_retry(&mut self, sequence: u64) {
+        if let Some(request) = self.in_flight.get_mut(&sequence) {
+            request.can_retry = true;
+            request.sent_ms = None;
         }
     }
 
-    /// Removes the requests from `before_ms` or earlier that a client can safely repeat, and returns their errors. A
-    /// write that a leader may have received stays: its outcome is unknown.
-    pub(super) fn take_repeatable(&mut self, before_ms: u64) -> Vec<(RequestId, Error)> {
-        let is_lease = |o: &InFlightRequest| matches!(o.pending, PendingRequest::Lease(..));
-        let repeatable = self.in_flight.extract_if(.., |_, o| {
-            o.since_ms <= before_ms && (!o.was_sent || is_lease(o))
+    /// Removes the requests received at or before `before_ms` that a client can safely retry, and returns their errors.
+    /// A write that a leader may have received is kept, because its outcome is unknown.
+    pub(super) fn take_retryable(&mut self, before_ms: u64) -> Vec<(RequestId, Error)> {
+        let is_lease =
+            |request: &InFlightRequest| matches!(request.pending, PendingRequest::Lease(..));
+        let retryable = self.in_flight.extract_if(.., |_, request| {
+            request.since_ms <= before_ms && (!request.was_sent || is_lease(request))
         });
-        let error = |(_, o): (u64, InFlightRequest)| {
-            if is_lease(&o) {
-                (o.pending.id(), Error::NoLeader)
+        let error = |(_, request): (u64, InFlightRequest)| {
+            if is_lease(&request) {
+                (request.pending.id(), Error::NoLeader)
             } else {
-                (o.pending.id(), Error::NotExecuted)
+                (request.pending.id(), Error::NotExecuted)
             }
         };
-        repeatable.map(error).collect()
+        retryable.map(error).collect()
     }
 
-    /// Adds a pause of this member to the time that its requests have.
+    /// Extends all request deadlines by the duration of a process pause.
     pub(super) fn exclude_pause(&mut self, pause_ms: u64) {
         for request in self.in_flight.values_mut() {
             request.since_ms += pause_ms;
         }
     }
 
-    /// Drops requests older than `timeout_ms`, and schedules those again that a leader has not answered for
-    /// `retry_ms`.
+    /// Drops requests older than `timeout_ms`, and schedules a retry for those without a response after `retry_ms`.
     pub(super) fn tick(&mut self, now_ms: u64, timeout_ms: u64, retry_ms: u64) {
         let is_older = |since: u64, limit: u64| now_ms.saturating_sub(since) >= limit;
         self.in_flight
-            .retain(|_, o| !is_older(o.since_ms, timeout_ms));
+            .retain(|_, request| !is_older(request.since_ms, timeout_ms));
 
         self.unsent.clear();
-        for (sequence, o) in &mut self.in_flight {
-            o.sent_ms
-                .take_if(|at| o.can_be_repeated && is_older(*at, retry_ms));
-            if o.sent_ms.is_none() {
+        for (sequence, request) in &mut self.in_flight {
+            request
+                .sent_ms
+                .take_if(|at| request.can_retry && is_older(*at, retry_ms));
+            if request.sent_ms.is_none() {
                 self.unsent.push(*sequence);
             }
         }

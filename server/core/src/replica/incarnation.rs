@@ -1,5 +1,5 @@
-//! Detection of a member that returns under its old id without its data. It has forgotten its votes and the entries
-//! that it acknowledged, so it could form a majority with a stale member and lose committed writes.
+//! Detects a member that rejoins under its old ID without its data. It has lost its votes and the entries that it
+//! acknowledged, so it could form a majority with a stale member and lose committed writes.
 //!
 //! Once a member has durable data, it publishes a random number, its incarnation. Peers that have applied the number
 //! drop its Raft messages if its log is empty again, or if its state has another number.
@@ -51,8 +51,8 @@ impl Replica {
         }
     }
 
-    /// Handles a peer's notification. It is checked again, as it may concern a delayed message from before this
-    /// member's first entry.
+    /// Handles a peer's report that this member has lost its data. The report is verified, because it may refer to a
+    /// delayed message that was sent before this member had its first entry.
     pub(super) fn on_incarnation_mismatch(
         &self,
         from: MemberId,
@@ -66,7 +66,7 @@ impl Replica {
     }
 }
 
-/// A member with entries and no incarnation has not applied its own publication yet.
+/// A member with entries but no incarnation has not lost data: it has just not applied its own `Publish` command yet.
 fn has_lost_data(expected: u64, incarnation: u64, is_empty: bool) -> bool {
     is_empty || (incarnation != 0 && incarnation != expected)
 }

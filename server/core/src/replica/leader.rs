@@ -1,4 +1,4 @@
-//! Duties of the leader: proposals, lease expiry and leadership transfer.
+//! Leader tasks: proposals, lease expiry and leadership transfer.
 
 use kvorum_proto::kvorumpb::{Command, CorruptionCheck, ElectionCause, command::Op};
 
@@ -9,10 +9,10 @@ use super::slow_disk::SlowDiskAction;
 use crate::raft_node::Leadership;
 use crate::types::{MemberId, RequestId};
 
-/// Maximum number of commands for which there is room before they arrive. Growing step by step copies them each time.
-const COMMANDS_ROOM: usize = 64;
+/// Maximum capacity preallocated for the next batch of commands, which avoids repeated reallocation.
+const COMMANDS_CAPACITY_MAX: usize = 64;
 
-/// Creates a command of the cluster itself, to which there is no response.
+/// Creates an internal command, which has no client to respond to.
 pub(super) fn internal_command(op: Op) -> Command {
     Command {
         request_id: 0,
@@ -31,7 +31,7 @@ impl Replica {
         }
     }
 
-    /// Returns `true` if this member leads, and has commands that it can propose now.
+    /// Returns `true` if this member is the leader and has commands that it can propose now.
     pub(super) fn can_propose(&self) -> bool {
         self.leadership.is_leader
             && !self.commands.is_empty()
@@ -45,20 +45,20 @@ impl Replica {
             return;
         }
 
-        let room = Vec::with_capacity(self.commands.len().min(COMMANDS_ROOM));
-        let commands = std::mem::replace(&mut self.commands, room);
+        let next_batch = Vec::with_capacity(self.commands.len().min(COMMANDS_CAPACITY_MAX));
+        let commands = std::mem::replace(&mut self.commands, next_batch);
 
-        // Commands with a proposal id are repeated with the next leader. The clients of all others get an error.
-        let unstamped: Vec<RequestId> = commands
+        // Commands with a proposal ID are retried with the next leader. The clients of all others get an error.
+        let non_retryable: Vec<RequestId> = commands
             .iter()
-            .filter(|c| c.stamp.is_none() && c.request_id != 0)
+            .filter(|c| c.proposal_id.is_none() && c.request_id != 0)
             .map(|c| RequestId(c.request_id))
             .collect();
 
         match self.node.propose(commands) {
             Ok(()) => self.proposed_term = Some(self.node.leadership().term),
             Err(error) => {
-                for id in unstamped {
+                for id in non_retryable {
                     out.respond(id, ReplicaResponse::Rejected(error));
                 }
             }
@@ -91,10 +91,10 @@ impl Replica {
     }
 
     pub(super) fn stop_leading(&mut self, out: &mut ReplicaOutput) {
-        // Commands with a proposal id are repeated by the member that sent them. Internal commands are left to the
+        // Commands with a proposal ID are retried by the member that sent them. Internal commands are left to the
         // next leader.
         self.commands
-            .retain(|c| c.stamp.is_none() && c.request_id != 0);
+            .retain(|c| c.proposal_id.is_none() && c.request_id != 0);
         self.corruption_checker.clear_reports();
         self.return_pending_changes(out);
         self.confirmed_term = None;
@@ -102,10 +102,10 @@ impl Replica {
         self.stop_lease_timers();
     }
 
-    /// Records a tick. If this member did not run for an election timeout, because its process or machine was paused, that
-    /// time counts neither for its requests nor for its disk. Leases of a leader start again as with a new one: no client
-    /// could renew them meanwhile.
-    pub(super) fn notice_pause(&mut self, now_ms: u64) {
+    /// Records a tick and compensates for a pause of the process or host that lasted longer than an election timeout.
+    /// The pause counts toward neither request timeouts nor disk stall detection. A leader also restarts its lease
+    /// timers, because no client could renew during the pause.
+    pub(super) fn detect_pause(&mut self, now_ms: u64) {
         let last_ms = std::mem::replace(&mut self.last_tick_ms, now_ms);
         let pause_ms = now_ms.saturating_sub(last_ms);
         if pause_ms <= self.options.election_timeout_ms {
@@ -124,8 +124,8 @@ impl Replica {
         }
     }
 
-    /// Starts the duties of a leader once it has applied an entry of its own term, and thus everything committed
-    /// before.
+    /// Starts the leader tasks once this leader has applied an entry of its own term, and thus everything committed
+    /// before it. Until then, its lease table and member list may be stale.
     pub(super) fn confirm_leadership(&mut self, now_ms: u64) {
         let is_confirmed = self.leadership.is_leader && self.applied_term == self.leadership.term;
         if self.confirmed_term.is_some() || !is_confirmed || !self.is_member() {
@@ -140,7 +140,7 @@ impl Replica {
         self.update_cluster_version(now_ms);
     }
 
-    /// Returns `true` if writes to this member's log are stalled. A leader with peers gives up the leadership then.
+    /// Returns `true` if writes to this member's log are stalled. A leader with peers then gives up leadership.
     pub(super) fn check_slow_disk(&mut self, now_ms: u64) -> bool {
         let limit_ms = self.options.election_timeout_ms;
         let is_stalled = self.slow_disk.waiting_ms(now_ms) >= limit_ms;
@@ -159,11 +159,11 @@ impl Replica {
         true
     }
 
-    /// Transfers the leadership to the voter with the most entries, and tells it the reason.
+    /// Transfers leadership to the voter with the most entries, and sends it the reason.
     pub(super) fn transfer_leadership(&mut self, cause: ElectionCause) {
-        self.elections.hand_over(cause, String::new());
+        self.elections.record_transfer(cause, String::new());
         if let Some(successor) = self.node.best_transferee() {
-            // Cannot fail: the successor is a voter and this member leads.
+            // Cannot fail: the successor is a voter and this member is the leader.
             let _offered = self.node.transfer_leadership(successor);
         }
     }
@@ -194,7 +194,7 @@ impl Replica {
         }
     }
 
-    /// Repeats a requested transfer, which raft cancels after an election timeout, until the request times out.
+    /// Retries a requested transfer, which Raft cancels after an election timeout, until the request times out.
     pub(super) fn tick_transfers(&mut self, now_ms: u64) {
         let timeout_ms = self.options.request_timeout_ms;
         self.transfers

@@ -1,7 +1,7 @@
 //! Leases on the leader: renewals, expiry and checkpoints.
 //!
-//! Deadlines exist only in the leader's memory, and a renewal is not written to the log. Two rules make an acknowledged
-//! renewal hold under every later leader:
+//! Deadlines exist only in the leader's memory, and a renewal is not written to the log. Two rules ensure that every
+//! later leader honors an acknowledged renewal:
 //!
 //! 1. A request is decided only after a ReadIndex round. A deposed leader therefore decides nothing, and every later
 //!    leader starts its timers after the request was sent.
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest};
 use kvorum_proto::kvorumpb::{
-    Command, LeaseExpire, TimeToLiveResponse, command::Op, forwarded_response::Answer,
+    Command, LeaseExpire, TimeToLiveResponse, command::Op, forwarded_response::Response,
 };
 
 use super::Replica;
@@ -32,9 +32,10 @@ use crate::types::LeaseId;
 /// leases per second)
 const EXPIRE_INTERVAL_MS: u64 = 500;
 const EXPIRE_MAX: usize = 2500;
-/// Interval between checkpoints of remaining TTLs, so that a new leader does not grant leases their full TTL again, and
-/// the time that long leases lose between two of them. (etcd: only leases of more than 5 minutes, and off by default)
+/// Interval between checkpoints of remaining TTLs, which keep a new leader from granting leases their full TTL again.
+/// (etcd: only leases of more than 5 minutes, and off by default)
 const CHECKPOINT_INTERVAL_MS: u64 = 5000;
+/// Decrease of a long lease's remaining TTL that triggers its next checkpoint, in seconds.
 const CHECKPOINT_STEP_S: u64 = 60;
 const CHECKPOINT_MAX: usize = 1000;
 /// Maximum number of keys whose permissions are checked for one lease report.
@@ -64,7 +65,8 @@ impl Replica {
             return self.decide_lease_request(requester, request, now_ms, out);
         }
 
-        // The confirmation waits for the apply backlog, and the lease must not expire meanwhile.
+        // Extend the deadline now, without acknowledging it. The confirmation waits for the apply backlog, and the
+        // lease must not expire in the meantime.
         if request.kind == LeaseRequestKind::KeepAlive && self.authorize_lease(&request).is_ok() {
             self.state_machine.lessor_mut().renew(request.lease, now_ms);
         }
@@ -73,7 +75,8 @@ impl Replica {
             .add(ReadWaiter::Lease(requester, Box::new(request)), now_ms);
     }
 
-    /// Responds to a lease request whose ReadIndex is applied, or lets it wait for the log.
+    /// Responds to a lease request whose ReadIndex is applied, or defers it until a pending command for the lease is
+    /// applied.
     pub(super) fn decide_lease_request(
         &mut self,
         requester: Requester,
@@ -81,24 +84,24 @@ impl Replica {
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) {
-        // The requester repeats it with the next leader.
+        // The requester retries with the next leader.
         if self.confirmed_term.is_none() {
             return;
         }
         if let Err(error) = self.authorize_lease(&request) {
-            return self.answer(requester, Answer::Refused(error.code()), out);
+            return self.respond_to(requester, Response::Rejected(error.code()), out);
         }
 
-        let answer = match request.kind {
-            LeaseRequestKind::KeepAlive => self.renew(request.lease, now_ms).map(Answer::Renewed),
+        let response = match request.kind {
+            LeaseRequestKind::KeepAlive => self.renew(request.lease, now_ms).map(Response::Renewed),
             LeaseRequestKind::TimeToLive { with_keys } => {
                 let lessor = self.state_machine.lessor();
                 let time_to_live = lessor.time_to_live(request.lease, with_keys, now_ms);
-                Some(Answer::TimeLeft(encode_time_to_live(time_to_live)))
+                Some(Response::TimeToLive(encode_time_to_live(time_to_live)))
             }
         };
-        match answer {
-            Some(answer) => self.answer(requester, answer, out),
+        match response {
+            Some(response) => self.respond_to(requester, response, out),
             None => {
                 let waiting = self.leases.waiting.entry(request.lease).or_default();
                 waiting.push((requester, request));
@@ -173,22 +176,23 @@ impl Replica {
         self.commands.push(internal_command(op));
     }
 
-    /// Repeats the renewals that waited for this applied command.
+    /// Retries the renewals that waited for this applied command.
     pub(super) fn on_lease_command(&mut self, command: &Command, now_ms: u64) {
         match &command.op {
-            Some(Op::LeaseRevoke(r)) => self.repeat_renewals(LeaseId(r.id), now_ms),
-            Some(Op::LeaseExpire(r)) => self.repeat_renewals(LeaseId(r.id), now_ms),
+            Some(Op::LeaseRevoke(r)) => self.retry_renewals(LeaseId(r.id), now_ms),
+            Some(Op::LeaseExpire(r)) => self.retry_renewals(LeaseId(r.id), now_ms),
             Some(Op::LeaseCheckpoint(r)) => {
                 for checkpoint in &r.checkpoints {
                     self.leases.checkpointing.remove(&LeaseId(checkpoint.id));
-                    self.repeat_renewals(LeaseId(checkpoint.id), now_ms);
+                    self.retry_renewals(LeaseId(checkpoint.id), now_ms);
                 }
             }
             _ => {}
         }
     }
 
-    fn repeat_renewals(&mut self, lease: LeaseId, now_ms: u64) {
+    fn retry_renewals(&mut self, lease: LeaseId, now_ms: u64) {
+        // A retry goes through another ReadIndex round, because the earlier confirmation may be stale by now.
         for (requester, request) in self.leases.waiting.remove(&lease).into_iter().flatten() {
             self.reads
                 .add(ReadWaiter::Lease(requester, Box::new(request)), now_ms);
@@ -200,11 +204,11 @@ impl Replica {
         let lessor = self.state_machine.lessor_mut();
         lessor.promote(now_ms, self.options.election_timeout_ms);
         while let Some(lease) = self.leases.waiting.keys().next() {
-            self.repeat_renewals(*lease, now_ms);
+            self.retry_renewals(*lease, now_ms);
         }
     }
 
-    /// Stops the timers and drops all lease requests, which their members repeat with the next leader.
+    /// Stops the timers and drops all lease requests, which their members retry with the next leader.
     pub(super) fn stop_lease_timers(&mut self) {
         self.state_machine.lessor_mut().demote();
         self.leases = LeaderLeases::default();
@@ -238,13 +242,14 @@ impl Replica {
             return ReplicaResponse::Rejected(error);
         }
 
-        // Others see only leases with keys that they may read, and few keys are checked, as writes wait meanwhile.
+        // Non-root users see only leases whose keys they may read. The number of checked keys is limited, because this
+        // runs on the replica thread and delays writes.
         let is_root = allowed(RequiredPermission::RootRole).is_ok();
         let budget = Cell::new(LEASE_KEYS_CHECKED_MAX);
         let may_read = |id, keys: usize| {
-            let is_affordable = (1..=budget.get()).contains(&keys);
-            budget.set(budget.get() - if is_affordable { keys } else { 0 });
-            is_root || is_affordable && allowed(RequiredPermission::LeaseRead(id)).is_ok()
+            let is_within_budget = (1..=budget.get()).contains(&keys);
+            budget.set(budget.get() - if is_within_budget { keys } else { 0 });
+            is_root || is_within_budget && allowed(RequiredPermission::LeaseRead(id)).is_ok()
         };
         let lessor = self.state_machine.lessor();
         ReplicaResponse::LeaseReport(lessor.report(ids, now_ms, may_read))

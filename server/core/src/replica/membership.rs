@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use kvorum_proto::kvorumpb::{
     Command, ElectionCause, MemberChange, PublishMember, SetClusterVersion, command::Op,
-    forwarded_response::Answer, member_op,
+    forwarded_response::Response, member_op,
 };
 
 use super::Replica;
@@ -24,10 +24,9 @@ use crate::raft_log::Entry;
 use crate::raft_node::decode_member_change;
 use crate::types::{Index, MemberId, RequestId};
 
-/// Time without interruption after which a connected voter counts for strict checks, milliseconds. (etcd:
-/// HealthInterval)
-const STEADY_MS: u64 = 5000;
-/// Interval between comparisons of the members' versions, milliseconds. (etcd: monitorVersionInterval)
+/// How long a voter must be continuously connected to count for strict checks, in milliseconds. (etcd: HealthInterval)
+const STABLE_CONNECTION_MS: u64 = 5000;
+/// Interval between comparisons of the members' versions, in milliseconds. (etcd: monitorVersionInterval)
 const VERSION_INTERVAL_MS: u64 = 4000;
 
 /// Attributes that this member publishes, and rules for membership changes.
@@ -41,7 +40,7 @@ pub struct MembershipOptions {
     pub peer_urls: Vec<String>,
     /// API version that this member supports, such as "3.6.0".
     pub version: String,
-    /// True if changes that could cost the quorum are rejected.
+    /// True if changes that could lose the quorum are rejected.
     pub strict: bool,
     /// Maximum number of learners.
     pub learners_max: usize,
@@ -49,7 +48,7 @@ pub struct MembershipOptions {
     pub auto_promote: bool,
 }
 
-/// What a peer reports about its binary.
+/// Version and feature levels reported by a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerBuild {
     /// etcd API version, followed by that of kvorum: "3.6.0+kvorum.0.1.0".
@@ -72,8 +71,8 @@ struct PendingChange {
     requester: Requester,
     change: MemberChange,
     since_ms: u64,
-    /// True once this leader has offered its leadership because the change removes it.
-    was_offered: bool,
+    /// True once this leader has tried to transfer leadership because the change removes it.
+    transfer_attempted: bool,
 }
 
 /// Connectivity and versions of the peers, and pending membership changes.
@@ -85,17 +84,17 @@ pub(super) struct MembershipController {
     connectivity: PeerConnectivity,
     /// Builds of the members to which a connection is open.
     builds: BTreeMap<MemberId, PeerBuild>,
-    /// Changes that wait for the previous one, as raft applies one at a time.
+    /// Changes that wait for the previous one, as Raft applies one at a time.
     pending_changes: VecDeque<PendingChange>,
 }
 
 impl MembershipController {
-    pub(super) fn new(options: MembershipOptions, silence_ms: u64) -> Self {
+    pub(super) fn new(options: MembershipOptions, idle_timeout_ms: u64) -> Self {
         Self {
             options,
             publish_at_ms: 0,
             version_at_ms: 0,
-            connectivity: PeerConnectivity::new(silence_ms),
+            connectivity: PeerConnectivity::new(idle_timeout_ms),
             builds: BTreeMap::new(),
             pending_changes: VecDeque::new(),
         }
@@ -129,10 +128,10 @@ impl Replica {
         self.membership.builds.remove(&peer);
     }
 
-    /// Records that a peer has said that this member was removed. The leader may never send it the commit of that change, so
-    /// clients that have asked this member for it are answered now.
-    pub fn on_told_removal(&mut self, by: MemberId, out: &mut ReplicaOutput) {
-        self.node.on_told_removal(by);
+    /// Records a peer's notice that this member was removed. The leader may never send this member the commit of that
+    /// change, so clients that requested the removal through this member get their response now.
+    pub fn on_removal_notice(&mut self, by: MemberId, out: &mut ReplicaOutput) {
+        self.node.on_removal_notice(by);
         out.removed = true;
         let own = self.id();
         let mut members = self.state_machine.members().list();
@@ -173,7 +172,7 @@ impl Replica {
             strict: m.options.strict,
             learners_max: m.options.learners_max,
             id: self.id(),
-            stable: m.connectivity.connected_for(now_ms, STEADY_MS),
+            stable: m.connectivity.connected_for(now_ms, STABLE_CONNECTION_MS),
             connected: m.connectivity.connected_for(now_ms, 0),
             matched,
         }
@@ -204,7 +203,7 @@ impl Replica {
             requester,
             change,
             since_ms: now_ms,
-            was_offered: false,
+            transfer_attempted: false,
         });
     }
 
@@ -225,24 +224,27 @@ impl Replica {
 
             let context = self.reconfig_context(now_ms);
             let result = check(self.state_machine.members(), &next.change, &context);
-            if result.is_ok() && !next.was_offered && self.offer_leadership_before(&next.change) {
-                let offered = PendingChange {
-                    was_offered: true,
+            if result.is_ok()
+                && !next.transfer_attempted
+                && self.transfer_before_removal(&next.change)
+            {
+                let deferred = PendingChange {
+                    transfer_attempted: true,
                     ..next
                 };
-                return self.membership.pending_changes.push_front(offered);
+                return self.membership.pending_changes.push_front(deferred);
             }
 
             if let Err(error) = result.and_then(|()| self.node.propose_change(&next.change)) {
                 // `NotLeader` makes the requester send the change to the next leader.
-                self.answer(next.requester, Answer::Refused(error.code()), out);
+                self.respond_to(next.requester, Response::Rejected(error.code()), out);
             }
         }
     }
 
     /// Starts a leadership transfer if the change removes this leader, so that the cluster needs no election timeout.
     /// The change then goes to the successor, or is proposed here if the transfer fails.
-    fn offer_leadership_before(&mut self, change: &MemberChange) -> bool {
+    fn transfer_before_removal(&mut self, change: &MemberChange) -> bool {
         let removal = Some(member_op::Op::Remove(self.id().0));
         if !change.ops.iter().any(|op| op.op == removal) {
             return false;
@@ -254,8 +256,8 @@ impl Replica {
     /// Returns the queued changes to their members when this one stops leading.
     pub(super) fn return_pending_changes(&mut self, out: &mut ReplicaOutput) {
         for pending in std::mem::take(&mut self.membership.pending_changes) {
-            let not_leader = Answer::Refused(Error::NotLeader.code());
-            self.answer(pending.requester, not_leader, out);
+            let not_leader = Response::Rejected(Error::NotLeader.code());
+            self.respond_to(pending.requester, not_leader, out);
         }
     }
 
@@ -294,7 +296,7 @@ impl Replica {
         Ok(Some(MembershipChangeResult { change, result }))
     }
 
-    /// Lets the next tick publish what a new feature level permits.
+    /// Makes the next tick publish this member's attributes, as a new feature level may enable more of them.
     pub(super) fn publish_soon(&mut self) {
         self.membership.publish_at_ms = 0;
     }
@@ -302,15 +304,15 @@ impl Replica {
     /// Publishes this member's name and client URLs if they have changed, and its incarnation.
     pub(super) fn publish_attributes(&mut self, now_ms: u64) {
         self.membership.publish_at_ms = now_ms + self.options.election_timeout_ms;
-        let o = &self.membership.options;
+        let options = &self.membership.options;
         let id = self.id();
         let members = self.state_machine.members();
-        let context = members.get(id);
-        let is_learner = context.is_some_and(|m| m.is_learner);
-        let promote = o.auto_promote && (is_learner || context.is_none());
+        let member = members.get(id);
+        let is_learner = member.is_some_and(|m| m.is_learner);
+        let promote = options.auto_promote && (is_learner || member.is_none());
         let needs_promotion = promote && !members.pending_promotions().any(|pending| pending == id);
         let is_published =
-            context.is_some_and(|m| m.name == o.name && m.client_ur_ls == o.client_urls);
+            member.is_some_and(|m| m.name == options.name && m.client_ur_ls == options.client_urls);
         let incarnation = self.unpublished_incarnation();
         if is_published && !needs_promotion && incarnation.is_none() {
             return;
@@ -318,9 +320,9 @@ impl Replica {
 
         let publish = internal_command(Op::Publish(PublishMember {
             member_id: id.0,
-            name: o.name.clone(),
-            peer_urls: o.peer_urls.clone(),
-            client_urls: o.client_urls.clone(),
+            name: options.name.clone(),
+            peer_urls: options.peer_urls.clone(),
+            client_urls: options.client_urls.clone(),
             is_learner,
             promote,
             incarnation: incarnation.unwrap_or(0),

@@ -1,7 +1,10 @@
-//! Replica of one member: the Raft node, the state machine, and all decisions that must be equal in production and in
-//! the simulator. Uses no clock, threads, files or sockets; time and messages are passed in, and work is returned.
+//! Replica of one member: the Raft node, the state machine, and all logic that production and the simulator share. Uses
+//! no clock, threads, files or sockets; time and messages are passed in, and work is returned.
 //!
 //! Call an input method, then `advance` until it returns `false`, and drain `ReplicaOutput` after each call.
+//!
+//! Start reading at [`Replica::advance`]. A write passes through `forwarding`, `leader` and `apply`; a linearizable
+//! read through `read_index`; a lease renewal through `lease_requests`.
 
 mod apply;
 mod corruption_check;
@@ -39,7 +42,9 @@ pub use upgrade::UpgradeOptions;
 use crate::error::Error;
 use crate::mutants::{self, Mutant};
 use crate::raft_log::{Entry, LogBatch, LogRead, LogRetention};
-use crate::raft_node::{Leadership, MessageError, RaftNode, RaftNodeOptions, RaftStart, Ready};
+use crate::raft_node::{
+    Leadership, MessageError, RaftNode, RaftNodeOptions, RaftStart, RaftStateError, Ready,
+};
 use crate::state_machine::StateMachine;
 use crate::types::{Index, MemberId, RequestId, Term};
 use corruption_check::CorruptionChecker;
@@ -59,20 +64,20 @@ const APPLY_GAP_MAX: u64 = 5000;
 pub struct ReplicaOptions {
     /// Options of the Raft node.
     pub node: RaftNodeOptions,
-    /// Random number of this start. Identifies forwarded requests and read contexts.
+    /// Random number, unique to this run of the process. Identifies forwarded requests and read contexts.
     pub session: u64,
-    /// Time after which the leader considers a silent follower disconnected, and any member considers a pending log
-    /// write stalled, milliseconds.
+    /// Time after which the leader considers an unresponsive follower disconnected, and any member considers a pending
+    /// log write stalled, in milliseconds.
     pub election_timeout_ms: u64,
-    /// Time after which a request is dropped without a response, milliseconds.
+    /// Time after which a request is dropped without a response, in milliseconds.
     pub request_timeout_ms: u64,
-    /// Interval between comparisons of the members' states, milliseconds.
+    /// Interval between comparisons of the members' states, in milliseconds.
     pub digest_interval_ms: u64,
-    /// Size of the entries kept in memory for slightly slower peers, bytes.
+    /// Size of the entries kept in memory for slightly slower peers, in bytes.
     pub tail_bytes: usize,
     /// Membership options.
     pub membership: MembershipOptions,
-    /// Feature levels.
+    /// Supported feature levels and upgrade timing.
     pub upgrade: UpgradeOptions,
 }
 
@@ -103,15 +108,17 @@ pub struct Replica {
     /// Last term in which this process has proposed commands.
     proposed_term: Option<Term>,
     leadership: Leadership,
-    /// Time since which no leader can be reached.
+    /// Time since which no leader has been reachable.
     leaderless_since_ms: Option<u64>,
-    /// Requests that a tick has rejected.
+    /// Requests rejected during a tick. The next `advance` responds to them.
     rejected: Vec<(RequestId, Error)>,
     elections: ElectionTracker,
+    /// Responses to forwarded requests, by member and session.
     remote_responses: BTreeMap<(MemberId, u64), Vec<ForwardedResponse>>,
+    /// Requested leadership transfers: request, target and start time.
     transfers: Vec<(RequestId, MemberId, u64)>,
     next_digest_ms: u64,
-    /// Start of the part of the waiting period for a feature level that is not in the log yet.
+    /// Start of the current step of the feature level waiting period, which is not yet recorded in the log.
     upgrade_step_since_ms: Option<u64>,
     last_tick_ms: u64,
     /// True while proposals, and entries from the leader, wait for the state store.
@@ -127,7 +134,7 @@ impl Replica {
         options: ReplicaOptions,
         start: RaftStart,
         state_machine: StateMachine,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RaftStateError> {
         let applied = start.applied;
         let applied_term = start.applied_term;
         let mut node = RaftNode::new(options.node, start)?;
@@ -182,7 +189,7 @@ impl Replica {
         &self.node
     }
 
-    /// Returns the id of this member.
+    /// Returns the ID of this member.
     #[must_use]
     pub fn id(&self) -> MemberId {
         MemberId(self.options.node.id)
@@ -218,7 +225,7 @@ impl Replica {
         self.pending_requests.len().max(self.commands.len())
     }
 
-    /// Returns how long the oldest log batch has been waiting for the disk, milliseconds.
+    /// Returns how long the oldest log batch has been waiting for the disk, in milliseconds.
     #[must_use]
     pub fn sync_pending_ms(&self, now_ms: u64) -> u64 {
         self.slow_disk.waiting_ms(now_ms)
@@ -237,7 +244,7 @@ impl Replica {
 
     /// Advances the time by one heartbeat interval.
     pub fn tick(&mut self, now_ms: u64) {
-        self.notice_pause(now_ms);
+        self.detect_pause(now_ms);
         let is_stalled = self.check_slow_disk(now_ms);
         self.node.tick(!is_stalled);
         self.reject_without_leader(now_ms);
@@ -301,7 +308,7 @@ impl Replica {
                 self.request_local_change(change, now_ms, out)
             }
             ReplicaRequest::TransferLeader { id, to, by } => {
-                self.elections.hand_over(ElectionCause::Requested, by);
+                self.elections.record_transfer(ElectionCause::Requested, by);
                 self.request_transfer(id, to, now_ms, out);
             }
             ReplicaRequest::RaiseFeatureLevel(id, caller) => {
@@ -326,6 +333,7 @@ impl Replica {
             let response = ReplicaResponse::Rejected(Error::NotCapable);
             out.respond(RequestId(command.request_id), response);
         } else if self.node.is_sole_voter() {
+            // Fast path: with no other voter to retry with, the command needs no proposal ID.
             self.commands.push(command);
         } else {
             self.pending_requests
@@ -345,7 +353,7 @@ impl Replica {
         self.node.trim(index, self.options.tail_bytes);
     }
 
-    /// Returns what the log on disk should keep for the peers.
+    /// Returns how much of the log on disk the peers still need.
     #[must_use]
     pub fn log_retention(&self) -> LogRetention {
         self.node
@@ -357,7 +365,7 @@ impl Replica {
         self.node.on_log_released(index);
     }
 
-    /// Takes the result of `ReplicaOutput::log_read`; no entries if they could not be read.
+    /// Delivers the result of `ReplicaOutput::log_read`. `entries` is empty if the read failed.
     pub fn on_log_read(&mut self, read: LogRead, entries: Vec<Entry>) {
         self.node.on_log_read(read, entries);
     }
@@ -396,7 +404,7 @@ impl Replica {
     /// Processes pending inputs. Returns `true` if more work remains after `out` has been drained.
     ///
     /// # Errors
-    /// Returns an error if the state store cannot be read or an entry is invalid. The process must end then.
+    /// Returns an error if the state store cannot be read or an entry is invalid. The process must then exit.
     pub fn advance(
         &mut self,
         store: &impl StoreAccess,
@@ -409,15 +417,21 @@ impl Replica {
         }
 
         self.send_requests(now_ms, out);
-        self.begin_reads(now_ms);
+        self.start_read_round(now_ms);
+        // Take more work from Raft only once the apply backlog is empty. This bounds `committed`, and applies all
+        // earlier entries before a snapshot replaces the state.
         let has_more = self.committed.is_empty() && self.node.ready(&mut self.ready);
         self.process_ready(now_ms, out);
         self.apply(store, observer, now_ms, out)?;
+
         self.confirm_leadership(now_ms);
         self.serve_reads(now_ms, out);
         self.complete_transfers(out);
         self.send_responses(out);
-        Ok(has_more || !self.committed.is_empty() || self.can_propose() || self.can_begin_reads())
+        Ok(has_more
+            || !self.committed.is_empty()
+            || self.can_propose()
+            || self.can_start_read_round())
     }
 
     fn process_ready(&mut self, now_ms: u64, out: &mut ReplicaOutput) {
@@ -431,6 +445,7 @@ impl Replica {
 
         for batch in self.ready.log_batches.drain(..) {
             self.slow_disk.start_write(batch.number, now_ms);
+            // Installing a snapshot replaces the log, so a batch written before that would be lost.
             if self.node.is_installing() {
                 self.held_batches.push(batch);
             } else {
@@ -449,21 +464,21 @@ impl Replica {
         self.committed.extend(self.ready.committed.drain(..));
     }
 
-    fn can_begin_reads(&self) -> bool {
+    fn can_start_read_round(&self) -> bool {
         // Raft drops a read on a leader that has not committed an entry of its own term.
         let has_leader = if self.leadership.is_leader {
             self.node.has_committed_in_term()
         } else {
             self.leadership.leader != 0
         };
-        has_leader && !self.node.is_sole_voter() && self.reads.can_begin_round()
+        has_leader && !self.node.is_sole_voter() && self.reads.can_start_round()
     }
 
-    fn begin_reads(&mut self, now_ms: u64) {
-        if !self.can_begin_reads() {
+    fn start_read_round(&mut self, now_ms: u64) {
+        if !self.can_start_read_round() {
             return;
         }
-        if let Some(context) = self.reads.begin_round(now_ms) {
+        if let Some(context) = self.reads.start_round(now_ms) {
             self.node.read_index(context);
         }
     }
@@ -506,7 +521,7 @@ impl Replica {
     /// Handles a message from a peer.
     ///
     /// # Errors
-    /// Returns an error if no correct peer sends the message, or if it shows that this member has lost data.
+    /// Returns an error if the message is invalid, or if it shows that this member has lost data.
     pub fn receive(
         &mut self,
         from: MemberId,

@@ -17,7 +17,7 @@ use crate::watch::EventBatch;
 /// Class of the connection that a message is sent on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerChannel {
-    /// Votes, heartbeats and acknowledgements: small messages that must not wait behind large ones.
+    /// Votes, heartbeats and acknowledgments: small messages that must not wait behind large ones.
     Control,
     /// Entries and forwarded requests.
     Append,
@@ -26,7 +26,7 @@ pub enum PeerChannel {
 /// Message to a peer.
 #[derive(Clone, Debug)]
 pub struct OutgoingMessage {
-    /// Id of the peer.
+    /// ID of the peer.
     pub to: MemberId,
     /// Connection class.
     pub channel: PeerChannel,
@@ -37,9 +37,9 @@ pub struct OutgoingMessage {
 /// Snapshot to send to a peer.
 #[derive(Clone, Debug)]
 pub struct SnapshotRequest {
-    /// Id of the peer.
+    /// ID of the peer.
     pub to: MemberId,
-    /// Raft message that accompanies the snapshot. Replace its metadata by that of the snapshot actually sent, which
+    /// Raft message that accompanies the snapshot. Replace its metadata with that of the snapshot actually sent, which
     /// may be newer.
     pub raft: RaftMessage,
 }
@@ -47,12 +47,12 @@ pub struct SnapshotRequest {
 /// Difference between the states of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Divergence {
-    /// State of this member that differs from the majority's.
+    /// This member's state differs from the majority's.
     MinorityDiffers {
         /// Index of the entry before which the states were compared.
         index: u64,
     },
-    /// The states differ, and no majority has the same.
+    /// The states differ, and no state has a majority.
     NoMajority {
         /// Index of the entry before which the states were compared.
         index: u64,
@@ -81,7 +81,7 @@ pub struct ReplicaOutput {
     pub compacted: Option<i64>,
     /// New leader and term, if they changed.
     pub leadership: Option<Leadership>,
-    /// Leaders that were elected, each once, with the reason.
+    /// Elections observed since the last call, each reported once.
     pub elections: Vec<LeaderElection>,
     /// True if members, alarms, the cluster version, the CA or the console tables changed.
     pub view_changed: bool,

@@ -1,10 +1,10 @@
-//! Messages between members besides those of raft: forwarded requests, their responses, and state digests.
+//! Peer messages: Raft messages, forwarded requests and their responses, and state digests.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
     Command, DigestMismatch, DigestReport, ElectionCause, ForwardedRequest, ForwardedRequests,
     ForwardedResponse, ForwardedResponses, PeerMessage, RaftMessage, command::Op,
-    forwarded_request::Ask, forwarded_response::Answer, peer_message::Body,
+    forwarded_request::Request, forwarded_response::Response, peer_message::Body,
 };
 use raft::eraftpb::MessageType;
 
@@ -86,7 +86,7 @@ impl Replica {
                 let kind = raft.kind;
                 let report = raft.election.take();
 
-                // A member that is asked to take over gives up its leader at once.
+                // Read the leader first: a member that receives `MsgTimeoutNow` forgets its leader immediately.
                 let was_leader = self.node.leadership().leader == from.0;
                 self.receive_raft(from, raft, out)?;
                 let Leadership { leader, term, .. } = self.node.leadership();
@@ -103,7 +103,7 @@ impl Replica {
                 self.receive_requests(from, forward, now_ms, out);
                 Ok(())
             }
-            Some(Body::Answers(responses)) => {
+            Some(Body::Responses(responses)) => {
                 self.receive_responses(responses, out);
                 Ok(())
             }
@@ -111,10 +111,10 @@ impl Replica {
                 self.receive_digest_report(from, &report, out);
                 Ok(())
             }
-            Some(Body::Dissent(dissent)) => {
+            Some(Body::DigestMismatch(mismatch)) => {
                 if let Some(divergence) = self
                     .corruption_checker
-                    .check_majority_digest(dissent.index, dissent.digest)
+                    .check_majority_digest(mismatch.index, mismatch.digest)
                 {
                     out.divergence = Some(divergence);
                 }
@@ -123,7 +123,7 @@ impl Replica {
             Some(Body::IncarnationMismatch(mismatch)) => {
                 self.on_incarnation_mismatch(from, mismatch.expected)
             }
-            None => Err(MessageError::Malformed("a message without content".into())),
+            None => Err(MessageError::Malformed("message has no body".into())),
         }
     }
 
@@ -135,19 +135,20 @@ impl Replica {
     ) -> Result<(), MessageError> {
         if raft.from != from.0 {
             let text = format!(
-                "{from:x} sent a raft message of {:x}",
+                "{from:x} sent a Raft message on behalf of {:x}",
                 raft.from,
                 from = from.0
             );
             return Err(MessageError::Malformed(text));
         }
         if raft.kind == MessageType::MsgSnapshot as i32 {
-            let text = "a snapshot without its state";
+            let text = "snapshot message without snapshot data";
             return Err(MessageError::Malformed(text.into()));
         }
 
         self.check_incarnation(&raft, out)?;
-        // Entries are dropped while the state store is too far behind. The leader slows down by itself.
+        // Drop entries while the state store is too far behind. To the leader this looks like message loss, so it slows
+        // down and resends them. Heartbeats still pass, so no election starts.
         if self.has_backpressure
             && raft.kind == MessageType::MsgAppend as i32
             && !raft.entries.is_empty()
@@ -161,25 +162,31 @@ impl Replica {
     /// Handles the Raft message of a snapshot that was received completely and is staged on disk.
     ///
     /// # Errors
-    /// Returns an error if no correct leader sends the snapshot, or if this build cannot run with it.
+    /// Returns an error if the snapshot is invalid or has a feature level that this build does not support.
     pub fn on_snapshot_received(
         &mut self,
         from: MemberId,
-        (raft, received): (RaftMessage, StateSummary),
+        raft: RaftMessage,
+        received: StateSummary,
         store: &impl StoreAccess,
         out: &mut ReplicaOutput,
     ) -> Result<(), MessageError> {
         if raft.from != from.0 || raft.kind != MessageType::MsgSnapshot as i32 {
             return Err(MessageError::Malformed(
-                "not a snapshot message of its sender".into(),
+                "snapshot message has the wrong type or sender".into(),
             ));
         }
 
         self.check_incarnation(&raft, out)?;
 
-        // Raft ignores a snapshot below the commit index, but believes whatever index a snapshot claims.
+        // Raft ignores a snapshot below the commit index, but trusts any higher index. Check that the content is not
+        // older than the local state.
         let committed = self.node.committed().0;
-        if let Some(metadata) = raft.snapshot.as_ref().filter(|it| it.index >= committed) {
+        if let Some(metadata) = raft
+            .snapshot
+            .as_ref()
+            .filter(|metadata| metadata.index >= committed)
+        {
             let revision = store.with(|store| store.current());
             let level = self.state_machine.feature_level().level;
             if received.revision < revision
@@ -201,7 +208,7 @@ impl Replica {
         self.node.step(raft)
     }
 
-    /// Handles requests forwarded by another member, unless this member is no leader; the sender repeats them then.
+    /// Handles requests forwarded by another member. A non-leader drops them, and the sender retries.
     fn receive_requests(
         &mut self,
         from: MemberId,
@@ -210,19 +217,19 @@ impl Replica {
         out: &mut ReplicaOutput,
     ) {
         // Forwarded requests act for clients and for the sender itself, so they are accepted only from members in the
-        // configuration, not from every peer that can connect. A member that was just added repeats its requests, except
-        // for membership changes: these time out.
+        // configuration, not from every peer that can connect. A member that was just added retries its requests,
+        // except for membership changes, which time out.
         if !self.node.is_in_configuration(from) {
             return;
         }
 
-        for forwarded in forward.asks {
+        for forwarded in forward.requests {
             let requester = Requester::Peer(from, forward.session, forwarded.sequence);
             if self.leadership.is_leader {
                 self.receive_request(requester, forwarded, now_ms, out);
-            } else if let Some(Ask::Change(_)) = forwarded.ask {
-                // A membership change is repeated only if it is returned.
-                self.answer(requester, Answer::Refused(Error::NotLeader.code()), out);
+            } else if let Some(Request::Change(_)) = forwarded.request {
+                // A membership change is retried only after an explicit rejection.
+                self.respond_to(requester, Response::Rejected(Error::NotLeader.code()), out);
             }
         }
     }
@@ -234,27 +241,29 @@ impl Replica {
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) {
-        // What this build does not know is rejected. Without the unknown part the request would mean something else,
-        // and in the log it would stop every member that has this build.
-        let unknown = Answer::Refused(Error::NotCapable.code());
-        let (lease, kind) = match forwarded.ask {
-            Some(Ask::Propose(bytes)) => {
+        // Reject requests with data unknown to this build. Dropping the unknown part would change their meaning, and
+        // appending them to the log would stop every member that runs this build.
+        let unknown = Response::Rejected(Error::NotCapable.code());
+        let (lease, kind) = match forwarded.request {
+            Some(Request::Propose(bytes)) => {
                 return match self.decode_forwarded(&bytes) {
                     Some(command) if self.is_enabled(&command) => self.commands.push(command),
-                    // The sender may have applied a level that this new leader has not, and repeats the command.
+                    // The sender may have applied a level that this new leader has not, and will retry the command.
                     Some(_) => {}
-                    None => self.answer(requester, unknown, out),
+                    None => self.respond_to(requester, unknown, out),
                 };
             }
-            Some(Ask::Change(bytes)) => {
+            Some(Request::Change(bytes)) => {
                 return match decode_exact(&bytes) {
                     Some(change) => self.queue_change(requester, change, now_ms),
-                    None => self.answer(requester, unknown, out),
+                    None => self.respond_to(requester, unknown, out),
                 };
             }
-            Some(Ask::KeepAlive(lease)) => (lease, LeaseRequestKind::KeepAlive),
-            Some(Ask::TimeLeft(r)) => (r.lease, LeaseRequestKind::TimeToLive { with_keys: r.keys }),
-            None => return self.answer(requester, unknown, out),
+            Some(Request::KeepAlive(lease)) => (lease, LeaseRequestKind::KeepAlive),
+            Some(Request::TimeToLive(r)) => {
+                (r.lease, LeaseRequestKind::TimeToLive { with_keys: r.keys })
+            }
+            None => return self.respond_to(requester, unknown, out),
         };
 
         let request = LeaseRequest {
@@ -265,7 +274,7 @@ impl Replica {
         self.accept_lease_request(requester, request, now_ms, out);
     }
 
-    /// Decodes a forwarded command. Returns `None` unless it has a proposal id and this build can apply it.
+    /// Decodes a forwarded command. Returns `None` unless it has a proposal ID and this build can apply it.
     fn decode_forwarded(&self, bytes: &Bytes) -> Option<Command> {
         let command: Command = decode_exact(bytes)?;
         let is_supported = match command.op.as_ref()? {
@@ -274,18 +283,23 @@ impl Replica {
             }
             _ => true,
         };
-        (is_supported && command.stamp.is_some()).then_some(command)
+        (is_supported && command.proposal_id.is_some()).then_some(command)
     }
 
     /// Responds as the leader to a request that has no log entry.
-    pub(super) fn answer(&mut self, requester: Requester, answer: Answer, out: &mut ReplicaOutput) {
+    pub(super) fn respond_to(
+        &mut self,
+        requester: Requester,
+        response: Response,
+        out: &mut ReplicaOutput,
+    ) {
         match requester {
-            Requester::Local(sequence) => self.complete_request(sequence, answer, out),
+            Requester::Local(sequence) => self.complete_request(sequence, response, out),
             Requester::Peer(member, session, sequence) => {
                 let responses = self.remote_responses.entry((member, session)).or_default();
                 responses.push(ForwardedResponse {
                     sequence,
-                    answer: Some(answer),
+                    response: Some(response),
                 });
             }
         }
@@ -293,10 +307,7 @@ impl Replica {
 
     pub(super) fn send_responses(&mut self, out: &mut ReplicaOutput) {
         for ((to, session), responses) in std::mem::take(&mut self.remote_responses) {
-            let body = Body::Answers(ForwardedResponses {
-                session,
-                answers: responses,
-            });
+            let body = Body::Responses(ForwardedResponses { session, responses });
             out.messages.push(control(to, body));
         }
     }
@@ -305,28 +316,28 @@ impl Replica {
         if responses.session != self.pending_requests.session() {
             return;
         }
-        for response in responses.answers {
-            if let Some(answer) = response.answer {
-                self.complete_request(response.sequence, answer, out);
+        for forwarded in responses.responses {
+            if let Some(response) = forwarded.response {
+                self.complete_request(forwarded.sequence, response, out);
             }
         }
     }
 
     /// Passes the leader's response to the client of this member.
-    fn complete_request(&mut self, sequence: u64, answer: Answer, out: &mut ReplicaOutput) {
-        if answer == Answer::Refused(Error::NotLeader.code()) {
-            return self.pending_requests.allow_repeat(sequence);
+    fn complete_request(&mut self, sequence: u64, response: Response, out: &mut ReplicaOutput) {
+        if response == Response::Rejected(Error::NotLeader.code()) {
+            return self.pending_requests.allow_retry(sequence);
         }
         let Some(pending) = self.pending_requests.complete(sequence) else {
             return;
         };
 
-        let response = match answer {
-            Answer::Renewed(ttl) => ReplicaResponse::Renewed(ttl),
-            Answer::TimeLeft(left) => ReplicaResponse::LeaseTimeToLive(decode_time_to_live(left)),
-            Answer::Refused(code) => ReplicaResponse::Rejected(Error::from_code(code)),
+        let reply = match response {
+            Response::Renewed(ttl) => ReplicaResponse::Renewed(ttl),
+            Response::TimeToLive(ttl) => ReplicaResponse::LeaseTimeToLive(decode_time_to_live(ttl)),
+            Response::Rejected(code) => ReplicaResponse::Rejected(Error::from_code(code)),
         };
-        out.responses.push((pending.id(), response));
+        out.responses.push((pending.id(), reply));
     }
 
     /// Records this member's digest at a check and reports it to the leader.
@@ -368,9 +379,9 @@ impl Replica {
                 for member in differing {
                     if member == self.id() {
                         out.divergence = Some(Divergence::MinorityDiffers { index });
-                        self.transfer_leadership(ElectionCause::Damaged);
+                        self.transfer_leadership(ElectionCause::Corrupt);
                     } else {
-                        let body = Body::Dissent(DigestMismatch { index, digest });
+                        let body = Body::DigestMismatch(DigestMismatch { index, digest });
                         out.messages.push(control(member, body));
                     }
                 }
@@ -391,8 +402,11 @@ impl Replica {
         for (sequence, pending) in self.pending_requests.take_unsent(now_ms) {
             match pending {
                 PendingRequest::Command(command) => {
-                    let stamp = Some(self.pending_requests.proposal_id(sequence));
-                    self.commands.push(Command { stamp, ..command });
+                    let proposal_id = Some(self.pending_requests.proposal_id(sequence));
+                    self.commands.push(Command {
+                        proposal_id,
+                        ..command
+                    });
                 }
                 PendingRequest::Change(change) => {
                     self.queue_change(Requester::Local(sequence), change, now_ms);

@@ -1,7 +1,7 @@
 //! Linearizable reads: one round of heartbeats confirms the leader for all pending reads. (Raft thesis, 6.4)
 //!
-//! The context of a round consists of member, session and counter, and is never reused: raft 0.7 may confirm a read by
-//! responses to an older one with the same context (etcd #20418).
+//! The context of a round consists of member, session and counter, and is never reused: raft-rs 0.7 may confirm a read
+//! with the responses to an older one that had the same context (etcd #20418).
 
 use std::collections::VecDeque;
 
@@ -9,22 +9,22 @@ use super::forwarding::{LeaseRequest, Requester};
 use crate::mutants::{self, Mutant};
 use crate::types::{Index, RequestId};
 
-/// Time after which a round without a response is abandoned and its reads join the next one, milliseconds. (etcd: 500
-/// ms)
+/// Time after which a round without a response is abandoned and its reads join the next one, in milliseconds. (etcd:
+/// 500 ms)
 const RETRY_MS: u64 = 500;
 /// Maximum number of concurrent rounds.
 const ROUNDS_MAX: usize = 2;
-/// Length of a context, bytes.
+/// Length of a context, in bytes.
 const CONTEXT_LEN: usize = 24;
 
-/// What waits for the confirmation of the leader.
+/// Operation that waits for a ReadIndex confirmation.
 #[derive(Debug)]
 pub(super) enum ReadWaiter {
     /// Linearizable read of a client of this member.
     Client(RequestId),
     /// Lease request on the leader.
     Lease(Requester, Box<LeaseRequest>),
-    /// First read after the start, which shows that this member has caught up. Never times out.
+    /// First read after startup, which shows that this member has caught up. Never times out.
     Startup,
 }
 
@@ -37,7 +37,7 @@ struct PendingRead {
 #[derive(Debug)]
 struct ReadIndexRound {
     counter: u64,
-    begun_ms: u64,
+    started_ms: u64,
     reads: Vec<PendingRead>,
 }
 
@@ -75,14 +75,14 @@ impl ReadIndexQueue {
         });
     }
 
-    /// Returns `true` if `begin_round` would start a round.
-    pub(super) fn can_begin_round(&self) -> bool {
+    /// Returns `true` if `start_round` would start a round.
+    pub(super) fn can_start_round(&self) -> bool {
         !self.waiting.is_empty() && self.rounds.len() < ROUNDS_MAX
     }
 
     /// Starts a round for all waiting reads, if possible, and returns its context.
-    pub(super) fn begin_round(&mut self, now_ms: u64) -> Option<Vec<u8>> {
-        if !self.can_begin_round() {
+    pub(super) fn start_round(&mut self, now_ms: u64) -> Option<Vec<u8>> {
+        if !self.can_start_round() {
             return None;
         }
 
@@ -93,7 +93,7 @@ impl ReadIndexQueue {
         self.has_retries = false;
         self.rounds.push_back(ReadIndexRound {
             counter: self.counter,
-            begun_ms: now_ms,
+            started_ms: now_ms,
             reads: std::mem::take(&mut self.waiting),
         });
         Some(self.context(self.counter))
@@ -118,6 +118,8 @@ impl ReadIndexQueue {
             return;
         };
 
+        // Earlier rounds are safe to confirm as well: their reads arrived before this round started, so `index` covers
+        // every write that was acknowledged before them.
         let reads = self
             .rounds
             .drain(..=position)
@@ -146,7 +148,7 @@ impl ReadIndexQueue {
         all.map(|r| r.waiter).collect()
     }
 
-    /// Abandons all rounds, and removes the reads of clients from `before_ms` or earlier.
+    /// Abandons all rounds, and removes the client reads received at or before `before_ms`.
     pub(super) fn take_unconfirmed(&mut self, before_ms: u64) -> Vec<RequestId> {
         self.restart();
         let mut taken = Vec::new();
@@ -160,7 +162,7 @@ impl ReadIndexQueue {
         taken
     }
 
-    /// Removes all lease requests. Only a round of their own term may confirm them.
+    /// Removes all lease requests. They may only be confirmed in the term in which they were accepted.
     pub(super) fn remove_lease_requests(&mut self) {
         let rounds = self.rounds.iter_mut().map(|round| &mut round.reads);
         let confirmed = self.confirmed.iter_mut().map(|(_, reads)| reads);
@@ -169,7 +171,7 @@ impl ReadIndexQueue {
         }
     }
 
-    /// Adds a pause of this member to the time that its reads have.
+    /// Extends all read deadlines by the duration of a process pause.
     pub(super) fn exclude_pause(&mut self, pause_ms: u64) {
         let rounds = self.rounds.iter_mut().flat_map(|round| &mut round.reads);
         for read in rounds.chain(&mut self.waiting) {
@@ -179,8 +181,8 @@ impl ReadIndexQueue {
 
     /// Restarts rounds without a response under a new context, and drops reads that have timed out.
     pub(super) fn tick(&mut self, now_ms: u64, timeout_ms: u64) {
-        let is_late = |r: &ReadIndexRound| now_ms.saturating_sub(r.begun_ms) >= RETRY_MS;
-        if self.rounds.iter().any(is_late) {
+        let is_timed_out = |r: &ReadIndexRound| now_ms.saturating_sub(r.started_ms) >= RETRY_MS;
+        if self.rounds.iter().any(is_timed_out) {
             self.restart();
         }
         self.waiting.retain(|r| {
@@ -189,7 +191,7 @@ impl ReadIndexQueue {
         });
     }
 
-    /// Abandons all rounds, as after a change of the leader. Their reads join the next one.
+    /// Abandons all rounds, for example after a leader change. Their reads join the next one.
     pub(super) fn restart(&mut self) {
         self.has_retries |= !self.rounds.is_empty();
         let mut reads: Vec<PendingRead> = self.rounds.drain(..).flat_map(|r| r.reads).collect();
@@ -212,12 +214,12 @@ mod tests {
     }
 
     #[test]
-    fn a_round_confirms_all_earlier_rounds() {
+    fn round_confirms_earlier_rounds() {
         let mut reads = ReadIndexQueue::new(1, 2);
         reads.add(ReadWaiter::Client(RequestId(1)), 0);
-        let first = reads.begin_round(0).expect("a read waits");
+        let first = reads.start_round(0).expect("pending read");
         reads.add(ReadWaiter::Client(RequestId(2)), 0);
-        let second = reads.begin_round(0).expect("another waits");
+        let second = reads.start_round(0).expect("pending read");
         assert_ne!(first, second);
         reads.confirm(&second, Index(5));
         assert_eq!(readable(&mut reads, 4), []);
@@ -225,13 +227,13 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_round_ignores_the_old_response() {
+    fn restarted_round_ignores_old_response() {
         let mut reads = ReadIndexQueue::new(1, 2);
         reads.add(ReadWaiter::Client(RequestId(1)), 0);
-        let old = reads.begin_round(0).expect("a read waits");
+        let old = reads.start_round(0).expect("pending read");
         reads.tick(RETRY_MS, 7000);
 
-        let new = reads.begin_round(RETRY_MS).expect("it waits again");
+        let new = reads.start_round(RETRY_MS).expect("read is retried");
         assert_ne!(old, new);
         reads.confirm(&old, Index(1));
         assert_eq!(readable(&mut reads, 9), []);

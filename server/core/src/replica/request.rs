@@ -19,23 +19,23 @@ pub enum ReplicaRequest {
     LeaseTimeToLive(RequestId, LeaseId, bool, AuthInfo),
     /// Returns all leases known to this member.
     Leases(RequestId, AuthInfo),
-    /// Returns the leases with these ids, or those that end first, as far as their keys may be read. Rejected unless
-    /// this member is the leader.
+    /// Returns the leases with these IDs, or those that expire first, limited to leases whose keys the caller may read.
+    /// Rejected unless this member is the leader.
     LeaseReport(RequestId, Option<Vec<LeaseId>>, AuthInfo),
     /// Responds once everything acknowledged before the request is visible on this member.
     ReadIndex(RequestId),
     /// Change of the membership. The response goes to its `request_id`.
     ChangeMembership(MemberChange),
-    /// Transfers the leadership to another member.
+    /// Transfers leadership to another member.
     TransferLeader {
-        /// Id of the request.
+        /// ID of the request.
         id: RequestId,
-        /// Member that is to lead.
+        /// Member that should become leader.
         to: MemberId,
-        /// User who asks; empty for a client without a name.
+        /// Requesting user; empty for an anonymous client.
         by: String,
     },
-    /// Offers the leadership to the voter with the most entries, if there is one. Responds immediately.
+    /// Starts a leadership transfer to the voter with the most entries, if there is one. Responds immediately.
     ResignLeadership(RequestId),
     /// Raises the feature level to the highest one that all members support. Rejected unless all are connected.
     RaiseFeatureLevel(RequestId, AuthInfo),
@@ -56,7 +56,7 @@ pub enum ReplicaResponse {
     LeaseReport(LeaseReport),
     /// Everything acknowledged before the request is visible.
     ReadReady,
-    /// The leadership has moved, or was offered.
+    /// The leadership transfer completed or, for `ResignLeadership`, was started.
     LeaderTransferred,
     /// The request was rejected before it was proposed.
     Rejected(Error),

@@ -1,23 +1,23 @@
-//! Detection of stalled log writes. A leader with a stalled disk transfers the leadership, and other members with one
-//! do not campaign.
+//! Detects stalled log writes. A leader with a stalled disk transfers leadership, and a follower with one does not
+//! campaign.
 
 use std::collections::VecDeque;
 
 /// Log batches that are being written.
 #[derive(Debug, Default)]
 pub(super) struct SlowDiskDetector {
-    /// Number of each batch, and the time at which it was handed out.
+    /// Number and start time of each batch.
     in_flight: VecDeque<(u64, u64)>,
-    /// Time at which the leadership was offered because of a stalled disk.
-    offered_ms: Option<u64>,
+    /// Time at which a stall triggered a leadership transfer.
+    transfer_started_ms: Option<u64>,
 }
 
 /// Reaction of a leader to a stalled disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SlowDiskAction {
-    /// Offer the leadership to another voter.
+    /// Transfer leadership to another voter.
     TransferLeadership,
-    /// Give up the leadership, as the transfer has not succeeded.
+    /// Step down, because the transfer has not succeeded.
     StepDown,
 }
 
@@ -30,17 +30,17 @@ impl SlowDiskDetector {
         while self.in_flight.front().is_some_and(|(n, _)| *n <= number) {
             self.in_flight.pop_front();
         }
-        self.offered_ms = None;
+        self.transfer_started_ms = None;
     }
 
-    /// Returns how long the oldest batch has been waiting, milliseconds.
+    /// Returns how long the oldest batch has been waiting, in milliseconds.
     pub(super) fn waiting_ms(&self, now_ms: u64) -> u64 {
         self.in_flight
             .front()
             .map_or(0, |(_, since)| now_ms.saturating_sub(*since))
     }
 
-    /// Excludes a pause of this member, in which no write could end, from the waiting time.
+    /// Excludes a process pause, during which no write could complete, from the waiting time.
     pub(super) fn exclude_pause(&mut self, pause_ms: u64, now_ms: u64) {
         for (_, since_ms) in &mut self.in_flight {
             *since_ms = now_ms.min(*since_ms + pause_ms);
@@ -52,9 +52,9 @@ impl SlowDiskDetector {
         if self.waiting_ms(now_ms) < limit_ms {
             return None;
         }
-        match self.offered_ms {
+        match self.transfer_started_ms {
             None => {
-                self.offered_ms = Some(now_ms);
+                self.transfer_started_ms = Some(now_ms);
                 Some(SlowDiskAction::TransferLeadership)
             }
             Some(since) if now_ms.saturating_sub(since) >= limit_ms / 2 => {

@@ -3,7 +3,7 @@
 mod auth;
 mod cluster;
 mod leases;
-mod strangers;
+mod untrusted_peers;
 mod upgrade;
 
 use kvorum_proto::kvorumpb::{ElectionCause, MemberChange, MemberOp, NewMember, member_op};
@@ -15,13 +15,13 @@ use crate::types::{LeaseId, MemberId};
 use cluster::Cluster;
 
 #[test]
-fn three_members_elect_one_and_apply_the_same() {
+fn members_converge() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     for (n, member) in [leader, 1, 2, 3].into_iter().enumerate() {
         let id = cluster.put(member, "k", &format!("v{n}"));
         assert!(matches!(
-            cluster.answer(member, id),
+            cluster.response(member, id),
             Some(ReplicaResponse::Applied(Ok(CommandResult::Put(_))))
         ));
     }
@@ -31,36 +31,36 @@ fn three_members_elect_one_and_apply_the_same() {
 }
 
 #[test]
-fn a_read_at_a_follower_sees_acknowledged_writes() {
+fn follower_read_sees_acknowledged_writes() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     let id = cluster.put(leader, "k", "v");
-    assert!(cluster.answer(leader, id).is_some());
+    assert!(cluster.response(leader, id).is_some());
 
     let id = cluster.read(follower);
     assert!(matches!(
-        cluster.answer(follower, id),
+        cluster.response(follower, id),
         Some(ReplicaResponse::ReadReady)
     ));
 }
 
 #[test]
-fn a_leader_without_its_quorum_confirms_no_read() {
+fn isolated_leader_serves_no_reads() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     cluster.isolate(leader);
     let id = cluster.read(leader);
     cluster.ticks(30);
     assert!(!matches!(
-        cluster.answer(leader, id),
+        cluster.response(leader, id),
         Some(ReplicaResponse::ReadReady)
     ));
     assert_ne!(cluster.leader(), Some(leader));
 }
 
 #[test]
-fn a_member_without_a_leader_rejects_exactly_the_requests_that_are_safe_to_repeat() {
+fn leaderless_member_rejects_only_retryable_requests() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
@@ -78,26 +78,26 @@ fn a_member_without_a_leader_rejects_exactly_the_requests_that_are_safe_to_repea
     cluster.ticks(4);
 
     for (id, expected) in requests {
-        let answer = cluster.answer(follower, id);
+        let response = cluster.response(follower, id);
         assert!(
-            matches!(answer, Some(ReplicaResponse::Rejected(e)) if e == expected),
-            "{answer:?}"
+            matches!(response, Some(ReplicaResponse::Rejected(e)) if e == expected),
+            "{response:?}"
         );
     }
 
-    assert!(cluster.answer(follower, forwarded).is_none());
+    assert!(cluster.response(follower, forwarded).is_none());
 
     cluster.heal();
     cluster.ticks(10);
     assert!(matches!(
-        cluster.answer(follower, forwarded),
+        cluster.response(follower, forwarded),
         Some(ReplicaResponse::Applied(Ok(_)))
     ));
     assert_eq!(cluster.revision(leader), revision + 1);
 }
 
 #[test]
-fn a_member_has_caught_up_only_after_its_first_leader() {
+fn catch_up_requires_leader() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.isolate(3);
     cluster.ticks(100);
@@ -114,11 +114,11 @@ fn a_member_has_caught_up_only_after_its_first_leader() {
 }
 
 #[test]
-fn an_emptied_member_forms_no_majority_with_a_stale_one() {
+fn wiped_member_cannot_elect_stale_member() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let good = cluster.elect();
     let stale = cluster.other_than(good);
-    let emptied = 6 - good - stale;
+    let wiped = 6 - good - stale;
     cluster.isolate(stale);
     cluster.put(good, "acknowledged", "v");
 
@@ -126,9 +126,9 @@ fn an_emptied_member_forms_no_majority_with_a_stale_one() {
 
     cluster.heal();
     cluster.freeze(good);
-    cluster.wipe(emptied);
+    cluster.wipe(wiped);
     cluster.ticks(60);
-    assert!(cluster.was_removed(emptied), "it stops");
+    assert!(cluster.was_removed(wiped), "the wiped member stops");
     assert_eq!(cluster.replica(stale).leadership().leader, 0);
 
     cluster.thaw(good);
@@ -137,7 +137,7 @@ fn an_emptied_member_forms_no_majority_with_a_stale_one() {
 }
 
 #[test]
-fn members_that_were_emptied_together_cannot_overwrite_the_survivor() {
+fn wiped_majority_cannot_overwrite_survivor() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.elect();
     cluster.put(1, "acknowledged", "v");
@@ -161,7 +161,7 @@ fn members_that_were_emptied_together_cannot_overwrite_the_survivor() {
 }
 
 #[test]
-fn a_write_is_not_forwarded_over_a_closed_connection() {
+fn disconnected_follower_does_not_forward() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
@@ -169,15 +169,18 @@ fn a_write_is_not_forwarded_over_a_closed_connection() {
 
     let id = cluster.put(follower, "k", "v");
     cluster.ticks(22);
-    let answer = cluster.answer(follower, id);
+    let response = cluster.response(follower, id);
     assert!(
-        matches!(answer, Some(ReplicaResponse::Rejected(Error::NotExecuted))),
-        "{answer:?}"
+        matches!(
+            response,
+            Some(ReplicaResponse::Rejected(Error::NotExecuted))
+        ),
+        "{response:?}"
     );
 }
 
 #[test]
-fn a_write_at_a_follower_survives_the_end_of_its_leader() {
+fn forwarded_write_survives_leader_loss() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
@@ -186,7 +189,7 @@ fn a_write_at_a_follower_survives_the_end_of_its_leader() {
     let id = cluster.put(follower, "k", "v");
     cluster.ticks(40);
     assert!(matches!(
-        cluster.answer(follower, id),
+        cluster.response(follower, id),
         Some(ReplicaResponse::Applied(Ok(_)))
     ));
 
@@ -196,15 +199,15 @@ fn a_write_at_a_follower_survives_the_end_of_its_leader() {
 }
 
 #[test]
-fn a_request_forwarded_twice_is_applied_once() {
+fn duplicate_forward_is_applied_once() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
-    cluster.repeat_forwards = true;
+    cluster.duplicate_forwards = true;
 
     let before = cluster.revision(leader);
     let id = cluster.put(follower, "k", "v");
-    assert!(cluster.answer(follower, id).is_some());
+    assert!(cluster.response(follower, id).is_some());
 
     cluster.ticks(3);
     assert_eq!(cluster.revision(leader), before + 1);
@@ -212,7 +215,7 @@ fn a_request_forwarded_twice_is_applied_once() {
 }
 
 #[test]
-fn only_the_member_that_received_a_request_responds() {
+fn only_receiving_member_responds() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     cluster.ticks(60);
@@ -220,27 +223,27 @@ fn only_the_member_that_received_a_request_responds() {
         let put = cluster.put(member, "k", "v");
         let added = cluster.change(member, change(vec![new_learner()]));
         for (other, id) in (1..=3).flat_map(|other| [(other, put), (other, added)]) {
-            let answer = cluster.answer(other, id);
+            let response = cluster.response(other, id);
             assert_eq!(
-                answer.is_some(),
+                response.is_some(),
                 other == member,
-                "{leader} leads: {answer:?}"
+                "leader {leader}: {response:?}"
             );
         }
     }
 }
 
 #[test]
-fn a_commit_does_not_need_the_leaders_disk() {
+fn commits_without_leader_disk() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
-    cluster.hang_disk(leader);
+    cluster.stall_disk(leader);
     let follower = cluster.other_than(leader);
     let id = cluster.put(follower, "k", "v");
 
     assert!(
         matches!(
-            cluster.answer(follower, id),
+            cluster.response(follower, id),
             Some(ReplicaResponse::Applied(Ok(_)))
         ),
         "two followers are a majority"
@@ -248,70 +251,70 @@ fn a_commit_does_not_need_the_leaders_disk() {
 }
 
 #[test]
-fn a_leader_with_a_stalled_disk_does_not_deny_granted_leases() {
+fn stalled_leader_does_not_report_granted_lease_missing() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
-    cluster.hang_disk(leader);
+    cluster.stall_disk(leader);
     let follower = cluster.other_than(leader);
     let granted = cluster.grant(follower, 7, 60);
-    let granted = cluster.answer(follower, granted);
+    let granted = cluster.response(follower, granted);
     assert!(matches!(granted, Some(ReplicaResponse::Applied(Ok(_)))));
 
-    for asked in [leader, follower] {
-        let id = cluster.keep_alive(asked, LeaseId(7));
+    for entry_member in [leader, follower] {
+        let id = cluster.keep_alive(entry_member, LeaseId(7));
         cluster.ticks(60);
-        let answer = cluster.answer(asked, id);
+        let response = cluster.response(entry_member, id);
         assert!(
-            !matches!(answer, Some(ReplicaResponse::Renewed(0))),
-            "{answer:?}"
+            !matches!(response, Some(ReplicaResponse::Renewed(0))),
+            "{response:?}"
         );
     }
 }
 
 #[test]
-fn a_leader_with_a_stalled_disk_transfers_the_leadership() {
+fn stalled_leader_transfers_leadership() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
-    cluster.hang_disk(leader);
+    cluster.stall_disk(leader);
     let _waiting = cluster.put(leader, "k", "v");
     cluster.ticks(30);
 
-    let next = cluster.leader().expect("the others agree on one");
+    let next = cluster.leader().expect("a new leader is elected");
     assert_ne!(next, leader);
     let id = cluster.put(next, "k", "w");
-    assert!(cluster.answer(next, id).is_some());
+    assert!(cluster.response(next, id).is_some());
 
-    cluster.wake_disk(leader);
+    cluster.resume_disk(leader);
     cluster.ticks(5);
     cluster.assert_equal();
 }
 
 #[test]
-fn a_lease_is_renewed_through_a_follower() {
+fn renews_lease_through_follower() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     let id = cluster.grant(follower, 7, 60);
     assert!(matches!(
-        cluster.answer(follower, id),
+        cluster.response(follower, id),
         Some(ReplicaResponse::Applied(Ok(_)))
     ));
 
     let id = cluster.keep_alive(follower, LeaseId(7));
     assert!(matches!(
-        cluster.answer(follower, id),
+        cluster.response(follower, id),
         Some(ReplicaResponse::Renewed(60))
     ));
 
     let id = cluster.keep_alive(follower, LeaseId(8));
     assert!(matches!(
-        cluster.answer(follower, id),
+        cluster.response(follower, id),
         Some(ReplicaResponse::Renewed(0))
     ));
 }
 
 #[test]
-fn a_lease_outlives_a_pause_of_all_members() {
+fn lease_survives_cluster_pause() {
     for ids in [&[1][..], &[1, 2, 3]] {
         let mut cluster = Cluster::new(ids);
         let leader = cluster.elect();
@@ -321,54 +324,54 @@ fn a_lease_outlives_a_pause_of_all_members() {
 
         let id = cluster.keep_alive(leader, LeaseId(7));
         assert!(matches!(
-            cluster.answer(leader, id),
+            cluster.response(leader, id),
             Some(ReplicaResponse::Renewed(10))
         ));
 
-        // Without a pause it ends.
+        // Without a pause, the lease expires.
         cluster.ticks(120);
         let id = cluster.keep_alive(leader, LeaseId(7));
         assert!(matches!(
-            cluster.answer(leader, id),
+            cluster.response(leader, id),
             Some(ReplicaResponse::Renewed(0))
         ));
     }
 }
 
 #[test]
-fn a_pause_of_all_members_costs_neither_a_request_nor_the_leadership() {
+fn cluster_pause_keeps_requests_and_leader() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
-    (1..=3).for_each(|id| cluster.hang_disk(id));
+    (1..=3).for_each(|id| cluster.stall_disk(id));
 
     let write = cluster.put(follower, "k", "v");
     cluster.pause(60_000);
     cluster.ticks(1);
-    (1..=3).for_each(|id| cluster.wake_disk(id));
+    (1..=3).for_each(|id| cluster.resume_disk(id));
     assert!(matches!(
-        cluster.answer(follower, write),
+        cluster.response(follower, write),
         Some(ReplicaResponse::Applied(Ok(CommandResult::Put(_))))
     ));
     assert_eq!(cluster.leader(), Some(leader));
 }
 
 #[test]
-fn the_leadership_moves_to_the_requested_member() {
+fn transfers_leadership_on_request() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     let id = cluster.transfer(leader, MemberId(follower));
     cluster.ticks(3);
     assert!(matches!(
-        cluster.answer(leader, id),
+        cluster.response(leader, id),
         Some(ReplicaResponse::LeaderTransferred)
     ));
     assert_eq!(cluster.leader(), Some(follower));
 
     let id = cluster.transfer(leader, MemberId(follower));
     assert!(matches!(
-        cluster.answer(leader, id),
+        cluster.response(leader, id),
         Some(ReplicaResponse::Rejected(Error::NotLeader))
     ));
 }
@@ -393,31 +396,31 @@ fn change(ops: Vec<MemberOp>) -> MemberChange {
 }
 
 #[test]
-fn a_member_is_added_while_the_leadership_moves() {
-    for asked in 1..=3 {
+fn adds_member_during_leadership_transfer() {
+    for entry_member in 1..=3 {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         let leader = cluster.elect();
         let successor = cluster.other_than(leader);
         cluster.ticks(60);
 
         // The successor cannot vote for itself yet, so the change waits at the old leader.
-        cluster.hang_disk(successor);
+        cluster.stall_disk(successor);
         cluster.transfer(leader, MemberId(successor));
-        let id = cluster.change(asked, change(vec![new_learner()]));
-        cluster.wake_disk(successor);
+        let id = cluster.change(entry_member, change(vec![new_learner()]));
+        cluster.resume_disk(successor);
         cluster.ticks(60);
         assert_eq!(cluster.leader(), Some(successor));
 
-        let answer = cluster.answer(asked, id);
+        let response = cluster.response(entry_member, id);
         assert!(
-            matches!(answer, Some(ReplicaResponse::Applied(Ok(_)))),
-            "asked {asked}, {leader} led: {answer:?}"
+            matches!(response, Some(ReplicaResponse::Applied(Ok(_)))),
+            "via {entry_member}, old leader {leader}: {response:?}"
         );
     }
 }
 
 #[test]
-fn a_member_is_replaced_in_one_change() {
+fn replaces_member_atomically() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
@@ -429,7 +432,7 @@ fn a_member_is_replaced_in_one_change() {
     let id = cluster.change(leader, change(vec![removal, new_learner()]));
     cluster.ticks(5);
     assert!(matches!(
-        cluster.answer(leader, id),
+        cluster.response(leader, id),
         Some(ReplicaResponse::Applied(Ok(_)))
     ));
 
@@ -440,7 +443,7 @@ fn a_member_is_replaced_in_one_change() {
 }
 
 #[test]
-fn a_follower_that_only_hears_of_its_removal_answers_the_request_for_it() {
+fn removal_notice_completes_own_removal_request() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
@@ -452,33 +455,33 @@ fn a_follower_that_only_hears_of_its_removal_answers_the_request_for_it() {
     };
     let [own, other] =
         [follower, leader].map(|id| cluster.change(follower, change(vec![removal(id)])));
-    cluster.tell_removal(follower, MemberId(leader));
+    cluster.notify_removal(follower, MemberId(leader));
 
-    let answer = cluster.answer(follower, own);
-    let Some(ReplicaResponse::Applied(Ok(CommandResult::Members(left)))) = answer else {
-        panic!("{answer:?}");
+    let response = cluster.response(follower, own);
+    let Some(ReplicaResponse::Applied(Ok(CommandResult::Members(remaining)))) = response else {
+        panic!("{response:?}");
     };
 
-    assert!(left.len() == 2 && left.iter().all(|m| m.id != follower));
-    assert!(cluster.answer(follower, other).is_none());
+    assert!(remaining.len() == 2 && remaining.iter().all(|m| m.id != follower));
+    assert!(cluster.response(follower, other).is_none());
 }
 
 #[test]
-fn a_leader_transfers_the_leadership_before_its_removal() {
-    for asked in 1..=3 {
+fn leader_transfers_leadership_before_removal() {
+    for entry_member in 1..=3 {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         let leader = cluster.elect();
         cluster.ticks(60);
         let removal = MemberOp {
             op: Some(member_op::Op::Remove(leader)),
         };
-        let id = cluster.change(asked, change(vec![removal]));
+        let id = cluster.change(entry_member, change(vec![removal]));
         cluster.ticks(1);
 
-        let answer = cluster.answer(asked, id);
+        let response = cluster.response(entry_member, id);
         assert!(
-            matches!(answer, Some(ReplicaResponse::Applied(Ok(_)))),
-            "{answer:?}"
+            matches!(response, Some(ReplicaResponse::Applied(Ok(_)))),
+            "{response:?}"
         );
 
         let successor = cluster.leader().expect("no election timeout is needed");
@@ -488,12 +491,12 @@ fn a_leader_transfers_the_leadership_before_its_removal() {
 }
 
 #[test]
-fn a_removed_leader_replicates_its_removal() {
+fn removed_leader_replicates_its_removal() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
-    let late = cluster.other_than(leader);
+    let lagging = cluster.other_than(leader);
     cluster.ticks(60);
-    cluster.isolate(late);
+    cluster.isolate(lagging);
     cluster.put(leader, "a", "1");
 
     let removal = MemberOp {
@@ -503,38 +506,38 @@ fn a_removed_leader_replicates_its_removal() {
     cluster.change(leader, change(vec![removal]));
     cluster.ticks(13);
 
-    // One of the two remaining members has the removal, but they are no majority without the other.
+    // One of the two remaining members has the removal, but it is not a majority without the other.
     assert!(!cluster.was_removed(leader));
     cluster.heal();
     cluster.ticks(5);
     assert!(cluster.was_removed(leader));
 
     cluster.ticks(60);
-    let next = cluster.leader().expect("the two others elect one");
+    let next = cluster.leader().expect("a new leader is elected");
     assert_ne!(next, leader);
-    assert_eq!(cluster.voters(late).len(), 2);
+    assert_eq!(cluster.voters(lagging).len(), 2);
 }
 
 #[test]
-fn every_member_learns_why_the_leader_changed() {
+fn all_members_learn_election_cause() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let first = cluster.elect();
     let second = cluster.other_than(first);
     cluster.transfer(first, MemberId(second));
     cluster.ticks(3);
-    cluster.hang_disk(second);
+    cluster.stall_disk(second);
 
     let _waiting = cluster.put(second, "k", "v");
     cluster.ticks(30);
-    let third = cluster.leader().expect("the others agree on one");
-    cluster.wake_disk(second);
+    let third = cluster.leader().expect("a new leader is elected");
+    cluster.resume_disk(second);
     cluster.ticks(5);
     cluster.isolate(third);
     cluster.ticks(40);
     cluster.heal();
     cluster.ticks(5);
 
-    let last = cluster.leader().expect("the two others elect one");
+    let last = cluster.leader().expect("a new leader is elected");
     let expected = [
         (first, ElectionCause::Started, 0),
         (second, ElectionCause::Requested, first),
@@ -543,8 +546,8 @@ fn every_member_learns_why_the_leader_changed() {
     ];
 
     for member in [1, 2, 3] {
-        let known = cluster.elections(member).iter();
-        let known: Vec<_> = known
+        let observed = cluster.elections(member).iter();
+        let observed: Vec<_> = observed
             .map(|election| {
                 (
                     election.leader.0,
@@ -553,12 +556,12 @@ fn every_member_learns_why_the_leader_changed() {
                 )
             })
             .collect();
-        assert_eq!(known, expected, "known to {member}");
+        assert_eq!(observed, expected, "member {member}");
     }
 
     let elections = cluster.elections(first);
     assert_eq!(elections[1].report.requested_by, "ada");
-    let silence = &elections[3].report;
-    assert!((1000..=2000).contains(&silence.silent_ms), "{silence:?}");
-    assert!(silence.leaderless_ms >= silence.silent_ms, "{silence:?}");
+    let report = &elections[3].report;
+    assert!((1000..=2000).contains(&report.silent_ms), "{report:?}");
+    assert!(report.leaderless_ms >= report.silent_ms, "{report:?}");
 }

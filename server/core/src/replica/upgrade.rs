@@ -1,4 +1,4 @@
-//! When the feature level rises: at once in a new cluster, and otherwise after a waiting period or on request.
+//! Raises the feature level: immediately in a new cluster, otherwise after a waiting period or on request.
 //!
 //! The waiting period counts only the time in which all members are connected. The leader writes its progress to the
 //! log, so that it also ends in a cluster that is powered off every night. No wall clock is involved.
@@ -18,12 +18,12 @@ use crate::types::RequestId;
 /// Number of times the progress is recorded in one waiting period: every 10 minutes of 24 hours.
 const WAIT_STEPS: u64 = 144;
 
-/// Feature levels of this build, and when the cluster's level rises.
+/// Supported feature levels and upgrade timing.
 #[derive(Clone, Copy, Debug)]
 pub struct UpgradeOptions {
     /// Levels at which this member can run.
     pub supported: SupportedLevels,
-    /// Time for which all members must have supported a higher level before it takes effect, milliseconds.
+    /// Time for which all members must have supported a higher level before it takes effect, in milliseconds.
     pub wait_ms: u64,
 }
 
@@ -55,7 +55,7 @@ impl Replica {
         (common, is_complete)
     }
 
-    /// Sets the level of a cluster that has its first leader. There is no earlier version to return to, and a member
+    /// Sets the level of a cluster that has its first leader. There is no earlier version to roll back to, and a member
     /// that has never started is treated like one that is added later: it needs a build that supports the level.
     pub(super) fn set_initial_level(&mut self) {
         if self.state_machine.cluster_version().is_none() {
@@ -65,7 +65,7 @@ impl Replica {
         }
     }
 
-    /// Counts the waiting period on the leader, and raises the level at its end.
+    /// Tracks the waiting period on the leader, and raises the level at its end.
     pub(super) fn tick_upgrade(&mut self, now_ms: u64) {
         let (common, is_complete) = self.common_level();
         let state = self.state_machine.feature_level();
@@ -92,12 +92,22 @@ impl Replica {
         self.upgrade_step_since_ms = Some(now_ms);
 
         let waited_ms = waited_ms.map_or(0, |ms| ms.saturating_add(step_ms));
-        let (level, next) = match can_rise {
-            true if waited_ms >= wait_ms => (common, None),
-            true => (state.level, Some((common, waited_ms))),
-            false => (state.level, None),
+        let update = if !can_rise {
+            FeatureLevelState {
+                level: state.level,
+                next: None,
+            }
+        } else if waited_ms >= wait_ms {
+            FeatureLevelState {
+                level: common,
+                next: None,
+            }
+        } else {
+            FeatureLevelState {
+                level: state.level,
+                next: Some((common, waited_ms)),
+            }
         };
-        let update = FeatureLevelState { level, next };
         self.commands.push(internal_command(update.to_op()));
     }
 
@@ -122,7 +132,7 @@ impl Replica {
         let command = Command {
             request_id: id.0,
             op: Some(FeatureLevelState { level, next: None }.to_op()),
-            stamp: None,
+            proposal_id: None,
             caller: caller.to_wire(),
         };
         self.propose_command(command, now_ms, out);

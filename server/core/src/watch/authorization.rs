@@ -1,10 +1,10 @@
-//! Cancellation of watchers that have lost their read permission.
+//! Cancels watchers that have lost their read permission.
 
 use super::hub::{ControlResponse, WatchHub, Watcher};
 use crate::auth::AuthStore;
 use crate::error::Error;
 
-/// Returns the cancel reason for a rejected watcher: a gRPC status as Go formats it, like etcd's.
+/// Returns the cancel reason for a rejected watcher: a gRPC status in Go's format, as etcd sends it.
 pub(super) const fn cancel_reason(error: Error) -> &'static str {
     match error {
         Error::UserEmpty => {

@@ -1,5 +1,5 @@
-//! Unsynced watchers whose client does not read. They are kept apart until their stream has buffer space again, so
-//! that they do not slow down the other unsynced watchers, however many they are.
+//! Unsynced watchers whose client is not reading. They are set aside until their stream has buffer space again, so that
+//! any number of them cannot slow down the other unsynced watchers.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,7 +15,7 @@ const EVENT_TYPE_DELETE: [u8; 2] = [0x08, 0x01];
 const EVENT_KV: u8 = 0x12;
 const EVENT_PREV_KV: u8 = 0x1a;
 
-/// Size from which a response ends at the next revision boundary, bytes.
+/// Size above which a response ends at the next revision boundary, in bytes.
 const RESPONSE_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +37,7 @@ pub(super) struct EventFragment {
     pub(super) bytes: Bytes,
     /// Oldest revision in the response.
     pub(super) first: i64,
-    /// Newest revision in the response.
+    /// Latest revision in the response.
     pub(super) main: i64,
     /// True if the next response continues the same revision.
     pub(super) fragment: bool,

@@ -27,8 +27,8 @@ impl HistoryPage {
         }
 
         let last = records.last().map_or(to, |r| r.revision.main);
-        let whole = records.partition_point(|r| r.revision.main < last);
-        records.truncate(whole);
+        let complete_len = records.partition_point(|r| r.revision.main < last);
+        records.truncate(complete_len);
         Self {
             records,
             complete_to: last - 1,
@@ -40,20 +40,20 @@ impl HistoryPage {
     /// cannot be detected, as the number of records is not stored.
     #[must_use]
     pub fn has_gap(&self, from: i64, compacted: i64) -> bool {
-        let begin = from.max(compacted.saturating_add(1)).max(2);
-        if self.complete_to < begin {
+        let start = from.max(compacted.saturating_add(1)).max(2);
+        if self.complete_to < start {
             return false;
         }
 
         let mut last: Option<Revision> = None;
         for record in &self.records {
             let Revision { main, sub } = record.revision;
-            if main < begin {
+            if main < start {
                 continue;
             }
 
             let follows = match last {
-                None => (main, sub) == (begin, 0),
+                None => (main, sub) == (start, 0),
                 Some(last) if last.main == main => last.sub.checked_add(1) == Some(sub),
                 Some(last) => (main, sub) == (last.main + 1, 0),
             };
@@ -70,7 +70,7 @@ impl HistoryPage {
 
 /// Read access to past revisions.
 pub trait HistoryReader {
-    /// Returns the newest revision.
+    /// Returns the latest revision.
     fn current(&self) -> i64;
 
     /// Returns the compact revision.
@@ -84,15 +84,9 @@ pub trait HistoryReader {
     fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError>;
 
     /// Returns the encoded pair of `key` at main revision `at`.
-    ///
-    /// # Errors
-    /// Returns an error if the state store cannot be read.
     fn pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError>;
 
     /// Returns the encoded pair written at `revision`.
-    ///
-    /// # Errors
-    /// Returns an error if the state store cannot be read.
     fn pair(&self, revision: Revision) -> Result<Option<Bytes>, BackendError>;
 }
 
@@ -100,15 +94,12 @@ pub trait HistoryReader {
 #[must_use]
 pub fn missing_history(from: i64, to: i64) -> BackendError {
     BackendError::corrupt(format!(
-        "records between the revisions {from} and {to} are missing; restore this member"
+        "records between revisions {from} and {to} are missing; restore this member"
     ))
 }
 
 /// Returns a page that ends at a revision boundary. Repeats the scan with a higher limit if one revision has more
 /// records than `limit`.
-///
-/// # Errors
-/// Returns an error if the scan fails.
 pub fn read_whole_revisions(
     from: i64,
     to: i64,
@@ -156,7 +147,7 @@ impl HistoryReader for MvccStore {
             .revision_at(key, at)
             .filter(|_| at >= MvccStore::compacted(self))
         {
-            Some(revision) => self.load_newest(revision).map(Some),
+            Some(revision) => self.load_latest(revision).map(Some),
             None => Ok(None),
         }
     }
@@ -170,7 +161,7 @@ impl MvccStore {
     /// Returns a page from the recent records in memory.
     ///
     /// # Errors
-    /// Returns the newest flushed main revision if the page starts before the records in memory. The state store has
+    /// Returns the latest flushed main revision if the page starts before the records in memory. The state store has
     /// all records up to there.
     pub fn recent_page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, i64> {
         if !self.recent.covers(Revision::first_of(from))
@@ -203,22 +194,22 @@ mod tests {
     }
 
     #[test]
-    fn a_page_from_the_middle_of_history_must_hold_every_revision() {
-        let whole = [(5, 0), (6, 0), (6, 1), (7, 0)];
-        assert!(!page(&whole, 7).has_gap(5, 2));
-        for left_out in [0, 1, 3] {
-            let mut cut = whole.to_vec();
-            cut.remove(left_out);
-            assert!(page(&cut, 7).has_gap(5, 2), "{cut:?}");
+    fn detects_missing_revision() {
+        let complete = [(5, 0), (6, 0), (6, 1), (7, 0)];
+        assert!(!page(&complete, 7).has_gap(5, 2));
+        for omitted in [0, 1, 3] {
+            let mut incomplete = complete.to_vec();
+            incomplete.remove(omitted);
+            assert!(page(&incomplete, 7).has_gap(5, 2), "{incomplete:?}");
         }
 
-        assert!(page(&whole, 8).has_gap(5, 2), "the end is missing");
+        assert!(page(&complete, 8).has_gap(5, 2), "the end is missing");
         assert!(page(&[], 5).has_gap(5, 2));
-        assert!(!page(&[], 4).has_gap(5, 2), "nothing was asked for");
+        assert!(!page(&[], 4).has_gap(5, 2), "the range is empty");
     }
 
     #[test]
-    fn compacted_records_are_no_gap() {
+    fn ignores_compacted_records() {
         let kept = [(2, 0), (5, 1), (8, 0), (9, 0)];
         assert!(!page(&kept, 9).has_gap(1, 7));
         assert!(!page(&kept, 9).has_gap(1, 100));
@@ -226,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn history_begins_with_the_first_write() {
+    fn history_starts_at_revision_two() {
         assert!(!page(&[(2, 0)], 2).has_gap(0, -1));
         assert!(page(&[(3, 0)], 3).has_gap(1, -1));
     }

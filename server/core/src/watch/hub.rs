@@ -27,9 +27,9 @@ pub use status::{HubStatus, StreamStatus, WatcherLag, WatcherStatus};
 /// Fields of response headers besides the revision.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WatchResponseHeader {
-    /// Id of the cluster.
+    /// ID of the cluster.
     pub cluster_id: ClusterId,
-    /// Id of the member that responds.
+    /// ID of the member that responds.
     pub member_id: MemberId,
     /// Current Raft term.
     pub term: Term,
@@ -59,9 +59,9 @@ pub(super) struct Watcher {
     pub(super) next_revision: i64,
     /// Requested start revision; 0 for the current one.
     pub(super) start_revision: i64,
-    /// First main revision that it receives.
+    /// First main revision that the watcher receives.
     pub(super) first_revision: i64,
-    /// Time of its creation, milliseconds.
+    /// Creation time, in milliseconds.
     pub(super) created_ms: u64,
     /// Number of events queued for its client so far.
     pub(super) events: u64,
@@ -83,7 +83,7 @@ pub(super) struct ControlResponse {
     pub(super) reason: String,
 }
 
-/// Default limit for buffered responses on all streams of a hub, bytes.
+/// Default limit for buffered responses on all streams of a hub, in bytes.
 const BUFFERED_BYTES_MAX: usize = 32 << 20;
 
 /// Watchers of one I/O thread (etcd: `watchableStore`).
@@ -102,11 +102,11 @@ pub struct WatchHub {
     page_records: usize,
     last_stream: u64,
     last_watcher: u64,
-    /// Time of the current request, milliseconds.
+    /// Time of the current request, in milliseconds.
     pub(super) now_ms: u64,
-    /// Revisions at the last two calls of `tick_lag`, newest first.
+    /// Revisions at the last two calls to `tick_lag`, newest first.
     lag_marks: [i64; 2],
-    /// Streams with new responses since the last call of `take_ready_streams`.
+    /// Streams with new responses since the last call to `take_ready_streams`.
     ready_streams: BTreeSet<StreamId>,
 }
 
@@ -122,7 +122,7 @@ impl WatchHub {
         }
     }
 
-    /// Limits the buffered responses of all streams. Above the limit, each stream buffers only little.
+    /// Limits the buffered responses of all streams. Above the limit, each stream gets a much smaller buffer.
     pub fn set_buffered_bytes_max(&mut self, bytes: usize) {
         self.buffer_usage = BufferUsage::new(bytes);
     }
@@ -132,12 +132,12 @@ impl WatchHub {
         self.header.term = term;
     }
 
-    /// Sets the time of the next requests, in milliseconds of any clock.
+    /// Sets the time for subsequent requests, in milliseconds on an arbitrary clock.
     pub fn set_now_ms(&mut self, now_ms: u64) {
         self.now_ms = now_ms;
     }
 
-    /// Returns the number of watchers that were ever created.
+    /// Returns the total number of watchers created so far.
     #[must_use]
     pub fn created_watchers(&self) -> u64 {
         self.last_watcher
@@ -155,7 +155,7 @@ impl WatchHub {
         self.streams.len()
     }
 
-    /// Returns the number of watchers that are reading history or wait for their client to read.
+    /// Returns the number of watchers that are reading history or waiting for their client to read.
     #[must_use]
     pub fn unsynced(&self) -> usize {
         self.unsynced.len() + self.blocked.len()
@@ -203,10 +203,10 @@ impl WatchHub {
 
     /// Takes the next response of a stream.
     pub fn take_response(&mut self, stream: StreamId) -> Option<WatchFrame> {
-        let waiting = self.streams.get_mut(&stream)?;
-        let frame = waiting.pop()?;
+        let buffer = self.streams.get_mut(&stream)?;
+        let frame = buffer.pop()?;
         self.buffer_usage.subtract(&frame);
-        if waiting.has_room(&self.buffer_usage) {
+        if buffer.has_capacity(&self.buffer_usage) {
             self.blocked.mark_ready(stream);
         }
         Some(frame)
@@ -217,7 +217,7 @@ impl WatchHub {
         std::mem::take(&mut self.ready_streams)
     }
 
-    /// Returns `true` if `sync_watchers` has watchers to bring forward.
+    /// Returns `true` if `sync_watchers` has work to do.
     #[must_use]
     pub fn has_unsynced(&self) -> bool {
         !self.unsynced.is_empty() || self.blocked.has_ready()
@@ -292,7 +292,7 @@ impl WatchHub {
         }
     }
 
-    /// Sets the next revision of a watcher, and puts it among the synced or unsynced ones accordingly.
+    /// Sets a watcher's next revision and files it as synced or unsynced accordingly.
     fn set_next_revision(&mut self, key: WatcherKey, next: i64) {
         let Some(w) = self.watchers.get_mut(&key) else {
             return;
@@ -324,9 +324,6 @@ impl WatchHub {
     }
 
     /// Delivers the events of an apply pass to the synced watchers. Reads previous pairs from `history`.
-    ///
-    /// # Errors
-    /// Returns an error if the state store cannot be read.
     pub fn publish(
         &mut self,
         batch: &EventBatch,
@@ -337,19 +334,20 @@ impl WatchHub {
         }
 
         self.header.term = batch.term;
+        // The hub missed some revisions. Its watchers read them from history, so that no event is skipped.
         if batch.first > self.revision + 1 {
             self.unsync_all(self.revision + 1);
             self.revision = batch.first - 1;
         }
 
-        let seen = self.revision;
-        let fresh = batch
+        let delivered = self.revision;
+        let new_events = batch
             .events
             .iter()
-            .filter(|e| e.record.revision.main > seen);
+            .filter(|e| e.record.revision.main > delivered);
         let mut matched: BTreeMap<WatchSelector, Vec<&Event>> = BTreeMap::new();
 
-        for event in fresh {
+        for event in new_events {
             let key = key_of(&event.record.kv);
             for selector in self.groups.matching(key, event.record.tombstone) {
                 match matched.get_mut(selector) {
@@ -387,6 +385,7 @@ impl WatchHub {
             let Some(stream) = self.streams.get(&w.stream) else {
                 continue;
             };
+            // Do not buffer without bound for a slow client. The watcher resumes from history at this batch.
             if stream.is_full(&self.buffer_usage) {
                 let next = w.next_revision.max(self.revision + 1);
                 self.unsync(key, next);
@@ -396,13 +395,14 @@ impl WatchHub {
             let fragment = w.fragment.then_some(stream.fragment_bytes);
             if w.next_revision <= first {
                 let fragments = match shared.entry(fragment) {
-                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Occupied(cached) => cached.into_mut(),
                     Entry::Vacant(new) => {
                         new.insert(encode_events(selector, events, history)?.split(fragment))
                     }
                 };
                 self.send(key, fragments, None);
             } else {
+                // The watcher starts inside or after this batch, so it cannot share the group's encoding.
                 let rest = events
                     .iter()
                     .position(|e| e.record.revision.main >= w.next_revision);
@@ -415,7 +415,7 @@ impl WatchHub {
         Ok(())
     }
 
-    /// Queues responses. Their header has `revision`, or the newest revision in each response.
+    /// Queues responses. Their header has `revision`, or the latest revision in each response.
     fn send(&mut self, key: WatcherKey, fragments: &[EventFragment], revision: Option<i64>) {
         let Some(w) = self.watchers.get_mut(&key) else {
             return;
@@ -476,15 +476,15 @@ impl WatchHub {
     /// Notifies watchers that requested progress, are synced, and received nothing since the last tick.
     pub fn tick_progress(&mut self) {
         let revision = self.revision;
-        let mut response = Vec::new();
+        let mut due = Vec::new();
         for w in self.watchers.values_mut().filter(|w| w.progress_notify) {
             if w.is_idle && w.synced && revision >= w.start_revision {
-                response.push((w.stream, w.id));
+                due.push((w.stream, w.id));
             }
             w.is_idle = true;
         }
 
-        for (stream, id) in response {
+        for (stream, id) in due {
             self.push_control_response(
                 stream,
                 &ControlResponse {

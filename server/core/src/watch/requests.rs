@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::mutants::{self, Mutant};
 use crate::types::WatchId;
 
-/// Watch id in responses that belong to no watcher.
+/// Watch ID in responses that belong to no watcher.
 const NO_WATCHER: WatchId = WatchId(-1);
 
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
@@ -22,7 +22,7 @@ const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 impl WatchHub {
-    /// Handles a request of a stream that the member itself uses.
+    /// Handles a request on one of the member's internal streams.
     pub fn handle_internal_request(
         &mut self,
         stream: StreamId,
@@ -134,12 +134,13 @@ impl WatchHub {
         );
     }
 
-    /// Returns the requested id if it is free, or the next free one if none was requested; `None` if the requested id
+    /// Returns the requested ID if it is free, or the next free one if none was requested; `None` if the requested ID
     /// is in use.
-    fn choose_id(&mut self, stream: StreamId, chosen: i64) -> Option<WatchId> {
+    fn choose_id(&mut self, stream: StreamId, requested: i64) -> Option<WatchId> {
         let stream = self.stream_mut(stream)?;
-        if chosen != 0 {
-            return (!stream.watchers.contains_key(&WatchId(chosen))).then_some(WatchId(chosen));
+        if requested != 0 {
+            return (!stream.watchers.contains_key(&WatchId(requested)))
+                .then_some(WatchId(requested));
         }
         while stream.watchers.contains_key(&WatchId(stream.next_id)) {
             stream.next_id += 1;

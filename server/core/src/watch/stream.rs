@@ -6,18 +6,18 @@ use bytes::Bytes;
 
 use crate::types::WatchId;
 
-/// Id of a watcher within its hub. Never reused.
+/// ID of a watcher within its hub. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WatcherKey(pub u64);
 
-/// Id of a stream within its hub.
+/// ID of a stream within its hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
 /// Encoded `WatchResponse` in two parts. `body` is shared by all watchers that receive the same events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchFrame {
-    /// Encoded header, watch id and flags.
+    /// Encoded header, watch ID and flags.
     pub head: Bytes,
     /// Encoded events; may be empty.
     pub body: Bytes,
@@ -26,7 +26,7 @@ pub struct WatchFrame {
 }
 
 impl WatchFrame {
-    /// Returns the length of the message, bytes.
+    /// Returns the length of the message, in bytes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.head.len() + self.body.len()
@@ -44,7 +44,7 @@ const BUFFERED_BYTES_MAX: usize = 1 << 20;
 const BUFFERED_FRAMES_MAX: usize = 1024;
 /// Replaces `BUFFERED_BYTES_MAX` while the buffers of all streams together exceed their limit.
 const REDUCED_BYTES_MAX: usize = 64 << 10;
-/// Memory per response besides its content, bytes.
+/// Memory per response besides its content, in bytes.
 const FRAME_BYTES: usize = 2 * size_of::<BufferedFrame>();
 
 /// Origin of the events in a buffered response.
@@ -67,7 +67,7 @@ struct BufferedFrame {
 pub(super) struct UnreadEvents {
     /// Main revision of the oldest event.
     pub(super) first: i64,
-    /// Size of the responses, bytes.
+    /// Size of the responses, in bytes.
     pub(super) bytes: u64,
 }
 
@@ -135,7 +135,10 @@ impl StreamBuffer {
 
     /// Returns the number of buffered events.
     pub(super) fn buffered_events(&self) -> usize {
-        self.frames.iter().map(|it| it.frame.events).sum()
+        self.frames
+            .iter()
+            .map(|buffered| buffered.frame.events)
+            .sum()
     }
 
     /// Returns the buffered events by watcher. Takes time in proportion to the number of buffered responses.
@@ -143,11 +146,11 @@ impl StreamBuffer {
         let mut unread = BTreeMap::new();
         for BufferedFrame { frame, events } in &self.frames {
             let Some(events) = events else { continue };
-            let known = unread.entry(events.watcher).or_insert(UnreadEvents {
+            let entry = unread.entry(events.watcher).or_insert(UnreadEvents {
                 first: events.first,
                 bytes: 0,
             });
-            known.bytes += frame.len() as u64;
+            entry.bytes += frame.len() as u64;
         }
 
         unread
@@ -158,7 +161,7 @@ impl StreamBuffer {
     }
 
     /// Returns `true` if the buffer is at most half full, so that reading a page of history is worthwhile.
-    pub(super) fn has_room(&self, usage: &BufferUsage) -> bool {
+    pub(super) fn has_capacity(&self, usage: &BufferUsage) -> bool {
         self.buffered_bytes <= usage.stream_bytes_max() / 2
             && self.frames.len() <= BUFFERED_FRAMES_MAX / 2
     }

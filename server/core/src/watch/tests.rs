@@ -12,9 +12,9 @@ use crate::backend::{BackendError, Record, RecordReader};
 use crate::mvcc::MvccStore;
 use crate::types::{Revision, Term};
 
-struct Empty;
+struct EmptyReader;
 
-impl RecordReader for Empty {
+impl RecordReader for EmptyReader {
     fn get(&self, _: Revision) -> Result<Option<Record>, BackendError> {
         Ok(None)
     }
@@ -24,18 +24,18 @@ impl RecordReader for Empty {
     }
 }
 
-struct World {
+struct Fixture {
     store: MvccStore,
     hub: WatchHub,
     stream: StreamId,
 }
 
-impl World {
+impl Fixture {
     fn new() -> Self {
         let mut hub = WatchHub::new(WatchResponseHeader::default());
         let stream = hub.open_stream(1 << 20);
         Self {
-            store: MvccStore::new(Arc::new(Empty), 1 << 30),
+            store: MvccStore::new(Arc::new(EmptyReader), 1 << 30),
             hub,
             stream,
         }
@@ -59,7 +59,7 @@ impl World {
     fn publish(&mut self, batch: &EventBatch) {
         self.hub
             .publish(batch, &self.store)
-            .expect("memory does not fail");
+            .expect("no storage errors");
     }
 
     fn watch(&mut self, key: &str, start_revision: i64) {
@@ -68,10 +68,10 @@ impl World {
             start_revision,
             ..Default::default()
         };
-        self.ask(RequestUnion::CreateRequest(create));
+        self.request(RequestUnion::CreateRequest(create));
     }
 
-    fn ask(&mut self, union: RequestUnion) {
+    fn request(&mut self, union: RequestUnion) {
         let request = pb::WatchRequest {
             request_union: Some(union),
         };
@@ -83,20 +83,20 @@ impl World {
         while self
             .hub
             .sync_watchers(&self.store)
-            .expect("memory does not fail")
+            .expect("no storage errors")
         {}
     }
 
-    fn told(&mut self) -> Vec<pb::WatchResponse> {
+    fn responses(&mut self) -> Vec<pb::WatchResponse> {
         let frames = std::iter::from_fn(|| self.hub.take_response(self.stream));
-        let whole = frames.map(|f| [f.head.as_ref(), f.body.as_ref()].concat());
-        whole
+        let messages = frames.map(|f| [f.head.as_ref(), f.body.as_ref()].concat());
+        messages
             .map(|m| pb::WatchResponse::decode(m.as_slice()).expect("a response"))
             .collect()
     }
 
     fn revisions(&mut self) -> Vec<i64> {
-        let events = self.told().into_iter().flat_map(|r| r.events);
+        let events = self.responses().into_iter().flat_map(|r| r.events);
         events
             .filter_map(|e| e.kv)
             .map(|kv| kv.mod_revision)
@@ -105,66 +105,66 @@ impl World {
 }
 
 #[test]
-fn a_watcher_receives_events_after_its_creation() {
-    let mut w = World::new();
-    let before = w.put("a", b"1");
-    w.watch("a", 0);
-    w.publish(&before);
-    let after = w.put("a", b"2");
-    w.publish(&after);
-    assert_eq!(w.revisions(), [3]);
+fn delivers_only_events_after_creation() {
+    let mut fixture = Fixture::new();
+    let before = fixture.put("a", b"1");
+    fixture.watch("a", 0);
+    fixture.publish(&before);
+    let after = fixture.put("a", b"2");
+    fixture.publish(&after);
+    assert_eq!(fixture.revisions(), [3]);
 }
 
 #[test]
-fn a_lost_batch_is_read_from_history() {
-    let mut w = World::new();
-    w.watch("a", 0);
-    let lost = w.put("a", b"1");
-    let heard = w.put("a", b"2");
-    w.publish(&heard);
-    w.catch_up();
-    w.publish(&lost);
-    assert_eq!(w.revisions(), [2, 3]);
+fn reads_missed_batch_from_history() {
+    let mut fixture = Fixture::new();
+    fixture.watch("a", 0);
+    let lost = fixture.put("a", b"1");
+    let delivered = fixture.put("a", b"2");
+    fixture.publish(&delivered);
+    fixture.catch_up();
+    fixture.publish(&lost);
+    assert_eq!(fixture.revisions(), [2, 3]);
 }
 
 #[test]
-fn a_client_that_does_not_read_loses_nothing() {
-    let mut w = World::new();
-    w.watch("a", 0);
+fn slow_client_loses_no_events() {
+    let mut fixture = Fixture::new();
+    fixture.watch("a", 0);
     let value = vec![7; 64 << 10];
     for _ in 0..200 {
-        let batch = w.put("a", &value);
-        w.publish(&batch);
+        let batch = fixture.put("a", &value);
+        fixture.publish(&batch);
     }
 
-    let mut seen = Vec::new();
-    while seen.len() < 200 {
-        let more = w.revisions();
-        assert!(!more.is_empty(), "it stands still after {}", seen.len());
-        seen.extend(more);
-        w.catch_up();
+    let mut received = Vec::new();
+    while received.len() < 200 {
+        let more = fixture.revisions();
+        assert!(!more.is_empty(), "no progress after {}", received.len());
+        received.extend(more);
+        fixture.catch_up();
     }
 
-    assert_eq!(seen, (2..202).collect::<Vec<_>>());
+    assert_eq!(received, (2..202).collect::<Vec<_>>());
 }
 
 #[test]
 fn progress_waits_for_unpublished_revisions() {
-    let mut w = World::new();
-    w.watch("a", 0);
-    let batch = w.put("b", b"1");
-    w.ask(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
-    assert_eq!(w.told().len(), 1, "only the creation");
+    let mut fixture = Fixture::new();
+    fixture.watch("a", 0);
+    let batch = fixture.put("b", b"1");
+    fixture.request(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
+    assert_eq!(fixture.responses().len(), 1, "only the created response");
 
-    w.publish(&batch);
-    let told = w.told();
-    assert_eq!(told.len(), 1);
-    assert_eq!(told[0].watch_id, -1);
-    assert_eq!(told[0].header.as_ref().map(|h| h.revision), Some(2));
+    fixture.publish(&batch);
+    let responses = fixture.responses();
+    assert_eq!(responses.len(), 1);
+    assert_eq!(responses[0].watch_id, -1);
+    assert_eq!(responses[0].header.as_ref().map(|h| h.revision), Some(2));
 }
 
 #[test]
-fn a_long_revision_is_split_only_where_that_is_allowed() {
+fn splits_revision_only_with_fragmentation() {
     let body = || {
         let mut body = EncodedEvents::default();
         for _ in 0..4 {
@@ -175,58 +175,64 @@ fn a_long_revision_is_split_only_where_that_is_allowed() {
     };
     assert_eq!(body().split(None).len(), 1);
 
-    let pieces = body().split(Some(250));
-    let flags: Vec<_> = pieces.iter().map(|p| (p.main, p.fragment)).collect();
+    let fragments = body().split(Some(250));
+    let flags: Vec<_> = fragments.iter().map(|p| (p.main, p.fragment)).collect();
     assert_eq!(flags, [(2, true), (2, false), (3, false)]);
 
-    let joined: Vec<u8> = pieces.iter().flat_map(|p| p.bytes.to_vec()).collect();
+    let joined: Vec<u8> = fragments.iter().flat_map(|p| p.bytes.to_vec()).collect();
     assert_eq!(joined, body().split(None)[0].bytes);
 }
 
 #[test]
-fn the_client_that_does_not_read_stands_first_and_can_be_canceled() {
-    let mut w = World::new();
-    let reader = w.stream;
-    w.watch("a", 0);
-    let sleeper = w.hub.open_stream(1 << 20);
-    w.stream = sleeper;
-    w.hub.set_now_ms(70);
-    w.watch("a", 0);
-    w.stream = reader;
+fn reports_and_cancels_lagging_watcher() {
+    let mut fixture = Fixture::new();
+    let reader = fixture.stream;
+    fixture.watch("a", 0);
+    let stalled = fixture.hub.open_stream(1 << 20);
+    fixture.stream = stalled;
+    fixture.hub.set_now_ms(70);
+    fixture.watch("a", 0);
+    fixture.stream = reader;
 
-    // More than a stream buffers, so that the sleeper becomes unsynced.
+    // More than a stream buffers, so that the stalled watcher becomes unsynced.
     let value = vec![7; 64 << 10];
     for _ in 0..40 {
-        let batch = w.put("a", &value);
-        w.publish(&batch);
-        assert_eq!(w.revisions().len(), 1);
-        w.catch_up();
+        let batch = fixture.put("a", &value);
+        fixture.publish(&batch);
+        assert_eq!(fixture.revisions().len(), 1);
+        fixture.catch_up();
     }
 
-    w.hub.tick_lag();
-    assert!(!w.hub.status(1).watchers[0].is_late, "all of it is new");
-    w.hub.tick_lag();
-    let status = w.hub.status(1);
+    fixture.hub.tick_lag();
+    assert!(
+        !fixture.hub.status(1).watchers[0].is_late,
+        "not late after one tick"
+    );
+    fixture.hub.tick_lag();
+    let status = fixture.hub.status(1);
     let late: Vec<_> = status.streams.iter().map(|s| (s.id, s.late)).collect();
-    assert_eq!(late, [(reader, 0), (sleeper, 1)]);
+    assert_eq!(late, [(reader, 0), (stalled, 1)]);
 
     let [slow] = &status.watchers[..] else {
-        panic!("one was asked for")
+        panic!("expected one watcher")
     };
 
-    assert_eq!((slow.stream, slow.created_ms), (sleeper, 70));
+    assert_eq!((slow.stream, slow.created_ms), (stalled, 70));
     assert_eq!((slow.lag.revisions, slow.is_late), (40, true));
     assert!((1 << 20..2 << 20).contains(&slow.lag.bytes), "{slow:?}");
 
-    let current = w.store.current();
-    let last = w.hub.cancel_watcher(slow.key, "enough", current);
+    let current = fixture.store.current();
+    let last = fixture.hub.cancel_watcher(slow.key, "enough", current);
     assert_eq!(last.as_ref(), Some(slow));
-    assert_eq!(w.hub.cancel_watcher(slow.key, "enough", current), None);
-    assert_eq!((w.hub.watchers(), w.hub.unsynced()), (1, 0));
+    assert_eq!(
+        fixture.hub.cancel_watcher(slow.key, "enough", current),
+        None
+    );
+    assert_eq!((fixture.hub.watchers(), fixture.hub.unsynced()), (1, 0));
 
-    w.stream = sleeper;
-    let told = w.told();
-    let end = told.last().expect("a response");
+    fixture.stream = stalled;
+    let responses = fixture.responses();
+    let end = responses.last().expect("a response");
     assert!(end.canceled && end.cancel_reason == "enough", "{end:?}");
-    assert!(told.len() > 2, "what was sent before stays readable");
+    assert!(responses.len() > 2, "earlier responses remain readable");
 }

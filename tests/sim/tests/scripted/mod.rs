@@ -43,7 +43,7 @@ pub(crate) fn command(request_id: u64, op: Op) -> Command {
     Command {
         request_id,
         op: Some(op),
-        stamp: None,
+        proposal_id: None,
         caller: None,
     }
 }

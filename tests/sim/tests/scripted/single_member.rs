@@ -109,7 +109,8 @@ impl SingleMember {
 
         let mut alone = Self {
             disks,
-            replica: Replica::new(replica_options(1, boot), start, machine)?,
+            replica: Replica::new(replica_options(1, boot), start, machine)
+                .map_err(|error| error.to_string())?,
             store: Flushed {
                 store: RefCell::new(store),
                 state,

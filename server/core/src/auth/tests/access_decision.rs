@@ -1,4 +1,4 @@
-//! Tests of the decision that administrators are shown: its reasons, and that requests are decided alike.
+//! Tests that access decisions list the right permissions and agree with `authorize`.
 
 use kvorum_proto::authpb::permission::Type;
 
@@ -7,26 +7,26 @@ use super::super::{AccessDecision, KeyAccess};
 use super::{RequiredPermission, Tables};
 use crate::mvcc::interval::Interval;
 
-/// Formats a decision as its verdict and the permissions that it names.
-fn shown(decision: Option<AccessDecision<'_>>) -> String {
-    let (verdict, named) = match decision {
+/// Formats a decision as its verdict and the permissions that it lists.
+fn format_decision(decision: Option<AccessDecision<'_>>) -> String {
+    let (verdict, listed) = match decision {
         None => return "no user".into(),
         Some(AccessDecision::Root) => return "root".into(),
-        Some(AccessDecision::Allowed(named)) => ("allowed", named),
-        Some(AccessDecision::Denied(named)) => ("denied", named),
+        Some(AccessDecision::Allowed(listed)) => ("allowed", listed),
+        Some(AccessDecision::Denied(listed)) => ("denied", listed),
     };
-    let named = named.iter().map(|it| {
-        let permission = it.permission;
+    let listed = listed.iter().map(|entry| {
+        let permission = entry.permission;
         let key = &permission.key;
         let end = &permission.range_end;
         let [key, end] = [key, end].map(|bytes| bytes.escape_ascii().to_string());
-        format!(" {}:{}:{key}:{end}", it.role, permission.perm_type)
+        format!(" {}:{}:{key}:{end}", entry.role, permission.perm_type)
     });
-    verdict.to_owned() + &named.collect::<String>()
+    verdict.to_owned() + &listed.collect::<String>()
 }
 
 #[test]
-fn a_decision_names_the_permission_that_decides_or_comes_nearest() {
+fn lists_deciding_or_closest_permissions() {
     let tables = Tables::default()
         .with_grant("app", Type::Readwrite, b"app/", b"app0")
         .with_grant("reader", Type::Read, b"app/", b"app0")
@@ -39,7 +39,7 @@ fn a_decision_names_the_permission_that_decides_or_comes_nearest() {
 
     let read = KeyAccess::Read;
     let write = KeyAccess::Write;
-    for (user, access, key, end, wanted) in [
+    for (user, access, key, end, expected) in [
         ("ada", write, "app/x", "", "allowed app:2:app/:app0"),
         ("ada", read, "app/", "app0", "allowed app:2:app/:app0"),
         ("ada", read, "app/", "b", "denied app:2:app/:app0"),
@@ -55,17 +55,21 @@ fn a_decision_names_the_permission_that_decides_or_comes_nearest() {
         ),
         ("eve", read, "app/x", "", "denied"),
         ("root", write, "\0", "\0", "root"),
-        ("nobody", read, "app/x", "", "no user"),
+        ("unknown", read, "app/x", "", "no user"),
     ] {
         let keys = Interval::new(key.as_bytes(), end.as_bytes());
         let decision = tables.auth.decide_access(user, access, keys);
-        assert_eq!(shown(decision), wanted, "{user} {access:?} {key} {end}");
+        assert_eq!(
+            format_decision(decision),
+            expected,
+            "{user} {access:?} {key} {end}"
+        );
     }
 }
 
-/// Tries all pairs of permissions over a few neighboring keys, and all questions about them.
+/// Tests all pairs of permissions over a few adjacent keys against all intervals of those keys.
 #[test]
-fn requests_are_decided_alike() {
+fn agrees_with_authorize() {
     const ENDS: [&[u8]; 6] = [b"", b"\0", b"a", b"a\0", b"b", b"c"];
 
     let keys = ENDS.iter().skip(2);
@@ -73,30 +77,33 @@ fn requests_are_decided_alike() {
     let is_valid = |(key, end): &(&[u8], &[u8])| matches!(*end, b"" | b"\0") || key < end;
     let valid: Vec<_> = intervals.iter().copied().filter(is_valid).collect();
     let kinds = [Type::Read, Type::Write, Type::Readwrite];
-    let on = Tables::default().enabled().with_user("u", &["one", "two"]);
-    for (first, kind) in valid.iter().flat_map(|it| kinds.map(|kind| (it, kind))) {
-        let one = on.clone().with_grant("one", kind, first.0, first.1);
+    let base = Tables::default().enabled().with_user("u", &["one", "two"]);
+    for (first, kind) in valid
+        .iter()
+        .flat_map(|interval| kinds.map(|kind| (interval, kind)))
+    {
+        let one = base.clone().with_grant("one", kind, first.0, first.1);
         for second in &valid {
             let tables = one
                 .clone()
                 .with_grant("two", Type::Read, second.0, second.1);
             for (key, end) in &intervals {
                 let keys = Interval::new(key, end);
-                for (access, needed) in [
+                for (access, required) in [
                     (KeyAccess::Read, RequiredPermission::Read(keys)),
                     (KeyAccess::Write, RequiredPermission::Write(keys)),
                 ] {
                     let decision = tables.auth.decide_access("u", access, keys);
                     let is_allowed = match &decision {
-                        Some(AccessDecision::Allowed(named)) => {
-                            let named = named.iter().map(|it| it.permission);
-                            let named = named.map(|it| Interval::new(&it.key, &it.range_end));
-                            assert!(IntervalSet::union(named).covers(keys), "{decision:?}");
+                        Some(AccessDecision::Allowed(listed)) => {
+                            let listed = listed.iter().map(|entry| entry.permission);
+                            let listed = listed.map(|p| Interval::new(&p.key, &p.range_end));
+                            assert!(IntervalSet::union(listed).covers(keys), "{decision:?}");
                             true
                         }
                         _ => false,
                     };
-                    let authorized = tables.may("u", needed).is_ok();
+                    let authorized = tables.authorize("u", required).is_ok();
                     assert_eq!(is_allowed, authorized, "{keys:?} {access:?} {decision:?}");
                 }
             }

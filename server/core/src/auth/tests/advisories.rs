@@ -1,4 +1,4 @@
-//! Security advisories of etcd, tested where commands are applied.
+//! Regression tests for etcd's security advisories, at the level of applied commands.
 
 use std::sync::Arc;
 
@@ -14,9 +14,9 @@ use crate::mvcc::MvccStore;
 use crate::state_machine::{ApplyContext, ApplyResult, StateMachine, StateMachineOptions};
 use crate::types::Revision;
 
-struct Nothing;
+struct EmptyReader;
 
-impl RecordReader for Nothing {
+impl RecordReader for EmptyReader {
     fn get(&self, _: Revision) -> Result<Option<Record>, BackendError> {
         Ok(None)
     }
@@ -27,13 +27,13 @@ impl RecordReader for Nothing {
 }
 
 /// State machine with its store.
-struct Rig {
+struct Fixture {
     state_machine: StateMachine,
     store: MvccStore,
     index: u64,
 }
 
-impl Rig {
+impl Fixture {
     /// Creates a user `u` that may write `w/` and `rw/`, and read `r/` and `rw/`. Lease 1 holds `r/a`, lease 2 `w/a`.
     fn new() -> Self {
         let mut fixture = Self {
@@ -41,7 +41,7 @@ impl Rig {
                 quota_bytes: i64::MAX,
                 lease_ttl_min_s: 1,
             }),
-            store: MvccStore::new(Arc::new(Nothing), 1 << 30),
+            store: MvccStore::new(Arc::new(EmptyReader), 1 << 30),
             index: 0,
         };
 
@@ -55,17 +55,17 @@ impl Rig {
             grant("r", Type::Readwrite, b"rw/", b"rw0"),
             grant_role("u", "r"),
         ] {
-            fixture.own(Op::Auth(kvorumpb::AuthOp { op: Some(op) }));
+            fixture.apply_internal(Op::Auth(kvorumpb::AuthOp { op: Some(op) }));
         }
 
         for id in [1, 2] {
-            fixture.own(Op::LeaseGrant(pb::LeaseGrantRequest { id, ttl: 100 }));
+            fixture.apply_internal(Op::LeaseGrant(pb::LeaseGrantRequest { id, ttl: 100 }));
         }
-        fixture.own(Op::Put(put("r/a", 1)));
-        fixture.own(Op::Put(put("w/a", 2)));
+        fixture.apply_internal(Op::Put(put("r/a", 1)));
+        fixture.apply_internal(Op::Put(put("w/a", 2)));
 
         let enable = auth_op::Op::Enable(kvorumpb::AuthEnable {});
-        fixture.own(Op::Auth(kvorumpb::AuthOp { op: Some(enable) }));
+        fixture.apply_internal(Op::Auth(kvorumpb::AuthOp { op: Some(enable) }));
         fixture
     }
 
@@ -80,25 +80,25 @@ impl Rig {
         let command = Command {
             request_id: self.index,
             op: Some(op),
-            stamp: None,
+            proposal_id: None,
             caller: caller.to_wire(),
         };
         let applied = self.state_machine.apply(&mut self.store, context, &command);
-        applied.expect("nothing is on a disk")
+        applied.expect("no storage errors")
     }
 
-    fn own(&mut self, op: Op) {
+    fn apply_internal(&mut self, op: Op) {
         let applied = self.apply(&AuthInfo::internal(), op);
-        applied.result.expect("the cluster's own doing");
+        applied.result.expect("internal command succeeds");
     }
 
     /// Applies a command as `u`, and checks that a rejected one changes nothing.
-    fn user(&mut self, op: Op) -> Result<(), Error> {
+    fn apply_as_user(&mut self, op: Op) -> Result<(), Error> {
         let user = AuthInfo::user("u", self.state_machine.auth().revision());
-        self.by(&user, op)
+        self.apply_as(&user, op)
     }
 
-    fn by(&mut self, caller: &AuthInfo, op: Op) -> Result<(), Error> {
+    fn apply_as(&mut self, caller: &AuthInfo, op: Op) -> Result<(), Error> {
         let before = (self.store.current(), self.store.digest());
         let applied = self.apply(caller, op);
         if applied.result.is_err() {
@@ -164,17 +164,18 @@ const DENIED: Result<(), Error> = Err(Error::PermissionDenied);
 fn cve_2026_33343_nested_transactions_are_checked() {
     for depth in 0..4 {
         for in_failure in [false, true] {
-            let mut fixture = Rig::new();
-            let mut deep = |request| fixture.user(nested(request, depth, in_failure));
-            assert_eq!(deep(range("secret")), DENIED);
-            assert_eq!(deep(range("w/a")), DENIED);
-            assert_eq!(deep(range("r/a")), Ok(()));
-            assert_eq!(deep(Operation::RequestPut(put("r/b", 0))), DENIED);
-            assert_eq!(deep(Operation::RequestPut(put("w/b", 0))), Ok(()));
+            let mut fixture = Fixture::new();
+            let mut apply_nested =
+                |request| fixture.apply_as_user(nested(request, depth, in_failure));
+            assert_eq!(apply_nested(range("secret")), DENIED);
+            assert_eq!(apply_nested(range("w/a")), DENIED);
+            assert_eq!(apply_nested(range("r/a")), Ok(()));
+            assert_eq!(apply_nested(Operation::RequestPut(put("r/b", 0))), DENIED);
+            assert_eq!(apply_nested(Operation::RequestPut(put("w/b", 0))), Ok(()));
 
-            let gone = |key| Operation::RequestDeleteRange(delete(key, false));
-            assert_eq!(deep(gone("r/a")), DENIED);
-            assert_eq!(deep(gone("w/b")), Ok(()));
+            let delete_op = |key| Operation::RequestDeleteRange(delete(key, false));
+            assert_eq!(apply_nested(delete_op("r/a")), DENIED);
+            assert_eq!(apply_nested(delete_op("w/b")), Ok(()));
 
             let conditional = Operation::RequestTxn(pb::TxnRequest {
                 compare: vec![pb::Compare {
@@ -183,49 +184,52 @@ fn cve_2026_33343_nested_transactions_are_checked() {
                 }],
                 ..Default::default()
             });
-            assert_eq!(deep(conditional), DENIED);
+            assert_eq!(apply_nested(conditional), DENIED);
         }
     }
 }
 
 #[test]
-fn cve_2026_44283_old_pairs_are_for_readers_only() {
+fn cve_2026_44283_prev_kv_requires_read_permission() {
     for depth in 0..3 {
-        let mut fixture = Rig::new();
+        let mut fixture = Fixture::new();
         let old = |key: &str| pb::PutRequest {
             prev_kv: true,
             ..put(key, 0)
         };
-        let mut deep = |request| fixture.user(nested(request, depth, false));
-        assert_eq!(deep(Operation::RequestPut(old("w/a"))), DENIED);
-        assert_eq!(deep(Operation::RequestPut(old("rw/a"))), Ok(()));
+        let mut apply_nested = |request| fixture.apply_as_user(nested(request, depth, false));
+        assert_eq!(apply_nested(Operation::RequestPut(old("w/a"))), DENIED);
+        assert_eq!(apply_nested(Operation::RequestPut(old("rw/a"))), Ok(()));
 
-        let gone = |key| Operation::RequestDeleteRange(delete(key, true));
-        assert_eq!(deep(gone("w/a")), DENIED);
-        assert_eq!(deep(gone("rw/a")), Ok(()));
-        assert_eq!(fixture.user(Op::Put(old("w/a"))), DENIED);
-        assert_eq!(fixture.user(Op::DeleteRange(delete("w/a", true))), DENIED);
+        let delete_op = |key| Operation::RequestDeleteRange(delete(key, true));
+        assert_eq!(apply_nested(delete_op("w/a")), DENIED);
+        assert_eq!(apply_nested(delete_op("rw/a")), Ok(()));
+        assert_eq!(fixture.apply_as_user(Op::Put(old("w/a"))), DENIED);
+        assert_eq!(
+            fixture.apply_as_user(Op::DeleteRange(delete("w/a", true))),
+            DENIED
+        );
     }
 }
 
 #[test]
-fn cve_2026_44283_attaching_a_key_requires_write_permission_for_the_lease() {
+fn cve_2026_44283_lease_attach_requires_write_permission() {
     for depth in 0..3 {
-        let mut fixture = Rig::new();
-        let tied = |lease| Operation::RequestPut(put("w/b", lease));
-        let mut deep = |request| fixture.user(nested(request, depth, false));
-        assert_eq!(deep(tied(1)), DENIED);
-        assert_eq!(deep(tied(2)), Ok(()));
-        assert_eq!(fixture.user(Op::Put(put("w/b", 1))), DENIED);
+        let mut fixture = Fixture::new();
+        let put_with_lease = |lease| Operation::RequestPut(put("w/b", lease));
+        let mut apply_nested = |request| fixture.apply_as_user(nested(request, depth, false));
+        assert_eq!(apply_nested(put_with_lease(1)), DENIED);
+        assert_eq!(apply_nested(put_with_lease(2)), Ok(()));
+        assert_eq!(fixture.apply_as_user(Op::Put(put("w/b", 1))), DENIED);
         // A missing lease has no keys.
-        let unknown = fixture.user(Op::Put(put("w/b", 7)));
+        let unknown = fixture.apply_as_user(Op::Put(put("w/b", 7)));
         assert_eq!(unknown, Err(Error::LeaseNotFound));
     }
 }
 
 #[test]
-fn ghsa_xg4h_6gfc_h4m8_a_watch_without_an_end_takes_the_right_to_all_that_follows() {
-    let fixture = Rig::new();
+fn ghsa_xg4h_6gfc_h4m8_unbounded_watch_requires_unbounded_permission() {
+    let fixture = Fixture::new();
     let auth = fixture.state_machine.auth();
     let user = AuthInfo::user("u", auth.revision());
     let watch = |key: &'static [u8], range_end: &'static [u8]| {
@@ -271,43 +275,43 @@ fn cve_2026_33413_cluster_operations_require_root() {
         auth(grant("r", Type::Readwrite, b"\0", b"\0")),
         auth(add("v")),
     ] {
-        let mut fixture = Rig::new();
-        assert_eq!(fixture.user(op.clone()), DENIED, "{op:?}");
-        let nobody = fixture.by(&AuthInfo::anonymous(), op.clone());
-        assert_eq!(nobody, Err(Error::UserEmpty), "{op:?}");
-        let stranger = AuthInfo::user("x", fixture.state_machine.auth().revision());
-        let stranger = fixture.by(&stranger, op.clone());
-        assert_eq!(stranger, Err(Error::UserNotFound), "{op:?}");
+        let mut fixture = Fixture::new();
+        assert_eq!(fixture.apply_as_user(op.clone()), DENIED, "{op:?}");
+        let anonymous = fixture.apply_as(&AuthInfo::anonymous(), op.clone());
+        assert_eq!(anonymous, Err(Error::UserEmpty), "{op:?}");
+        let unknown_user = AuthInfo::user("x", fixture.state_machine.auth().revision());
+        let unknown_user = fixture.apply_as(&unknown_user, op.clone());
+        assert_eq!(unknown_user, Err(Error::UserNotFound), "{op:?}");
     }
 
-    let mut fixture = Rig::new();
-    let look = Op::Alarm(pb::AlarmRequest::default());
-    assert_eq!(fixture.user(look.clone()), Ok(()));
+    let mut fixture = Fixture::new();
+    let list_alarms = Op::Alarm(pb::AlarmRequest::default());
+    assert_eq!(fixture.apply_as_user(list_alarms.clone()), Ok(()));
     assert_eq!(
-        fixture.by(&AuthInfo::anonymous(), look),
+        fixture.apply_as(&AuthInfo::anonymous(), list_alarms),
         Err(Error::UserEmpty)
     );
 }
 
 #[test]
-fn cve_2026_33413_revoking_a_lease_requires_write_permission_for_its_keys() {
-    let mut fixture = Rig::new();
+fn cve_2026_33413_lease_revoke_requires_write_permission() {
+    let mut fixture = Fixture::new();
     let grant = Op::LeaseGrant(pb::LeaseGrantRequest { id: 3, ttl: 100 });
     let revoke = |id| Op::LeaseRevoke(pb::LeaseRevokeRequest { id });
     for op in [grant.clone(), revoke(1), revoke(3)] {
-        let nobody = fixture.by(&AuthInfo::anonymous(), op);
-        assert_eq!(nobody, Err(Error::UserEmpty));
+        let anonymous = fixture.apply_as(&AuthInfo::anonymous(), op);
+        assert_eq!(anonymous, Err(Error::UserEmpty));
     }
 
-    assert_eq!(fixture.user(grant), Ok(()));
-    assert_eq!(fixture.user(revoke(3)), Ok(()));
-    assert_eq!(fixture.user(revoke(1)), DENIED);
-    assert_eq!(fixture.user(revoke(2)), Ok(()));
+    assert_eq!(fixture.apply_as_user(grant), Ok(()));
+    assert_eq!(fixture.apply_as_user(revoke(3)), Ok(()));
+    assert_eq!(fixture.apply_as_user(revoke(1)), DENIED);
+    assert_eq!(fixture.apply_as_user(revoke(2)), Ok(()));
 }
 
 #[test]
-fn cve_2026_33413_members_are_changed_by_root_only_also_when_it_is_applied() {
-    let mut fixture = Rig::new();
+fn cve_2026_33413_member_change_requires_root_on_apply() {
+    let mut fixture = Fixture::new();
     let add = kvorumpb::NewMember {
         id: 9,
         peer_urls: vec!["https://h9:2380".into()],
@@ -323,14 +327,14 @@ fn cve_2026_33413_members_are_changed_by_root_only_also_when_it_is_applied() {
     };
 
     let now = fixture.state_machine.auth().revision();
-    for (caller, wanted) in [
+    for (caller, expected) in [
         (AuthInfo::anonymous(), Error::UserEmpty),
         (AuthInfo::user("u", now), Error::PermissionDenied),
     ] {
         let changed = fixture
             .state_machine
             .change_members(&mut fixture.store, &change(caller));
-        assert_eq!(changed, Err(wanted));
+        assert_eq!(changed, Err(expected));
         assert_eq!(
             *fixture.state_machine.members(),
             ClusterMembership::default()
@@ -345,22 +349,22 @@ fn cve_2026_33413_members_are_changed_by_root_only_also_when_it_is_applied() {
 }
 
 #[test]
-fn a_command_authorized_before_a_permission_change_is_rejected() {
-    let mut fixture = Rig::new();
+fn rejects_command_with_old_auth_revision() {
+    let mut fixture = Fixture::new();
     let before = AuthInfo::user("u", fixture.state_machine.auth().revision());
     let unrelated = Op::Auth(kvorumpb::AuthOp {
-        op: Some(add("somebody")),
+        op: Some(add("other")),
     });
-    fixture.own(unrelated);
-    let old = fixture.by(&before, Op::Put(put("w/a", 0)));
+    fixture.apply_internal(unrelated);
+    let old = fixture.apply_as(&before, Op::Put(put("w/a", 0)));
     assert_eq!(old, Err(Error::AuthOldRevision));
-    assert_eq!(fixture.user(Op::Put(put("w/a", 0))), Ok(()));
+    assert_eq!(fixture.apply_as_user(Op::Put(put("w/a", 0))), Ok(()));
 }
 
 #[test]
-fn an_anonymous_command_is_rejected_once_authentication_is_enabled() {
-    let mut fixture = Rig::new();
+fn rejects_anonymous_command_when_auth_enabled() {
+    let mut fixture = Fixture::new();
     let put = Op::Put(put("w/a", 0));
-    let nobody = fixture.by(&AuthInfo::anonymous(), put);
-    assert_eq!(nobody, Err(Error::UserEmpty));
+    let anonymous = fixture.apply_as(&AuthInfo::anonymous(), put);
+    assert_eq!(anonymous, Err(Error::UserEmpty));
 }

@@ -4,26 +4,26 @@ use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::{self, auth_op::Op};
 
 use super::{
-    AuthEvent, AuthInfo, AuthStore, Error, RequiredPermission, Tables, add, forgotten, grant,
-    grant_role, revoke, revoke_role, token,
+    AuthEvent, AuthInfo, AuthStore, Error, RequiredPermission, Tables, add, grant, grant_role,
+    revoke, revoke_role, token, tokens_revoked,
 };
 
 const ENABLE: Op = Op::Enable(kvorumpb::AuthEnable {});
 const DISABLE: Op = Op::Disable(kvorumpb::AuthDisable {});
 
-/// Applies a change and checks the error, or by how much the auth revision grows.
-fn check(mut tables: Tables, op: Op, wanted: Result<u64, Error>) {
+/// Applies a change and checks the error, or the increase of the auth revision.
+fn check(mut tables: Tables, op: Op, expected: Result<u64, Error>) {
     let before = tables.auth.revision();
-    let was = tables.auth.clone();
-    let shown = format!("{op:?}");
+    let original = tables.auth.clone();
+    let description = format!("{op:?}");
     let changed = tables.change(op);
-    let grown = changed.map(|_| tables.auth.revision() - before);
-    assert_eq!(grown, wanted, "{shown}");
+    let increase = changed.map(|_| tables.auth.revision() - before);
+    assert_eq!(increase, expected, "{description}");
 
-    if wanted.is_err() {
+    if expected.is_err() {
         assert_eq!(
-            was, tables.auth,
-            "{shown} was refused and changed something"
+            original, tables.auth,
+            "{description} was rejected but changed the state"
         );
     }
 
@@ -33,12 +33,15 @@ fn check(mut tables: Tables, op: Op, wanted: Result<u64, Error>) {
     }
 
     restored.finish_restore();
-    assert_eq!(restored, *tables.auth, "what is kept after {shown}");
+    assert_eq!(
+        restored, *tables.auth,
+        "persisted state after {description}"
+    );
     let rows = tables.auth.to_metadata_writes();
     assert!(rows.len() >= tables.rows.len(), "{rows:?}");
 }
 
-fn named(user: &str, no_password: bool) -> Op {
+fn add_without_hash(user: &str, no_password: bool) -> Op {
     Op::UserAdd(kvorumpb::UserAdd {
         name: user.into(),
         password_hash: bytes::Bytes::new(),
@@ -47,53 +50,53 @@ fn named(user: &str, no_password: bool) -> Op {
 }
 
 #[test]
-fn authentication_is_switched_on_only_for_root_with_its_role() {
+fn enable_requires_root_user_with_root_role() {
     let empty = Tables::default;
     check(empty(), ENABLE, Err(Error::RootUserNotExist));
-    let powerless = empty().with_user("root", &["a"]);
-    check(powerless, ENABLE, Err(Error::RootRoleNotExist));
+    let without_root_role = empty().with_user("root", &["a"]);
+    check(without_root_role, ENABLE, Err(Error::RootRoleNotExist));
     check(empty().with_user("root", &["root"]), ENABLE, Ok(0));
     check(empty().enabled(), ENABLE, Ok(0));
 }
 
 #[test]
-fn disabling_advances_the_revision_once_and_revokes_all_tokens() {
+fn disable_advances_revision_and_revokes_tokens() {
     check(Tables::default(), DISABLE, Ok(0));
     check(Tables::default().enabled(), DISABLE, Ok(1));
-    let mut on = Tables::default().enabled();
-    let off = on.change(DISABLE).expect("always allowed");
-    assert_eq!(off.event, Some(AuthEvent::AllTokensRevoked));
-    let again = on.change(DISABLE).expect("always allowed");
-    assert_eq!((again.tables_changed, again.event), (false, None));
+    let mut tables = Tables::default().enabled();
+    let first = tables.change(DISABLE).expect("always allowed");
+    assert_eq!(first.event, Some(AuthEvent::AllTokensRevoked));
+    let second = tables.change(DISABLE).expect("always allowed");
+    assert_eq!((second.tables_changed, second.event), (false, None));
 }
 
 #[test]
-fn users_are_added_once_and_with_a_name() {
-    let some = || Tables::default().with_user("a", &[]);
-    check(some(), add("b"), Ok(1));
-    check(some(), named("b", true), Ok(1));
-    check(some(), add("a"), Err(Error::UserExists));
-    check(some(), add(""), Err(Error::UserEmpty));
+fn user_add_requires_unique_nonempty_name() {
+    let tables = || Tables::default().with_user("a", &[]);
+    check(tables(), add("b"), Ok(1));
+    check(tables(), add_without_hash("b", true), Ok(1));
+    check(tables(), add("a"), Err(Error::UserExists));
+    check(tables(), add(""), Err(Error::UserEmpty));
 }
 
 #[test]
-fn users_are_deleted_but_not_root_while_it_counts() {
-    let some = || Tables::default().with_user("a", &["r"]);
+fn user_delete_protects_root_when_enabled() {
+    let tables = || Tables::default().with_user("a", &["r"]);
     let delete = |name: &str| Op::UserDelete(name.into());
-    check(some(), delete("a"), Ok(1));
-    check(some(), delete("b"), Err(Error::UserNotFound));
+    check(tables(), delete("a"), Ok(1));
+    check(tables(), delete("b"), Err(Error::UserNotFound));
     check(
-        some().enabled(),
+        tables().enabled(),
         delete("root"),
         Err(Error::InvalidAuthMgmt),
     );
-    check(some().with_user("root", &["root"]), delete("root"), Ok(1));
-    let deleted = some().change(delete("a")).expect("it is there");
-    assert_eq!(deleted.event, forgotten("a"));
+    check(tables().with_user("root", &["root"]), delete("root"), Ok(1));
+    let deleted = tables().change(delete("a")).expect("exists");
+    assert_eq!(deleted.event, tokens_revoked("a"));
 }
 
 #[test]
-fn a_new_password_makes_the_tokens_of_the_user_worthless() {
+fn password_change_revokes_tokens() {
     let change = |name: &str| {
         Op::UserChangePassword(kvorumpb::UserPassword {
             name: name.into(),
@@ -101,36 +104,33 @@ fn a_new_password_makes_the_tokens_of_the_user_worthless() {
         })
     };
 
-    let mut some = Tables::default().with_user("a", &["r"]).enabled();
-    check(some.clone(), change("a"), Ok(1));
-    check(some.clone(), change("b"), Err(Error::UserNotFound));
-    let changed = some.change(change("a")).expect("it is there");
-    assert_eq!(changed.event, forgotten("a"));
-    assert_eq!(some.auth.password_hash("a").expect("one"), "new");
-    assert_eq!(some.auth.user("a").expect("it stays").roles, ["r"]);
+    let mut tables = Tables::default().with_user("a", &["r"]).enabled();
+    check(tables.clone(), change("a"), Ok(1));
+    check(tables.clone(), change("b"), Err(Error::UserNotFound));
+    let changed = tables.change(change("a")).expect("exists");
+    assert_eq!(changed.event, tokens_revoked("a"));
+    assert_eq!(
+        tables.auth.password_hash("a").expect("has a password"),
+        "new"
+    );
+    assert_eq!(tables.auth.user("a").expect("still exists").roles, ["r"]);
 }
 
 #[test]
-fn a_user_without_a_password_never_gets_one() {
-    let mut some = Tables::default().enabled();
-    some.done(named("a", true));
-    some.done(Op::UserChangePassword(kvorumpb::UserPassword {
+fn no_password_user_ignores_password_change() {
+    let mut tables = Tables::default().enabled();
+    tables.must_change(add_without_hash("a", true));
+    tables.must_change(Op::UserChangePassword(kvorumpb::UserPassword {
         name: "a".into(),
         password_hash: bytes::Bytes::from_static(b"new"),
     }));
-    assert_eq!(some.auth.password_hash("a"), Err(Error::NoPasswordUser));
+    assert_eq!(tables.auth.password_hash("a"), Err(Error::NoPasswordUser));
 
-    assert!(
-        some.auth
-            .user("a")
-            .expect("it is there")
-            .password
-            .is_empty()
-    );
+    assert!(tables.auth.user("a").expect("exists").password.is_empty());
 }
 
 #[test]
-fn users_of_the_console_are_checked_while_authentication_is_off() {
+fn console_users_are_checked_when_auth_disabled() {
     let off = Tables::default().with_user("a", &["r"]);
     let write = [RequiredPermission::write(b"k", b"")];
     let revision = off.auth.revision();
@@ -143,62 +143,67 @@ fn users_of_the_console_are_checked_while_authentication_is_off() {
 }
 
 #[test]
-fn roles_are_granted_once_and_taken_back() {
-    let some = || Tables::default().with_user("a", &["r"]);
-    check(some(), grant_role("a", "r"), Ok(0));
-    check(some(), grant_role("a", "root"), Ok(1));
-    check(some(), grant_role("a", "s"), Err(Error::RoleNotFound));
-    check(some(), grant_role("b", "r"), Err(Error::UserNotFound));
-    check(some(), revoke_role("a", "r"), Ok(1));
-    check(some(), revoke_role("a", "s"), Err(Error::RoleNotGranted));
-    check(some(), revoke_role("b", "r"), Err(Error::UserNotFound));
+fn grants_and_revokes_roles() {
+    let tables = || Tables::default().with_user("a", &["r"]);
+    check(tables(), grant_role("a", "r"), Ok(0));
+    check(tables(), grant_role("a", "root"), Ok(1));
+    check(tables(), grant_role("a", "s"), Err(Error::RoleNotFound));
+    check(tables(), grant_role("b", "r"), Err(Error::UserNotFound));
+    check(tables(), revoke_role("a", "r"), Ok(1));
+    check(tables(), revoke_role("a", "s"), Err(Error::RoleNotGranted));
+    check(tables(), revoke_role("b", "r"), Err(Error::UserNotFound));
 
-    let on = some().enabled();
+    let on = tables().enabled();
     let protected = revoke_role("root", "root");
     check(on, protected.clone(), Err(Error::InvalidAuthMgmt));
-    let off = some().with_user("root", &["root"]);
+    let off = tables().with_user("root", &["root"]);
     check(off, protected, Ok(1));
 }
 
 #[test]
-fn roles_of_a_user_are_in_order() {
-    let some = Tables::default().with_user("a", &["z", "b", "root", "m"]);
-    let user = some.auth.user("a").expect("it is there");
+fn user_roles_are_sorted() {
+    let tables = Tables::default().with_user("a", &["z", "b", "root", "m"]);
+    let user = tables.auth.user("a").expect("exists");
     assert_eq!(user.roles, ["b", "m", "root", "z"]);
 }
 
 #[test]
-fn roles_come_and_go_with_all_that_users_had_of_them() {
-    let some = || {
+fn role_delete_removes_role_from_users() {
+    let tables = || {
         Tables::default()
             .with_user("a", &["r", "s"])
             .with_grant("r", Type::Read, b"k", b"")
     };
-    check(some(), Op::RoleAdd("t".into()), Ok(1));
-    check(some(), Op::RoleAdd("r".into()), Err(Error::RoleExists));
-    check(some(), Op::RoleAdd(String::new()), Err(Error::RoleEmpty));
-    check(some(), Op::RoleDelete("r".into()), Ok(1));
-    check(some(), Op::RoleDelete("t".into()), Err(Error::RoleNotFound));
+    check(tables(), Op::RoleAdd("t".into()), Ok(1));
+    check(tables(), Op::RoleAdd("r".into()), Err(Error::RoleExists));
+    check(tables(), Op::RoleAdd(String::new()), Err(Error::RoleEmpty));
+    check(tables(), Op::RoleDelete("r".into()), Ok(1));
+    check(
+        tables(),
+        Op::RoleDelete("t".into()),
+        Err(Error::RoleNotFound),
+    );
 
-    let mut with_root = some();
-    with_root.done(Op::RoleAdd("root".into()));
+    let mut with_root = tables();
+    with_root.must_change(Op::RoleAdd("root".into()));
     let delete = Op::RoleDelete("root".into());
     check(with_root.clone(), delete.clone(), Ok(1));
     check(with_root.enabled(), delete, Err(Error::InvalidAuthMgmt));
 
-    let mut on = some().enabled();
-    on.may("a", RequiredPermission::read(b"k", b""))
+    let mut enabled = tables().enabled();
+    enabled
+        .authorize("a", RequiredPermission::read(b"k", b""))
         .expect("granted");
-    on.done(Op::RoleDelete("r".into()));
-    assert_eq!(on.auth.user("a").expect("it stays").roles, ["s"]);
+    enabled.must_change(Op::RoleDelete("r".into()));
+    assert_eq!(enabled.auth.user("a").expect("still exists").roles, ["s"]);
 
-    let refused = on.may("a", RequiredPermission::read(b"k", b""));
-    assert_eq!(refused, Err(Error::PermissionDenied));
+    let denied = enabled.authorize("a", RequiredPermission::read(b"k", b""));
+    assert_eq!(denied, Err(Error::PermissionDenied));
 }
 
 #[test]
-fn permissions_name_a_key_or_an_interval() {
-    let some = || Tables::default().with_grant("r", Type::Read, b"k", b"");
+fn permission_requires_key_or_valid_interval() {
+    let tables = || Tables::default().with_grant("r", Type::Read, b"k", b"");
     let read = |key: &[u8], end: &[u8]| grant("r", Type::Read, key, end);
     for (key, end) in [
         (&b"a"[..], &b""[..]),
@@ -206,7 +211,7 @@ fn permissions_name_a_key_or_an_interval() {
         (b"a", b"b"),
         (b"\0", b"\0"),
     ] {
-        check(some(), read(key, end), Ok(1));
+        check(tables(), read(key, end), Ok(1));
     }
 
     for (key, end) in [
@@ -216,91 +221,97 @@ fn permissions_name_a_key_or_an_interval() {
         (b"", b"\0"),
         (b"", b"z"),
     ] {
-        check(some(), read(key, end), Err(Error::InvalidAuthMgmt));
+        check(tables(), read(key, end), Err(Error::InvalidAuthMgmt));
     }
 
-    let nothing = Op::RoleGrantPermission(kvorumpb::RoleGrant {
+    let no_permission = Op::RoleGrantPermission(kvorumpb::RoleGrant {
         role: "r".into(),
         permission: None,
     });
-    check(some(), nothing, Err(Error::PermissionNotGiven));
+    check(tables(), no_permission, Err(Error::PermissionNotGiven));
 
     let unknown = grant("s", Type::Read, b"a", b"");
-    check(some(), unknown, Err(Error::RoleNotFound));
-    check(some(), revoke("r", b"k", b""), Ok(1));
+    check(tables(), unknown, Err(Error::RoleNotFound));
+    check(tables(), revoke("r", b"k", b""), Ok(1));
     check(
-        some(),
+        tables(),
         revoke("r", b"k", b"l"),
         Err(Error::PermissionNotGranted),
     );
-    check(some(), revoke("s", b"k", b""), Err(Error::RoleNotFound));
+    check(tables(), revoke("s", b"k", b""), Err(Error::RoleNotFound));
 }
 
 #[test]
-fn a_permission_on_the_same_interval_takes_the_place_of_the_old_one() {
-    let some = Tables::default()
+fn grant_replaces_permission_on_same_interval() {
+    let tables = Tables::default()
         .with_grant("r", Type::Readwrite, b"a", b"")
         .with_grant("r", Type::Readwrite, b"a", b"b")
         .with_grant("r", Type::Read, b"a", b"b");
-    let role = some.auth.role("r").expect("it is there");
+    let role = tables.auth.role("r").expect("exists");
     let kinds: Vec<i32> = role.key_permission.iter().map(|p| p.perm_type).collect();
     assert_eq!(kinds, [Type::Readwrite as i32, Type::Read as i32]);
 }
 
 #[test]
-fn the_role_root_shows_one_permission_for_everything() {
-    let mut some = Tables::default().with_grant("r", Type::Read, b"a", b"b");
-    assert_eq!(some.auth.permissions("root"), Err(Error::RoleNotFound));
-    some.done(Op::RoleAdd("root".into()));
-    some.done(grant("root", Type::Read, b"x", b""));
+fn root_role_lists_full_permission() {
+    let mut tables = Tables::default().with_grant("r", Type::Read, b"a", b"b");
+    assert_eq!(tables.auth.permissions("root"), Err(Error::RoleNotFound));
+    tables.must_change(Op::RoleAdd("root".into()));
+    tables.must_change(grant("root", Type::Read, b"x", b""));
 
-    let shown = some.auth.permissions("root").expect("it is there");
-    let shown: Vec<_> = shown
+    let permissions = tables.auth.permissions("root").expect("exists");
+    let permissions: Vec<_> = permissions
         .iter()
         .map(|p| (p.perm_type, p.key.as_ref(), p.range_end.as_ref()))
         .collect();
-    assert_eq!(shown, [(Type::Readwrite as i32, &b""[..], &b"\0"[..])]);
-    assert_eq!(some.auth.permissions("r").expect("there").len(), 1);
+    assert_eq!(
+        permissions,
+        [(Type::Readwrite as i32, &b""[..], &b"\0"[..])]
+    );
+    assert_eq!(tables.auth.permissions("r").expect("exists").len(), 1);
 }
 
 #[test]
-fn a_token_requires_the_auth_revision_of_the_password_check() {
-    let mut on = Tables::default().with_user("a", &[]).enabled();
-    let now = on.auth.revision();
-    let issued = on.change(token("a", now)).expect("allowed");
+fn token_requires_current_auth_revision() {
+    let mut tables = Tables::default().with_user("a", &[]).enabled();
+    let now = tables.auth.revision();
+    let issued = tables.change(token("a", now)).expect("allowed");
     assert!(!issued.tables_changed);
     assert_eq!(
         issued.event,
         Some(AuthEvent::TokenIssued {
             user: "a".into(),
             token_sha256: [7; 32],
-            index: on.index,
+            index: tables.index,
         })
     );
-    assert_eq!(on.change(token("b", now)), Err(Error::AuthFailed));
-    assert_eq!(on.change(token("a", now - 1)), Err(Error::AuthOldRevision));
+    assert_eq!(tables.change(token("b", now)), Err(Error::AuthFailed));
+    assert_eq!(
+        tables.change(token("a", now - 1)),
+        Err(Error::AuthOldRevision)
+    );
 
-    let mut none = on.clone();
-    none.done(named("b", true));
+    let mut none = tables.clone();
+    none.must_change(add_without_hash("b", true));
     let now = none.auth.revision();
     assert_eq!(none.change(token("b", now)), Err(Error::AuthFailed));
 
-    on.done(DISABLE);
-    let now = on.auth.revision();
-    assert_eq!(on.change(token("a", now)), Err(Error::AuthNotEnabled));
+    tables.must_change(DISABLE);
+    let now = tables.auth.revision();
+    assert_eq!(tables.change(token("a", now)), Err(Error::AuthNotEnabled));
 }
 
 #[test]
 fn adjacent_grants_cover_intervals_across_them() {
-    let on = Tables::default()
+    let tables = Tables::default()
         .with_user("u", &["r", "s"])
         .with_grant("r", Type::Read, b"a", b"b")
         .with_grant("s", Type::Readwrite, b"b", b"d")
         .with_grant("r", Type::Read, b"d", b"")
         .with_grant("r", Type::Write, b"x", b"\0")
         .enabled();
-    let read = |key: &[u8], end: &[u8]| on.may("u", RequiredPermission::read(key, end));
-    let write = |key: &[u8], end: &[u8]| on.may("u", RequiredPermission::write(key, end));
+    let read = |key: &[u8], end: &[u8]| tables.authorize("u", RequiredPermission::read(key, end));
+    let write = |key: &[u8], end: &[u8]| tables.authorize("u", RequiredPermission::write(key, end));
     let denied = Err(Error::PermissionDenied);
     assert_eq!(read(b"a", b"d"), Ok(()));
     assert_eq!(read(b"a", b"d\0"), Ok(()));
@@ -323,10 +334,10 @@ fn adjacent_grants_cover_intervals_across_them() {
 
 #[test]
 fn insufficient_credentials_have_specific_errors() {
-    let mut on = Tables::default().with_user("u", &[]).enabled();
+    let mut tables = Tables::default().with_user("u", &[]).enabled();
     let key = RequiredPermission::read(b"k", b"");
     let admin = RequiredPermission::RootRole;
-    for (caller, need, wanted) in [
+    for (caller, required, expected) in [
         (AuthInfo::anonymous(), key, Err(Error::UserEmpty)),
         (AuthInfo::anonymous(), admin, Err(Error::UserEmpty)),
         (
@@ -335,63 +346,75 @@ fn insufficient_credentials_have_specific_errors() {
             Err(Error::UserEmpty),
         ),
         (AuthInfo::user("", 9), key, Err(Error::UserEmpty)),
-        (on.caller("stranger"), key, Err(Error::PermissionDenied)),
-        (on.caller("stranger"), admin, Err(Error::UserNotFound)),
+        (tables.caller("unknown"), key, Err(Error::PermissionDenied)),
+        (tables.caller("unknown"), admin, Err(Error::UserNotFound)),
         (
-            on.caller("stranger"),
+            tables.caller("unknown"),
             RequiredPermission::Authenticated,
             Ok(()),
         ),
-        (on.caller("u"), admin, Err(Error::PermissionDenied)),
-        (on.caller("root"), admin, Ok(())),
-        (on.caller("root"), key, Ok(())),
+        (tables.caller("u"), admin, Err(Error::PermissionDenied)),
+        (tables.caller("root"), admin, Ok(())),
+        (tables.caller("root"), key, Ok(())),
         (AuthInfo::user("root", 1), key, Err(Error::AuthOldRevision)),
         (AuthInfo::user("root", 1), admin, Ok(())),
         (AuthInfo::internal(), key, Ok(())),
         (AuthInfo::internal(), admin, Ok(())),
     ] {
-        let found = on.auth.authorize(&caller, &[need]);
-        assert_eq!(found, wanted, "{caller:?} {need:?}");
+        let found = tables.auth.authorize(&caller, &[required]);
+        assert_eq!(found, expected, "{caller:?} {required:?}");
     }
 
-    on.done(DISABLE);
+    tables.must_change(DISABLE);
     assert_eq!(
-        on.auth.authorize(&AuthInfo::anonymous(), &[key, admin]),
+        tables.auth.authorize(&AuthInfo::anonymous(), &[key, admin]),
         Ok(())
     );
 }
 
 #[test]
 fn users_can_read_themselves_and_their_roles() {
-    let on = Tables::default().with_user("u", &["r"]).enabled();
+    let tables = Tables::default().with_user("u", &["r"]).enabled();
     let denied = Err(Error::PermissionDenied);
-    assert_eq!(on.may("u", RequiredPermission::SelfOrRoot("u")), Ok(()));
-    assert_eq!(on.may("u", RequiredPermission::SelfOrRoot("root")), denied);
     assert_eq!(
-        on.may("u", RequiredPermission::RoleHolderOrRoot("r")),
+        tables.authorize("u", RequiredPermission::SelfOrRoot("u")),
         Ok(())
     );
     assert_eq!(
-        on.may("u", RequiredPermission::RoleHolderOrRoot("s")),
+        tables.authorize("u", RequiredPermission::SelfOrRoot("root")),
         denied
     );
-    assert_eq!(on.may("root", RequiredPermission::SelfOrRoot("u")), Ok(()));
+    assert_eq!(
+        tables.authorize("u", RequiredPermission::RoleHolderOrRoot("r")),
+        Ok(())
+    );
+    assert_eq!(
+        tables.authorize("u", RequiredPermission::RoleHolderOrRoot("s")),
+        denied
+    );
+    assert_eq!(
+        tables.authorize("root", RequiredPermission::SelfOrRoot("u")),
+        Ok(())
+    );
 
     assert_eq!(
-        on.may("root", RequiredPermission::RoleHolderOrRoot("r")),
+        tables.authorize("root", RequiredPermission::RoleHolderOrRoot("r")),
         Ok(())
     );
 }
 
 #[test]
-fn any_user_with_the_role_root_may_do_everything() {
-    let on = Tables::default().with_user("u", &["root"]).enabled();
-    assert_eq!(on.may("u", RequiredPermission::RootRole), Ok(()));
-    assert_eq!(on.may("u", RequiredPermission::write(b"\0", b"\0")), Ok(()));
+fn root_role_permits_everything() {
+    let tables = Tables::default().with_user("u", &["root"]).enabled();
+    assert_eq!(tables.authorize("u", RequiredPermission::RootRole), Ok(()));
+    assert_eq!(
+        tables.authorize("u", RequiredPermission::write(b"\0", b"\0")),
+        Ok(())
+    );
 }
 
 #[test]
-fn a_caller_comes_out_of_the_log_as_it_went_in() {
+fn auth_info_round_trips() {
     for caller in [
         AuthInfo::internal(),
         AuthInfo::anonymous(),

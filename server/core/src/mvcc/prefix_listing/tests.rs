@@ -1,4 +1,4 @@
-//! Prefix listings compared with a simple implementation, on keys that are hard to list.
+//! Tests that compare prefix listings with a naive implementation, on edge-case keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use crate::mvcc::listing_outline::{ListingOutline, MARKS_MAX, OutlineScan};
 
 /// State store that is never read, as a listing only needs the index.
 #[derive(Debug)]
-struct Unread;
+struct UnusedReader;
 
-impl RecordReader for Unread {
+impl RecordReader for UnusedReader {
     fn get(&self, _: Revision) -> Result<Option<Record>, BackendError> {
         Err(BackendError::io("a listing read a record"))
     }
@@ -22,7 +22,7 @@ impl RecordReader for Unread {
 }
 
 fn empty() -> MvccStore {
-    MvccStore::new(Arc::new(Unread), 1 << 20)
+    MvccStore::new(Arc::new(UnusedReader), 1 << 20)
 }
 
 fn put(store: &mut MvccStore, key: &[u8]) {
@@ -37,13 +37,13 @@ fn delete(store: &mut MvccStore, key: &[u8]) {
     store.commit(&write);
 }
 
-fn store_of(keys: &[&[u8]]) -> MvccStore {
+fn store_with(keys: &[&[u8]]) -> MvccStore {
     let mut store = empty();
     keys.iter().for_each(|key| put(&mut store, key));
     store
 }
 
-fn numbered(store: &mut MvccStore, folder: &str, keys: u64) {
+fn put_numbered(store: &mut MvccStore, folder: &str, keys: u64) {
     let mut write = store.begin();
     for number in 0..keys {
         store.put(
@@ -57,17 +57,17 @@ fn numbered(store: &mut MvccStore, folder: &str, keys: u64) {
     store.commit(&write);
 }
 
-/// Returns the page, and the number of locked sections it took.
-fn listed(store: &MvccStore, request: &PrefixListingRequest) -> (PrefixListingPage, usize) {
-    let mut children = PrefixScan::new(store, request.clone()).expect("the revision is readable");
-    let mut holds = 1;
-    while children.page(store).expect("nothing is compacted") {
-        holds += 1;
+/// Returns the page, and the number of lock acquisitions.
+fn list_page(store: &MvccStore, request: &PrefixListingRequest) -> (PrefixListingPage, usize) {
+    let mut scan = PrefixScan::new(store, request.clone()).expect("the revision is readable");
+    let mut locks = 1;
+    while scan.page(store).expect("nothing is compacted") {
+        locks += 1;
     }
-    (children.finish(), holds)
+    (scan.finish(), locks)
 }
 
-fn under(prefix: &[u8], delimiter: &[u8], limit: usize) -> PrefixListingRequest {
+fn listing_request(prefix: &[u8], delimiter: &[u8], limit: usize) -> PrefixListingRequest {
     PrefixListingRequest {
         prefix: prefix.to_vec(),
         delimiter: delimiter.to_vec(),
@@ -78,39 +78,39 @@ fn under(prefix: &[u8], delimiter: &[u8], limit: usize) -> PrefixListingRequest 
 
 /// Returns the entries of all pages.
 fn all_pages(store: &MvccStore, mut request: PrefixListingRequest) -> Vec<PrefixEntry> {
-    let mut lines = Vec::new();
+    let mut entries = Vec::new();
     loop {
-        let (page, _) = listed(store, &request);
+        let (page, _) = list_page(store, &request);
         assert!(page.entries.len() <= request.limit);
-        lines.extend(page.entries);
+        entries.extend(page.entries);
         let Some(next) = page.next else {
-            return lines;
+            return entries;
         };
         assert!(next.starts_with(&request.prefix) && next > request.from);
         (request.from, request.revision) = (next, page.revision);
     }
 }
 
-/// Returns the outline, and the number of locked sections it took.
-fn outlined(store: &MvccStore, request: &PrefixListingRequest) -> (ListingOutline, usize) {
+/// Returns the outline, and the number of lock acquisitions.
+fn build_outline(store: &MvccStore, request: &PrefixListingRequest) -> (ListingOutline, usize) {
     let prefix = &request.prefix;
     let delimiter = &request.delimiter;
     let outline = OutlineScan::new(store, prefix, delimiter, request.revision);
     let mut outline = outline.expect("the revision is readable");
-    let mut holds = 1;
+    let mut locks = 1;
     while outline.page(store).expect("nothing is compacted") {
-        holds += 1;
+        locks += 1;
     }
-    (outline.finish(), holds)
+    (outline.finish(), locks)
 }
 
-/// Returns the request for the page that begins with the entry at `position`.
+/// Returns the request for the page that starts with the entry at `position`.
 fn jump(
     outline: &ListingOutline,
     request: &PrefixListingRequest,
     position: usize,
 ) -> PrefixListingRequest {
-    let distance = usize::try_from(outline.distance).expect("small");
+    let distance = usize::try_from(outline.distance).expect("fits in usize");
     PrefixListingRequest {
         from: outline.marks[position / distance].clone(),
         skip: position % distance,
@@ -126,8 +126,8 @@ fn folder(prefix: &[u8], count: u64) -> PrefixEntry {
     }
 }
 
-fn names(lines: &[PrefixEntry]) -> Vec<&[u8]> {
-    let names = lines.iter().map(|line| match line {
+fn names(entries: &[PrefixEntry]) -> Vec<&[u8]> {
+    let names = entries.iter().map(|entry| match entry {
         PrefixEntry::CommonPrefix { prefix, .. } => prefix.as_slice(),
         PrefixEntry::Key { key, .. } => key.as_slice(),
     });
@@ -136,7 +136,7 @@ fn names(lines: &[PrefixEntry]) -> Vec<&[u8]> {
 
 /// Simple implementation that visits every key.
 fn naive(state: &BTreeMap<Vec<u8>, Revision>, request: &PrefixListingRequest) -> Vec<PrefixEntry> {
-    let mut lines: Vec<PrefixEntry> = Vec::new();
+    let mut entries: Vec<PrefixEntry> = Vec::new();
     for (key, revision) in state {
         let Some(rest) = key.strip_prefix(request.prefix.as_slice()) else {
             continue;
@@ -146,7 +146,7 @@ fn naive(state: &BTreeMap<Vec<u8>, Revision>, request: &PrefixListingRequest) ->
             .filter(|_| !request.delimiter.is_empty())
             .find(|at| rest[*at..].starts_with(&request.delimiter));
         let Some(cut) = cut else {
-            lines.push(PrefixEntry::Key {
+            entries.push(PrefixEntry::Key {
                 key: key.clone(),
                 revision: *revision,
             });
@@ -154,20 +154,23 @@ fn naive(state: &BTreeMap<Vec<u8>, Revision>, request: &PrefixListingRequest) ->
         };
 
         let name = [&request.prefix, &rest[..cut], &request.delimiter].concat();
-        let same = |line: &&mut PrefixEntry| matches!(line, PrefixEntry::CommonPrefix { prefix, .. } if *prefix == name);
-        match lines.iter_mut().find(same) {
+        let same = |entry: &&mut PrefixEntry| match entry {
+            PrefixEntry::CommonPrefix { prefix, .. } => *prefix == name,
+            PrefixEntry::Key { .. } => false,
+        };
+        match entries.iter_mut().find(same) {
             Some(PrefixEntry::CommonPrefix { count, .. }) => *count += 1,
-            _ => lines.push(folder(&name, 1)),
+            _ => entries.push(folder(&name, 1)),
         }
     }
 
-    lines
+    entries
 }
 
 /// Seeded random numbers. (xorshift64*, Vigna 2014)
-struct Numbers(u64);
+struct Rng(u64);
 
-impl Numbers {
+impl Rng {
     fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -176,24 +179,24 @@ impl Numbers {
         usize::try_from(number).expect("31 bits") % bound
     }
 
-    /// Returns `least` to `most` bytes, often delimiters, ends of byte ranges or invalid text.
-    fn bytes(&mut self, least: usize, most: usize) -> Vec<u8> {
+    /// Returns `min_len` to `max_len` bytes, often delimiters, ends of byte ranges or invalid text.
+    fn bytes(&mut self, min_len: usize, max_len: usize) -> Vec<u8> {
         const BYTES: [u8; 7] = [0x00, b'/', b'/', b'a', b'b', 0xfe, 0xff];
-        let len = least + self.below(most - least + 1);
+        let len = min_len + self.below(max_len - min_len + 1);
         (0..len).map(|_| BYTES[self.below(BYTES.len())]).collect()
     }
 }
 
 #[test]
-fn pages_of_random_keys_are_the_naive_listing_at_every_revision() {
-    let mut numbers = Numbers(0x9e37_79b9_7f4a_7c15);
+fn matches_naive_listing_on_random_keys() {
+    let mut rng = Rng(0x9e37_79b9_7f4a_7c15);
     for _ in 0..40 {
         let mut store = empty();
         let mut states = vec![(1, BTreeMap::new())];
         for _ in 0..150 {
-            let key = numbers.bytes(1, 6);
-            let mut state = states.last().expect("the first").1.clone();
-            if numbers.below(4) > 0 {
+            let key = rng.bytes(1, 6);
+            let mut state = states.last().expect("initial state").1.clone();
+            if rng.below(4) > 0 {
                 put(&mut store, &key);
                 state.insert(key.clone(), Revision::first_of(store.current()));
             } else if state.remove(&key).is_some() {
@@ -203,32 +206,29 @@ fn pages_of_random_keys_are_the_naive_listing_at_every_revision() {
         }
 
         for _ in 0..60 {
-            let (revision, state) = &states[numbers.below(states.len())];
+            let (revision, state) = &states[rng.below(states.len())];
             let delimiters: [&[u8]; 6] = [b"", b"/", b"//", b"a/", b"\xff", b"\0"];
-            let mut request = under(
-                &numbers.bytes(0, 3),
-                delimiters[numbers.below(6)],
-                1 + numbers.below(9),
-            );
+            let mut request =
+                listing_request(&rng.bytes(0, 3), delimiters[rng.below(6)], 1 + rng.below(9));
             request.revision = *revision;
 
-            let want = naive(state, &request);
-            assert_eq!(all_pages(&store, request.clone()), want, "{request:?}");
+            let expected = naive(state, &request);
+            assert_eq!(all_pages(&store, request.clone()), expected, "{request:?}");
             let keys = state.keys().filter(|key| key.starts_with(&request.prefix));
-            let (page, _) = listed(&store, &request);
+            let (page, _) = list_page(&store, &request);
             assert_eq!(
                 (page.count, page.count_capped),
                 (keys.count() as u64, false)
             );
 
-            let (outline, _) = outlined(&store, &request);
-            assert_eq!(outline.entries, want.len() as u64, "{request:?}");
-            assert_eq!(outline.first.as_deref(), names(&want).first().copied());
-            assert_eq!(outline.last.as_deref(), names(&want).last().copied());
+            let (outline, _) = build_outline(&store, &request);
+            assert_eq!(outline.entries, expected.len() as u64, "{request:?}");
+            assert_eq!(outline.first.as_deref(), names(&expected).first().copied());
+            assert_eq!(outline.last.as_deref(), names(&expected).last().copied());
 
-            for position in 0..want.len() {
-                let (page, _) = listed(&store, &jump(&outline, &request, position));
-                assert_eq!(page.entries, want[position..][..page.entries.len()]);
+            for position in 0..expected.len() {
+                let (page, _) = list_page(&store, &jump(&outline, &request, position));
+                assert_eq!(page.entries, expected[position..][..page.entries.len()]);
                 assert!(!page.entries.is_empty());
             }
         }
@@ -236,13 +236,13 @@ fn pages_of_random_keys_are_the_naive_listing_at_every_revision() {
 }
 
 #[test]
-fn a_key_equal_to_the_prefix_and_a_delimiter_at_its_end_are_lines_of_their_own() {
-    let store = store_of(&[b"app", b"app/", b"app//x", b"app/a", b"app0", b"b"]);
-    let (page, _) = listed(&store, &under(b"app", b"/", 9));
+fn lists_key_equal_to_prefix_separately() {
+    let store = store_with(&[b"app", b"app/", b"app//x", b"app/a", b"app0", b"b"]);
+    let (page, _) = list_page(&store, &listing_request(b"app", b"/", 9));
     assert_eq!(names(&page.entries), [b"app".as_slice(), b"app/", b"app0"]);
     assert_eq!(page.entries[1], folder(b"app/", 3));
 
-    let (page, _) = listed(&store, &under(b"app/", b"/", 9));
+    let (page, _) = list_page(&store, &listing_request(b"app/", b"/", 9));
     assert_eq!(
         names(&page.entries),
         [b"app/".as_slice(), b"app//", b"app/a"],
@@ -252,29 +252,29 @@ fn a_key_equal_to_the_prefix_and_a_delimiter_at_its_end_are_lines_of_their_own()
 }
 
 #[test]
-fn a_prefix_without_a_successor_is_listed_to_the_last_key() {
-    let store = store_of(&[
+fn lists_prefix_without_upper_bound() {
+    let store = store_with(&[
         b"\xfe",
         b"\xff",
         b"\xff\xff",
         b"\xff\xff/1",
         b"\xff\xff\xff",
     ]);
-    let (page, _) = listed(&store, &under(b"\xff", b"/", 9));
-    let want: [&[u8]; 4] = [b"\xff", b"\xff\xff", b"\xff\xff/", b"\xff\xff\xff"];
-    assert_eq!(names(&page.entries), want);
+    let (page, _) = list_page(&store, &listing_request(b"\xff", b"/", 9));
+    let expected: [&[u8]; 4] = [b"\xff", b"\xff\xff", b"\xff\xff/", b"\xff\xff\xff"];
+    assert_eq!(names(&page.entries), expected);
     assert_eq!((page.count, page.next), (4, None));
 }
 
 #[test]
-fn a_large_folder_is_counted_to_the_cap_and_jumped_over() {
+fn caps_count_and_skips_large_folder() {
     let mut store = empty();
-    numbered(&mut store, "a/", COMMON_PREFIX_COUNT_MAX);
-    numbered(&mut store, "b/", COMMON_PREFIX_COUNT_MAX + 1);
-    numbered(&mut store, "c/", 50_000);
+    put_numbered(&mut store, "a/", COMMON_PREFIX_COUNT_MAX);
+    put_numbered(&mut store, "b/", COMMON_PREFIX_COUNT_MAX + 1);
+    put_numbered(&mut store, "c/", 50_000);
     put(&mut store, b"d");
 
-    let (page, holds) = listed(&store, &under(b"", b"/", 9));
+    let (page, locks) = list_page(&store, &listing_request(b"", b"/", 9));
     let capped = |name: &[u8]| PrefixEntry::CommonPrefix {
         prefix: name.to_vec(),
         count: COMMON_PREFIX_COUNT_MAX,
@@ -283,12 +283,16 @@ fn a_large_folder_is_counted_to_the_cap_and_jumped_over() {
     assert_eq!(page.entries[0], folder(b"a/", COMMON_PREFIX_COUNT_MAX));
     assert_eq!(page.entries[1..3], [capped(b"b/"), capped(b"c/")]);
     assert_eq!(names(&page.entries)[3], b"d");
-    assert!(holds <= 4, "{holds} holds for three folders and a key");
-    assert_eq!((page.count, page.count_capped), (52_002, false), "known");
+    assert!(locks <= 4, "{locks} locks for three folders and a key");
+    assert_eq!(
+        (page.count, page.count_capped),
+        (52_002, false),
+        "the total is exact"
+    );
 }
 
 #[test]
-fn a_folder_of_bytes_without_a_successor_ends_the_listing() {
+fn folder_without_upper_bound_ends_listing() {
     let mut store = empty();
     let mut write = store.begin();
     for number in 0..=COMMON_PREFIX_COUNT_MAX {
@@ -297,7 +301,7 @@ fn a_folder_of_bytes_without_a_successor_ends_the_listing() {
     }
 
     store.commit(&write);
-    let (page, _) = listed(&store, &under(b"\xff", b"\xff", 1));
+    let (page, _) = list_page(&store, &listing_request(b"\xff", b"\xff", 1));
     assert_eq!(
         (names(&page.entries), page.next),
         (vec![b"\xff\xff".as_slice()], None)
@@ -305,11 +309,11 @@ fn a_folder_of_bytes_without_a_successor_ends_the_listing() {
 }
 
 #[test]
-fn a_flat_page_visits_its_own_keys_and_counts_up_to_the_cap() {
+fn flat_listing_caps_count() {
     let mut store = empty();
-    numbered(&mut store, "k", 60_000);
+    put_numbered(&mut store, "k", 60_000);
     put(&mut store, b"z");
-    let (page, holds) = listed(&store, &under(b"k", b"", 100));
+    let (page, locks) = list_page(&store, &listing_request(b"k", b"", 100));
     assert_eq!(
         (page.entries.len(), page.next),
         (100, Some(b"k0000100".to_vec()))
@@ -318,53 +322,53 @@ fn a_flat_page_visits_its_own_keys_and_counts_up_to_the_cap() {
         (page.count, page.count_capped),
         (COUNTED_KEYS_MAX as u64, true)
     );
-    assert!(holds <= COUNTED_KEYS_MAX / PAGE_KEYS + 1, "{holds} holds");
+    assert!(locks <= COUNTED_KEYS_MAX / PAGE_KEYS + 1, "{locks} locks");
 
-    let (all, holds) = listed(&store, &under(b"", b"", 100));
+    let (all, locks) = list_page(&store, &listing_request(b"", b"", 100));
     assert_eq!((all.count, all.count_capped), (60_001, false));
-    assert_eq!(holds, 1);
+    assert_eq!(locks, 1);
 }
 
 /// The work of a jump does not depend on the number of keys before its target.
 #[test]
-fn a_jump_anywhere_among_a_million_keys_visits_few_of_them() {
+fn jump_visits_bounded_number_of_keys() {
     const KEYS: u64 = 1_000_000;
 
     let mut store = empty();
     for part in 0..10 {
-        numbered(&mut store, &format!("k{part}/"), KEYS / 10);
+        put_numbered(&mut store, &format!("k{part}/"), KEYS / 10);
     }
 
-    let flat = under(b"", b"", 100);
-    let (outline, holds) = outlined(&store, &flat);
+    let flat = listing_request(b"", b"", 100);
+    let (outline, locks) = build_outline(&store, &flat);
     assert_eq!(outline.entries, KEYS);
     assert!(outline.marks.len() <= MARKS_MAX && outline.marks.len() > MARKS_MAX / 4);
-    assert!(holds <= KEYS as usize / PAGE_KEYS, "{holds} holds");
+    assert!(locks <= KEYS as usize / PAGE_KEYS, "{locks} locks");
 
-    let mut numbers = Numbers(1);
+    let mut rng = Rng(1);
     for _ in 0..300 {
-        let position = numbers.below(KEYS as usize);
-        let (page, holds) = listed(&store, &jump(&outline, &flat, position));
+        let position = rng.below(KEYS as usize);
+        let (page, locks) = list_page(&store, &jump(&outline, &flat, position));
         let part = position / 100_000;
         let number = position % 100_000;
         let first = format!("k{part}/{number:07}");
         assert_eq!(names(&page.entries)[0], first.as_bytes());
         let visited_max = outline.distance as usize + 100 + PAGE_KEYS;
-        assert!(holds <= visited_max / PAGE_KEYS + 1, "{holds} holds");
+        assert!(locks <= visited_max / PAGE_KEYS + 1, "{locks} locks");
     }
 
-    let (folders, holds) = outlined(&store, &under(b"", b"/", 100));
+    let (folders, locks) = build_outline(&store, &listing_request(b"", b"/", 100));
     assert_eq!(
-        (folders.entries, holds),
+        (folders.entries, locks),
         (10, 1),
         "the keys inside are skipped"
     );
 }
 
 #[test]
-fn a_page_over_too_many_deleted_keys_ends_early_and_leads_on() {
+fn ends_page_early_after_many_tombstones() {
     let mut store = empty();
-    numbered(&mut store, "a/", 30_000);
+    put_numbered(&mut store, "a/", 30_000);
     put(&mut store, b"b");
     let mut write = store.begin();
     for number in 0..30_000 {
@@ -372,8 +376,8 @@ fn a_page_over_too_many_deleted_keys_ends_early_and_leads_on() {
     }
 
     store.commit(&write);
-    let mut request = under(b"", b"/", 2);
-    let (page, _) = listed(&store, &request);
+    let mut request = listing_request(b"", b"/", 2);
+    let (page, _) = list_page(&store, &request);
     assert!(page.entries.is_empty() && page.next.is_some());
 
     request.revision = page.revision;
@@ -381,10 +385,10 @@ fn a_page_over_too_many_deleted_keys_ends_early_and_leads_on() {
 }
 
 #[test]
-fn a_folder_in_which_only_deleted_keys_follow_is_shown_once() {
+fn lists_folder_with_trailing_tombstones_once() {
     let mut store = empty();
     put(&mut store, b"a/");
-    numbered(&mut store, "a/", 30_000);
+    put_numbered(&mut store, "a/", 30_000);
     put(&mut store, b"b");
 
     let mut write = store.begin();
@@ -393,10 +397,10 @@ fn a_folder_in_which_only_deleted_keys_follow_is_shown_once() {
     }
 
     store.commit(&write);
-    let lines = all_pages(&store, under(b"", b"/", 2));
-    assert_eq!(names(&lines), [b"a/".as_slice(), b"b"]);
+    let entries = all_pages(&store, listing_request(b"", b"/", 2));
+    assert_eq!(names(&entries), [b"a/".as_slice(), b"b"]);
     assert!(matches!(
-        lines[0],
+        entries[0],
         PrefixEntry::CommonPrefix {
             count: 1,
             count_capped: true,
@@ -406,37 +410,38 @@ fn a_folder_in_which_only_deleted_keys_follow_is_shown_once() {
 }
 
 #[test]
-fn unreadable_revisions_are_rejected_also_during_a_listing() {
+fn rejects_future_and_compacted_revisions() {
     let mut store = empty();
-    numbered(&mut store, "k", 5_000);
+    put_numbered(&mut store, "k", 5_000);
     put(&mut store, b"k");
     let at = |revision| PrefixListingRequest {
         revision,
-        ..under(b"k", b"", 3_000)
+        ..listing_request(b"k", b"", 3_000)
     };
     assert_eq!(
         PrefixScan::new(&store, at(99)).err(),
         Some(Error::FutureRevision)
     );
 
-    let mut reading = PrefixScan::new(&store, at(2)).expect("it is readable");
-    assert_eq!(reading.page(&store), Ok(true));
+    let mut scan = PrefixScan::new(&store, at(2)).expect("the revision is readable");
+    assert_eq!(scan.page(&store), Ok(true));
     store.set_compacted(3);
-    assert_eq!(reading.page(&store), Err(Error::Compacted));
+    assert_eq!(scan.page(&store), Err(Error::Compacted));
     assert_eq!(PrefixScan::new(&store, at(2)).err(), Some(Error::Compacted));
 }
 
 #[test]
-fn writes_during_a_listing_are_not_visible() {
+fn ignores_concurrent_writes() {
     let mut store = empty();
-    numbered(&mut store, "k", 2_500);
-    let mut reading = PrefixScan::new(&store, under(b"k", b"", 5_000)).expect("it is readable");
-    assert_eq!(reading.page(&store), Ok(true));
+    put_numbered(&mut store, "k", 2_500);
+    let mut scan = PrefixScan::new(&store, listing_request(b"k", b"", 5_000))
+        .expect("the revision is readable");
+    assert_eq!(scan.page(&store), Ok(true));
 
     put(&mut store, b"k0002000a");
     delete(&mut store, b"k0002001");
-    while reading.page(&store).expect("nothing is compacted") {}
-    let page = reading.finish();
+    while scan.page(&store).expect("nothing is compacted") {}
+    let page = scan.finish();
     assert_eq!(
         (page.entries.len(), page.count, page.revision),
         (2_500, 2_500, 2)

@@ -1,5 +1,5 @@
-//! Users and roles in a cluster. All members decide alike, and lease calls, which are not in the log, are checked by
-//! the member that answers them.
+//! Tests of authorization in a cluster. All members reach the same decisions. Lease requests are not in the log, so the
+//! member that serves them checks them.
 
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::etcdserverpb as pb;
@@ -68,32 +68,32 @@ fn cluster() -> (Cluster, u64) {
     ops.extend([put("w/a", 1), put("r/a", 2), put("w/b", 3), put("r/b", 3)]);
     ops.push(auth(auth_op::Op::Enable(kvorumpb::AuthEnable {})));
     for op in ops {
-        let id = cluster.propose_of(&AuthInfo::internal(), leader, op);
-        let answer = cluster.answer(leader, id);
+        let id = cluster.propose_as(&AuthInfo::internal(), leader, op);
+        let response = cluster.response(leader, id);
         assert!(
-            matches!(answer, Some(ReplicaResponse::Applied(Ok(_)))),
-            "{answer:?}"
+            matches!(response, Some(ReplicaResponse::Applied(Ok(_)))),
+            "{response:?}"
         );
     }
 
     (cluster, leader)
 }
 
-fn known(cluster: &Cluster, member: u64, name: &str) -> AuthInfo {
-    AuthInfo::user(name, cluster.machine(member).auth().revision())
+fn auth_info(cluster: &Cluster, member: u64, name: &str) -> AuthInfo {
+    AuthInfo::user(name, cluster.state_machine(member).auth().revision())
 }
 
 #[test]
-fn etcd_14571_members_apply_permissions_alike() {
+fn etcd_14571_members_agree_on_permissions() {
     let (mut cluster, leader) = cluster();
     let follower = cluster.other_than(leader);
     let disable = auth(auth_op::Op::Disable(kvorumpb::AuthDisable {}));
     let enable = auth(auth_op::Op::Enable(kvorumpb::AuthEnable {}));
-    let root = known(&cluster, leader, "root");
-    let before = known(&cluster, follower, "u");
+    let root = auth_info(&cluster, leader, "root");
+    let before = auth_info(&cluster, follower, "u");
 
     // A write that was accepted under old permissions is checked again when it is applied.
-    for (caller, op, wanted) in [
+    for (caller, op, expected) in [
         (&before, put("w/1", 0), Ok(())),
         (&root, disable.clone(), Ok(())),
         (&before, put("secret", 0), Ok(())),
@@ -102,72 +102,68 @@ fn etcd_14571_members_apply_permissions_alike() {
         (&before, put("w/3", 0), Err(Error::AuthOldRevision)),
         (&AuthInfo::anonymous(), put("w/4", 0), Err(Error::UserEmpty)),
     ] {
-        let id = cluster.propose_of(caller, follower, op.clone());
-        let answer = cluster.answer(follower, id);
-        let Some(ReplicaResponse::Applied(result)) = answer else {
-            panic!("{op:?}: {answer:?}");
+        let id = cluster.propose_as(caller, follower, op.clone());
+        let response = cluster.response(follower, id);
+        let Some(ReplicaResponse::Applied(result)) = response else {
+            panic!("{op:?}: {response:?}");
         };
-        assert_eq!(result.map(drop), wanted, "{op:?}");
+        assert_eq!(result.map(drop), expected, "{op:?}");
     }
 
     cluster.ticks(20);
     cluster.assert_equal();
-    let tables = cluster.machine(leader).auth();
+    let tables = cluster.state_machine(leader).auth();
     assert!(tables.is_enabled());
 
     for member in [1, 2, 3] {
-        assert_eq!(cluster.machine(member).auth(), tables);
+        assert_eq!(cluster.state_machine(member).auth(), tables);
     }
 }
 
 /// Renews a lease. Returns its TTL or the error.
-fn renewed(
+fn renew(cluster: &mut Cluster, member: u64, lease: i64, caller: &AuthInfo) -> Result<i64, Error> {
+    let request = |id| ReplicaRequest::KeepAlive(id, LeaseId(lease), caller.clone());
+    let id = cluster.submit(member, request);
+    match cluster.response(member, id) {
+        Some(ReplicaResponse::Renewed(ttl_s)) => Ok(ttl_s),
+        Some(ReplicaResponse::Rejected(error)) => Err(error),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn time_to_live(
     cluster: &mut Cluster,
     member: u64,
     lease: i64,
-    caller: &AuthInfo,
-) -> Result<i64, Error> {
-    let ask = |id| ReplicaRequest::KeepAlive(id, LeaseId(lease), caller.clone());
-    let id = cluster.ask(member, ask);
-    match cluster.answer(member, id) {
-        Some(ReplicaResponse::Renewed(ttl_s)) => Ok(ttl_s),
-        Some(ReplicaResponse::Rejected(refused)) => Err(refused),
-        other => panic!("{other:?}"),
-    }
-}
-
-fn left(
-    cluster: &mut Cluster,
-    member: u64,
-    (lease, keys): (i64, bool),
+    keys: bool,
     caller: &AuthInfo,
 ) -> Result<Option<LeaseTimeToLive>, Error> {
-    let ask = |id| ReplicaRequest::LeaseTimeToLive(id, LeaseId(lease), keys, caller.clone());
-    let id = cluster.ask(member, ask);
-    match cluster.answer(member, id) {
-        Some(ReplicaResponse::LeaseTimeToLive(left)) => Ok(left),
-        Some(ReplicaResponse::Rejected(refused)) => Err(refused),
+    let request = |id| ReplicaRequest::LeaseTimeToLive(id, LeaseId(lease), keys, caller.clone());
+    let id = cluster.submit(member, request);
+    match cluster.response(member, id) {
+        Some(ReplicaResponse::LeaseTimeToLive(ttl)) => Ok(ttl),
+        Some(ReplicaResponse::Rejected(error)) => Err(error),
         other => panic!("{other:?}"),
     }
 }
 
-fn all(cluster: &mut Cluster, member: u64, caller: &AuthInfo) -> Result<usize, Error> {
-    let id = cluster.ask(member, |id| ReplicaRequest::Leases(id, caller.clone()));
-    match cluster.answer(member, id) {
+fn count_leases(cluster: &mut Cluster, member: u64, caller: &AuthInfo) -> Result<usize, Error> {
+    let id = cluster.submit(member, |id| ReplicaRequest::Leases(id, caller.clone()));
+    match cluster.response(member, id) {
         Some(ReplicaResponse::Leases(leases)) => Ok(leases.len()),
-        Some(ReplicaResponse::Rejected(refused)) => Err(refused),
+        Some(ReplicaResponse::Rejected(error)) => Err(error),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn cve_2026_33413_renewing_a_lease_requires_write_permission_for_its_keys() {
+fn cve_2026_33413_lease_renew_requires_write_permission() {
     let (mut cluster, leader) = cluster();
     for member in [leader, cluster.other_than(leader)] {
-        let u = known(&cluster, member, "u");
-        let root = known(&cluster, member, "root");
+        let u = auth_info(&cluster, member, "u");
+        let root = auth_info(&cluster, member, "root");
         let denied = Err(Error::PermissionDenied);
-        for (lease, caller, wanted) in [
+        for (lease, caller, expected) in [
             (1, &u, Ok(100)),
             (2, &u, denied),
             (3, &u, denied),
@@ -180,22 +176,22 @@ fn cve_2026_33413_renewing_a_lease_requires_write_permission_for_its_keys() {
             (5, &AuthInfo::anonymous(), Err(Error::UserEmpty)),
             (1, &AuthInfo::user("u", 1), Err(Error::AuthOldRevision)),
         ] {
-            let found = renewed(&mut cluster, member, lease, caller);
-            assert_eq!(found, wanted, "lease {lease} by {caller:?}");
+            let result = renew(&mut cluster, member, lease, caller);
+            assert_eq!(result, expected, "lease {lease} by {caller:?}");
         }
     }
 }
 
 #[test]
-fn cve_2023_32082_the_keys_of_a_lease_are_shown_to_their_readers_only() {
+fn cve_2023_32082_lease_keys_require_read_permission() {
     let (mut cluster, leader) = cluster();
     for member in [leader, cluster.other_than(leader)] {
-        let u = known(&cluster, member, "u");
-        let root = known(&cluster, member, "root");
-        let nobody = AuthInfo::anonymous();
-        let mut keys = |of, caller| {
-            let left = left(&mut cluster, member, of, caller)?;
-            Ok(left.map(|left| left.keys.len()))
+        let u = auth_info(&cluster, member, "u");
+        let root = auth_info(&cluster, member, "root");
+        let anonymous = AuthInfo::anonymous();
+        let mut keys = |(lease, with_keys), caller| {
+            let ttl = time_to_live(&mut cluster, member, lease, with_keys, caller)?;
+            Ok(ttl.map(|ttl| ttl.keys.len()))
         };
         assert_eq!(keys((1, true), &u), Err(Error::PermissionDenied));
         assert_eq!(keys((3, true), &u), Err(Error::PermissionDenied));
@@ -205,14 +201,14 @@ fn cve_2023_32082_the_keys_of_a_lease_are_shown_to_their_readers_only() {
         assert_eq!(keys((1, false), &u), Ok(Some(0)));
         assert_eq!(keys((3, true), &root), Ok(Some(2)));
 
-        for of in [(1, false), (1, true), (4, true), (5, true)] {
-            assert_eq!(keys(of, &nobody), Err(Error::UserEmpty));
+        for query in [(1, false), (1, true), (4, true), (5, true)] {
+            assert_eq!(keys(query, &anonymous), Err(Error::UserEmpty));
         }
-        let denied = all(&mut cluster, member, &u);
+        let denied = count_leases(&mut cluster, member, &u);
         assert_eq!(denied, Err(Error::PermissionDenied));
-        assert_eq!(all(&mut cluster, member, &root), Ok(4));
+        assert_eq!(count_leases(&mut cluster, member, &root), Ok(4));
 
-        let none = all(&mut cluster, member, &nobody);
+        let none = count_leases(&mut cluster, member, &anonymous);
         assert_eq!(none, Err(Error::UserEmpty));
     }
 }

@@ -1,4 +1,4 @@
-//! Cluster for the tests of the replica.
+//! In-memory cluster for replica tests.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,9 +41,9 @@ impl RecordReader for NoRecords {
     }
 }
 
-struct Cell(RefCell<MvccStore>);
+struct StoreCell(RefCell<MvccStore>);
 
-impl StoreAccess for Cell {
+impl StoreAccess for StoreCell {
     fn with<R>(&self, f: impl FnOnce(&mut MvccStore) -> R) -> R {
         f(&mut self.0.borrow_mut())
     }
@@ -51,13 +51,13 @@ impl StoreAccess for Cell {
 
 struct Member {
     replica: Replica,
-    store: Cell,
+    store: StoreCell,
     out: ReplicaOutput,
-    answers: BTreeMap<RequestId, ReplicaResponse>,
+    responses: BTreeMap<RequestId, ReplicaResponse>,
     elections: Vec<LeaderElection>,
-    hung: bool,
+    is_disk_stalled: bool,
     unsynced: Vec<u64>,
-    /// True if the member knows that it was removed, and may have to stay because the others do not.
+    /// True if the member knows that it was removed. It may have to keep running until the others know as well.
     knows_removal: bool,
     /// Reason for which the member has stopped applying entries.
     unsupported: Option<Unsupported>,
@@ -73,8 +73,8 @@ pub(super) struct Cluster {
     now_ms: u64,
     next_id: u64,
     /// Delivers forwarded requests twice.
-    pub(super) repeat_forwards: bool,
-    /// Loses the messages that transfer the leadership.
+    pub(super) duplicate_forwards: bool,
+    /// Drops leadership transfer messages.
     pub(super) drop_transfers: bool,
 }
 
@@ -142,11 +142,11 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
 
     Member {
         replica: Replica::new(options, start, state_machine).expect("a valid start"),
-        store: Cell(RefCell::new(MvccStore::new(Arc::new(NoRecords), 1 << 30))),
+        store: StoreCell(RefCell::new(MvccStore::new(Arc::new(NoRecords), 1 << 30))),
         out: ReplicaOutput::default(),
-        answers: BTreeMap::new(),
+        responses: BTreeMap::new(),
         elections: Vec::new(),
-        hung: false,
+        is_disk_stalled: false,
         unsynced: Vec::new(),
         knows_removal: false,
         unsupported: None,
@@ -188,25 +188,25 @@ impl Cluster {
             frozen: BTreeSet::new(),
             now_ms: 0,
             next_id: 0,
-            repeat_forwards: false,
+            duplicate_forwards: false,
             drop_transfers: false,
         }
     }
 
-    /// Ticks until there is a leader, and returns its id.
+    /// Ticks until there is a leader, and returns its ID.
     pub(super) fn elect(&mut self) -> u64 {
         self.ticks(40);
         self.leader().expect("a healthy cluster has a leader")
     }
 
     pub(super) fn leader(&self) -> Option<u64> {
-        let leads = |m: &&Member| m.replica.leadership().is_leader;
-        let newest = self
+        let is_leader = |m: &&Member| m.replica.leadership().is_leader;
+        let latest = self
             .members
             .values()
-            .filter(leads)
+            .filter(is_leader)
             .max_by_key(|m| m.replica.leadership().term)?;
-        Some(newest.replica.id().0)
+        Some(latest.replica.id().0)
     }
 
     pub(super) fn other_than(&self, id: u64) -> u64 {
@@ -214,7 +214,7 @@ impl Cluster {
             .members
             .keys()
             .find(|k| **k != id)
-            .expect("there are three")
+            .expect("cluster has another member")
     }
 
     pub(super) fn ticks(&mut self, count: usize) {
@@ -243,7 +243,7 @@ impl Cluster {
     /// Resumes a stopped member. It reads its clock before any message.
     pub(super) fn thaw(&mut self, id: u64) {
         self.frozen.remove(&id);
-        let m = self.members.get_mut(&id).expect("it is a member");
+        let m = self.members.get_mut(&id).expect("member exists");
         m.replica.tick(self.now_ms);
         self.run_until_idle();
         self.isolated.remove(&id);
@@ -252,42 +252,43 @@ impl Cluster {
     /// Delivers messages until there are none left.
     pub(super) fn run_until_idle(&mut self) {
         loop {
-            let mut sends = Vec::new();
+            let mut messages = Vec::new();
             for (id, m) in &mut self.members {
                 let from = MemberId(*id);
-                sends.extend(m.turn(self.now_ms).into_iter().map(|s| (from, s)));
+                messages.extend(m.advance(self.now_ms).into_iter().map(|s| (from, s)));
             }
 
-            if sends.is_empty() {
+            if messages.is_empty() {
                 return;
             }
-            for (from, send) in sends {
-                self.carry(from, send);
+            for (from, outgoing) in messages {
+                self.deliver(from, outgoing);
             }
         }
     }
 
-    fn carry(&mut self, from: MemberId, send: OutgoingMessage) {
-        if self.isolated.contains(&from.0) || self.isolated.contains(&send.to.0) {
+    fn deliver(&mut self, from: MemberId, outgoing: OutgoingMessage) {
+        if self.isolated.contains(&from.0) || self.isolated.contains(&outgoing.to.0) {
             return;
         }
 
         let transfer = raft::eraftpb::MessageType::MsgTimeoutNow as i32;
         if self.drop_transfers
-            && matches!(&send.message.body, Some(Body::Raft(m)) if m.kind == transfer)
+            && matches!(&outgoing.message.body, Some(Body::Raft(m)) if m.kind == transfer)
         {
             return;
         }
 
-        let twice = self.repeat_forwards && matches!(send.message.body, Some(Body::Forward(_)));
-        let Some(m) = self.members.get_mut(&send.to.0).filter(|m| !m.removed) else {
+        let twice =
+            self.duplicate_forwards && matches!(outgoing.message.body, Some(Body::Forward(_)));
+        let Some(m) = self.members.get_mut(&outgoing.to.0).filter(|m| !m.removed) else {
             return;
         };
 
         for _ in 0..=usize::from(twice) {
             match m
                 .replica
-                .receive(from, send.message.clone(), self.now_ms, &mut m.out)
+                .receive(from, outgoing.message.clone(), self.now_ms, &mut m.out)
             {
                 Ok(()) | Err(MessageError::SenderDataLost) => {}
                 Err(MessageError::OwnDataLost { .. }) => m.removed = true,
@@ -296,7 +297,7 @@ impl Cluster {
         }
     }
 
-    /// Delivers a message that no member has sent.
+    /// Injects a message.
     pub(super) fn receive(&mut self, to: u64, from: MemberId, message: PeerMessage) {
         self.try_receive(to, from, message).expect("well formed");
     }
@@ -308,7 +309,7 @@ impl Cluster {
         from: MemberId,
         message: PeerMessage,
     ) -> Result<(), MessageError> {
-        let m = self.members.get_mut(&to).expect("it is a member");
+        let m = self.members.get_mut(&to).expect("member exists");
         m.replica.receive(from, message, self.now_ms, &mut m.out)?;
         self.run_until_idle();
         Ok(())
@@ -321,7 +322,7 @@ impl Cluster {
         summary: StateSummary,
     ) -> Result<(), MessageError> {
         let voters = self.members.keys().copied().collect();
-        let m = self.members.get_mut(&to).expect("it is a member");
+        let m = self.members.get_mut(&to).expect("member exists");
         let from = m.replica.leadership().leader;
         let term = m.replica.leadership().term.0;
         let conf_state = Some(kvorumpb::ConfState {
@@ -342,39 +343,40 @@ impl Cluster {
             ..Default::default()
         };
         m.replica
-            .on_snapshot_received(MemberId(from), (raft, summary), &m.store, &mut m.out)
+            .on_snapshot_received(MemberId(from), raft, summary, &m.store, &mut m.out)
     }
 
-    /// Lets a peer tell a member that it was removed.
-    pub(super) fn tell_removal(&mut self, id: u64, by: MemberId) {
-        let m = self.members.get_mut(&id).expect("it is a member");
-        m.replica.on_told_removal(by, &mut m.out);
+    /// Notifies a member that it was removed, on behalf of a peer.
+    pub(super) fn notify_removal(&mut self, id: u64, by: MemberId) {
+        let m = self.members.get_mut(&id).expect("member exists");
+        m.replica.on_removal_notice(by, &mut m.out);
         self.run_until_idle();
     }
 
-    pub(super) fn ask(
+    pub(super) fn submit(
         &mut self,
         member: u64,
-        ask: impl FnOnce(RequestId) -> ReplicaRequest,
+        request: impl FnOnce(RequestId) -> ReplicaRequest,
     ) -> RequestId {
         self.next_id += 1;
         let id = RequestId(self.next_id);
-        let m = self.members.get_mut(&member).expect("it is a member");
-        m.replica.handle_request(ask(id), self.now_ms, &mut m.out);
+        let m = self.members.get_mut(&member).expect("member exists");
+        m.replica
+            .handle_request(request(id), self.now_ms, &mut m.out);
         self.run_until_idle();
         id
     }
 
     fn propose(&mut self, member: u64, op: Op) -> RequestId {
-        self.propose_of(&AuthInfo::internal(), member, op)
+        self.propose_as(&AuthInfo::internal(), member, op)
     }
 
-    pub(super) fn propose_of(&mut self, caller: &AuthInfo, member: u64, op: Op) -> RequestId {
-        self.ask(member, |id| {
+    pub(super) fn propose_as(&mut self, caller: &AuthInfo, member: u64, op: Op) -> RequestId {
+        self.submit(member, |id| {
             ReplicaRequest::Propose(Command {
                 request_id: id.0,
                 op: Some(op),
-                stamp: None,
+                proposal_id: None,
                 caller: caller.to_wire(),
             })
         })
@@ -394,22 +396,22 @@ impl Cluster {
     }
 
     pub(super) fn keep_alive(&mut self, member: u64, lease: LeaseId) -> RequestId {
-        self.ask(member, |id| {
+        self.submit(member, |id| {
             ReplicaRequest::KeepAlive(id, lease, AuthInfo::internal())
         })
     }
 
     pub(super) fn read(&mut self, member: u64) -> RequestId {
-        self.ask(member, ReplicaRequest::ReadIndex)
+        self.submit(member, ReplicaRequest::ReadIndex)
     }
 
     pub(super) fn transfer(&mut self, member: u64, to: MemberId) -> RequestId {
         let by = "ada".to_owned();
-        self.ask(member, |id| ReplicaRequest::TransferLeader { id, to, by })
+        self.submit(member, |id| ReplicaRequest::TransferLeader { id, to, by })
     }
 
     pub(super) fn change(&mut self, member: u64, change: MemberChange) -> RequestId {
-        self.ask(member, |id| {
+        self.submit(member, |id| {
             ReplicaRequest::ChangeMembership(MemberChange {
                 request_id: id.0,
                 ..change
@@ -417,8 +419,8 @@ impl Cluster {
         })
     }
 
-    pub(super) fn answer(&mut self, member: u64, id: RequestId) -> Option<ReplicaResponse> {
-        self.members.get_mut(&member)?.answers.remove(&id)
+    pub(super) fn response(&mut self, member: u64, id: RequestId) -> Option<ReplicaResponse> {
+        self.members.get_mut(&member)?.responses.remove(&id)
     }
 
     pub(super) fn isolate(&mut self, id: u64) {
@@ -467,15 +469,15 @@ impl Cluster {
         self.isolated.clear();
     }
 
-    pub(super) fn hang_disk(&mut self, id: u64) {
+    pub(super) fn stall_disk(&mut self, id: u64) {
         if let Some(m) = self.members.get_mut(&id) {
-            m.hung = true;
+            m.is_disk_stalled = true;
         }
     }
 
-    pub(super) fn wake_disk(&mut self, id: u64) {
+    pub(super) fn resume_disk(&mut self, id: u64) {
         if let Some(m) = self.members.get_mut(&id) {
-            m.hung = false;
+            m.is_disk_stalled = false;
             for number in std::mem::take(&mut m.unsynced) {
                 m.replica.on_persisted(number);
             }
@@ -483,7 +485,7 @@ impl Cluster {
         self.run_until_idle();
     }
 
-    pub(super) fn machine(&self, id: u64) -> &StateMachine {
+    pub(super) fn state_machine(&self, id: u64) -> &StateMachine {
         self.members[&id].replica.state_machine()
     }
 
@@ -514,10 +516,10 @@ impl Cluster {
 
 impl Member {
     /// Advances a member until no work is left, and returns its messages.
-    fn turn(&mut self, now_ms: u64) -> Vec<OutgoingMessage> {
-        let mut sends = Vec::new();
+    fn advance(&mut self, now_ms: u64) -> Vec<OutgoingMessage> {
+        let mut messages = Vec::new();
         if self.removed {
-            return sends;
+            return messages;
         }
 
         loop {
@@ -527,30 +529,31 @@ impl Member {
             {
                 Ok(more) => more,
                 Err(ApplyError::Unsupported(reason)) => {
-                    (self.unsupported, self.removed) = (Some(reason), true);
-                    return sends;
+                    self.unsupported = Some(reason);
+                    self.removed = true;
+                    return messages;
                 }
                 Err(error) => panic!("{error}"),
             };
-            sends.append(&mut self.out.messages);
-            self.answers.extend(self.out.responses.drain(..));
+            messages.append(&mut self.out.messages);
+            self.responses.extend(self.out.responses.drain(..));
             self.elections.append(&mut self.out.elections);
             self.knows_removal |= self.out.removed;
             self.removed |= self.knows_removal && self.replica.node().can_stop_after_removal();
             assert!(self.out.divergence.is_none(), "{:?}", self.out.divergence);
 
-            let groups = std::mem::take(&mut self.out.log_batches);
-            let wrote = !groups.is_empty();
-            for group in groups {
-                if self.hung {
-                    self.unsynced.push(group.number);
+            let batches = std::mem::take(&mut self.out.log_batches);
+            let wrote = !batches.is_empty();
+            for batch in batches {
+                if self.is_disk_stalled {
+                    self.unsynced.push(batch.number);
                 } else {
-                    self.replica.on_persisted(group.number);
+                    self.replica.on_persisted(batch.number);
                 }
             }
 
             if !more && !wrote {
-                return sends;
+                return messages;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! An acknowledged renewal holds under every later leader.
+//! Tests that every later leader honors an acknowledged renewal.
 
 use super::cluster::Cluster;
 use crate::replica::ReplicaResponse;
@@ -7,7 +7,7 @@ use crate::types::{LeaseId, MemberId};
 const LEASE: LeaseId = LeaseId(7);
 
 #[test]
-fn a_paused_leader_does_not_renew_a_lease_that_expired_meanwhile() {
+fn deposed_leader_does_not_renew_expired_lease() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let old = cluster.elect();
     cluster.grant(old, LEASE.0, 3);
@@ -15,20 +15,20 @@ fn a_paused_leader_does_not_renew_a_lease_that_expired_meanwhile() {
     cluster.freeze(old);
     cluster.ticks(80);
     let new = cluster.leader().expect("the others elect a leader");
-    assert!(!cluster.machine(new).lessor().contains(LEASE));
+    assert!(!cluster.state_machine(new).lessor().contains(LEASE));
 
     cluster.thaw(old);
     let id = cluster.keep_alive(old, LEASE);
     cluster.ticks(5);
-    let answer = cluster.answer(old, id);
+    let response = cluster.response(old, id);
     assert!(
-        matches!(answer, Some(ReplicaResponse::Renewed(0))),
-        "{answer:?}"
+        matches!(response, Some(ReplicaResponse::Renewed(0))),
+        "{response:?}"
     );
 }
 
 #[test]
-fn a_renewal_during_a_checkpoint_survives_a_leader_change() {
+fn renewal_during_checkpoint_survives_leader_change() {
     // One of the delays puts the renewal between the proposal and the application of the first checkpoint.
     for delay_ticks in (80..135).step_by(5) {
         let mut cluster = Cluster::new(&[1, 2, 3]);
@@ -36,43 +36,43 @@ fn a_renewal_during_a_checkpoint_survives_a_leader_change() {
         cluster.grant(leader, LEASE.0, 20);
         cluster.ticks(delay_ticks);
 
-        (1..=3).for_each(|id| cluster.hang_disk(id));
+        (1..=3).for_each(|id| cluster.stall_disk(id));
         cluster.ticks(6);
         let id = cluster.keep_alive(leader, LEASE);
-        (1..=3).for_each(|id| cluster.wake_disk(id));
+        (1..=3).for_each(|id| cluster.resume_disk(id));
 
-        let answer = cluster.answer(leader, id);
+        let response = cluster.response(leader, id);
         assert!(
-            matches!(answer, Some(ReplicaResponse::Renewed(20))),
-            "{answer:?}"
+            matches!(response, Some(ReplicaResponse::Renewed(20))),
+            "{response:?}"
         );
 
         let successor = cluster.other_than(leader);
         cluster.transfer(leader, MemberId(successor));
         cluster.ticks(199);
-        let is_alive = cluster.machine(successor).lessor().contains(LEASE);
+        let is_alive = cluster.state_machine(successor).lessor().contains(LEASE);
         assert!(is_alive, "renewed after {delay_ticks} ticks");
     }
 }
 
 #[test]
-fn a_pause_does_not_cancel_a_proposed_expiry() {
+fn pause_does_not_cancel_proposed_expiry() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     cluster.grant(leader, LEASE.0, 3);
     cluster.ticks(28);
 
-    (1..=3).for_each(|id| cluster.hang_disk(id));
+    (1..=3).for_each(|id| cluster.stall_disk(id));
     cluster.ticks(8);
     cluster.pause(5000);
     cluster.ticks(1);
 
     let id = cluster.keep_alive(leader, LEASE);
-    (1..=3).for_each(|id| cluster.wake_disk(id));
+    (1..=3).for_each(|id| cluster.resume_disk(id));
 
-    let answer = cluster.answer(leader, id);
+    let response = cluster.response(leader, id);
     assert!(
-        matches!(answer, Some(ReplicaResponse::Renewed(0))),
-        "{answer:?}"
+        matches!(response, Some(ReplicaResponse::Renewed(0))),
+        "{response:?}"
     );
 }

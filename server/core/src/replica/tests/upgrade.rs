@@ -1,9 +1,9 @@
-//! Feature levels, and data of a later version.
+//! Tests of feature levels and of data from a later version.
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
     Command, ForwardedRequest, ForwardedRequests, ProposalId, RaftEntry, RaftMessage, command::Op,
-    forwarded_request::Ask, peer_message::Body,
+    forwarded_request::Request, peer_message::Body,
 };
 use prost::Message as _;
 use prost::encoding::bytes::encode as add_field;
@@ -20,17 +20,17 @@ use crate::types::MemberId;
 const WAIT_TICKS: usize = UPGRADE_WAIT_MS as usize / 100;
 
 fn level(cluster: &Cluster, member: u64) -> u32 {
-    cluster.machine(member).feature_level().level.0
+    cluster.state_machine(member).feature_level().level.0
 }
 
 fn raise(cluster: &mut Cluster, member: u64) -> Option<ReplicaResponse> {
     let request = |id| ReplicaRequest::RaiseFeatureLevel(id, AuthInfo::internal());
-    let id = cluster.ask(member, request);
-    cluster.answer(member, id)
+    let id = cluster.submit(member, request);
+    cluster.response(member, id)
 }
 
 #[test]
-fn a_new_cluster_starts_at_the_highest_common_level() {
+fn new_cluster_starts_at_highest_common_level() {
     let mut cluster = Cluster::at_level(&[1, 2, 3], 3);
     cluster.install_build(2, 2);
     cluster.elect();
@@ -38,7 +38,7 @@ fn a_new_cluster_starts_at_the_highest_common_level() {
 }
 
 #[test]
-fn the_level_rises_after_all_members_have_supported_it_for_the_waiting_period() {
+fn level_rises_after_waiting_period() {
     let mut cluster = Cluster::at_level(&[1, 2, 3], 1);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
@@ -73,55 +73,55 @@ fn the_level_rises_after_all_members_have_supported_it_for_the_waiting_period() 
 }
 
 #[test]
-fn the_level_rises_on_request_only_as_far_as_all_members_support() {
+fn requested_raise_stops_at_common_level() {
     let mut cluster = Cluster::at_level(&[1, 2, 3], 1);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     (1..=3).for_each(|id| cluster.install_build(id, 3));
 
     cluster.disconnect(follower);
-    let answer = raise(&mut cluster, leader);
+    let response = raise(&mut cluster, leader);
     assert!(
-        matches!(answer, Some(ReplicaResponse::Rejected(Error::Unhealthy))),
-        "{answer:?}"
+        matches!(response, Some(ReplicaResponse::Rejected(Error::Unhealthy))),
+        "{response:?}"
     );
 
     cluster.heal();
     cluster.install_build(follower, 2);
-    let answer = raise(&mut cluster, leader);
+    let response = raise(&mut cluster, leader);
     assert!(
-        matches!(answer, Some(ReplicaResponse::Applied(Ok(_)))),
-        "{answer:?}"
+        matches!(response, Some(ReplicaResponse::Applied(Ok(_)))),
+        "{response:?}"
     );
     assert_eq!(level(&cluster, leader), 2);
 }
 
 #[test]
-fn a_request_that_cannot_raise_the_level_proposes_nothing() {
+fn redundant_raise_proposes_nothing() {
     let mut cluster = Cluster::at_level(&[1, 2, 3], 1);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     cluster.install_build(follower, 2);
 
     let before = cluster.replica(leader).applied();
-    let answer = raise(&mut cluster, follower);
+    let response = raise(&mut cluster, follower);
 
     assert!(
-        matches!(answer, Some(ReplicaResponse::Applied(Ok(_)))),
-        "{answer:?}"
+        matches!(response, Some(ReplicaResponse::Applied(Ok(_)))),
+        "{response:?}"
     );
     assert_eq!(cluster.replica(leader).applied(), before);
 }
 
 /// Returns encoded commands of a later version: an unknown operation, and a put with an unknown field.
 fn unknown_commands() -> [Vec<u8>; 2] {
-    let stamp = Some(ProposalId {
+    let proposal_id = Some(ProposalId {
         session: 1,
         sequence: 1,
         floor: 1,
     });
     let head = Command {
-        stamp,
+        proposal_id,
         ..Command::default()
     }
     .encode_to_vec();
@@ -141,7 +141,7 @@ fn unknown_commands() -> [Vec<u8>; 2] {
 }
 
 #[test]
-fn an_entry_with_an_unknown_command_stops_the_member_before_any_of_it_is_applied() {
+fn unknown_command_stops_member_before_apply() {
     for unknown in unknown_commands() {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         let leader = cluster.elect();
@@ -192,7 +192,7 @@ fn an_entry_with_an_unknown_command_stops_the_member_before_any_of_it_is_applied
 }
 
 #[test]
-fn a_leader_neither_strips_nor_proposes_an_unknown_command() {
+fn leader_does_not_propose_unknown_command() {
     for unknown in unknown_commands() {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         let leader = cluster.elect();
@@ -200,13 +200,13 @@ fn a_leader_neither_strips_nor_proposes_an_unknown_command() {
 
         let request = ForwardedRequest {
             sequence: 1,
-            ask: Some(Ask::Propose(unknown.into())),
+            request: Some(Request::Propose(unknown.into())),
             caller: None,
         };
         let forward = Body::Forward(ForwardedRequests {
             session: 1,
             floor: 1,
-            asks: vec![request],
+            requests: vec![request],
         });
         cluster.receive(
             leader,

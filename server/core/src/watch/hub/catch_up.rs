@@ -1,4 +1,4 @@
-//! Watchers that read history: those that start in the past, and those whose clients read too slowly.
+//! Catch-up of unsynced watchers, which read history because they start in the past or their clients read too slowly.
 
 use super::{ControlResponse, WatchHub, WatcherKey};
 use crate::backend::{BackendError, Record};
@@ -10,40 +10,39 @@ use crate::watch::history::HistoryReader;
 /// Maximum number of records per page of history, and of watchers that share a page.
 pub(super) const PAGE_RECORDS: usize = 1000;
 const PAGE_WATCHERS: usize = 512;
-/// Size above which the next page is made shorter, bytes.
+/// Size above which the next page is made shorter, in bytes.
 const PAGE_BYTES: usize = 1 << 20;
-/// Size of the events encoded in one call, bytes. Then other tasks of the thread can run.
+/// Maximum size of the events encoded in one call, in bytes, so that other tasks on the thread can run.
 const ENCODED_BYTES_MAX: usize = 1 << 20;
 
 impl WatchHub {
     /// Sends the next page of history to unsynced watchers. Returns `true` if there is more to do.
-    ///
-    /// # Errors
-    /// Returns an error if the state store cannot be read.
     pub fn sync_watchers(&mut self, history: &dyn HistoryReader) -> Result<bool, BackendError> {
         self.unsynced.extend(self.blocked.take_ready(PAGE_WATCHERS));
         if !mutants::on(Mutant::SilentCompaction) {
             self.cancel_compacted(history.compacted());
         }
 
-        let movable = self.take_movable();
-        let Some((from, _)) = movable.first().copied() else {
+        let runnable = self.take_runnable();
+        let Some((from, _)) = runnable.first().copied() else {
             return Ok(self.has_unsynced());
         };
 
+        // Read only up to the hub's revision, not the store's. Later events arrive through `publish` once the watcher
+        // is synced, so none is delivered twice.
         let to = self.revision;
         if from > to {
-            movable
+            runnable
                 .into_iter()
                 .for_each(|(next, key)| self.advance(key, next));
             return Ok(self.has_unsynced());
         }
 
         let page = history.page(from, to, self.page_records.max(1))?;
-        self.size_pages(&page.records);
+        self.adjust_page_size(&page.records);
         let current = history.current();
         let mut encoded = 0;
-        for (next, key) in movable {
+        for (next, key) in runnable {
             if next <= page.complete_to && encoded < ENCODED_BYTES_MAX {
                 encoded += self.replay(key, next, &page.records, current, history)?;
                 self.advance(key, page.complete_to + 1);
@@ -54,11 +53,11 @@ impl WatchHub {
     }
 
     /// Returns the next watchers that can continue, those furthest behind first. Blocks those of full streams.
-    fn take_movable(&mut self) -> Vec<(i64, WatcherKey)> {
-        let mut movable = Vec::new();
-        let mut stuck = Vec::new();
+    fn take_runnable(&mut self) -> Vec<(i64, WatcherKey)> {
+        let mut runnable = Vec::new();
+        let mut blocked = Vec::new();
         for position in &self.unsynced {
-            if movable.len() == PAGE_WATCHERS {
+            if runnable.len() == PAGE_WATCHERS {
                 break;
             }
             let Some(id) = self.watchers.get(&position.1).map(|w| w.stream) else {
@@ -66,22 +65,22 @@ impl WatchHub {
             };
 
             match self.streams.get(&id) {
-                Some(stream) if stream.has_room(&self.buffer_usage) => movable.push(*position),
-                _ => stuck.push((id, *position)),
+                Some(stream) if stream.has_capacity(&self.buffer_usage) => runnable.push(*position),
+                _ => blocked.push((id, *position)),
             }
         }
 
-        for (stream, position) in stuck {
+        for (stream, position) in blocked {
             self.unsynced.remove(&position);
             self.blocked.add(stream, position);
             self.blocked.mark_full(stream);
         }
 
-        movable
+        runnable
     }
 
     /// Adapts the page length to the size of the records. A thousand of the largest would take gigabytes.
-    fn size_pages(&mut self, records: &[Record]) {
+    fn adjust_page_size(&mut self, records: &[Record]) {
         let bytes: usize = records.iter().map(|r| r.kv.len()).sum();
         if bytes > PAGE_BYTES {
             self.page_records = (self.page_records / 4).max(1);
@@ -141,7 +140,8 @@ impl WatchHub {
         Ok(encoded)
     }
 
-    /// Cancels watchers whose next revision is compacted. In etcd they stay and block progress notifications.
+    /// Cancels watchers whose next revision is compacted. In etcd, they stay registered and block progress
+    /// notifications.
     fn cancel_compacted(&mut self, compacted: i64) {
         let canceled: Vec<_> = self
             .unsynced

@@ -1,4 +1,4 @@
-//! State of the watchers for administrators: who is behind, and by how much. Any of them can be canceled.
+//! Watcher status and lag for administrators, and forced cancellation.
 
 use std::cmp::Reverse;
 
@@ -7,22 +7,21 @@ use bytes::Bytes;
 use super::{ControlResponse, WatchHub, Watcher, WatcherKey};
 use crate::watch::stream::{StreamId, UnreadEvents};
 
-/// Distance of a client from the newest revision.
+/// How far a client is behind the latest revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WatcherLag {
-    /// Number of revisions whose events its client has not read yet, including those without an event for it.
+    /// Number of revisions that the client has not read yet, including those without a matching event.
     pub revisions: u64,
-    /// Size of the responses that wait for the client, bytes. Events that are still to be read from history are not
-    /// included.
+    /// Size of the buffered responses, in bytes. Excludes events that have yet to be read from history.
     pub bytes: u64,
 }
 
 /// State of a watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatcherStatus {
-    /// Id of the watcher.
+    /// ID of the watcher.
     pub key: WatcherKey,
-    /// Stream that it belongs to.
+    /// Stream that the watcher belongs to.
     pub stream: StreamId,
     /// Start of the watched interval.
     pub first_key: Bytes,
@@ -30,26 +29,26 @@ pub struct WatcherStatus {
     pub range_end: Bytes,
     /// First main revision that the watcher receives.
     pub first_revision: i64,
-    /// Time of its creation on the clock of `set_now_ms`.
+    /// Creation time on the clock of `set_now_ms`.
     pub created_ms: u64,
     /// Number of events queued for its client so far.
     pub events: u64,
-    /// Distance of its client from the newest revision.
+    /// How far the client is behind the latest revision.
     pub lag: WatcherLag,
-    /// True if the client has not read what was there at the last but one `tick_lag`.
+    /// True if the client has not read the revision marked by the second-to-last `tick_lag`.
     pub is_late: bool,
 }
 
 /// State of a stream with watchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamStatus {
-    /// Id of the stream.
+    /// ID of the stream.
     pub id: StreamId,
-    /// Number of its watchers.
+    /// Number of watchers on the stream.
     pub watchers: u64,
     /// Number of watchers that are late.
     pub late: u64,
-    /// Lag of the watcher that is furthest behind, with the size of all responses that wait for the client.
+    /// Lag of the watcher that is furthest behind, with the size of all buffered responses.
     pub lag: WatcherLag,
 }
 
@@ -63,11 +62,11 @@ pub struct HubStatus {
 }
 
 impl WatchHub {
-    /// Marks the current revision. To be called at a fixed interval: a watcher counts as late if its client has not
-    /// read what was there at the call before the last one, so that events on their way make nobody late.
+    /// Marks the current revision. Call at a fixed interval. A watcher is late if its client has not read the revision
+    /// marked by the second-to-last call, so events that are merely in flight never make it late.
     pub fn tick_lag(&mut self) {
-        let [newest, _] = self.lag_marks;
-        self.lag_marks = [self.revision, newest];
+        let [previous, _] = self.lag_marks;
+        self.lag_marks = [self.revision, previous];
     }
 
     /// Returns the state of all streams, and of the `limit` watchers that are furthest behind.
@@ -156,16 +155,16 @@ impl WatchHub {
     }
 
     fn lag(&self, w: &Watcher, unread: Option<&UnreadEvents>) -> WatcherLag {
-        let newest = self.revision + 1;
-        let queued = if w.synced { newest } else { w.next_revision };
+        let end = self.revision + 1;
+        let queued = if w.synced { end } else { w.next_revision };
         let next = unread.map_or(queued, |unread| unread.first.min(queued));
         WatcherLag {
-            revisions: u64::try_from(newest - next).unwrap_or_default(),
+            revisions: u64::try_from(end - next).unwrap_or_default(),
             bytes: unread.map_or(0, |unread| unread.bytes),
         }
     }
 
-    /// Returns `true` if the client has not read the revision of the last but one `tick_lag`.
+    /// Returns `true` if the client has not read the revision marked by the second-to-last `tick_lag`.
     fn is_late(&self, lag: WatcherLag) -> bool {
         let [_, mark] = self.lag_marks;
         lag.revisions > u64::try_from(self.revision - mark).unwrap_or_default()

@@ -8,64 +8,68 @@ use super::{Cluster, DAY, NOW, ack, bytes, certificate, deny, renewed};
 use crate::ca::{CaError, RotationStage, SEEN_CERTIFICATES_MAX};
 
 #[test]
-fn a_rotation_waits_for_every_certificate_of_a_user() {
+fn waits_for_all_certificates_of_user() {
     let mut cluster = Cluster::ready(&[1, 2, 3]);
     cluster.ack_all(1);
     for serial in [1, 2, 3] {
-        cluster.does(certificate(serial, "apiserver", 1));
+        cluster.must_apply(certificate(serial, "apiserver", 1));
     }
 
-    cluster.begin(30 * DAY).expect("begun");
+    cluster.start_rotation(30 * DAY).expect("rotation started");
     cluster.ack_all(1);
-    cluster.issue_from(2).expect("all trust it");
+    cluster
+        .issue_from(2)
+        .expect("all members trust the new root");
     cluster.ack_all(2);
 
     // A new certificate with the same name does not replace another.
-    cluster.does(certificate(7, "apiserver", 2));
+    cluster.must_apply(certificate(7, "apiserver", 2));
     for (serial, old) in [(4, 1), (5, 2), (6, 2)] {
-        cluster.does(renewed(serial, old, "apiserver"));
+        cluster.must_apply(renewed(serial, old, "apiserver"));
         let progress = cluster.ca.rotation_progress(&cluster.members, cluster.now);
         assert_eq!(progress.old_users, ["apiserver"]);
     }
 
-    cluster.does(renewed(8, 3, "apiserver"));
+    cluster.must_apply(renewed(8, 3, "apiserver"));
     cluster.now += 3 * DAY;
     assert_eq!(cluster.stage(), RotationStage::RemoveOldRoot);
 }
 
 #[test]
-fn a_certificate_that_is_shown_on_is_waited_for_to_the_end_of_the_grace_period() {
+fn waits_for_presented_certificate_until_grace_period_ends() {
     let mut cluster = Cluster::ready(&[1]);
     cluster.ack_all(1);
-    cluster.does(certificate(1, "ann", 1));
-    let seen = |of: u8| {
-        let serials = vec![bytes(of, 16)];
+    cluster.must_apply(certificate(1, "ann", 1));
+    let seen = |byte: u8| {
+        let serials = vec![bytes(byte, 16)];
         Op::Seen(CertificatesSeen { serials })
     };
     assert_eq!(cluster.apply(seen(1)), Err(CaError::NoRotation));
 
-    cluster.begin(30 * DAY).expect("begun");
+    cluster.start_rotation(30 * DAY).expect("rotation started");
     cluster.ack_all(1);
-    cluster.issue_from(2).expect("all trust it");
+    cluster
+        .issue_from(2)
+        .expect("all members trust the new root");
     cluster.ack_all(2);
 
-    let waited = |cluster: &Cluster| {
+    let stage_and_deadlines = |cluster: &Cluster| {
         let progress = cluster.ca.rotation_progress(&cluster.members, cluster.now);
         let until = progress.old_certificates.iter().map(|old| old.until_unix_s);
         (progress.stage(), until.collect::<Vec<_>>())
     };
     assert_eq!(
-        waited(&cluster),
+        stage_and_deadlines(&cluster),
         (RotationStage::ClientGracePeriod, vec![0])
     );
 
-    cluster.does(renewed(2, 1, "ann"));
+    cluster.must_apply(renewed(2, 1, "ann"));
     assert_eq!(
-        waited(&cluster),
+        stage_and_deadlines(&cluster),
         (RotationStage::ClientGracePeriod, vec![NOW + 3 * DAY])
     );
 
-    // The response was lost, or a copy is in use on another machine.
+    // The response was lost, or a copy is in use on another host.
     for day in (2..30).step_by(2) {
         cluster.now = NOW + day * DAY;
         assert_eq!(
@@ -74,11 +78,11 @@ fn a_certificate_that_is_shown_on_is_waited_for_to_the_end_of_the_grace_period()
             "day {day}"
         );
 
-        cluster.does(seen(1));
+        cluster.must_apply(seen(1));
         // Other certificates are not recorded, as they do not delay the rotation.
-        cluster.does(seen(2));
-        cluster.does(seen(9));
-        assert_eq!(waited(&cluster).1, [cluster.now + 3 * DAY]);
+        cluster.must_apply(seen(2));
+        cluster.must_apply(seen(9));
+        assert_eq!(stage_and_deadlines(&cluster).1, [cluster.now + 3 * DAY]);
         assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
         assert_eq!(cluster.restored(), cluster.ca);
     }
@@ -87,33 +91,38 @@ fn a_certificate_that_is_shown_on_is_waited_for_to_the_end_of_the_grace_period()
     assert_eq!(
         cluster.stage(),
         RotationStage::RemoveOldRoot,
-        "no longer than was promised"
+        "the grace period is an upper bound"
     );
 
     let many = vec![bytes(1, 16); SEEN_CERTIFICATES_MAX + 1];
     let many = cluster.apply(Op::Seen(CertificatesSeen { serials: many }));
     assert_eq!(many, Err(CaError::Malformed));
 
-    cluster.does(Op::Deny(deny(Subject::Serial(bytes(1, 16)))));
-    assert_eq!(waited(&cluster), (RotationStage::RemoveOldRoot, vec![]));
+    cluster.must_apply(Op::Deny(deny(Subject::Serial(bytes(1, 16)))));
+    assert_eq!(
+        stage_and_deadlines(&cluster),
+        (RotationStage::RemoveOldRoot, vec![])
+    );
 }
 
 #[test]
-fn one_that_was_replaced_before_the_root_changed_is_watched_before_it_is_given_up() {
+fn waits_for_certificate_replaced_before_rotation() {
     let mut cluster = Cluster::ready(&[1]);
     cluster.ack_all(1);
-    cluster.does(certificate(1, "ann", 1));
+    cluster.must_apply(certificate(1, "ann", 1));
     let Op::Issued(next) = renewed(2, 1, "ann") else {
-        panic!("a certificate");
+        panic!("expected Op::Issued");
     };
 
-    cluster.does(Op::Issued(CertificateEntry { root: 1, ..next }));
+    cluster.must_apply(Op::Issued(CertificateEntry { root: 1, ..next }));
     cluster.now += 40 * DAY;
-    cluster.begin(10 * DAY).expect("begun");
+    cluster.start_rotation(10 * DAY).expect("rotation started");
     cluster.ack_all(1);
-    cluster.issue_from(2).expect("all trust it");
+    cluster
+        .issue_from(2)
+        .expect("all members trust the new root");
     cluster.ack_all(2);
-    cluster.does(renewed(3, 2, "ann"));
+    cluster.must_apply(renewed(3, 2, "ann"));
 
     let progress = cluster.ca.rotation_progress(&cluster.members, cluster.now);
     assert_eq!(progress.old_certificates.len(), 2);
@@ -122,73 +131,73 @@ fn one_that_was_replaced_before_the_root_changed_is_watched_before_it_is_given_u
 }
 
 #[test]
-fn to_go_on_without_members_and_to_end_the_grace_period_are_two_decisions() {
+fn skipping_members_does_not_end_grace_period() {
     let mut cluster = Cluster::ready(&[1, 2]);
     cluster.ack_all(1);
-    cluster.does(certificate(1, "ann", 1));
-    cluster.begin(30 * DAY).expect("begun");
+    cluster.must_apply(certificate(1, "ann", 1));
+    cluster.start_rotation(30 * DAY).expect("rotation started");
 
     let bundle = cluster.ca.bundle_version();
-    cluster.does(ack(1, bundle, 1));
+    cluster.must_apply(ack(1, bundle, 1));
     let force = |cluster: &Cluster| RotationForce {
         after: cluster.ca.version(),
         ..RotationForce::default()
     };
-    let wish = RotationForce {
+    let skip_unreachable = RotationForce {
         without_unreached: true,
         ..force(&cluster)
     };
-    cluster.does(Op::RotationForce(wish));
+    cluster.must_apply(Op::RotationForce(skip_unreachable));
 
-    let rotation = |cluster: &Cluster| cluster.ca.rotation().expect("goes on").clone();
+    let rotation = |cluster: &Cluster| cluster.ca.rotation().expect("rotation in progress").clone();
     assert!(rotation(&cluster).without_unreached);
     assert_eq!(
         cluster.stage(),
         RotationStage::DistributeRoot,
-        "the leader has not said which"
+        "the leader has not listed the unreachable members yet"
     );
 
-    let named = RotationForce {
+    let skip_member = RotationForce {
         without_members: vec![2],
         unreached_named: true,
         ..force(&cluster)
     };
-    cluster.does(Op::RotationForce(named));
+    cluster.must_apply(Op::RotationForce(skip_member));
     assert!(!rotation(&cluster).without_unreached);
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
 
     cluster.issue_from(2).expect("allowed");
-    cluster.does(ack(1, bundle, 2));
+    cluster.must_apply(ack(1, bundle, 2));
     assert_eq!(
         cluster.stage(),
         RotationStage::ClientGracePeriod,
-        "clients have their time"
+        "the grace period still applies"
     );
 
     let end = RotationForce {
         end_grace: true,
         ..force(&cluster)
     };
-    cluster.does(Op::RotationForce(end));
+    cluster.must_apply(Op::RotationForce(end));
     assert_eq!(cluster.stage(), RotationStage::RemoveOldRoot);
 }
 
 #[test]
-fn a_rotation_goes_through_its_stages_and_skips_none() {
+fn passes_through_all_stages() {
     let mut cluster = Cluster::ready(&[1, 2, 3]);
     cluster.ack_all(1);
-    cluster.does(certificate(1, "ann", 1));
-    assert_eq!(cluster.begin(30 * DAY).map(drop), Ok(()));
-    assert_eq!(cluster.begin(0), Err(CaError::RotationInProgress));
+    cluster.must_apply(certificate(1, "ann", 1));
+    assert_eq!(cluster.start_rotation(30 * DAY).map(drop), Ok(()));
+    assert_eq!(cluster.start_rotation(0), Err(CaError::RotationInProgress));
     assert_eq!(cluster.ca.roots.len(), 2, "both are trusted");
     assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
     assert_eq!(cluster.issue_from(2), Err(CaError::RotationNotReady));
 
     // The old root can still sign until then.
-    cluster.issue_from(1).expect("of the old root");
+    cluster.issue_from(1).expect("old root can sign");
     let bundle = cluster.ca.bundle_version();
     for id in [1, 2] {
-        cluster.does(ack(id, bundle, 1));
+        cluster.must_apply(ack(id, bundle, 1));
         assert_eq!(cluster.stage(), RotationStage::DistributeRoot);
     }
 
@@ -198,16 +207,18 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
         .waiting_members;
     assert_eq!(waiting, [3]);
 
-    cluster.does(ack(3, bundle, 1));
+    cluster.must_apply(ack(3, bundle, 1));
     assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
 
-    cluster.issue_from(2).expect("all trust it");
+    cluster
+        .issue_from(2)
+        .expect("all members trust the new root");
     assert_eq!(cluster.stage(), RotationStage::ReissueMembers);
     assert_eq!(
         cluster.issue_from(1),
         Err(CaError::RotationNotReady),
-        "never back"
+        "the issuer never returns to the old root"
     );
 
     cluster.ack_all(2);
@@ -218,7 +229,7 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
     assert_eq!(cluster.drop_old(), Err(CaError::RotationNotReady));
 
     // Ann receives a certificate of the new root.
-    cluster.does(renewed(2, 1, "ann"));
+    cluster.must_apply(renewed(2, 1, "ann"));
     let progress = cluster.ca.rotation_progress(&cluster.members, NOW);
     assert_eq!(
         (progress.stage(), progress.old_users.len()),
@@ -232,7 +243,7 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
 
     cluster.now += 1;
     assert_eq!(cluster.stage(), RotationStage::RemoveOldRoot);
-    cluster.drop_old().expect("nothing needs it");
+    cluster.drop_old().expect("old root is unused");
     assert_eq!(cluster.stage(), RotationStage::None);
     assert_eq!(
         cluster.ca.roots.values().map(|r| r.id).collect::<Vec<_>>(),
@@ -242,16 +253,16 @@ fn a_rotation_goes_through_its_stages_and_skips_none() {
 }
 
 #[test]
-fn the_grace_period_ends_by_itself_or_by_force() {
+fn grace_period_ends_by_timeout_or_force() {
     for force in [false, true] {
         let mut cluster = Cluster::ready(&[1, 2]);
-        cluster.does(certificate(1, "ann", 1));
-        cluster.begin(DAY).expect("allowed");
+        cluster.must_apply(certificate(1, "ann", 1));
+        cluster.start_rotation(DAY).expect("allowed");
         let bundle = cluster.ca.bundle_version();
-        cluster.does(ack(1, bundle, 1));
+        cluster.must_apply(ack(1, bundle, 1));
 
         if !force {
-            cluster.does(ack(2, bundle, 1));
+            cluster.must_apply(ack(2, bundle, 1));
         } else {
             let force = RotationForce {
                 after: cluster.ca.version(),
@@ -259,20 +270,20 @@ fn the_grace_period_ends_by_itself_or_by_force() {
                 end_grace: true,
                 ..RotationForce::default()
             };
-            cluster.does(Op::RotationForce(force));
+            cluster.must_apply(Op::RotationForce(force));
         }
 
         assert_eq!(cluster.stage(), RotationStage::SwitchIssuer);
         cluster.issue_from(2).expect("allowed");
-        cluster.does(ack(1, bundle, 2));
+        cluster.must_apply(ack(1, bundle, 2));
         if !force {
             assert_eq!(cluster.stage(), RotationStage::ReissueMembers);
-            cluster.does(ack(2, bundle, 2));
+            cluster.must_apply(ack(2, bundle, 2));
             assert_eq!(cluster.stage(), RotationStage::ClientGracePeriod);
             cluster.now += DAY;
         }
 
         assert_eq!(cluster.stage(), RotationStage::RemoveOldRoot);
-        cluster.drop_old().expect("over");
+        cluster.drop_old().expect("grace period ended");
     }
 }

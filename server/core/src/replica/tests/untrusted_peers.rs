@@ -1,4 +1,4 @@
-//! Messages of a peer that can connect but is no member, or does not keep to the protocol.
+//! Tests with peers that can connect but are not members or violate the protocol.
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
@@ -23,7 +23,7 @@ fn forwarded_put(sequence: u64) -> Body {
     let command = Command {
         request_id: 77,
         op: Some(Op::Put(put)),
-        stamp: Some(ProposalId {
+        proposal_id: Some(ProposalId {
             session: 1,
             sequence,
             floor: 1,
@@ -34,9 +34,9 @@ fn forwarded_put(sequence: u64) -> Body {
     Body::Forward(ForwardedRequests {
         session: 1,
         floor: 1,
-        asks: vec![ForwardedRequest {
+        requests: vec![ForwardedRequest {
             sequence,
-            ask: Some(forwarded_request::Ask::Propose(
+            request: Some(forwarded_request::Request::Propose(
                 command.encode_to_vec().into(),
             )),
             ..ForwardedRequest::default()
@@ -45,21 +45,25 @@ fn forwarded_put(sequence: u64) -> Body {
 }
 
 #[test]
-fn requests_of_non_members_are_ignored() {
+fn ignores_requests_from_non_members() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
 
-    // Long enough connected that a member can be removed.
+    // Wait until the connections are stable enough to remove a member.
     cluster.ticks(60);
     let before = cluster.revision(leader);
     cluster.receive(leader, MemberId(99), message(forwarded_put(1)));
     cluster.ticks(5);
-    assert_eq!(cluster.revision(leader), before, "nobody knows 99");
+    assert_eq!(cluster.revision(leader), before, "99 is not a member");
 
     let other = MemberId(cluster.other_than(leader));
     cluster.receive(leader, other, message(forwarded_put(2)));
     cluster.ticks(5);
-    assert_eq!(cluster.revision(leader), before + 1, "a member may");
+    assert_eq!(
+        cluster.revision(leader),
+        before + 1,
+        "a member's request is applied"
+    );
 
     let removal = MemberOp {
         op: Some(member_op::Op::Remove(other.0)),
@@ -77,12 +81,16 @@ fn requests_of_non_members_are_ignored() {
     let before = cluster.revision(leader);
     cluster.receive(leader, other, message(forwarded_put(3)));
     cluster.ticks(5);
-    assert_eq!(cluster.revision(leader), before, "it was removed");
+    assert_eq!(
+        cluster.revision(leader),
+        before,
+        "a removed member's request is ignored"
+    );
 }
 
-/// A follower would pass these on to the leader, and raft panics if they have a term then.
+/// A follower would forward these to the leader, and Raft panics when it forwards a message that has a term.
 #[test]
-fn requests_for_the_leader_with_a_term_are_rejected() {
+fn rejects_forwardable_message_with_term() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
@@ -109,14 +117,14 @@ fn requests_for_the_leader_with_a_term_are_rejected() {
 }
 
 #[test]
-fn a_snapshot_is_installed_only_if_it_is_newer_and_supported() {
+fn rejects_stale_or_unsupported_snapshot() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     cluster.put(leader, "k", "1");
     cluster.put(leader, "k", "2");
 
-    let level = cluster.machine(follower).feature_level().level.0;
+    let level = cluster.state_machine(follower).feature_level().level.0;
     let mut offer = |revision, level| {
         let feature_level = FeatureLevel(level);
         let offered = cluster.offer_snapshot(
