@@ -85,7 +85,8 @@ impl Member {
         let auth = machine.auth().clone();
         let boot = boot_of(random()?);
         let replica = replica_options(&options, opened.identity.member_id)?;
-        let replica = Replica::new(replica, opened.start, machine).map_err(StartError::Recovery)?;
+        let replica = Replica::new(replica, opened.start, machine)
+            .map_err(|error| StartError::Recovery(error.to_string()))?;
         let published = published(&opened.restored);
         let recycler = opened.log.recycler();
         let metrics = MemberMetrics::new(&peers.registry());

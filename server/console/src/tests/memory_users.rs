@@ -53,7 +53,7 @@ impl InMemoryUsers {
     pub(super) fn link(&self, code: &str, first_run: bool) -> Result<(), ConsoleError> {
         self.run(Op::LinkCreate(SetupLinkCreate {
             code: digest(code.as_bytes()),
-            life_ms: 15 * 60 * 1000,
+            lifetime_ms: 15 * 60 * 1000,
             first_run,
             user: ROOT_USER.into(),
             ..Default::default()

@@ -50,7 +50,7 @@ impl CaService for RecordingCaService {
                 id: "id".to_owned(),
                 ..TokenCreateResponse::default()
             })),
-            CaChange::Unrevoke(_) => Err(StoreError::Invalid("there is no such denial".to_owned())),
+            CaChange::Unrevoke(_) => Err(StoreError::Invalid("revocation not found".to_owned())),
             _ => Ok(None),
         };
         self.0.lock().expect("no panic under it").push((by, change));
@@ -118,7 +118,7 @@ async fn an_administrator_moves_the_authority_and_each_move_is_an_event() {
         ("join token made", "ok"),
         ("join token revoked", "ok"),
         ("certificate revoked", "ok"),
-        ("revocation taken back", "there is no such denial"),
+        ("revocation taken back", "revocation not found"),
         ("change of the root begun", "ok"),
         ("change of the root forced on", "ok"),
     ] {

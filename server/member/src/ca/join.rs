@@ -359,7 +359,7 @@ async fn exchange(
         .map_err(|error| JoinError::RetryLater(format!("{address}: {error}")))?;
     match response.result {
         Some(JoinResult::Granted(accepted)) => Ok(accepted),
-        Some(JoinResult::Refused(failure)) => Err(failure.into()),
+        Some(JoinResult::Rejected(failure)) => Err(failure.into()),
         None => Err(JoinError::InvalidResponse("empty response".into())),
     }
 }

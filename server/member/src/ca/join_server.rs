@@ -112,7 +112,7 @@ pub(super) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
                 event("join token used a second time", "refused", detail)
             });
             let reason = reason.into();
-            (JoinResult::Refused(JoinFailure { reason, text }), event)
+            (JoinResult::Rejected(JoinFailure { reason, text }), event)
         }
     };
     join_request.respond(result);
@@ -142,7 +142,7 @@ async fn handle_renewal(handle: &MemberHandle, join_request: IncomingJoin) {
                 tracing::warn!(%remote, reason = text, "rejected a certificate renewal");
             }
 
-            join_request.respond(JoinResult::Refused(JoinFailure { reason, text }));
+            join_request.respond(JoinResult::Rejected(JoinFailure { reason, text }));
         }
     }
 }

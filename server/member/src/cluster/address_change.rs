@@ -163,7 +163,7 @@ impl MemberHandle {
         urls: Vec<String>,
     ) -> Result<(), RelocateError> {
         let request = PeerRequest {
-            ask: Some(peer_request::Ask::Status(PeerStatusRequest::default())),
+            request: Some(peer_request::Request::Status(PeerStatusRequest::default())),
         };
         let reason = match self
             .shared
@@ -171,7 +171,7 @@ impl MemberHandle {
             .request(&urls, request, PROBE_TIMEOUT)
             .await
         {
-            Ok(Ok(peer_response::Told::Status(status))) if status.member_id == id.0 => {
+            Ok(Ok(peer_response::Response::Status(status))) if status.member_id == id.0 => {
                 return Ok(());
             }
             Ok(Ok(_)) => "the address belongs to another member".to_owned(),

@@ -15,7 +15,8 @@ use kvorum_core::membership::peer_urls;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    PeerMembersRequest, PeerMembersResponse, PeerRequest, peer_request::Ask, peer_response::Told,
+    PeerMembersRequest, PeerMembersResponse, PeerRequest, peer_request::Request as RequestBody,
+    peer_response::Response as ResponseBody,
 };
 use kvorum_storage::{MemberOrigin, StoredIdentity, StoredMember};
 
@@ -52,7 +53,7 @@ pub(crate) trait RemoteMembers {
 impl RemoteMembers for Peers {
     fn members(&self, urls: &[Vec<String>], timeout: Duration) -> Vec<PeerMembersResponse> {
         let request = || PeerRequest {
-            ask: Some(Ask::Members(PeerMembersRequest {})),
+            request: Some(RequestBody::Members(PeerMembersRequest {})),
         };
         let send = |urls: &Vec<String>| self.request(urls, request(), timeout);
         let pending: Vec<_> = urls.iter().map(send).collect();
@@ -60,7 +61,7 @@ impl RemoteMembers for Peers {
         pending
             .into_iter()
             .filter_map(|receiver| match receiver.blocking_recv() {
-                Ok(Ok(Told::Members(response))) => Some(response),
+                Ok(Ok(ResponseBody::Members(response))) => Some(response),
                 _ => None,
             })
             .collect()

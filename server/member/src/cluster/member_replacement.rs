@@ -5,7 +5,8 @@ use std::sync::{Arc, OnceLock};
 use kvorum_core::MemberId;
 use kvorum_core::auth::AuthInfo;
 use kvorum_proto::kvorumpb::{
-    PeerRedirect, PeerReplaceRequest, PeerReplaceResponse, peer_request::Ask, peer_response::Told,
+    PeerRedirect, PeerReplaceRequest, PeerReplaceResponse, peer_request::Request as RequestBody,
+    peer_response::Response as ResponseBody,
 };
 
 use crate::cluster::membership::{MembershipError, Replacement};
@@ -63,20 +64,25 @@ pub(crate) fn handle_request(
     replacements: &ReplacementHandle,
     incoming: IncomingRequest,
 ) {
-    let (Some(Ask::Replace(request)), Some(handle)) =
-        (incoming.request.ask.clone(), replacements.handle(shared))
-    else {
-        return incoming.respond(Told::Refused("the member cannot handle the request".into()));
+    let (Some(RequestBody::Replace(request)), Some(handle)) = (
+        incoming.request.request.clone(),
+        replacements.handle(shared),
+    ) else {
+        return incoming.respond(ResponseBody::Rejected(
+            "the member cannot handle the request".into(),
+        ));
     };
 
     // The sender may already have been removed, if this is a retry.
     if incoming.from != Some(MemberId(request.old_member)) {
-        return incoming.respond(Told::Refused("a member can only replace itself".into()));
+        return incoming.respond(ResponseBody::Rejected(
+            "a member can only replace itself".into(),
+        ));
     }
 
     tokio::spawn(async move {
         let result = replace(&handle, &request, incoming.certified).await;
-        incoming.respond(result.unwrap_or_else(|error| Told::Refused(error.to_string())));
+        incoming.respond(result.unwrap_or_else(|error| ResponseBody::Rejected(error.to_string())));
     });
 }
 
@@ -84,7 +90,7 @@ async fn replace(
     handle: &MemberHandle,
     request: &PeerReplaceRequest,
     is_certified: bool,
-) -> Result<Told, ReplaceError> {
+) -> Result<ResponseBody, ReplaceError> {
     // Certificates are issued only to peers that are authenticated by one.
     let needs_certificate = is_certified && !request.csr_der.is_empty();
 
@@ -114,7 +120,7 @@ async fn replace(
         Ok(added) => added,
         // The peer retries.
         Err(MembershipError::Rejected(error)) if error.is_temporary() => {
-            return Ok(Told::Redirect(PeerRedirect::default()));
+            return Ok(ResponseBody::Redirect(PeerRedirect::default()));
         }
         Err(error) => return Err(error.into()),
     };
@@ -130,7 +136,7 @@ async fn replace(
             .await?;
     }
 
-    Ok(Told::Replace(PeerReplaceResponse {
+    Ok(ResponseBody::Replace(PeerReplaceResponse {
         cluster_id: handle.identity().cluster_id.0,
         member: Some(added.member),
         members: added.members,

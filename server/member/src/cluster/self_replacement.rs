@@ -15,7 +15,7 @@ use kvorum_core::membership::peer_urls;
 use kvorum_core::{ClusterId, Error, MemberId};
 use kvorum_proto::kvorumpb::{
     PeerMembersRequest, PeerMembersResponse, PeerReplaceRequest, PeerReplaceResponse, PeerRequest,
-    peer_request::Ask, peer_response::Told,
+    peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
 };
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StorageError, StoredIdentity};
 
@@ -210,7 +210,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         .then(|| ReplacementCert::generate(&dir))
         .transpose()?;
     let csr_der = certificate.as_ref().map(|new| new.csr_der.clone());
-    let request = Ask::Replace(PeerReplaceRequest {
+    let request = RequestBody::Replace(PeerReplaceRequest {
         old_member: old.0,
         name: options.name.clone(),
         peer_urls: options.peer_urls.clone(),
@@ -222,7 +222,9 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         &urls,
         cluster_id,
         old,
-        &PeerRequest { ask: Some(request) },
+        &PeerRequest {
+            request: Some(request),
+        },
     )?;
     let member_id = MemberId(response.member.map_or(0, |member| member.id));
     data_dir.replace_identity(StoredIdentity {
@@ -335,7 +337,7 @@ fn request_until_accepted<T>(
     peers: &Peers,
     urls: &[String],
     request: &PeerRequest,
-    mut parse: impl FnMut(Told) -> Result<T, ResponseError>,
+    mut parse: impl FnMut(ResponseBody) -> Result<T, ResponseError>,
 ) -> Result<T, StartError> {
     let removed = Error::MemberNotFound.to_string();
     let mut last_logged = String::new();
@@ -372,10 +374,10 @@ fn find_previous_member(
 ) -> Result<(ClusterId, MemberId), StartError> {
     let own = peer_urls(&options.peer_urls).unwrap_or_default();
     let request = PeerRequest {
-        ask: Some(Ask::Members(PeerMembersRequest::default())),
+        request: Some(RequestBody::Members(PeerMembersRequest::default())),
     };
     request_until_accepted(peers, urls, &request, |response| match response {
-        Told::Members(PeerMembersResponse {
+        ResponseBody::Members(PeerMembersResponse {
             cluster_id,
             members,
             ..
@@ -408,10 +410,10 @@ fn request_replacement(
     let lacks_certificate =
         |response: &PeerReplaceResponse| peers.has_own_tls() && response.chain_der.is_empty();
     request_until_accepted(peers, urls, request, |response| match response {
-        Told::Replace(response) if lacks_certificate(&response) => {
+        ResponseBody::Replace(response) if lacks_certificate(&response) => {
             Err(ResponseError::NoCertificate)
         }
-        Told::Replace(response) if response.member.is_some() => Ok(response),
+        ResponseBody::Replace(response) if response.member.is_some() => Ok(response),
         _ => Err(ResponseError::Unexpected),
     })
 }

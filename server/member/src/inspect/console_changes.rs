@@ -97,7 +97,7 @@ impl MemberHandle {
         let code = code_text(&random::<CODE_BYTES>()?);
         let create = SetupLinkCreate {
             code: digest(code.as_bytes()),
-            life_ms: LINK_LIFE_MS,
+            lifetime_ms: LINK_LIFE_MS,
             first_run,
             user: user.to_owned(),
             by: by.to_owned(),

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_core::MemberId;
 use kvorum_proto::kvorumpb::{
-    PeerConsoleRequest, PeerRequest, peer_request::Ask, peer_response::Told,
+    PeerConsoleRequest, PeerRequest, peer_request::Request as RequestBody,
+    peer_response::Response as ResponseBody,
 };
 use tokio::sync::mpsc;
 
@@ -33,7 +34,9 @@ pub(crate) fn receive(
             // A full queue refuses the question, as dropping it does.
             let _refused = queries.try_send(ConsoleQuery::new(query, ask));
         }
-        _ => ask.respond(Told::Refused("this member has no console to ask".into())),
+        _ => ask.respond(ResponseBody::Rejected(
+            "this member has no console to ask".into(),
+        )),
     }
 }
 
@@ -62,13 +65,13 @@ impl MemberHandle {
         let urls =
             urls.ok_or_else(|| PeerRequestError::Rejected("there is no such member".into()))?;
         let request = PeerRequest {
-            ask: Some(Ask::Console(PeerConsoleRequest {
+            request: Some(RequestBody::Console(PeerConsoleRequest {
                 query: query.into(),
             })),
         };
         let answer = self.shared.peers.request(&urls, request, timeout).await;
         match answer.unwrap_or(Err(PeerRequestError::Stopping))? {
-            Told::Console(response) => Ok(response.body),
+            ResponseBody::Console(response) => Ok(response.body),
             _ => Err(PeerRequestError::Rejected(
                 "the answer is no console's".into(),
             )),

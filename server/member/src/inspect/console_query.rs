@@ -1,7 +1,7 @@
 //! Question from one member's console to another's.
 
 use bytes::Bytes;
-use kvorum_proto::kvorumpb::{PeerConsoleResponse, peer_response::Told};
+use kvorum_proto::kvorumpb::{PeerConsoleResponse, peer_response::Response as ResponseBody};
 
 use crate::peer::IncomingRequest;
 
@@ -20,7 +20,8 @@ impl ConsoleQuery {
 
     /// Sends the answer.
     pub fn answer(self, body: Vec<u8>) {
-        self.ask
-            .respond(Told::Console(PeerConsoleResponse { body: body.into() }));
+        self.ask.respond(ResponseBody::Console(PeerConsoleResponse {
+            body: body.into(),
+        }));
     }
 }

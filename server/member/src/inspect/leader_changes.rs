@@ -38,7 +38,7 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
             },
             ElectionCause::Stopped => LeaderChangeCause::Stopped,
             ElectionCause::SlowDisk => LeaderChangeCause::SlowDisk,
-            ElectionCause::Damaged => LeaderChangeCause::Damaged,
+            ElectionCause::Corrupt => LeaderChangeCause::Damaged,
             ElectionCause::Requested => LeaderChangeCause::Requested {
                 by: report.requested_by,
             },

@@ -84,7 +84,7 @@ fn describe(report: lease::LeaseReport) -> LeaseReport {
         late: report.late as u64,
         keys: report.keys as u64,
         leases: report.leases.into_iter().map(summary).collect(),
-        is_cut: report.is_cut,
+        is_cut: report.is_truncated,
         silent_members: Vec::new(),
     }
 }

@@ -361,7 +361,7 @@ impl MemberHandle {
         let command = Command {
             request_id: 0,
             op: Some(op),
-            stamp: None,
+            proposal_id: None,
             // Included even while authentication is disabled, because it may be enabled before this command is applied.
             caller: caller.to_wire(),
         };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_console_api::CommitStages;
 use kvorum_core::raft_log::LogBatch;
-use kvorum_proto::kvorumpb::forwarded_request::Ask;
+use kvorum_proto::kvorumpb::forwarded_request::Request;
 use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::{ForwardedRequest, PeerMessage};
 
@@ -104,9 +104,10 @@ impl CommitTimeline {
 
     /// Records proposals forwarded by a follower, if the message has any. Forwarding time is not counted.
     pub(crate) fn received(&mut self, message: &PeerMessage) {
-        let is_proposal = |request: &ForwardedRequest| matches!(request.ask, Some(Ask::Propose(_)));
+        let is_proposal =
+            |request: &ForwardedRequest| matches!(request.request, Some(Request::Propose(_)));
         if let Some(Body::Forward(forward)) = &message.body
-            && forward.asks.iter().any(is_proposal)
+            && forward.requests.iter().any(is_proposal)
         {
             self.requested(Instant::now());
         }
@@ -204,13 +205,13 @@ mod tests {
 
     #[test]
     fn only_forwarded_proposals_start_timer() {
-        let forward = |ask| {
+        let forward = |body| {
             let request = ForwardedRequest {
-                ask: Some(ask),
+                request: Some(body),
                 ..ForwardedRequest::default()
             };
             let requests = ForwardedRequests {
-                asks: vec![request],
+                requests: vec![request],
                 ..ForwardedRequests::default()
             };
             PeerMessage {
@@ -219,10 +220,10 @@ mod tests {
         };
 
         let mut timeline = CommitTimeline::default();
-        timeline.received(&forward(Ask::KeepAlive(1)));
+        timeline.received(&forward(Request::KeepAlive(1)));
         assert_eq!(timeline.first_request, None);
 
-        timeline.received(&forward(Ask::Propose(bytes::Bytes::new())));
+        timeline.received(&forward(Request::Propose(bytes::Bytes::new())));
         assert!(timeline.first_request.is_some());
     }
 }

@@ -140,7 +140,7 @@ impl OfflineMember {
 
         let stored = restored.meta.iter().find(|(key, _)| key == META_CONF_STATE);
         let (_, stored) = stored.ok_or(OfflineError::NeverStarted)?;
-        let conf_state = decode_conf_state(stored).map_err(refused)?;
+        let conf_state = decode_conf_state(stored).map_err(|error| refused(error.to_string()))?;
         let members = |ids: &[u64]| ids.iter().map(|id| MemberId(*id)).collect();
         Ok(Self {
             voters: members(&conf_state.voters),

@@ -54,7 +54,9 @@ use std::time::{Duration, Instant};
 use kvorum_core::MemberId;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{PeerMessage, PeerRequest, RaftMessage, peer_response::Told};
+use kvorum_proto::kvorumpb::{
+    PeerMessage, PeerRequest, RaftMessage, peer_response::Response as ResponseBody,
+};
 use prometheus::Registry;
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
@@ -210,7 +212,7 @@ impl Peers {
         urls: &[String],
         request: PeerRequest,
         timeout: Duration,
-    ) -> oneshot::Receiver<Result<Told, PeerRequestError>> {
+    ) -> oneshot::Receiver<Result<ResponseBody, PeerRequestError>> {
         let (sender, receiver) = oneshot::channel();
         let state = self.state.clone();
         let urls = urls.to_vec();
@@ -228,7 +230,7 @@ impl Peers {
         urls: &[String],
         request: PeerRequest,
         timeout: Duration,
-    ) -> Result<Told, PeerRequestError> {
+    ) -> Result<ResponseBody, PeerRequestError> {
         let receiver = self.request(urls, request, timeout);
         receiver
             .blocking_recv()

@@ -8,7 +8,7 @@ use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
 use kvorum_proto::kvorumpb::{
     JoinRequest, JoinResponse, PeerRequest, PeerResponse, join_response::Result as JoinResult,
-    peer_response::Told,
+    peer_response::Response as ResponseBody,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -52,10 +52,10 @@ pub struct IncomingRequest {
 
 impl IncomingRequest {
     /// Sends the response.
-    pub fn respond(self, response: Told) {
+    pub fn respond(self, response: ResponseBody) {
         // The peer may have disconnected.
         let _ = self.responder.send(PeerResponse {
-            told: Some(response),
+            response: Some(response),
         });
     }
 }
@@ -91,10 +91,10 @@ pub(crate) async fn handle_request(
     request: PeerRequest,
 ) -> PeerResponse {
     let wrap = |response| PeerResponse {
-        told: Some(response),
+        response: Some(response),
     };
     let Some(local) = state.local() else {
-        return wrap(Told::Starting(true));
+        return wrap(ResponseBody::Starting(true));
     };
 
     let (responder, receiver) = oneshot::channel();
@@ -107,8 +107,8 @@ pub(crate) async fn handle_request(
 
     match timeout(RESPONSE_TIMEOUT, receiver).await {
         Ok(Ok(response)) => response,
-        Ok(Err(_)) => wrap(Told::Refused("unsupported request".into())),
-        Err(_) => wrap(Told::Refused("request timed out".into())),
+        Ok(Err(_)) => wrap(ResponseBody::Rejected("unsupported request".into())),
+        Err(_) => wrap(ResponseBody::Rejected("request timed out".into())),
     }
 }
 
@@ -140,13 +140,13 @@ async fn request_at(
     state: &TransportState,
     url: &str,
     request: &PeerRequest,
-) -> Result<Told, TransportError> {
+) -> Result<ResponseBody, TransportError> {
     let parsed = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
     let invoke = |mut client: PeerClient, request| async move { client.request(request).await };
     let response = call(state, &parsed, None, request.clone(), invoke)
         .await?
         .response;
-    response.told.ok_or(TransportError::EmptyResponse)
+    response.response.ok_or(TransportError::EmptyResponse)
 }
 
 /// Sends a request to each URL in turn, following redirects to the leader. Retries while members are starting or have
@@ -156,7 +156,7 @@ pub(crate) async fn send_request(
     urls: &[String],
     request: &PeerRequest,
     time_limit: Duration,
-) -> Result<Told, PeerRequestError> {
+) -> Result<ResponseBody, PeerRequestError> {
     let deadline = Instant::now() + time_limit;
     let mut failure = None;
     loop {
@@ -169,9 +169,11 @@ pub(crate) async fn send_request(
                 break;
             };
             failure = Some(match result {
-                Ok(Told::Refused(reason)) => return Err(PeerRequestError::Rejected(reason)),
-                Ok(Told::Starting(_)) => format!("{url} is still starting"),
-                Ok(Told::Redirect(to)) => {
+                Ok(ResponseBody::Rejected(reason)) => {
+                    return Err(PeerRequestError::Rejected(reason));
+                }
+                Ok(ResponseBody::Starting(_)) => format!("{url} is still starting"),
+                Ok(ResponseBody::Redirect(to)) => {
                     if redirects < REDIRECTS_MAX && to.leader != 0 {
                         redirects += 1;
                         next.extend(to.peer_urls);

@@ -9,7 +9,8 @@ use kvorum_core::MemberId;
 use kvorum_core::replica::SnapshotRequest;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::{
-    PeerMembersResponse, PeerStatusResponse, peer_request::Ask, peer_response::Told,
+    PeerMembersResponse, PeerStatusResponse, peer_request::Request as RequestBody,
+    peer_response::Response as ResponseBody,
 };
 use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
 use tower::BoxError;
@@ -119,26 +120,32 @@ fn handle_request(
     replacements: &ReplacementHandle,
     mut incoming: IncomingRequest,
 ) {
-    if let Some(Ask::Console(request)) = incoming
+    if let Some(RequestBody::Console(request)) = incoming
         .request
-        .ask
-        .take_if(|request| matches!(request, Ask::Console(_)))
+        .request
+        .take_if(|request| matches!(request, RequestBody::Console(_)))
     {
         return console_queries::receive(shared, request, incoming);
     }
 
     // A removed member may only learn that it was removed.
     let is_removed = |id| shared.view.read().removed.contains(&id);
-    let response = match &incoming.request.ask {
-        Some(Ask::Members(_) | Ask::Status(_)) if incoming.from.is_some_and(is_removed) => {
-            Told::Refused("the member has been permanently removed from the cluster".into())
+    let response = match &incoming.request.request {
+        Some(RequestBody::Members(_) | RequestBody::Status(_))
+            if incoming.from.is_some_and(is_removed) =>
+        {
+            ResponseBody::Rejected(
+                "the member has been permanently removed from the cluster".into(),
+            )
         }
-        Some(Ask::Members(_)) => Told::Members(members(shared)),
-        Some(Ask::Status(_)) => Told::Status(status(shared)),
-        Some(Ask::Replace(_)) => {
+        Some(RequestBody::Members(_)) => ResponseBody::Members(members(shared)),
+        Some(RequestBody::Status(_)) => ResponseBody::Status(status(shared)),
+        Some(RequestBody::Replace(_)) => {
             return member_replacement::handle_request(shared, replacements, incoming);
         }
-        Some(Ask::Console(_)) | None => Told::Refused("the request is empty".into()),
+        Some(RequestBody::Console(_)) | None => {
+            ResponseBody::Rejected("the request is empty".into())
+        }
     };
     incoming.respond(response);
 }

@@ -173,7 +173,7 @@ impl ReplicaThread {
             ),
             PeerEvent::SnapshotSent { to, ok } => self.replica.report_snapshot(to, ok),
             PeerEvent::Removed { by } => {
-                self.replica.on_told_removal(by, &mut self.out);
+                self.replica.on_removal_notice(by, &mut self.out);
                 let by = format!("{:x}", by.0);
                 tracing::debug!(by, "peer reported that this member was removed");
             }
@@ -361,12 +361,12 @@ impl ReplicaThread {
         raft.snapshot = staged
             .header()
             .and_then(crate::runtime::snapshot_install::snapshot_metadata);
-        let snapshot = (raft, staged.summary());
+        let summary = staged.summary();
         let store = SharedStore(&self.shared.store);
 
         match self
             .replica
-            .on_snapshot_received(from, snapshot, &store, &mut self.out)
+            .on_snapshot_received(from, raft, summary, &store, &mut self.out)
         {
             Ok(()) => self.staged = Some(staged),
             Err(error) => self.handle_rejection(from, error),

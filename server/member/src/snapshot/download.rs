@@ -336,7 +336,8 @@ fn conf_state(restored: &kvorum_core::backend::RecoveredState) -> Result<ConfSta
         return Ok(ConfState::default());
     };
 
-    let state = decode_conf_state(stored).map_err(SnapshotError::Storage)?;
+    let state =
+        decode_conf_state(stored).map_err(|error| SnapshotError::Storage(error.to_string()))?;
     Ok(ConfState {
         voters: state.voters,
         learners: state.learners,

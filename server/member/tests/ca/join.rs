@@ -219,7 +219,7 @@ async fn exchange(stream: TlsStream<TcpStream>, request: &JoinRequest) -> JoinRe
 
 fn reason(result: JoinResult) -> JoinErrorCode {
     match result {
-        JoinResult::Refused(failure) => failure.reason(),
+        JoinResult::Rejected(failure) => failure.reason(),
         JoinResult::Granted(_) => panic!("unexpectedly accepted"),
     }
 }
@@ -270,7 +270,7 @@ async fn retry_with_same_key_is_idempotent() {
                 ids.insert(accepted.member_id);
                 certificates.insert(accepted.chain_der[0].clone());
             }
-            JoinResult::Refused(failure) => panic!("{}", failure.text),
+            JoinResult::Rejected(failure) => panic!("{}", failure.text),
         }
     }
 
@@ -341,7 +341,7 @@ async fn concurrent_redemptions_admit_one_host() {
                 let url = format!("https://127.0.0.1:{url}");
                 let result = exchange(stream, &request(&token, csr_der, url)).await;
                 match result {
-                    JoinResult::Refused(r) if r.reason() == JoinErrorCode::Later => {}
+                    JoinResult::Rejected(r) if r.reason() == JoinErrorCode::Later => {}
                     result => return result,
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;

@@ -15,7 +15,8 @@ use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_pki::{Serial, secret_files};
 use kvorum_proto::kvorumpb::{
     PeerMembersRequest, PeerReplaceRequest, PeerRequest, PeerStatusRequest, TokenCreateRequest,
-    TokenRole, peer_request::Ask, peer_response::Told, revocation::Subject,
+    TokenRole, peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
+    revocation::Subject,
 };
 
 use crate::host::{TIMEOUT, TestHost, eventually, three_member_cluster, until};
@@ -67,7 +68,11 @@ fn impersonate(
     (peers, receiver)
 }
 
-async fn send(peers: &Peers, target: &TestHost, request: Ask) -> Result<Told, PeerRequestError> {
+async fn send(
+    peers: &Peers,
+    target: &TestHost,
+    request: RequestBody,
+) -> Result<ResponseBody, PeerRequestError> {
     send_with_timeout(TIMEOUT, peers, target, request).await
 }
 
@@ -75,15 +80,17 @@ async fn send_with_timeout(
     timeout: Duration,
     peers: &Peers,
     target: &TestHost,
-    request: Ask,
-) -> Result<Told, PeerRequestError> {
-    let request = PeerRequest { ask: Some(request) };
+    request: RequestBody,
+) -> Result<ResponseBody, PeerRequestError> {
+    let request = PeerRequest {
+        request: Some(request),
+    };
     let response = peers.request(&[target.url()], request, timeout);
     response.await.expect("the transport runs")
 }
 
-fn replacement(target: MemberId) -> Ask {
-    Ask::Replace(PeerReplaceRequest {
+fn replacement(target: MemberId) -> RequestBody {
+    RequestBody::Replace(PeerReplaceRequest {
         old_member: target.0,
         name: "new".into(),
         peer_urls: vec!["https://127.0.0.1:1".into()],
@@ -149,7 +156,7 @@ async fn assert_cannot_take_over_id(peers: &Peers, host: &TestHost, removed_id: 
 
     for second in now - 30..=now {
         for (port, attempt) in [("45", format!("67{second}")), ("4567", second.to_string())] {
-            let request = Ask::Replace(PeerReplaceRequest {
+            let request = RequestBody::Replace(PeerReplaceRequest {
                 old_member: removed_id.0,
                 name: "new".into(),
                 peer_urls: vec![format!("https://127.0.0.1:{port}")],
@@ -193,18 +200,18 @@ async fn removed_member_is_notified_and_has_no_access() {
     .await;
     assert!(peers.statuses().iter().all(|peer| !peer.is_connected));
 
-    let rejection = |result: Result<Told, PeerRequestError>| match result {
+    let rejection = |result: Result<ResponseBody, PeerRequestError>| match result {
         Err(PeerRequestError::Rejected(reason)) => reason,
         Ok(_) => panic!("unexpected response"),
         Err(error) => panic!("{error}"),
     };
-    let members = || Ask::Members(PeerMembersRequest::default());
+    let members = || RequestBody::Members(PeerMembersRequest::default());
     for (request, reason) in [
         (members(), "permanently removed"),
         (replacement(other), "a member can only replace itself"),
         (replacement(removed_id), "member not found"),
         (
-            Ask::Status(PeerStatusRequest::default()),
+            RequestBody::Status(PeerStatusRequest::default()),
             "permanently removed",
         ),
     ] {

@@ -12,7 +12,9 @@ use kvorum_core::replica::PeerChannel;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::peer_message::Body;
-use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, RaftMessage, peer_response::Told};
+use kvorum_proto::kvorumpb::{
+    PeerMembersResponse, PeerMessage, RaftMessage, peer_response::Response as ResponseBody,
+};
 
 use super::super::{
     IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, PeerListener, PeerOptions,
@@ -90,7 +92,7 @@ impl TestMemberConfig {
             ..PeerMembersResponse::default()
         };
         let requests = Arc::new(move |request: IncomingRequest| {
-            request.respond(Told::Members(response.clone()))
+            request.respond(ResponseBody::Members(response.clone()))
         });
         let identity = PeerIdentity {
             cluster_id: ClusterId(self.cluster),

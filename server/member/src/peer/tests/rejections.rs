@@ -9,7 +9,7 @@ use kvorum_core::MemberId;
 use kvorum_core::replica::PeerChannel;
 use kvorum_proto::kvorumpb::{
     HandshakeRejection as Reason, HandshakeRequest, PeerMembersRequest, PeerReplaceRequest,
-    PeerRequest, peer_request::Ask, peer_response::Told,
+    PeerRequest, peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
 };
 use prost::Message as _;
 use tokio::net::TcpStream;
@@ -123,7 +123,7 @@ fn starting_member_accepts_calls_only_once_initialized() {
     one.set_members(&[(2, url.clone())]);
 
     let request = || PeerRequest {
-        ask: Some(Ask::Members(PeerMembersRequest {})),
+        request: Some(RequestBody::Members(PeerMembersRequest {})),
     };
     let result = one.peers.request_blocking(
         std::slice::from_ref(&url),
@@ -146,7 +146,7 @@ fn starting_member_accepts_calls_only_once_initialized() {
         .peers
         .request_blocking(&[url], request(), Duration::from_secs(10));
     match result {
-        Ok(Told::Members(members)) => assert_eq!(members.member_id, 2),
+        Ok(ResponseBody::Members(members)) => assert_eq!(members.member_id, 2),
         other => panic!("{other:?}"),
     }
 }
@@ -159,11 +159,11 @@ fn host_without_cluster_can_list_members() {
     let cluster = outsider.cluster;
     let (outsider, _) = outsider.open(socket);
     let request = PeerRequest {
-        ask: Some(Ask::Members(PeerMembersRequest {})),
+        request: Some(RequestBody::Members(PeerMembersRequest {})),
     };
     let dead = "http://127.0.0.1:1".to_owned();
     let result = outsider.request_blocking(&[one.url(), dead], request, Duration::from_secs(10));
-    assert!(matches!(result, Ok(Told::Members(m)) if m.cluster_id == cluster));
+    assert!(matches!(result, Ok(ResponseBody::Members(m)) if m.cluster_id == cluster));
 
     let none = outsider.request_blocking(&[], PeerRequest::default(), Duration::from_millis(1));
     assert!(matches!(none, Err(PeerRequestError::Unreachable(_))));
@@ -178,14 +178,14 @@ fn bounds_request_size_and_log_volume() {
         name: "n".repeat(2 << 20),
         ..PeerReplaceRequest::default()
     };
-    let ask = Some(Ask::Replace(large));
+    let request = Some(RequestBody::Replace(large));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
     let result = runtime.expect("a runtime").block_on(async {
         let socket = TcpStream::connect(one.address).await.expect("listening");
         let (mut client, _connection) = start_http(Box::new(socket)).await.expect("HTTP/2");
-        client.request(PeerRequest { ask }).await
+        client.request(PeerRequest { request }).await
     });
     assert_eq!(
         result.expect_err("too large").code(),
