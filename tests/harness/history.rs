@@ -1,7 +1,7 @@
 //! Replay check of a history recorded by concurrent clients.
 //!
 //! A watch from revision 1 gives the order of all writes. They are replayed through the model in that order. Each
-//! response must be the one that etcd would give at the revision in its header, and the times of call and return must
+//! response must be the one that etcd would give at the revision in its header, and the call and return times must
 //! allow that revision. Histories must contain no compactions, and their values must be unique.
 
 #[cfg(test)]
@@ -14,97 +14,72 @@ use kvorum_proto::mvccpb::{Event, KeyValue};
 
 use super::model::{Interval, Model, ModelError, Selection};
 
-/// Request of a client.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    /// A range.
     Range(pb::RangeRequest),
-    /// A put.
     Put(pb::PutRequest),
-    /// A delete.
     DeleteRange(pb::DeleteRangeRequest),
-    /// A transaction.
     Txn(pb::TxnRequest),
 }
 
-/// Response to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// To a range.
     Range(pb::RangeResponse),
-    /// To a put.
     Put(pb::PutResponse),
-    /// To a delete.
     DeleteRange(pb::DeleteRangeResponse),
-    /// To a transaction.
     Txn(pb::TxnResponse),
 }
 
-/// One call of one client. Times are of one clock for all clients, in any unit.
+/// One client call. All clients use the same clock, in any unit.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// When it was sent.
+    /// Time at which the request was sent.
     pub called: u64,
-    /// When the answer came.
+    /// Time at which the response arrived.
     pub returned: u64,
-    /// The request.
     pub request: Request,
-    /// The answer; `None` if none came, so that nobody knows whether it was done.
+    /// `None` if no response arrived, in which case the request may or may not have been applied.
     pub reply: Option<Reply>,
 }
 
-/// Contradiction to etcd's guarantees.
+/// Violation of etcd's guarantees.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Violation {
-    /// Two answers claim one revision for their writes.
-    #[error("revision {0} was given out twice")]
-    RevisionTwice(i64),
-    /// A write was acknowledged at a revision where the log has nothing, or something else.
+    /// Two write responses have the same revision.
+    #[error("revision {0} was assigned twice")]
+    DuplicateRevision(i64),
+    /// A write was acknowledged at a revision for which the log has no events or different ones.
     #[error("acknowledged write is not in the log at revision {revision}: {call}")]
-    WriteLost {
-        /// Expected revision.
+    WriteLost { revision: i64, call: String },
+    /// The log contains a write that no client sent, or the same write twice.
+    #[error("revision {0} is in the log but no client wrote it")]
+    PhantomWrite(i64),
+    /// A response differs from the model's response at the same revision.
+    #[error("wrong response at revision {revision}: {call}; the model expects {model}")]
+    WrongResponse {
         revision: i64,
-        /// The call.
         call: String,
-    },
-    /// The log has a write that nobody can have asked for, or one request twice.
-    #[error("revision {0} is in the log and no client wrote it")]
-    Ghost(i64),
-    /// An answer is not the one of its revision.
-    #[error("wrong answer at revision {revision}: {call}, but the model says {model}")]
-    WrongReply {
-        /// The revision of its header.
-        revision: i64,
-        /// The call.
-        call: String,
-        /// Expected response, by the model.
+        /// The model's response.
         model: String,
     },
-    /// An answer is older than one that came before the question.
-    #[error("stale: revision {revision} after {seen} was seen: {call}")]
+    /// A response is older than one that was received before the request was sent.
+    #[error("stale response: revision {revision} after {seen} was seen: {call}")]
     Stale {
-        /// The revision of its header.
         revision: i64,
         /// Highest revision that clients had seen before.
         seen: i64,
-        /// The call.
         call: String,
     },
 }
 
 /// Checks the calls of all clients against the log of events, one list per revision, from revision 2 on.
-///
-/// # Errors
-/// The first contradiction.
+/// Returns the first violation.
 pub fn check(calls: &[Call], log: &[(i64, Vec<Event>)]) -> Result<(), Violation> {
     check_from(Model::default(), calls, log).map(drop)
 }
 
 /// Checks a history in which clients attach keys to the given leases. Each of these may expire at any revision.
 /// Returns the model after the whole log.
-///
-/// # Errors
-/// Returns the first contradiction.
 pub fn check_with_leases(
     calls: &[Call],
     log: &[(i64, Vec<Event>)],
@@ -113,7 +88,7 @@ pub fn check_with_leases(
     let mut model = Model::default();
     for id in leases {
         let grant = pb::LeaseGrantRequest { id: *id, ttl: 1 };
-        // Refused if it is named twice, which is as good.
+        // A duplicate ID is rejected, which is harmless.
         let _ = model.lease_grant(&grant);
     }
     check_from(model, calls, log)
@@ -124,14 +99,14 @@ fn check_from(
     calls: &[Call],
     log: &[(i64, Vec<Event>)],
 ) -> Result<Model, Violation> {
-    real_time(calls)?;
+    check_real_time(calls)?;
     let (mut writes, reads) = by_revision(calls)?;
     let mut unknown: Vec<&Call> = calls.iter().filter(|call| call.reply.is_none()).collect();
     check_reads(&mut model, &reads)?;
     for (revision, events) in log {
         match writes.remove(revision) {
             Some(call) => replay(&mut model, call, *revision, events)?,
-            None => adopt(&mut model, &mut unknown, *revision, events)?,
+            None => attribute_revision(&mut model, &mut unknown, *revision, events)?,
         }
         check_reads(&mut model, &reads)?;
     }
@@ -142,13 +117,13 @@ fn check_from(
     };
     match writes.into_iter().next() {
         Some(write) => Err(lost(write)),
-        None => beyond(&reads, model.revision()).map(|()| model),
+        None => check_no_future_reads(&reads, model.revision()).map(|()| model),
     }
 }
 
 type ByRevision<'a, T> = BTreeMap<i64, T>;
 
-/// Answered calls by the revision of their header: at most one that wrote, any number that only read.
+/// Groups completed calls by header revision. Each revision has at most one write and any number of reads.
 fn by_revision(
     calls: &[Call],
 ) -> Result<(ByRevision<'_, &Call>, ByRevision<'_, Vec<&Call>>), Violation> {
@@ -160,32 +135,37 @@ fn by_revision(
         if !reply.wrote() {
             reads.entry(revision).or_default().push(call);
         } else if writes.insert(revision, call).is_some() {
-            return Err(Violation::RevisionTwice(revision));
+            return Err(Violation::DuplicateRevision(revision));
         }
     }
 
     Ok((writes, reads))
 }
 
-/// True if a lease ended here: all its keys are deleted, and nothing else is.
-fn end_lease(model: &mut Model, revision: i64, events: &[Event]) -> bool {
+/// Revokes a lease in the model if `events` delete exactly the keys of that lease. Returns whether it did.
+fn try_expire_lease(model: &mut Model, revision: i64, events: &[Event]) -> bool {
     let first = events.first().and_then(|event| event.kv.as_ref());
-    let held = first.and_then(|kv| model.current().into_iter().find(|held| held.key == kv.key));
-    let Some(id) = held.map(|held| held.lease).filter(|id| *id != 0) else {
+    let current = first.and_then(|kv| {
+        model
+            .current()
+            .into_iter()
+            .find(|current| current.key == kv.key)
+    });
+    let Some(id) = current.map(|current| current.lease).filter(|id| *id != 0) else {
         return false;
     };
 
     let mut next = model.clone();
     let revoked = next.lease_revoke(&pb::LeaseRevokeRequest { id });
-    let is_it = revoked.is_ok() && written(&next, revision) == events;
-    if is_it {
+    let is_expiry = revoked.is_ok() && written(&next, revision) == events;
+    if is_expiry {
         *model = next;
     }
 
-    is_it
+    is_expiry
 }
 
-/// An acknowledged write does to the model what the log says, and answers the same.
+/// Checks that an acknowledged write produces the logged events and the same response in the model.
 fn replay(
     model: &mut Model,
     call: &Call,
@@ -200,24 +180,24 @@ fn replay(
         });
     }
     if reply.as_ref().ok() != call.reply.as_ref() {
-        return Err(wrong(call, revision, &reply));
+        return Err(wrong_response(call, revision, &reply));
     }
 
     Ok(())
 }
 
-/// A revision without an acknowledgement must be the work of a call whose answer got lost.
-fn adopt(
+/// Attributes an unacknowledged revision to a lease expiry or to a call whose response was lost.
+fn attribute_revision(
     model: &mut Model,
     unknown: &mut Vec<&Call>,
     revision: i64,
     events: &[Event],
 ) -> Result<(), Violation> {
-    if end_lease(model, revision, events) {
+    if try_expire_lease(model, revision, events) {
         return Ok(());
     }
 
-    for (place, call) in unknown.iter().enumerate() {
+    for (index, call) in unknown.iter().enumerate() {
         if !call.request.may_cause(events) {
             continue;
         }
@@ -226,28 +206,29 @@ fn adopt(
         let done = call.request.run(&mut next).is_ok();
         if done && next.revision() == revision && written(&next, revision) == events {
             *model = next;
-            unknown.remove(place);
+            unknown.remove(index);
             return Ok(());
         }
     }
 
-    Err(Violation::Ghost(revision))
+    Err(Violation::PhantomWrite(revision))
 }
 
-/// A read that changed the model would be a wrong answer too: it ends the check.
+/// Checks the reads at the model's current revision. If one modifies the model, its response differs and the check
+/// fails.
 fn check_reads(model: &mut Model, reads: &ByRevision<'_, Vec<&Call>>) -> Result<(), Violation> {
     let revision = model.revision();
     for call in reads.get(&revision).into_iter().flatten() {
         let reply = call.request.run(model);
         if reply.as_ref().ok() != call.reply.as_ref() {
-            return Err(wrong(call, revision, &reply));
+            return Err(wrong_response(call, revision, &reply));
         }
     }
     Ok(())
 }
 
-/// No answer may name a revision that never was.
-fn beyond(reads: &ByRevision<'_, Vec<&Call>>, last: i64) -> Result<(), Violation> {
+/// Checks that no response has a revision beyond the end of the log.
+fn check_no_future_reads(reads: &ByRevision<'_, Vec<&Call>>, last: i64) -> Result<(), Violation> {
     match reads
         .range(last + 1..)
         .next()
@@ -261,8 +242,9 @@ fn beyond(reads: &ByRevision<'_, Vec<&Call>>, last: i64) -> Result<(), Violation
     }
 }
 
-/// A write comes after every revision seen before it was called; a linearizable read shows at least that.
-fn real_time(calls: &[Call]) -> Result<(), Violation> {
+/// Checks real-time order: a write must be newer than every revision observed before it was sent, and a linearizable
+/// read must be at least as new.
+fn check_real_time(calls: &[Call]) -> Result<(), Violation> {
     let mut by_call: Vec<&Call> = calls.iter().filter(|call| call.reply.is_some()).collect();
     let mut by_return = by_call.clone();
     by_call.sort_by_key(|call| call.called);
@@ -294,8 +276,8 @@ fn real_time(calls: &[Call]) -> Result<(), Violation> {
     Ok(())
 }
 
-fn wrong(call: &Call, revision: i64, model: &Result<Reply, ModelError>) -> Violation {
-    Violation::WrongReply {
+fn wrong_response(call: &Call, revision: i64, model: &Result<Reply, ModelError>) -> Violation {
+    Violation::WrongResponse {
         revision,
         call: format!("{call:?}"),
         model: format!("{model:?}"),
@@ -327,12 +309,12 @@ impl Request {
         }
     }
 
-    /// False if the events cannot be its work, as far as a look at them tells.
+    /// Cheap prefilter: returns `false` if this request cannot have produced `events`.
     fn may_cause(&self, events: &[Event]) -> bool {
-        let all = |wanted: &dyn Fn(&KeyValue) -> bool| {
+        let all = |predicate: &dyn Fn(&KeyValue) -> bool| {
             events
                 .iter()
-                .all(|event| event.kv.as_ref().is_some_and(wanted))
+                .all(|event| event.kv.as_ref().is_some_and(predicate))
         };
         match self {
             Self::Range(_) => false,
@@ -353,7 +335,7 @@ impl Request {
 }
 
 impl Reply {
-    /// The revision of its header.
+    /// Returns the header revision.
     #[must_use]
     pub fn revision(&self) -> i64 {
         let header = match self {
@@ -365,7 +347,7 @@ impl Reply {
         header.as_ref().map_or(0, |header| header.revision)
     }
 
-    /// True if the revision is this call's own.
+    /// Returns `true` if the call created its revision.
     fn wrote(&self) -> bool {
         match self {
             Self::Range(_) => false,

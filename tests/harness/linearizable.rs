@@ -1,4 +1,4 @@
-//! Linearizability check that uses only the calls: searches an order of them that one register per key allows.
+//! Linearizability check that uses only the calls: it searches for a valid order, treating each key as a register.
 //!
 //! Linearizability is local, so each key is checked separately, with the algorithm of Wing and Gong and Lowe's cache
 //! of visited configurations. It needs no log and no revisions, so it also finds errors in the log itself. Its worst
@@ -27,18 +27,18 @@ pub type Value = Option<Bytes>;
 pub struct RegisterOp {
     /// The key had this value.
     pub requires: Option<Value>,
-    /// The key had another value than this.
+    /// The key did not have this value.
     pub forbids: Option<Value>,
     /// The key has this value from then on.
     pub sets: Option<Value>,
 }
 
-/// One call as one key saw it.
+/// One call, restricted to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// When it was sent.
+    /// Time at which the request was sent.
     pub called: u64,
-    /// When it was answered; `None` if nobody knows whether it was done.
+    /// Time at which the response arrived; `None` if the outcome is unknown.
     pub returned: Option<u64>,
     /// Effect of the call.
     pub action: RegisterOp,
@@ -47,26 +47,23 @@ pub struct Step {
 /// Result of the check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckResult {
-    /// Every key has an order.
+    /// Every key has a valid order.
     Linearizable,
-    /// These keys took too long to judge; all others have an order.
+    /// The search hit its step limit for these keys. All other keys have a valid order.
     Unknown(Vec<Bytes>),
 }
 
-/// No order of its calls explains what a key's clients saw.
+/// No order of the calls explains the responses for a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("key {key:?} is not linearizable; the search got no further than {furthest:?}")]
 pub struct NotLinearizable {
-    /// The key.
     pub key: Bytes,
-    /// The call that no order got past.
+    /// The call at which the longest partial order failed.
     pub furthest: Option<Box<Step>>,
 }
 
-/// Judges every key that the calls name. `steps_max` bounds the work for each.
-///
-/// # Errors
-/// The first key without an order.
+/// Checks every key used by the calls, with at most `steps_max` search steps per key. Returns an error for the first
+/// key that has no valid order.
 pub fn check(calls: &[Call], steps_max: usize) -> Result<CheckResult, NotLinearizable> {
     let mut unknown = Vec::new();
     for key in keys(calls) {
@@ -88,7 +85,7 @@ pub fn check(calls: &[Call], steps_max: usize) -> Result<CheckResult, NotLineari
     })
 }
 
-/// Every key that a call names by itself.
+/// Returns the keys that are addressed individually, rather than through a range.
 fn keys(calls: &[Call]) -> BTreeSet<Bytes> {
     let mut keys = BTreeSet::new();
     for call in calls {
@@ -110,7 +107,7 @@ fn keys(calls: &[Call]) -> BTreeSet<Bytes> {
     keys
 }
 
-/// The history of one key, without writes of unknown outcome that nobody can have noticed.
+/// Returns the history of one key, omitting unacknowledged writes that no call can have observed.
 fn steps_of(calls: &[Call], key: &Bytes) -> Vec<Step> {
     let mut steps = Vec::new();
     for call in calls {
@@ -129,8 +126,8 @@ fn steps_of(calls: &[Call], key: &Bytes) -> Vec<Step> {
         .collect();
     let any_forbids = steps.iter().any(|step| step.action.forbids.is_some());
     steps.retain(|step| {
-        let noticed = step.action.sets.as_ref().is_some_and(|v| seen.contains(v));
-        step.returned.is_some() || noticed || any_forbids
+        let observed = step.action.sets.as_ref().is_some_and(|v| seen.contains(v));
+        step.returned.is_some() || observed || any_forbids
     });
     steps
 }
@@ -167,7 +164,7 @@ fn set(value: Value) -> RegisterOp {
     }
 }
 
-/// A plain linearizable read of the present shows the whole value.
+/// Returns the value observed by a linearizable, unlimited read at the current revision.
 fn read(request: &pb::RangeRequest, reply: &pb::RangeResponse, key: &Bytes) -> Option<RegisterOp> {
     let plain = !request.serializable
         && request.revision == 0
@@ -178,28 +175,29 @@ fn read(request: &pb::RangeRequest, reply: &pb::RangeResponse, key: &Bytes) -> O
         return None;
     }
 
-    let shown = reply.kvs.iter().find(|kv| kv.key == key);
+    let returned = reply.kvs.iter().find(|kv| kv.key == key);
     Some(RegisterOp {
-        requires: Some(shown.map(|kv| kv.value.clone())),
+        requires: Some(returned.map(|kv| kv.value.clone())),
         ..RegisterOp::default()
     })
 }
 
-/// A transaction with an answer: its compares, its reads before its first write of the key, its last write.
+/// Returns the effect of a completed transaction: its compares, its reads before its first write to the key, and its
+/// last write.
 fn known_txn(request: &pb::TxnRequest, reply: &pb::TxnResponse, key: &Bytes) -> Option<RegisterOp> {
     let mut action = compared(request, reply.succeeded, key);
     let branch = branch_of(request, reply.succeeded);
     for (op, response) in branch.iter().zip(&reply.responses) {
-        if let (Some(Op::RequestRange(range)), Some(Response::ResponseRange(shown))) =
+        if let (Some(Op::RequestRange(range)), Some(Response::ResponseRange(returned))) =
             (&op.request, &response.response)
             && action.sets.is_none()
         {
-            // Part of the transaction, whatever it says of being serializable.
+            // Inside a transaction, the `serializable` flag has no effect.
             let inside = pb::RangeRequest {
                 serializable: false,
                 ..range.clone()
             };
-            let seen = read(&inside, shown, key).and_then(|seen| seen.requires);
+            let seen = read(&inside, returned, key).and_then(|seen| seen.requires);
             action.requires = seen.or(action.requires.take());
         }
         action.sets = written(op, key).or(action.sets.take());
@@ -208,7 +206,8 @@ fn known_txn(request: &pb::TxnRequest, reply: &pb::TxnResponse, key: &Bytes) -> 
     (action != RegisterOp::default()).then_some(action)
 }
 
-/// A transaction without an answer, if it took this branch. Branches that write nothing tell nothing.
+/// Returns the effect of an unacknowledged transaction, assuming it took this branch. `None` if the branch does not
+/// write the key.
 fn unknown_txn(request: &pb::TxnRequest, succeeded: bool, key: &Bytes) -> Option<RegisterOp> {
     let mut action = compared(request, succeeded, key);
     for op in branch_of(request, succeeded) {
@@ -240,18 +239,18 @@ fn written(op: &pb::RequestOp, key: &Bytes) -> Option<Value> {
 /// neither does a failed one among several.
 fn compared(request: &pb::TxnRequest, succeeded: bool, key: &Bytes) -> RegisterOp {
     let mut action = RegisterOp::default();
-    let alone = request.compare.len() == 1;
+    let is_only_compare = request.compare.len() == 1;
     for compare in &request.compare {
         if compare.key != key || !compare.range_end.is_empty() {
             continue;
         }
-        let Some(value) = value_named(compare) else {
+        let Some(value) = implied_value(compare) else {
             continue;
         };
 
         if succeeded {
             action.requires = Some(value);
-        } else if alone {
+        } else if is_only_compare {
             action.forbids = Some(value);
         }
     }
@@ -259,8 +258,8 @@ fn compared(request: &pb::TxnRequest, succeeded: bool, key: &Bytes) -> RegisterO
     action
 }
 
-/// The value that a compare holds for and no other.
-fn value_named(compare: &pb::Compare) -> Option<Value> {
+/// Returns the only value that satisfies `compare`, if there is exactly one.
+fn implied_value(compare: &pb::Compare) -> Option<Value> {
     if compare.result() != CompareResult::Equal {
         return None;
     }
@@ -273,7 +272,7 @@ fn value_named(compare: &pb::Compare) -> Option<Value> {
     }
 }
 
-/// Gives each value a number, so that the search compares numbers.
+/// Maps values to integers, which are cheaper for the search to compare.
 fn numbered(steps: &[Step]) -> (Vec<search::IndexedOp>, usize) {
     let mut numbers: BTreeMap<Value, u32> = BTreeMap::from([(None, 0)]);
     let mut number = |value: &Option<Value>| {

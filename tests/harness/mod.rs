@@ -1,7 +1,12 @@
 //! Test oracle: a model of etcd, a request generator, and checkers for histories and watches.
 //!
-//! Nothing here shares code with the server. The model is written for readability, not for speed: when server and
-//! model differ, the shorter one should be easy to trust.
+//! - [`model`] is the executable specification of etcd's API. Start here.
+//! - [`generate`] produces random scenarios from a seed.
+//! - [`history`] and [`linearizable`] check the responses of concurrent clients, with and without the log.
+//! - [`watch_guarantees`] checks the responses of watchers.
+//!
+//! The model shares no logic with the server. It is written for readability rather than speed, so that it is easy to
+//! trust when the two disagree.
 
 pub mod generate;
 pub mod history;

@@ -12,34 +12,31 @@ use kvorum_proto::mvccpb::event::EventType;
 
 use super::model::{Model, Recorded, Selection};
 
-/// A promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guarantee {
-    /// Only events that were asked for.
+    /// Only requested events are delivered.
     Filter,
-    /// Never an event older than one seen before.
+    /// Events are delivered in revision order.
     Ordered,
-    /// No event twice.
+    /// No event is delivered twice.
     Unique,
-    /// All events of one revision in one response.
+    /// All events of a revision are delivered in one response.
     Atomic,
-    /// No event left out.
+    /// No event is skipped.
     Reliable,
-    /// A watch from a past revision begins with the first event from there on.
+    /// A watch from a past revision starts with the first event at or after that revision.
     Resumable,
-    /// After progress to a revision, no event up to that revision.
+    /// After a progress notification for a revision, no event up to that revision follows.
     Bookmarkable,
-    /// The pair before is the right one.
+    /// `prev_kv` is the previous state of the key.
     PrevKv,
-    /// A creation says so, and nothing else does.
+    /// An event is marked as a creation if and only if it created the key.
     IsCreate,
 }
 
-/// A promise that was broken, and by what.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("watch broke {guarantee:?}: {detail}")]
+#[error("watch violated {guarantee:?}: {detail}")]
 pub struct GuaranteeViolation {
-    /// Which one.
     pub guarantee: Guarantee,
     /// Description of the observed responses.
     pub detail: String,
@@ -48,16 +45,15 @@ pub struct GuaranteeViolation {
 /// Request and responses of one watcher.
 #[derive(Clone, Debug, Default)]
 pub struct WatcherLog {
-    /// The create request.
     pub request: WatchCreateRequest,
     /// The revision in the header of the created response.
     pub created_revision: i64,
-    /// The responses to this watcher in order, and the progress responses to its whole stream among them.
+    /// This watcher's responses in order, interleaved with the stream's progress notifications.
     pub responses: Vec<WatchResponse>,
 }
 
 impl WatcherLog {
-    /// The first revision that is for this watcher.
+    /// Returns the first revision that the watcher covers.
     #[must_use]
     pub fn first_revision(&self) -> i64 {
         match self.request.start_revision {
@@ -70,18 +66,22 @@ impl WatcherLog {
         self.responses.iter().flat_map(|response| &response.events)
     }
 
-    /// The revision up to which the watcher has been told everything.
+    /// Returns the revision up to which the watcher has received all events.
     #[must_use]
     pub fn last_revision(&self) -> i64 {
-        let told = |response: &WatchResponse| match response.events.last() {
+        let covered_revision = |response: &WatchResponse| match response.events.last() {
             Some(event) => Some(revision_of(event)),
             None if is_progress(response) => Some(header_revision(response)),
             None => None,
         };
-        self.responses.iter().filter_map(told).max().unwrap_or(0)
+        self.responses
+            .iter()
+            .filter_map(covered_revision)
+            .max()
+            .unwrap_or(0)
     }
 
-    /// The events in lists as the client sees them: fragments put together again.
+    /// Returns the batches of events as the client sees them, with fragments reassembled.
     fn batches(&self) -> Vec<Vec<&Event>> {
         let mut batches: Vec<Vec<&Event>> = Vec::new();
         let mut unfinished = false;
@@ -101,10 +101,7 @@ impl WatcherLog {
     }
 }
 
-/// Checks all promises; `model` must hold at least the history that the watcher has seen.
-///
-/// # Errors
-/// The first promise that was broken.
+/// Checks all guarantees and returns the first violation. `model` must contain all history that the watcher has seen.
 pub fn check(received: &WatcherLog, model: &Model) -> Result<(), GuaranteeViolation> {
     let selection = Selection::of(&received.request);
     let expected = model.recorded(
@@ -142,19 +139,25 @@ fn ordered(received: &WatcherLog) -> Result<(), GuaranteeViolation> {
     Ok(())
 }
 
-/// No event more often than history has it: one transaction may delete a key, put it and delete it again.
+/// An event may occur as often as in the history: one transaction can delete a key, put it and delete it again.
 fn unique(received: &WatcherLog, expected: &[Recorded]) -> Result<(), GuaranteeViolation> {
-    let of = |event: &Event| (revision_of(event), key_of(event).to_vec(), is_put(event));
-    let mut left: BTreeMap<_, usize> = BTreeMap::new();
+    let identity = |event: &Event| (revision_of(event), key_of(event).to_vec(), is_put(event));
+    let mut expected_counts: BTreeMap<_, usize> = BTreeMap::new();
     for recorded in expected {
-        *left.entry(of(&recorded.event)).or_default() += 1;
+        *expected_counts
+            .entry(identity(&recorded.event))
+            .or_default() += 1;
     }
 
     let mut seen: BTreeMap<_, usize> = BTreeMap::new();
     for event in received.events() {
-        let times = seen.entry(of(event)).or_default();
+        let times = seen.entry(identity(event)).or_default();
         *times += 1;
-        let allowed = left.get(&of(event)).copied().unwrap_or(0).max(1);
+        let allowed = expected_counts
+            .get(&identity(event))
+            .copied()
+            .unwrap_or(0)
+            .max(1);
         ensure(*times <= allowed, Guarantee::Unique, event)?;
     }
 
@@ -185,13 +188,13 @@ fn bookmarkable(received: &WatcherLog) -> Result<(), GuaranteeViolation> {
             delivered = revision_of(event);
         }
         if is_progress(response) {
-            let told = header_revision(response);
+            let revision = header_revision(response);
             ensure(
-                told >= progress && told >= delivered,
+                revision >= progress && revision >= delivered,
                 Guarantee::Bookmarkable,
                 response,
             )?;
-            progress = told;
+            progress = revision;
         }
     }
 
@@ -199,10 +202,10 @@ fn bookmarkable(received: &WatcherLog) -> Result<(), GuaranteeViolation> {
 }
 
 fn resumable(received: &WatcherLog, expected: &[Recorded]) -> Result<(), GuaranteeViolation> {
-    let must = expected.iter().find(|recorded| !recorded.superseded);
-    match (received.events().next(), must) {
+    let first_required = expected.iter().find(|recorded| !recorded.superseded);
+    match (received.events().next(), first_required) {
         (Some(event), Some(first)) if received.request.start_revision != 0 => ensure(
-            revision_of(event) <= first.place.0,
+            revision_of(event) <= first.revision.0,
             Guarantee::Resumable,
             (event, first),
         ),
@@ -210,7 +213,7 @@ fn resumable(received: &WatcherLog, expected: &[Recorded]) -> Result<(), Guarant
     }
 }
 
-/// Every event is the next one of history. Only one that its own transaction superseded may be missing.
+/// Events must match the history in order. Only an event superseded within its own transaction may be missing.
 fn reliable<'a>(
     received: &'a WatcherLog,
     expected: &'a [Recorded],
@@ -226,17 +229,17 @@ fn reliable<'a>(
             .find(|recorded| !recorded.superseded || same(recorded));
         let next = next
             .filter(same)
-            .ok_or_else(|| broken(Guarantee::Reliable, (event, next)))?;
+            .ok_or_else(|| violation(Guarantee::Reliable, (event, next)))?;
         matched.push((event, next));
     }
 
     match expected.find(|recorded| !recorded.superseded) {
-        Some(missing) => Err(broken(Guarantee::Reliable, missing)),
+        Some(missing) => Err(violation(Guarantee::Reliable, missing)),
         None => Ok(matched),
     }
 }
 
-/// Right if it is there; there if it was asked for, existed, and its revision is not compacted.
+/// `prev_kv` must be correct if present. It must be present if it was requested, existed and is not compacted.
 fn prev_kv(
     received: &WatcherLog,
     matched: &[(&Event, &Recorded)],
@@ -248,14 +251,14 @@ fn prev_kv(
         } else {
             recorded.before.as_ref()
         };
-        let right = match &event.prev_kv {
+        let correct = match &event.prev_kv {
             Some(prev_kv) => received.request.prev_kv && Some(prev_kv) == before,
             None => {
-                let compacted = recorded.place.0 - 1 < compact_revision;
+                let compacted = recorded.revision.0 - 1 < compact_revision;
                 !received.request.prev_kv || before.is_none() || compacted
             }
         };
-        ensure(right, Guarantee::PrevKv, (event, before))?;
+        ensure(correct, Guarantee::PrevKv, (event, before))?;
     }
     Ok(())
 }
@@ -263,10 +266,10 @@ fn prev_kv(
 fn is_create(matched: &[(&Event, &Recorded)]) -> Result<(), GuaranteeViolation> {
     for (event, recorded) in matched {
         let kv = event.kv.clone().unwrap_or_default();
-        let says_so = is_put(event) && kv.create_revision == kv.mod_revision;
+        let marked_as_create = is_put(event) && kv.create_revision == kv.mod_revision;
         let first_version = is_put(event) && kv.version == 1;
-        let right = says_so == recorded.creates && first_version == recorded.creates;
-        ensure(right, Guarantee::IsCreate, event)?;
+        let correct = marked_as_create == recorded.creates && first_version == recorded.creates;
+        ensure(correct, Guarantee::IsCreate, event)?;
     }
     Ok(())
 }
@@ -279,11 +282,11 @@ fn ensure(
     if holds {
         Ok(())
     } else {
-        Err(broken(guarantee, seen))
+        Err(violation(guarantee, seen))
     }
 }
 
-fn broken(guarantee: Guarantee, seen: impl std::fmt::Debug) -> GuaranteeViolation {
+fn violation(guarantee: Guarantee, seen: impl std::fmt::Debug) -> GuaranteeViolation {
     GuaranteeViolation {
         guarantee,
         detail: format!("{seen:?}"),

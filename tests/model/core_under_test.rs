@@ -21,19 +21,18 @@ use kvorum_tests::harness::generate::Operation;
 use kvorum_tests::harness::model::Limits;
 
 use crate::disk::MemoryStateStore;
-use crate::response::Answer;
+use crate::response::Response;
 
 /// Configuration of the core for a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setup {
     pub(crate) limits: Limits,
-    /// Memory for values that are flushed; little of it makes the core read its state store.
+    /// Cache size for flushed values. A small one forces reads from the state store.
     pub(crate) recent_bytes: usize,
-    /// Keys that one step of a compaction looks at.
+    /// Number of keys processed per compaction step.
     pub(crate) slice: usize,
 }
 
-/// The core.
 pub(crate) struct CoreUnderTest {
     setup: Setup,
     pub(crate) store: MvccStore,
@@ -52,7 +51,7 @@ pub(crate) struct CoreUnderTest {
 impl CoreUnderTest {
     pub(crate) fn new(setup: Setup) -> Self {
         let disk = Arc::new(MemoryStateStore::default());
-        let mut subject = Self {
+        let mut core = Self {
             setup,
             store: MvccStore::new(disk.clone(), setup.recent_bytes),
             machine: Self::machine(setup),
@@ -65,8 +64,8 @@ impl CoreUnderTest {
             compactions: Vec::new(),
             removed: Vec::new(),
         };
-        subject.machine.lessor_mut().promote(0, 0);
-        subject
+        core.machine.lessor_mut().promote(0, 0);
+        core
     }
 
     fn machine(setup: Setup) -> StateMachine {
@@ -76,11 +75,11 @@ impl CoreUnderTest {
         })
     }
 
-    /// Carries out one operation; the second part is what watchers are to be told.
+    /// Executes one operation. Also returns the apply result, whose events go to watchers.
     pub(crate) fn run(
         &mut self,
         operation: &Operation,
-    ) -> (Result<Answer, Error>, Option<ApplyResult>) {
+    ) -> (Result<Response, Error>, Option<ApplyResult>) {
         let op = match operation {
             Operation::Put(request) => validate::put(request).map(|()| Op::Put(request.clone())),
             Operation::DeleteRange(request) => {
@@ -89,8 +88,8 @@ impl CoreUnderTest {
             Operation::Txn(request) => {
                 let checked = validate::txn(request, self.setup.limits.max_txn_ops);
                 if checked.is_ok() && txn::is_read_only(request) {
-                    let read = txn::read_txn(&self.store, request).map_err(refusal);
-                    return (read.map(|(reply, _)| Answer::Txn(reply)), None);
+                    let read = txn::read_txn(&self.store, request).map_err(rejection);
+                    return (read.map(|(reply, _)| Response::Txn(reply)), None);
                 }
                 checked.map(|()| Op::Txn(request.clone()))
             }
@@ -104,20 +103,20 @@ impl CoreUnderTest {
             Err(error) => (Err(error), None),
             Ok(op) => {
                 let mut applied = self.apply(op);
-                let answer = std::mem::replace(&mut applied.result, Err(Error::Stopped));
-                (answer.map(Answer::from), Some(applied))
+                let result = std::mem::replace(&mut applied.result, Err(Error::Stopped));
+                (result.map(Response::from), Some(applied))
             }
         }
     }
 
     /// Executes an operation that needs no log entry.
-    fn read(&mut self, operation: &Operation) -> Result<Answer, Error> {
+    fn read(&mut self, operation: &Operation) -> Result<Response, Error> {
         Ok(match operation {
-            Operation::Range(request) => Answer::Range(self.range(request)?),
-            Operation::HashKv(request) => Answer::HashKv(self.hash(request.revision)?),
+            Operation::Range(request) => Response::Range(self.range(request)?),
+            Operation::HashKv(request) => Response::HashKv(self.hash(request.revision)?),
             Operation::LeaseKeepAlive(request) => self.keep_alive(request.id),
             Operation::LeaseTimeToLive(request) => {
-                Answer::LeaseTimeToLive(self.time_to_live(request))
+                Response::LeaseTimeToLive(self.time_to_live(request))
             }
             Operation::LeaseLeases => {
                 let ids = self.machine.lessor().ids();
@@ -125,28 +124,28 @@ impl CoreUnderTest {
                     .into_iter()
                     .map(|id| pb::LeaseStatus { id: id.0 })
                     .collect();
-                Answer::LeaseLeases(pb::LeaseLeasesResponse {
+                Response::LeaseLeases(pb::LeaseLeasesResponse {
                     header: self.header(),
                     leases,
                 })
             }
             Operation::Flush => {
                 self.flush();
-                Answer::Nothing
+                Response::Nothing
             }
-            _ => Answer::Nothing,
+            _ => Response::Nothing,
         })
     }
 
     pub(crate) fn range(&self, request: &pb::RangeRequest) -> Result<pb::RangeResponse, Error> {
         validate::range(request)?;
-        let reading = RangeScan::new(&self.store, request)?;
-        read_range(&self.store, reading)
+        let scan = RangeScan::new(&self.store, request)?;
+        read_range(&self.store, scan)
             .map(to_range_response)
-            .map_err(refusal)
+            .map_err(rejection)
     }
 
-    fn keep_alive(&mut self, id: i64) -> Answer {
+    fn keep_alive(&mut self, id: i64) -> Response {
         let ttl = match self.machine.lessor_mut().renew(LeaseId(id), self.now_ms) {
             RenewResult::Renewed {
                 ttl_s,
@@ -156,10 +155,10 @@ impl CoreUnderTest {
                 ttl_s
             }
             RenewResult::Unknown => 0,
-            RenewResult::Expiring => return Answer::Waits,
-            RenewResult::NotPrimary => panic!("the only member leads"),
+            RenewResult::Expiring => return Response::Blocked,
+            RenewResult::NotPrimary => panic!("the only member is always the leader"),
         };
-        Answer::LeaseKeepAlive(pb::LeaseKeepAliveResponse {
+        Response::LeaseKeepAlive(pb::LeaseKeepAliveResponse {
             header: self.header(),
             id,
             ttl,
@@ -168,14 +167,14 @@ impl CoreUnderTest {
 
     fn time_to_live(&self, request: &pb::LeaseTimeToLiveRequest) -> pb::LeaseTimeToLiveResponse {
         let lessor = self.machine.lessor();
-        let left = lessor.time_to_live(LeaseId(request.id), request.keys, self.now_ms);
+        let ttl = lessor.time_to_live(LeaseId(request.id), request.keys, self.now_ms);
         pb::LeaseTimeToLiveResponse {
             header: self.header(),
             id: request.id,
-            ttl: left.as_ref().map_or(-1, |left| left.remaining_s),
-            granted_ttl: left.as_ref().map_or(0, |left| left.granted_s),
-            keys: left.map_or(Vec::new(), |left| {
-                left.keys
+            ttl: ttl.as_ref().map_or(-1, |ttl| ttl.remaining_s),
+            granted_ttl: ttl.as_ref().map_or(0, |ttl| ttl.granted_s),
+            keys: ttl.map_or(Vec::new(), |ttl| {
+                ttl.keys
                     .into_iter()
                     .map(Vec::from)
                     .map(Into::into)
@@ -191,7 +190,7 @@ impl CoreUnderTest {
         })
     }
 
-    /// Every record that memory or the state store has, hashed.
+    /// Hashes all records in memory and in the state store.
     fn hash(&self, revision: i64) -> Result<pb::HashKvResponse, Error> {
         let current = self.store.current();
         let compacted = self.store.compacted();
@@ -208,18 +207,18 @@ impl CoreUnderTest {
             Revision::last_of(current),
             usize::MAX,
         );
-        let all = self.disk.everything().into_iter().chain(recent);
+        let all = self.disk.all_records().into_iter().chain(recent);
         let all: BTreeMap<Revision, Record> = all.map(|record| (record.revision, record)).collect();
-        let sees = |record: &Record, at| {
+        let is_visible = |record: &Record, at| {
             self.store.revision_at(encoding::key_of(&record.kv), at) == Some(record.revision)
         };
-        let nothing_lives = !all.values().any(|record| sees(record, at));
+        let no_live_keys = !all.values().any(|record| is_visible(record, at));
 
         let mut hasher = KvHasher::new(compacted, at);
         for record in all.values() {
             hasher.add(
                 record,
-                sees(record, if nothing_lives { compacted } else { at }),
+                is_visible(record, if no_live_keys { compacted } else { at }),
             );
         }
 
@@ -263,11 +262,11 @@ impl CoreUnderTest {
     ) -> ApplyResult {
         let applied = self.machine.apply(&mut self.store, context, command);
         self.store.set_applied(index, Term(context.term));
-        applied.expect("memory does not fail")
+        applied.expect("the in-memory store cannot fail")
     }
 
-    /// Lets time pass; the leases whose time is up, in the order in which the core has them.
-    pub(crate) fn pass(&mut self, by_ms: i64) -> Vec<i64> {
+    /// Advances the clock. Returns the expired leases in the core's order.
+    pub(crate) fn advance_clock(&mut self, by_ms: i64) -> Vec<i64> {
         self.now_ms += by_ms.unsigned_abs();
         let expired = self
             .machine
@@ -276,8 +275,8 @@ impl CoreUnderTest {
         expired.into_iter().map(|id| id.0).collect()
     }
 
-    /// Ends a lease whose time is up, as its leader does.
-    pub(crate) fn expire(&mut self, id: i64) -> (Result<Answer, Error>, ApplyResult) {
+    /// Revokes an expired lease, as the leader does.
+    pub(crate) fn expire(&mut self, id: i64) -> (Result<Response, Error>, ApplyResult) {
         let mut applied = self.apply(Op::LeaseExpire(LeaseExpire {
             id,
             term: self.term,
@@ -285,11 +284,11 @@ impl CoreUnderTest {
         if applied.result.is_err() {
             self.machine.lessor_mut().retry_expiry(&[LeaseId(id)]);
         }
-        let answer = std::mem::replace(&mut applied.result, Err(Error::Stopped));
-        (answer.map(Answer::from), applied)
+        let result = std::mem::replace(&mut applied.result, Err(Error::Stopped));
+        (result.map(Response::from), applied)
     }
 
-    /// One step of the oldest compaction that is under way.
+    /// Runs one step of the oldest pending compaction.
     pub(crate) fn compact_some(&mut self) {
         let Some(cursor) = self.compactions.first_mut() else {
             return;
@@ -304,7 +303,7 @@ impl CoreUnderTest {
 
     fn flush(&mut self) {
         let removed = std::mem::take(&mut self.removed);
-        let walked = self.compactions.is_empty();
+        let compactions_done = self.compactions.is_empty();
         let compacted = self.store.compacted();
         if let Some(plan) = self.store.begin_flush(self.flushed) {
             let mut records: Vec<Record> = Vec::new();
@@ -325,7 +324,7 @@ impl CoreUnderTest {
 
         let freed = self.disk.remove(&removed);
         self.store.record_removed_bytes(freed.into_iter());
-        if walked && compacted >= 0 {
+        if compactions_done && compacted >= 0 {
             self.store.finish_compaction(compacted);
         }
     }
@@ -335,9 +334,9 @@ impl CoreUnderTest {
         let restored = self.disk.restored();
         self.machine = Self::machine(self.setup);
         let mut restore = IndexBuilder::default();
-        for record in self.disk.everything() {
-            let numbers = encoding::decode_meta(&record.kv).expect("the core wrote it");
-            restore.add(record.revision, record.tombstone, &numbers, record.kv.len());
+        for record in self.disk.all_records() {
+            let meta = encoding::decode_meta(&record.kv).expect("the core wrote it");
+            restore.add(record.revision, record.tombstone, &meta, record.kv.len());
         }
 
         let compacted = restored_compact_revision(&restored);
@@ -361,11 +360,11 @@ impl CoreUnderTest {
     }
 }
 
-/// The refusal in a read error; memory does not fail.
-fn refusal(error: ReadError) -> Error {
+/// Unwraps the rejection in a read error.
+fn rejection(error: ReadError) -> Error {
     match error {
         ReadError::Rejected(error) => error,
-        ReadError::Backend(error) => panic!("memory does not fail: {error}"),
+        ReadError::Backend(error) => panic!("the in-memory store cannot fail: {error}"),
     }
 }
 

@@ -14,10 +14,9 @@ struct Tables {
     records: BTreeMap<Revision, Record>,
     leases: BTreeMap<LeaseId, Bytes>,
     meta: BTreeMap<String, Bytes>,
-    mark: FlushMetadata,
+    metadata: FlushMetadata,
 }
 
-/// The store.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryStateStore {
     tables: Mutex<Tables>,
@@ -28,15 +27,15 @@ impl MemoryStateStore {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes one flush, whole.
-    pub(crate) fn flush(&self, records: Vec<Record>, mark: FlushMetadata) {
+    /// Applies one flush atomically.
+    pub(crate) fn flush(&self, records: Vec<Record>, metadata: FlushMetadata) {
         let mut tables = self.tables();
         for record in records {
             let before = tables.records.insert(record.revision, record);
             assert!(before.is_none(), "flushed twice: {before:?}");
         }
 
-        for change in &mark.writes {
+        for change in &metadata.writes {
             match change.clone() {
                 MetadataWrite::LeasePut(id, lease) => drop(tables.leases.insert(id, lease)),
                 MetadataWrite::LeaseDelete(id) => drop(tables.leases.remove(&id)),
@@ -45,10 +44,10 @@ impl MemoryStateStore {
             }
         }
 
-        tables.mark = mark;
+        tables.metadata = metadata;
     }
 
-    /// Removes what a compaction has dropped; tells the length of each pair that was there.
+    /// Removes compacted records and returns their sizes.
     pub(crate) fn remove(&self, revisions: &[Revision]) -> Vec<usize> {
         let mut tables = self.tables();
         let removed = revisions
@@ -57,12 +56,12 @@ impl MemoryStateStore {
         removed.map(|record| record.kv.len()).collect()
     }
 
-    /// Returns the state that a start recovers.
+    /// Returns the state that a restart recovers.
     pub(crate) fn restored(&self) -> RecoveredState {
         let tables = self.tables();
         RecoveredState {
-            applied: tables.mark.applied,
-            term: tables.mark.term,
+            applied: tables.metadata.applied,
+            term: tables.metadata.term,
             leases: tables
                 .leases
                 .iter()
@@ -76,8 +75,8 @@ impl MemoryStateStore {
         }
     }
 
-    /// Every record, in order.
-    pub(crate) fn everything(&self) -> Vec<Record> {
+    /// Returns all records in revision order.
+    pub(crate) fn all_records(&self) -> Vec<Record> {
         self.tables().records.values().cloned().collect()
     }
 }

@@ -1,6 +1,7 @@
 //! Compares the core with the model: a million random operations, with every response and every watch.
 //!
-//! `KVORUM_TEST_MODEL_OPS` sets their number; `KVORUM_TEST_MODEL_SEED` runs a single seed, as named by a failure.
+//! Start at `run.rs`. `KVORUM_TEST_MODEL_OPS` sets the number of operations, and `KVORUM_TEST_MODEL_SEED` runs a single
+//! seed to reproduce a failure.
 
 mod core_under_test;
 mod disk;
@@ -14,13 +15,13 @@ use std::thread;
 
 use kvorum_proto::etcdserverpb::WatchResponse;
 
-use response::Answer;
+use response::Response;
 use run::{InjectedError, Run};
 
 const OPS: u64 = 1_000_000;
 const OPS_PER_SEED: u64 = 2_000;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     let text = env::var(name).ok()?;
     Some(
         text.replace('_', "")
@@ -29,14 +30,14 @@ fn number(name: &str) -> Option<u64> {
     )
 }
 
-/// Plays one seed; a failure says how to see it again.
-fn play(seed: u64) -> Result<(), String> {
-    let story = Run::new(seed, None).play(OPS_PER_SEED);
-    story.map_err(|story| format!("{story}\nagain: KVORUM_TEST_MODEL_SEED={seed}"))
+/// Runs one seed. The error says how to reproduce the failure.
+fn run_seed(seed: u64) -> Result<(), String> {
+    let result = Run::new(seed, None).run_steps(OPS_PER_SEED);
+    result.map_err(|report| format!("{report}\nreproduce: KVORUM_TEST_MODEL_SEED={seed}"))
 }
 
-/// Plays all seeds on all processors; the failure of the lowest seed, if any.
-fn play_all(seeds: u64) -> Result<(), String> {
+/// Runs all seeds on all cores, stopping at the first failure.
+fn run_seeds(seeds: u64) -> Result<(), String> {
     let next = AtomicU64::new(0);
     let workers = thread::available_parallelism().map_or(1, usize::from);
     let work = || {
@@ -45,9 +46,9 @@ fn play_all(seeds: u64) -> Result<(), String> {
             if seed >= seeds {
                 return Ok(());
             }
-            if let Err(story) = play(seed) {
+            if let Err(report) = run_seed(seed) {
                 next.store(seeds, Ordering::Relaxed);
-                return Err(story);
+                return Err(report);
             }
         }
     };
@@ -62,84 +63,94 @@ fn play_all(seeds: u64) -> Result<(), String> {
 }
 
 #[test]
-fn the_core_answers_as_the_model_does() {
-    let verdict = match number("KVORUM_TEST_MODEL_SEED") {
-        Some(seed) => play(seed),
-        None => play_all(
-            number("KVORUM_TEST_MODEL_OPS")
+fn core_matches_model() {
+    let verdict = match env_number("KVORUM_TEST_MODEL_SEED") {
+        Some(seed) => run_seed(seed),
+        None => run_seeds(
+            env_number("KVORUM_TEST_MODEL_OPS")
                 .unwrap_or(OPS)
                 .div_ceil(OPS_PER_SEED),
         ),
     };
-    if let Err(story) = verdict {
-        panic!("the core and the model differ:\n{story}");
+    if let Err(report) = verdict {
+        panic!("the core and the model differ:\n{report}");
     }
 }
 
-/// Changes one answer of each kind; each time the comparison has to notice.
+/// Corrupts one response of each kind and checks that the comparison detects it.
 #[test]
-fn a_spoilt_answer_is_noticed() {
+fn detects_injected_errors() {
     const SEEDS: u64 = 5;
 
     for seed in 0..SEEDS {
         Run::new(seed, None)
-            .play(OPS_PER_SEED)
-            .expect("nothing is spoilt yet");
+            .run_steps(OPS_PER_SEED)
+            .expect("the run passes without an injected error");
     }
 
-    for (what, tamper) in [
-        ("a value in a range", InjectedError::Answer(spoil_value)),
-        ("the count of a range", InjectedError::Answer(spoil_count)),
+    for (description, tamper) in [
+        ("a value in a range", InjectedError::Response(corrupt_value)),
+        (
+            "the count of a range",
+            InjectedError::Response(corrupt_count),
+        ),
         (
             "the revision of a put",
-            InjectedError::Answer(spoil_revision),
+            InjectedError::Response(corrupt_revision),
         ),
-        ("the branch of a txn", InjectedError::Answer(spoil_branch)),
-        ("a hash", InjectedError::Answer(spoil_hash)),
+        (
+            "the branch of a txn",
+            InjectedError::Response(corrupt_branch),
+        ),
+        ("a hash", InjectedError::Response(corrupt_hash)),
         ("a lost event", InjectedError::Watch(lose_event)),
-        ("a wrong pair before", InjectedError::Watch(spoil_prev_kv)),
+        ("a wrong prev_kv", InjectedError::Watch(corrupt_prev_kv)),
     ] {
-        let noticed = |seed| Run::new(seed, Some(tamper)).play(OPS_PER_SEED).is_err();
-        assert!((0..SEEDS).any(noticed), "{what} went unnoticed");
+        let is_detected = |seed| {
+            Run::new(seed, Some(tamper))
+                .run_steps(OPS_PER_SEED)
+                .is_err()
+        };
+        assert!((0..SEEDS).any(is_detected), "not detected: {description}");
     }
 }
 
-// Each tells whether it found something to spoil.
+// Each function returns whether it modified the response.
 
-fn spoil_value(answer: &mut Answer) -> bool {
-    let Answer::Range(reply) = answer else {
+fn corrupt_value(response: &mut Response) -> bool {
+    let Response::Range(reply) = response else {
         return false;
     };
     let first = reply.kvs.first_mut();
-    first.map(|kv| kv.value = "spoilt".into()).is_some()
+    first.map(|kv| kv.value = "corrupt".into()).is_some()
 }
 
-fn spoil_count(answer: &mut Answer) -> bool {
-    let Answer::Range(reply) = answer else {
+fn corrupt_count(response: &mut Response) -> bool {
+    let Response::Range(reply) = response else {
         return false;
     };
     reply.count += 1;
     true
 }
 
-fn spoil_revision(answer: &mut Answer) -> bool {
-    let Answer::Put(reply) = answer else {
+fn corrupt_revision(response: &mut Response) -> bool {
+    let Response::Put(reply) = response else {
         return false;
     };
     let header = reply.header.as_mut();
     header.map(|header| header.revision += 1).is_some()
 }
 
-fn spoil_branch(answer: &mut Answer) -> bool {
-    let Answer::Txn(reply) = answer else {
+fn corrupt_branch(response: &mut Response) -> bool {
+    let Response::Txn(reply) = response else {
         return false;
     };
     reply.succeeded = !reply.succeeded;
     true
 }
 
-fn spoil_hash(answer: &mut Answer) -> bool {
-    let Answer::HashKv(reply) = answer else {
+fn corrupt_hash(response: &mut Response) -> bool {
+    let Response::HashKv(reply) = response else {
         return false;
     };
     reply.hash ^= 1;
@@ -150,7 +161,7 @@ fn lose_event(response: &mut WatchResponse) -> bool {
     response.events.pop().is_some()
 }
 
-fn spoil_prev_kv(response: &mut WatchResponse) -> bool {
+fn corrupt_prev_kv(response: &mut WatchResponse) -> bool {
     let events = response.events.iter_mut();
     let prev_kv = events.filter_map(|event| event.prev_kv.as_mut()).next();
     prev_kv.map(|kv| kv.version += 1).is_some()

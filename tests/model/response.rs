@@ -6,9 +6,9 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::harness::generate::Operation;
 use kvorum_tests::harness::model::Model;
 
-/// An answer of the model or of the core.
+/// A response of the model or of the core.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Range(pb::RangeResponse),
     Put(pb::PutResponse),
     DeleteRange(pb::DeleteRangeResponse),
@@ -21,13 +21,13 @@ pub(crate) enum Answer {
     LeaseLeases(pb::LeaseLeasesResponse),
     Alarm(pb::AlarmResponse),
     HashKv(pb::HashKvResponse),
-    /// The renewal of a lease whose time is up waits for its end.
-    Waits,
-    /// Not for the state machine.
+    /// The renewal of an expired lease blocks until the lease is revoked.
+    Blocked,
+    /// The operation has no response from the state machine.
     Nothing,
 }
 
-impl From<CommandResult> for Answer {
+impl From<CommandResult> for Response {
     fn from(reply: CommandResult) -> Self {
         match reply {
             CommandResult::Put(reply) => Self::Put(reply),
@@ -36,7 +36,7 @@ impl From<CommandResult> for Answer {
             CommandResult::Compaction(reply) => Self::Compact(reply),
             CommandResult::LeaseGrant(reply) => Self::LeaseGrant(reply),
             CommandResult::LeaseRevoke(reply) => Self::LeaseRevoke(reply),
-            CommandResult::Alarm(reply) => Self::Alarm(in_order(reply)),
+            CommandResult::Alarm(reply) => Self::Alarm(sorted_alarms(reply)),
             CommandResult::Members(_)
             | CommandResult::Auth(_)
             | CommandResult::TokenRedeemed(_)
@@ -46,8 +46,8 @@ impl From<CommandResult> for Answer {
     }
 }
 
-/// etcd lists alarms in no order.
-fn in_order(mut reply: pb::AlarmResponse) -> pb::AlarmResponse {
+/// Sorts alarms, which etcd lists in unspecified order.
+fn sorted_alarms(mut reply: pb::AlarmResponse) -> pb::AlarmResponse {
     reply
         .alarms
         .sort_by_key(|alarm| (alarm.alarm, alarm.member_id));
@@ -55,32 +55,32 @@ fn in_order(mut reply: pb::AlarmResponse) -> pb::AlarmResponse {
 }
 
 /// Executes an operation on the model.
-pub(crate) fn of_model(model: &mut Model, operation: &Operation) -> Result<Answer, Error> {
+pub(crate) fn of_model(model: &mut Model, operation: &Operation) -> Result<Response, Error> {
     Ok(match operation {
-        Operation::Range(request) => Answer::Range(model.range(request)?),
-        Operation::Put(request) => Answer::Put(model.put(request)?),
-        Operation::DeleteRange(request) => Answer::DeleteRange(model.delete_range(request)?),
-        Operation::Txn(request) => Answer::Txn(model.txn(request)?),
-        Operation::Compact(request) => Answer::Compact(model.compact(request)?),
-        Operation::LeaseGrant(request) => Answer::LeaseGrant(model.lease_grant(request)?),
-        Operation::LeaseRevoke(request) => Answer::LeaseRevoke(model.lease_revoke(request)?),
+        Operation::Range(request) => Response::Range(model.range(request)?),
+        Operation::Put(request) => Response::Put(model.put(request)?),
+        Operation::DeleteRange(request) => Response::DeleteRange(model.delete_range(request)?),
+        Operation::Txn(request) => Response::Txn(model.txn(request)?),
+        Operation::Compact(request) => Response::Compact(model.compact(request)?),
+        Operation::LeaseGrant(request) => Response::LeaseGrant(model.lease_grant(request)?),
+        Operation::LeaseRevoke(request) => Response::LeaseRevoke(model.lease_revoke(request)?),
         Operation::LeaseKeepAlive(request) if model.expired().contains(&request.id) => {
-            Answer::Waits
+            Response::Blocked
         }
         Operation::LeaseKeepAlive(request) => {
-            Answer::LeaseKeepAlive(model.lease_keep_alive(request))
+            Response::LeaseKeepAlive(model.lease_keep_alive(request))
         }
         Operation::LeaseTimeToLive(request) => {
-            Answer::LeaseTimeToLive(model.lease_time_to_live(request))
+            Response::LeaseTimeToLive(model.lease_time_to_live(request))
         }
-        Operation::LeaseLeases => Answer::LeaseLeases(model.lease_leases()),
-        Operation::Alarm(request) => Answer::Alarm(model.alarm(request)),
-        Operation::HashKv(request) => Answer::HashKv(model.hash_kv(request)?),
+        Operation::LeaseLeases => Response::LeaseLeases(model.lease_leases()),
+        Operation::Alarm(request) => Response::Alarm(model.alarm(request)),
+        Operation::HashKv(request) => Response::HashKv(model.hash_kv(request)?),
         Operation::Watch(..)
         | Operation::Reconnect(_)
         | Operation::Deliver(_)
-        | Operation::Pass(_)
+        | Operation::AdvanceTime(_)
         | Operation::Flush
-        | Operation::Restart => Answer::Nothing,
+        | Operation::Restart => Response::Nothing,
     })
 }

@@ -10,29 +10,30 @@ use kvorum_tests::harness::generate::{Generator, Operation, SeededRandom};
 use kvorum_tests::harness::model::{Limits, Model};
 
 use crate::core_under_test::{CoreUnderTest, Setup};
-use crate::response::{self, Answer};
+use crate::response::{self, Response};
 use crate::streams::Streams;
 
-/// A change made to one answer of the core on purpose.
+/// A deliberate change to one response of the core.
 #[derive(Clone, Copy)]
 pub(crate) enum InjectedError {
-    Answer(fn(&mut Answer) -> bool),
+    Response(fn(&mut Response) -> bool),
     Watch(fn(&mut WatchResponse) -> bool),
 }
 
 /// Result of a run.
 pub(crate) type Verdict = Result<(), String>;
 
-const REMEMBERED: usize = 40;
+/// Number of recent operations included in a failure report.
+const RECENT_OPS: usize = 40;
 
 pub(crate) struct Run {
     model: Model,
-    subject: CoreUnderTest,
+    core: CoreUnderTest,
     streams: Streams,
     generator: Generator,
-    dice: SeededRandom,
-    tamper: Option<fn(&mut Answer) -> bool>,
-    story: VecDeque<String>,
+    rng: SeededRandom,
+    tamper: Option<fn(&mut Response) -> bool>,
+    recent_ops: VecDeque<String>,
 }
 
 impl Run {
@@ -41,24 +42,24 @@ impl Run {
             max_txn_ops: 8,
             ..Limits::default()
         };
-        let mut dice = SeededRandom::new(!seed);
+        let mut rng = SeededRandom::new(!seed);
         let setup = Setup {
             limits,
-            recent_bytes: dice.pick(&[0, 400, 3_000, 1 << 20]),
-            slice: dice.pick(&[1, 3, 1_000]),
+            recent_bytes: rng.pick(&[0, 400, 3_000, 1 << 20]),
+            slice: rng.pick(&[1, 3, 1_000]),
         };
 
         let mut run = Self {
             model: Model::new(limits),
-            subject: CoreUnderTest::new(setup),
+            core: CoreUnderTest::new(setup),
             streams: Streams::new(),
             generator: Generator::new(seed, limits.max_txn_ops),
-            dice,
+            rng,
             tamper: None,
-            story: VecDeque::new(),
+            recent_ops: VecDeque::new(),
         };
         match tamper {
-            Some(InjectedError::Answer(tamper)) => run.tamper = Some(tamper),
+            Some(InjectedError::Response(tamper)) => run.tamper = Some(tamper),
             Some(InjectedError::Watch(tamper)) => run.streams.tamper = Some(tamper),
             None => {}
         }
@@ -66,8 +67,8 @@ impl Run {
         run
     }
 
-    /// Plays `steps` operations and looks at everything once more.
-    pub(crate) fn play(&mut self, steps: u64) -> Verdict {
+    /// Runs `steps` operations, then compares the full state.
+    pub(crate) fn run_steps(&mut self, steps: u64) -> Verdict {
         let mut done = 0;
         while done < steps {
             if let Some(compaction) = self.generator.compaction(&self.model) {
@@ -84,93 +85,96 @@ impl Run {
 
     fn step(&mut self, operation: &Operation) -> Verdict {
         self.remember(operation);
-        self.subject.compact_some();
+        self.core.compact_some();
         let verdict = match operation {
             Operation::Restart => self.restart(),
-            Operation::Pass(ms) => self.pass(*ms),
+            Operation::AdvanceTime(ms) => self.advance_clock(*ms),
             Operation::Reconnect(at) => self.streams.reconnect(*at, &self.model),
             Operation::Deliver(_) => {
-                let told = !self.dice.one_in(5);
-                self.streams.deliver(told, &self.subject.store, &self.model)
+                let publish_backlog = !self.rng.one_in(5);
+                self.streams
+                    .deliver(publish_backlog, &self.core.store, &self.model)
             }
             Operation::Watch(at, request) => {
                 self.streams
-                    .request(*at, request, &self.subject.store, &self.model)
+                    .request(*at, request, &self.core.store, &self.model)
             }
-            _ => self.ask(operation),
+            _ => self.compare(operation),
         };
         verdict.map_err(|error| self.report(&error))
     }
 
-    /// The last operations, then what went wrong.
+    /// Formats the recent operations, followed by the error.
     fn report(&self, error: &str) -> String {
         let mut text = String::new();
-        for line in &self.story {
+        for line in &self.recent_ops {
             let _infallible = writeln!(text, "{line}");
         }
         text + error
     }
 
     fn remember(&mut self, operation: &Operation) {
-        if self.story.len() == REMEMBERED {
-            self.story.pop_front();
+        if self.recent_ops.len() == RECENT_OPS {
+            self.recent_ops.pop_front();
         }
         let at = self.model.revision();
         let compacted = self.model.compact_revision();
-        self.story
+        self.recent_ops
             .push_back(format!("@{at} (compacted {compacted}) {operation}"));
     }
 
-    /// Both sides do the operation; the answers must be equal in every field.
-    fn ask(&mut self, operation: &Operation) -> Verdict {
+    /// Executes the operation on the core and the model. The responses must be equal in every field.
+    fn compare(&mut self, operation: &Operation) -> Verdict {
         let expected = response::of_model(&mut self.model, operation);
-        let (mut got, applied) = self.subject.run(operation);
-        if let (Some(tamper), Ok(answer)) = (self.tamper, &mut got)
-            && tamper(answer)
+        let (mut got, applied) = self.core.run(operation);
+        if let (Some(tamper), Ok(response)) = (self.tamper, &mut got)
+            && tamper(response)
         {
             self.tamper = None;
         }
 
-        same(&got, &expected)?;
+        ensure_equal(&got, &expected)?;
         match applied {
             Some(applied) => self
                 .streams
-                .publish(&applied, &self.subject.store, &self.model),
+                .publish(&applied, &self.core.store, &self.model),
             None => Ok(()),
         }
     }
 
-    /// Time passes: both sides end the same leases, in the core's order, and watchers hear of each.
-    fn pass(&mut self, by_ms: i64) -> Verdict {
+    /// Advances the clock. Core and model must expire the same leases, and watchers must receive the deletions.
+    fn advance_clock(&mut self, by_ms: i64) -> Verdict {
         self.model.advance_ms(by_ms);
         let expected = self.model.expired();
-        let mut got = self.subject.pass(by_ms);
+        let mut got = self.core.advance_clock(by_ms);
         for id in got.clone() {
-            self.end_lease(id)?;
+            self.expire_lease(id)?;
         }
 
         got.sort_unstable();
         if got != expected {
-            return Err(format!("leases ended: got {got:?}, expected {expected:?}"));
+            return Err(format!(
+                "expired leases: got {got:?}, expected {expected:?}"
+            ));
         }
 
         Ok(())
     }
 
-    fn end_lease(&mut self, id: i64) -> Verdict {
+    fn expire_lease(&mut self, id: i64) -> Verdict {
         let expected = self.model.lease_revoke(&pb::LeaseRevokeRequest { id });
-        let (got, applied) = self.subject.expire(id);
-        same(&got, &expected.map(Answer::LeaseRevoke))?;
+        let (got, applied) = self.core.expire(id);
+        ensure_equal(&got, &expected.map(Response::LeaseRevoke))?;
         self.streams
-            .publish(&applied, &self.subject.store, &self.model)
+            .publish(&applied, &self.core.store, &self.model)
     }
 
-    /// The core comes back with what it had; its leases start anew, its clients have to connect again.
+    /// Restarts the core. Its state must survive, lease TTLs are reset, and clients reconnect.
     fn restart(&mut self) -> Verdict {
         self.streams.restart(&self.model)?;
-        self.subject.restart();
+        self.core.restart();
         self.model.restart_leases();
-        self.look_at_everything()
+        self.compare_full_state()
     }
 
     fn finish(&mut self) -> Verdict {
@@ -178,8 +182,7 @@ impl Run {
             key: "end".into(),
             ..Default::default()
         });
-        for alarm in self.model.alarms().collect::<Vec<_>>() {
-            let (alarm, member_id) = alarm;
+        for (alarm, member_id) in self.model.alarms().collect::<Vec<_>>() {
             self.step(&Operation::Alarm(pb::AlarmRequest {
                 action: 2,
                 member_id,
@@ -188,14 +191,14 @@ impl Run {
         }
 
         self.step(&last)?;
-        let watched = self.streams.finish(&self.subject.store, &self.model);
+        let watched = self.streams.finish(&self.core.store, &self.model);
         watched.map_err(|error| self.report(&error))?;
         self.step(&Operation::Flush)?;
         self.step(&Operation::Restart)
     }
 
-    /// Reads at every revision that can still be read, hashes, leases and alarms.
-    fn look_at_everything(&mut self) -> Verdict {
+    /// Compares ranges and hashes at a sample of the readable revisions, and all leases and alarms.
+    fn compare_full_state(&mut self) -> Verdict {
         let first = self.model.compact_revision().max(1);
         let last = self.model.revision();
         let stride = usize::try_from((last - first) / 8 + 1).unwrap_or(1);
@@ -206,24 +209,24 @@ impl Run {
                 revision,
                 ..Default::default()
             };
-            self.ask(&Operation::Range(all))?;
-            self.ask(&Operation::HashKv(pb::HashKvRequest { revision }))?;
+            self.compare(&Operation::Range(all))?;
+            self.compare(&Operation::HashKv(pb::HashKvRequest { revision }))?;
         }
 
         for (id, _) in self.model.leases().collect::<Vec<_>>() {
-            self.ask(&Operation::LeaseTimeToLive(pb::LeaseTimeToLiveRequest {
+            self.compare(&Operation::LeaseTimeToLive(pb::LeaseTimeToLiveRequest {
                 id,
                 keys: true,
             }))?;
         }
 
-        self.ask(&Operation::LeaseLeases)?;
-        self.ask(&Operation::Alarm(pb::AlarmRequest::default()))?;
+        self.compare(&Operation::LeaseLeases)?;
+        self.compare(&Operation::Alarm(pb::AlarmRequest::default()))?;
         let live = u64::try_from(self.model.current().len()).unwrap_or(0);
-        if self.subject.store.key_count() != live {
+        if self.core.store.key_count() != live {
             return Err(format!(
                 "keys: got {}, expected {live}",
-                self.subject.store.key_count()
+                self.core.store.key_count()
             ));
         }
 
@@ -231,7 +234,7 @@ impl Run {
     }
 }
 
-fn same(got: &Result<Answer, Error>, expected: &Result<Answer, Error>) -> Verdict {
+fn ensure_equal(got: &Result<Response, Error>, expected: &Result<Response, Error>) -> Verdict {
     if got == expected {
         Ok(())
     } else {
@@ -239,15 +242,13 @@ fn same(got: &Result<Answer, Error>, expected: &Result<Answer, Error>) -> Verdic
     }
 }
 
-/// Both sides from shortly before the place where they part.
+/// Formats both values, starting shortly before their first difference.
 pub(crate) fn difference(got: &impl std::fmt::Debug, expected: &impl std::fmt::Debug) -> String {
     const BEFORE: usize = 300;
     const LENGTH: usize = 900;
 
-    let (got, expected): (Vec<char>, Vec<char>) = (
-        format!("{got:?}").chars().collect(),
-        format!("{expected:?}").chars().collect(),
-    );
+    let got: Vec<char> = format!("{got:?}").chars().collect();
+    let expected: Vec<char> = format!("{expected:?}").chars().collect();
     let common = got
         .iter()
         .zip(&expected)
@@ -257,7 +258,7 @@ pub(crate) fn difference(got: &impl std::fmt::Debug, expected: &impl std::fmt::D
     let cut = |text: &[char]| text.iter().skip(from).take(LENGTH).collect::<String>();
 
     format!(
-        "from character {from} on\n  got      {}\n  expected {}",
+        "starting at character {from}\n  got      {}\n  expected {}",
         cut(&got),
         cut(&expected)
     )

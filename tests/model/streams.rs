@@ -16,13 +16,12 @@ use prost::Message as _;
 
 use crate::run::difference;
 
-/// One client.
 struct Client {
     hub: usize,
     stream: StreamId,
-    /// Answers to create and cancel requests that have to come, in this order.
-    answers: VecDeque<WatchResponse>,
-    /// Create requests in the order of their answers.
+    /// Expected responses to create and cancel requests, in order.
+    expected_responses: VecDeque<WatchResponse>,
+    /// Create requests that await their response, in order.
     creating: VecDeque<kvorum_proto::etcdserverpb::WatchCreateRequest>,
     received: BTreeMap<i64, WatcherLog>,
 }
@@ -35,7 +34,7 @@ pub(crate) struct Streams {
     first: i64,
     clients: Vec<Client>,
     pub(crate) model: Vec<WatchStream>,
-    /// Spoils one response, to see that it is noticed.
+    /// Corrupts one response, to verify that the checks detect it.
     pub(crate) tamper: Option<fn(&mut WatchResponse) -> bool>,
 }
 
@@ -59,8 +58,8 @@ impl Streams {
             model: vec![WatchStream::new(true); STREAMS],
             tamper: None,
         };
-        for at in 0..STREAMS {
-            let hub = if at == 0 { PROMPT } else { LATE };
+        for index in 0..STREAMS {
+            let hub = if index == 0 { PROMPT } else { LATE };
             let stream = streams.hubs[hub].open_stream(FRAGMENT_BYTES[hub]);
             streams.clients.push(Client::new(hub, stream));
         }
@@ -68,7 +67,7 @@ impl Streams {
         streams
     }
 
-    /// The server is gone, and every stream with it.
+    /// Drops all streams, as a server restart does.
     pub(crate) fn restart(&mut self, model: &Model) -> Verdict {
         for client in &self.clients {
             client.check(model)?;
@@ -81,26 +80,26 @@ impl Streams {
         Ok(())
     }
 
-    /// One client drops its stream.
-    pub(crate) fn reconnect(&mut self, at: usize, model: &Model) -> Verdict {
-        let client = &self.clients[at];
+    /// Replaces one client's stream with a new one.
+    pub(crate) fn reconnect(&mut self, index: usize, model: &Model) -> Verdict {
+        let client = &self.clients[index];
         client.check(model)?;
         let hub = client.hub;
         self.hubs[hub].close_stream(client.stream);
-        self.clients[at] = Client::new(hub, self.hubs[hub].open_stream(FRAGMENT_BYTES[hub]));
-        self.model[at] = WatchStream::new(true);
+        self.clients[index] = Client::new(hub, self.hubs[hub].open_stream(FRAGMENT_BYTES[hub]));
+        self.model[index] = WatchStream::new(true);
         Ok(())
     }
 
-    /// One client asks for something.
+    /// Sends a request on one stream.
     pub(crate) fn request(
         &mut self,
-        at: usize,
+        index: usize,
         request: &WatchRequest,
         store: &MvccStore,
         model: &Model,
     ) -> Verdict {
-        let client = &mut self.clients[at];
+        let client = &mut self.clients[index];
         self.hubs[client.hub].handle_internal_request(
             client.stream,
             request.clone(),
@@ -110,14 +109,14 @@ impl Streams {
         let expected = match &request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 client.creating.push_back(create.clone());
-                Some(self.model[at].create(model, create))
+                Some(self.model[index].create(model, create))
             }
             Some(RequestUnion::CancelRequest(cancel)) => {
-                self.model[at].cancel(model, cancel.watch_id)
+                self.model[index].cancel(model, cancel.watch_id)
             }
             Some(RequestUnion::ProgressRequest(_)) if client.hub == PROMPT => {
-                return self.prompt(
-                    self.model[at].progress(model).into_iter().collect(),
+                return self.check_prompt_stream(
+                    self.model[index].progress(model).into_iter().collect(),
                     store,
                     model,
                 );
@@ -128,17 +127,17 @@ impl Streams {
             return Ok(());
         };
 
-        client.answers.push_back(expected.clone());
+        client.expected_responses.push_back(expected.clone());
         if client.hub == PROMPT {
             let mut all = vec![expected];
             all.extend(self.due(model));
-            return self.prompt(all, store, model);
+            return self.check_prompt_stream(all, store, model);
         }
 
         Ok(())
     }
 
-    /// A command was applied: the prompt hub is told at once, the late one later; stream 0 is read.
+    /// Publishes the events of a command to the prompt hub, queues them for the late hub, and checks stream 0.
     pub(crate) fn publish(
         &mut self,
         applied: &ApplyResult,
@@ -165,13 +164,13 @@ impl Streams {
         }
 
         let due = self.due(model);
-        self.prompt(due, store, model)
+        self.check_prompt_stream(due, store, model)
     }
 
     /// Returns the expected responses on stream 0.
     fn due(&mut self, model: &Model) -> Vec<WatchResponse> {
         let stream = &mut self.model[0];
-        let mut due = stream.end_compacted(model);
+        let mut due = stream.cancel_compacted(model);
         for (id, watcher) in &mut stream.watchers {
             let from = watcher.next_revision;
             let revisions = model.events(&watcher.selection, from, model.revision());
@@ -197,24 +196,34 @@ impl Streams {
         due
     }
 
-    /// Reads stream 0 and compares it with what is due; answers come in order, events of different watchers in any.
-    fn prompt(&mut self, mut due: Vec<WatchResponse>, store: &MvccStore, model: &Model) -> Verdict {
+    /// Reads stream 0 and compares it with the expected responses, ignoring the order between watchers.
+    fn check_prompt_stream(
+        &mut self,
+        mut due: Vec<WatchResponse>,
+        store: &MvccStore,
+        model: &Model,
+    ) -> Verdict {
         self.catch_up(PROMPT, store)?;
         let mut got = self.read(0);
         let order = |response: &WatchResponse| (!response.created, response.watch_id);
         due.sort_by_key(order);
         got.sort_by_key(order);
 
-        let whole = coalesced(&got);
-        if whole != due {
-            return Err(format!("stream 0: {}", difference(&whole, &due)));
+        let merged = coalesced(&got);
+        if merged != due {
+            return Err(format!("stream 0: {}", difference(&merged, &due)));
         }
 
-        self.clients[0].take(got, model)
+        self.clients[0].on_responses(got, model)
     }
 
-    /// The late hub hears of the backlog, or the backlog gets lost on the way; its clients read what there is.
-    pub(crate) fn deliver(&mut self, told: bool, store: &MvccStore, model: &Model) -> Verdict {
+    /// Publishes the backlog to the late hub or drops it, then reads that hub's streams.
+    pub(crate) fn deliver(
+        &mut self,
+        publish_backlog: bool,
+        store: &MvccStore,
+        model: &Model,
+    ) -> Verdict {
         if let Some(last) = self.backlog.last() {
             let last = last.record.revision.main;
             let events = std::mem::take(&mut self.backlog);
@@ -225,7 +234,7 @@ impl Streams {
                 events,
             };
 
-            if told {
+            if publish_backlog {
                 self.hubs[LATE]
                     .publish(&batch, store)
                     .map_err(|error| error.to_string())?;
@@ -233,15 +242,15 @@ impl Streams {
         }
 
         self.catch_up(LATE, store)?;
-        for at in 0..self.clients.len() {
-            if self.clients[at].hub == LATE {
-                let got = self.read(at);
-                for ended in got.iter().filter(|response| response.compact_revision != 0) {
-                    self.model[at].watchers.remove(&ended.watch_id);
+        for index in 0..self.clients.len() {
+            if self.clients[index].hub == LATE {
+                let got = self.read(index);
+                for canceled in got.iter().filter(|response| response.compact_revision != 0) {
+                    self.model[index].watchers.remove(&canceled.watch_id);
                 }
-                self.clients[at]
-                    .take(got, model)
-                    .map_err(|error| format!("stream {at}: {error}"))?;
+                self.clients[index]
+                    .on_responses(got, model)
+                    .map_err(|error| format!("stream {index}: {error}"))?;
             }
         }
 
@@ -251,16 +260,16 @@ impl Streams {
     /// Publishes all remaining events and checks that each watcher has received all of its events.
     pub(crate) fn finish(&mut self, store: &MvccStore, model: &Model) -> Verdict {
         self.deliver(true, store, model)?;
-        for (at, client) in self.clients.iter_mut().enumerate() {
-            if let Some(answer) = client.answers.front() {
-                return Err(format!("stream {at}: never answered {answer:?}"));
+        for (index, client) in self.clients.iter_mut().enumerate() {
+            if let Some(response) = client.expected_responses.front() {
+                return Err(format!("stream {index}: missing response {response:?}"));
             }
             for received in client.received.values_mut() {
-                received.responses.push(up_to(model.revision()));
+                received.responses.push(progress(model.revision()));
             }
             client
                 .check(model)
-                .map_err(|error| format!("stream {at} at the end: {error}"))?;
+                .map_err(|error| format!("stream {index} at the end: {error}"))?;
         }
 
         Ok(())
@@ -274,14 +283,14 @@ impl Streams {
         Ok(())
     }
 
-    fn read(&mut self, at: usize) -> Vec<WatchResponse> {
-        let Client { hub, stream, .. } = self.clients[at];
+    fn read(&mut self, index: usize) -> Vec<WatchResponse> {
+        let Client { hub, stream, .. } = self.clients[index];
         let mut responses = Vec::new();
         while let Some(frame) = self.hubs[hub].take_response(stream) {
-            let whole = [frame.head.as_ref(), frame.body.as_ref()].concat();
-            let mut response = WatchResponse::decode(whole.as_slice()).expect("the core wrote it");
-            let spoilt = self.tamper.is_some_and(|tamper| tamper(&mut response));
-            if spoilt {
+            let bytes = [frame.head.as_ref(), frame.body.as_ref()].concat();
+            let mut response = WatchResponse::decode(bytes.as_slice()).expect("the core wrote it");
+            let tampered = self.tamper.is_some_and(|tamper| tamper(&mut response));
+            if tampered {
                 self.tamper = None;
             }
             responses.push(response);
@@ -291,11 +300,11 @@ impl Streams {
     }
 }
 
-/// History may come in several responses to one watcher, each of whole revisions; here as one.
+/// Merges consecutive event responses of a watcher, because history may arrive in several pages.
 fn coalesced(responses: &[WatchResponse]) -> Vec<WatchResponse> {
-    let mut whole: Vec<WatchResponse> = Vec::new();
+    let mut merged: Vec<WatchResponse> = Vec::new();
     for response in responses {
-        match whole.last_mut() {
+        match merged.last_mut() {
             Some(last)
                 if last.watch_id == response.watch_id
                     && last.header == response.header
@@ -304,15 +313,15 @@ fn coalesced(responses: &[WatchResponse]) -> Vec<WatchResponse> {
             {
                 last.events.extend(response.events.clone());
             }
-            _ => whole.push(response.clone()),
+            _ => merged.push(response.clone()),
         }
     }
 
-    whole
+    merged
 }
 
-/// A response that says "everything up to here".
-fn up_to(revision: i64) -> WatchResponse {
+/// Returns a progress notification for `revision`.
+fn progress(revision: i64) -> WatchResponse {
     let header = Some(ResponseHeader {
         revision,
         ..Default::default()
@@ -331,32 +340,32 @@ impl Client {
         Self {
             hub,
             stream,
-            answers: VecDeque::new(),
+            expected_responses: VecDeque::new(),
             creating: VecDeque::new(),
             received: BTreeMap::new(),
         }
     }
 
-    /// The nine promises, of every watcher there is.
+    /// Checks the watch guarantees for every watcher.
     fn check(&self, model: &Model) -> Verdict {
         self.received
             .values()
             .try_for_each(|received| check_one(received, model))
     }
 
-    /// Sorts responses by watcher, and checks that they are ones that may come.
-    fn take(&mut self, responses: Vec<WatchResponse>, model: &Model) -> Verdict {
+    /// Validates responses and records them by watcher.
+    fn on_responses(&mut self, responses: Vec<WatchResponse>, model: &Model) -> Verdict {
         for response in responses {
             if response.compact_revision != 0 {
-                self.end_compacted(&response, model)?;
+                self.cancel_compacted(&response, model)?;
             } else if response.created || response.canceled {
-                self.answer(response, model)?;
+                self.on_control_response(response, model)?;
             } else if response.watch_id == NO_WATCHER {
                 self.received
                     .values_mut()
                     .for_each(|received| received.responses.push(response.clone()));
             } else {
-                let unknown = format!("for no watcher: {response:?}");
+                let unknown = format!("response for an unknown watcher: {response:?}");
                 self.received
                     .get_mut(&response.watch_id)
                     .ok_or(unknown)?
@@ -367,8 +376,8 @@ impl Client {
         Ok(())
     }
 
-    fn answer(&mut self, response: WatchResponse, model: &Model) -> Verdict {
-        let expected = self.answers.pop_front();
+    fn on_control_response(&mut self, response: WatchResponse, model: &Model) -> Verdict {
+        let expected = self.expected_responses.pop_front();
         if expected.as_ref() != Some(&response) {
             return Err(difference(&Some(response), &expected));
         }
@@ -394,39 +403,39 @@ impl Client {
         let received = self
             .received
             .remove(&response.watch_id)
-            .ok_or("cancelled, but not there")?;
+            .ok_or("cancellation of an unknown watcher")?;
         check_one(&received, model)
     }
 
-    /// Compaction may end a watcher only if something that it may still need is gone.
-    fn end_compacted(&mut self, response: &WatchResponse, model: &Model) -> Verdict {
+    /// Compaction may cancel a watcher only if it removed a revision that the watcher has not received.
+    fn cancel_compacted(&mut self, response: &WatchResponse, model: &Model) -> Verdict {
         let received = self
             .received
             .remove(&response.watch_id)
-            .ok_or("ended, but not there")?;
+            .ok_or("compaction of an unknown watcher")?;
         check_one(&received, model)?;
 
         let next = received.first_revision().max(received.last_revision() + 1);
-        let due = next < response.compact_revision
+        let is_behind = next < response.compact_revision
             && response.compact_revision <= model.compact_revision();
-        let plain = WatchResponse {
+        let expected = WatchResponse {
             header: Some(ResponseHeader::default()),
             watch_id: response.watch_id,
             canceled: true,
             compact_revision: response.compact_revision,
             ..WatchResponse::default()
         };
-        if due && *response == plain {
+        if is_behind && *response == expected {
             return Ok(());
         }
 
         Err(format!(
-            "ended by compaction with {response:?}, though it has all before {next}"
+            "unexpected compaction response {response:?}; the watcher's next revision is {next}"
         ))
     }
 }
 
 fn check_one(received: &WatcherLog, model: &Model) -> Verdict {
     watch_guarantees::check(received, model)
-        .map_err(|broken| format!("{broken}\n  {:?}", received.request))
+        .map_err(|violation| format!("{violation}\n  {:?}", received.request))
 }

@@ -1,4 +1,7 @@
-//! Shared code of the test suites: real processes, the reference etcd, skips, waits, and the model of etcd's API.
+//! Support code shared by the test suites.
+//!
+//! Tests that run real servers start at [`process`], find etcd with [`mod@reference`], poll with [`until`] and report
+//! missing tools with [`skip`]. [`harness`] contains the model of etcd's API and the checkers.
 
 #[path = "../harness/mod.rs"]
 pub mod harness;

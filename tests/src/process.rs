@@ -19,34 +19,30 @@ use std::{
 
 use serde_json::Value;
 
-/// The line every etcd harness waits for.
+/// The readiness log line that etcd's test harnesses wait for.
 pub const READY: &str = "ready to serve client requests";
 
-/// Far above what a start takes on a loaded machine: a test that gets here has found a hang.
+/// Far longer than startup takes on a loaded host, so reaching it means that the server is stuck.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A folder of its own for one test, removed at the end unless the test fails.
+/// A temporary directory for one test. It is kept if the test fails.
 #[derive(Debug)]
 pub struct TestDir {
     path: PathBuf,
 }
 
 impl TestDir {
-    /// A new empty folder on the disk that holds the build, so that its syncs are real ones.
-    ///
-    /// # Panics
-    /// If it cannot be made.
+    /// Creates an empty directory under `target/` rather than in a tmpfs, so that syncs reach a real disk.
     #[must_use]
     pub fn new(name: &str) -> Self {
         static COUNTER: AtomicU32 = AtomicU32::new(0);
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let folder = format!("{name}-{}-{number}", std::process::id());
-        let path = repo_path("target/test-data").join(folder);
-        fs::create_dir_all(&path).expect("the build folder is writable");
+        let dir_name = format!("{name}-{}-{number}", std::process::id());
+        let path = repo_path("target/test-data").join(dir_name);
+        fs::create_dir_all(&path).expect("the target directory is writable");
         Self { path }
     }
 
-    /// Returns the path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -58,15 +54,12 @@ impl Drop for TestDir {
         if thread::panicking() {
             eprintln!("kept for inspection: {}", self.path.display());
         } else if let Err(error) = fs::remove_dir_all(&self.path) {
-            eprintln!("cannot remove {}: {error}", self.path.display());
+            eprintln!("failed to remove {}: {error}", self.path.display());
         }
     }
 }
 
 /// Returns the absolute path for a path that is relative to the root of the repository.
-///
-/// # Panics
-/// Never: this crate is a directory of the repository.
 #[must_use]
 pub fn repo_path(relative: impl AsRef<Path>) -> PathBuf {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
@@ -74,15 +67,12 @@ pub fn repo_path(relative: impl AsRef<Path>) -> PathBuf {
 }
 
 /// Creates `target/tools/NAME` for something that a test builds or installs, and locks it until the file is dropped.
-///
-/// # Panics
-/// If the directory is not writable.
 #[must_use]
 pub fn lock_tool_dir(name: &str) -> (PathBuf, File) {
     let dir = repo_path("target/tools").join(name);
     fs::create_dir_all(&dir).expect("the target directory is writable");
 
-    // A file lock, because nextest runs each test in a process of its own.
+    // A file lock, because nextest runs each test in its own process.
     let lock = File::create(dir.with_added_extension("lock"));
     let lock = lock.expect("the target directory is writable");
     lock.lock().expect("the file system supports locks");
@@ -105,22 +95,16 @@ pub fn kvorum_bin() -> PathBuf {
         .into()
 }
 
-/// A port that was free a moment ago, for servers that cannot be asked to choose one.
-///
-/// # Panics
-/// If loopback has no free port.
+/// Returns an unused port, for servers that cannot choose one themselves.
 #[must_use]
 pub fn free_port() -> u16 {
     let [port] = free_ports();
     port
 }
 
-/// Several such ports, each another one.
+/// Returns `COUNT` distinct unused ports.
 ///
-/// They lie below those that the kernel gives to connections, which could take one before its server does.
-///
-/// # Panics
-/// If loopback has not so many free ports.
+/// They are below the kernel's ephemeral range, so an outgoing connection cannot take one before the server binds it.
 #[must_use]
 pub fn free_ports<const COUNT: usize>() -> [u16; COUNT] {
     [(); COUNT].map(|()| next_free_port())
@@ -133,7 +117,7 @@ fn next_free_port() -> u16 {
 
     loop {
         match unused.next() {
-            // Not by listening: a process that another thread is just starting would inherit the socket for a moment.
+            // Probe by connecting: a listening socket could briefly leak into a process spawned by another thread.
             Some(port) if TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() => return port,
             Some(_) => {}
             None => *unused = reserve_ports(),
@@ -147,7 +131,8 @@ fn reserve_ports() -> Range<u16> {
 
     let mut starts: Vec<u16> = (10_000..32_000).step_by(BLOCK.into()).collect();
 
-    // Each process starts elsewhere, so that a port is rarely reused while its last connections still linger.
+    // Each process starts at a different block, so that a port is rarely reused while its last connections still
+    // linger.
     let offset = std::process::id() as usize % starts.len();
     starts.rotate_left(offset);
 
@@ -170,7 +155,7 @@ pub struct ServerOptions {
     pub data_dir: PathBuf,
     /// A program and its arguments to run the server under, as in `strace -f -o FILE`.
     pub wrapper: Vec<String>,
-    /// Flags beyond the usual ones.
+    /// Flags in addition to the default ones.
     pub flags: Vec<String>,
     /// The client port; 0 lets the server choose.
     pub client_port: u16,
@@ -179,7 +164,7 @@ pub struct ServerOptions {
 }
 
 impl ServerOptions {
-    /// The usual flags, with data under `dir`.
+    /// Returns the default options, with the data directory under `dir`.
     #[must_use]
     pub fn new(dir: &TestDir) -> Self {
         let data_dir = dir.path().join("member");
@@ -192,7 +177,6 @@ impl ServerOptions {
         }
     }
 
-    /// Adds one flag.
     #[must_use]
     pub fn flag(mut self, flag: impl Into<String>) -> Self {
         self.flags.push(flag.into());
@@ -229,7 +213,7 @@ impl ServerOptions {
     /// Starts the member and waits until it serves clients.
     ///
     /// # Panics
-    /// If it does not become ready; the message holds its log.
+    /// If it does not become ready. The message includes its log.
     #[must_use]
     pub fn start(&self) -> Server {
         let mut server = Server::spawn(self.command("serve"), "kvorum");
@@ -245,10 +229,10 @@ impl ServerOptions {
         server
     }
 
-    /// Starts the member where it may refuse, asks it to stop if it does not, and waits for its end.
+    /// Starts a member that may fail to start, stops it if it becomes ready, and returns its exit status and log.
     ///
     /// # Panics
-    /// If it cannot be started, or neither serves nor ends within a minute.
+    /// If it neither becomes ready nor exits within a minute.
     #[must_use]
     pub fn start_and_stop(&self) -> (ExitStatus, String) {
         let mut server = Server::spawn(self.command("serve"), "kvorum");
@@ -260,10 +244,10 @@ impl ServerOptions {
         (status, server.log())
     }
 
-    /// Starts the member where it is expected to refuse, and waits for its end.
+    /// Starts a member that is expected to fail, and returns its exit status and log.
     ///
     /// # Panics
-    /// If it cannot be started, or still runs after a minute.
+    /// If it is still running after a minute.
     #[must_use]
     pub fn start_refused(&self) -> (ExitStatus, String) {
         let mut server = Server::spawn(self.command("serve"), "kvorum");
@@ -272,10 +256,10 @@ impl ServerOptions {
     }
 }
 
-/// Starts a real etcd at `binary`, alone, with data under `dir`.
+/// Starts a single-member etcd cluster from `binary`, with its data under `dir`.
 ///
 /// # Panics
-/// If it does not become ready; the message holds its log.
+/// If it does not become ready. The message includes its log.
 #[must_use]
 pub fn start_etcd(binary: &Path, dir: &TestDir, flags: &[&str]) -> Server {
     let [client_port, peer_port] = free_ports();
@@ -337,10 +321,7 @@ impl Log {
     }
 }
 
-/// Writes what only its owner may read, as members want their keys.
-///
-/// # Panics
-/// If it cannot be written.
+/// Creates a file with mode 0600, as members require for private keys.
 pub fn write_private(path: &Path, bytes: &[u8]) {
     use std::io::Write as _;
     use std::os::unix::fs::OpenOptionsExt as _;
@@ -360,15 +341,12 @@ pub struct Server {
     log: Arc<Log>,
     name: &'static str,
     client_port: u16,
-    /// The log line of readiness, `Null` for an etcd.
+    /// The parsed readiness log line; `Null` for etcd.
     pub ready: Value,
 }
 
 impl Server {
-    /// Starts a server that will serve clients on `client_port`, and does not wait for it.
-    ///
-    /// # Panics
-    /// If it cannot be started.
+    /// Starts a server that will serve clients on `client_port`, without waiting until it is ready.
     #[must_use]
     pub fn spawn_on(command: Command, name: &'static str, client_port: u16) -> Self {
         let mut server = Self::spawn(command, name);
@@ -377,21 +355,20 @@ impl Server {
     }
 
     fn spawn(mut command: Command, name: &'static str) -> Self {
-        let (reader, writer) = std::io::pipe().expect("a pipe can be made");
-        let second = writer.try_clone().expect("a pipe can be duplicated");
+        let (reader, writer) = std::io::pipe().expect("failed to create a pipe");
+        let stderr = writer.try_clone().expect("failed to duplicate the pipe");
         for (variable, _) in std::env::vars_os() {
-            let shown = variable.to_string_lossy();
-            if shown.starts_with("ETCD") || (shown.starts_with("KVORUM_") && shown != "KVORUM_LOG")
-            {
+            let key = variable.to_string_lossy();
+            if key.starts_with("ETCD") || (key.starts_with("KVORUM_") && key != "KVORUM_LOG") {
                 command.env_remove(&variable);
             }
         }
 
-        command.stdin(Stdio::null()).stdout(writer).stderr(second);
+        command.stdin(Stdio::null()).stdout(writer).stderr(stderr);
         let child = command
             .spawn()
             .unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        drop(command); // Its ends of the pipe must close, or the log never ends.
+        drop(command); // Closes our write ends of the pipe, so that the reader sees EOF.
 
         let log = Arc::new(Log::default());
         let reading = Arc::clone(&log);
@@ -409,10 +386,10 @@ impl Server {
         self.wait_log(|line| line.contains(READY))
     }
 
-    /// Waits until the process serves clients or has closed its log; true if it serves.
+    /// Waits until the process is ready or has closed its log. Returns `true` if it is ready.
     ///
     /// # Panics
-    /// If a minute passes first; the message holds the log.
+    /// After a minute. The message includes the log.
     #[must_use]
     pub fn wait_ready_or_end(&self) -> bool {
         let mut state = self.log.lock();
@@ -431,7 +408,7 @@ impl Server {
 
             assert!(
                 !waited.timed_out(),
-                "{} neither serves nor ends:\n{}",
+                "{} neither became ready nor exited:\n{}",
                 self.name,
                 state.lines.join("\n")
             );
@@ -441,43 +418,47 @@ impl Server {
     /// Waits for a log line and returns it.
     ///
     /// # Panics
-    /// If the process ends or a minute passes first; the message holds the log.
-    pub fn wait_log(&self, wanted: impl Fn(&str) -> bool) -> String {
+    /// If the process exits or a minute passes first. The message includes the log.
+    pub fn wait_log(&self, predicate: impl Fn(&str) -> bool) -> String {
         let deadline = Instant::now() + READY_TIMEOUT;
         let mut state = self.log.lock();
         let mut seen = 0;
         loop {
-            if let Some(line) = state.lines[seen..].iter().find(|line| wanted(line)) {
+            if let Some(line) = state.lines[seen..].iter().find(|line| predicate(line)) {
                 return line.clone();
             }
 
             seen = state.lines.len();
-            let left = deadline.saturating_duration_since(Instant::now());
-            if state.closed || left.is_zero() {
-                let why = if state.closed {
-                    "ended"
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if state.closed || remaining.is_zero() {
+                let reason = if state.closed {
+                    "exited"
                 } else {
-                    "did not print the line"
+                    "did not log the expected line"
                 };
-                panic!("{} {why}; its log:\n{}", self.name, state.lines.join("\n"));
+                panic!(
+                    "{} {reason}; its log:\n{}",
+                    self.name,
+                    state.lines.join("\n")
+                );
             }
 
             state = self
                 .log
                 .changed
-                .wait_timeout(state, left)
+                .wait_timeout(state, remaining)
                 .unwrap_or_else(PoisonError::into_inner)
                 .0;
         }
     }
 
-    /// `http://127.0.0.1:PORT` for clients.
+    /// Returns the client URL, `http://127.0.0.1:PORT`.
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", self.address())
     }
 
-    /// `127.0.0.1:PORT` for clients.
+    /// Returns the client address, `127.0.0.1:PORT`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)
@@ -489,7 +470,7 @@ impl Server {
         self.client_port
     }
 
-    /// The id of the process that was started (the wrapper's, if there is one).
+    /// Returns the PID of the spawned process, which is the wrapper if there is one.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
@@ -501,7 +482,7 @@ impl Server {
         self.log.lock().lines.join("\n")
     }
 
-    /// Processes that a wrapper such as strace runs; without a wrapper there are none.
+    /// Returns the PIDs of the processes run by a wrapper such as strace, if any.
     fn wrapped(&self) -> Vec<String> {
         let pid = self.pid();
         let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
@@ -512,30 +493,27 @@ impl Server {
             .collect()
     }
 
-    /// `kill -9`, and waits until the process is gone.
-    ///
-    /// # Panics
-    /// If it cannot be waited for.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) {
-        // A killed tracer would let its server run on.
+        // Killing only the tracer would leave the server running.
         for pid in self.wrapped() {
             let _ = Command::new("kill").args(["-KILL", &pid]).status();
         }
-        // Already gone is as good.
+        // The process may have exited already.
         let _ = self.child.kill();
-        self.child.wait().expect("an own child can be waited for");
+        self.child.wait().expect("failed to wait for the child");
     }
 
-    /// Sends SIGTERM and returns how the process ended.
+    /// Sends SIGTERM and returns the exit status.
     ///
     /// # Panics
-    /// If it does not end within a minute.
+    /// If the process does not exit within a minute.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal("TERM");
         self.wait_exit()
     }
 
-    /// The id of the server itself, wrapped or not.
+    /// Returns the PID of the server itself, even if it runs under a wrapper.
     #[must_use]
     pub fn server_pid(&self) -> u32 {
         let wrapped = self.wrapped().into_iter().next();
@@ -547,23 +525,23 @@ impl Server {
     /// Sends a signal, named as `kill` names it, to the server itself.
     ///
     /// # Panics
-    /// If it is gone.
+    /// If the server has exited.
     pub fn signal(&self, signal: &str) {
         let pid = self.server_pid().to_string();
         let sent = Command::new("kill").args(["-s", signal, &pid]).status();
         assert!(
             sent.is_ok_and(|status| status.success()),
-            "cannot signal {pid}"
+            "failed to signal {pid}"
         );
     }
 
-    /// True once the process has closed its log, which a process does when it ends.
+    /// Returns `true` once the process has closed its log, which happens when it exits.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.log.lock().closed
     }
 
-    /// Waits until the process has closed its log and ended.
+    /// Waits until the process has closed its log and exited.
     ///
     /// # Panics
     /// If that takes more than a minute.
@@ -574,7 +552,7 @@ impl Server {
             let left = deadline.saturating_duration_since(Instant::now());
             assert!(
                 !left.is_zero(),
-                "{} still runs:\n{}",
+                "{} is still running:\n{}",
                 self.name,
                 state.lines.join("\n")
             );
@@ -588,7 +566,7 @@ impl Server {
         }
 
         drop(state);
-        self.child.wait().expect("an own child can be waited for")
+        self.child.wait().expect("failed to wait for the child")
     }
 }
 

@@ -27,7 +27,7 @@ pub fn etcdutl() -> Option<PathBuf> {
     program("etcdutl")
 }
 
-/// Returns a value for `PATH` with which a script finds these three first.
+/// Returns a `PATH` value that puts these three binaries first.
 #[must_use]
 pub fn search_path() -> Option<OsString> {
     etcd()?;
@@ -51,6 +51,6 @@ fn program(name: &str) -> Option<PathBuf> {
 }
 
 fn directory() -> PathBuf {
-    let chosen = env::var_os("KVORUM_TEST_ETCD_DIR");
-    chosen.map_or_else(|| repo_path("target/tools/etcd"), PathBuf::from)
+    let configured = env::var_os("KVORUM_TEST_ETCD_DIR");
+    configured.map_or_else(|| repo_path("target/tools/etcd"), PathBuf::from)
 }

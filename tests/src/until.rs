@@ -1,36 +1,33 @@
-//! Waits for conditions instead of a time.
+//! Polling helpers, so that tests wait for a condition instead of sleeping.
 
 use std::fmt::Debug;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Maximum wait for anything that must happen. It is much longer than needed, so that a busy machine fails no test.
+/// Timeout for anything that must eventually happen. It is generous, so that tests pass on a busy host.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// Pause between two looks at something that has no event to wait for.
+/// Default interval between polls.
 pub const PAUSE: Duration = Duration::from_millis(20);
 
-/// Calls `look` until it returns a value.
+/// Calls `poll` until it succeeds.
 ///
 /// # Panics
-/// If there is none after [`PATIENCE`]; the message is the last error.
+/// With the last error, after [`PATIENCE`].
 #[track_caller]
-pub fn until<T, E: Debug>(look: impl FnMut() -> Result<T, E>) -> T {
-    within(PATIENCE, PAUSE, look).unwrap_or_else(|error| panic!("{error:?}"))
+pub fn until<T, E: Debug>(poll: impl FnMut() -> Result<T, E>) -> T {
+    within(PATIENCE, PAUSE, poll).unwrap_or_else(|error| panic!("{error:?}"))
 }
 
-/// Calls `look` until it returns a value, with a pause after each error.
-///
-/// # Errors
-/// Returns the last error once the time is up.
+/// Calls `poll` every `interval` until it succeeds. Returns the last error once `timeout` has elapsed.
 pub fn within<T, E>(
-    limit: Duration,
-    pause: Duration,
-    mut look: impl FnMut() -> Result<T, E>,
+    timeout: Duration,
+    interval: Duration,
+    mut poll: impl FnMut() -> Result<T, E>,
 ) -> Result<T, E> {
-    let begin = Instant::now();
+    let start = Instant::now();
     loop {
-        match look() {
-            Err(_) if begin.elapsed() < limit => thread::sleep(pause),
+        match poll() {
+            Err(_) if start.elapsed() < timeout => thread::sleep(interval),
             last => return last,
         }
     }

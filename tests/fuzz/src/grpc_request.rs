@@ -21,7 +21,7 @@ const REQUESTS_MAX: usize = 64;
 const CONTROL_STEPS: [ControlStep; 4] = [
     ControlStep::Flush,
     ControlStep::Restart,
-    ControlStep::Pass,
+    ControlStep::AdvanceTime,
     ControlStep::Read,
 ];
 
@@ -29,7 +29,7 @@ const CONTROL_STEPS: [ControlStep; 4] = [
 enum ControlStep {
     Flush,
     Restart,
-    Pass,
+    AdvanceTime,
     Read,
 }
 
@@ -117,7 +117,7 @@ impl FuzzState {
                 self.subject.restart();
                 self.watchers = Watchers::new();
             }
-            ControlStep::Pass => {
+            ControlStep::AdvanceTime => {
                 let ms = i64::from(Input::new(piece).u16()) * 10;
                 for id in self.subject.pass(ms) {
                     let (_, applied) = self.subject.expire(id);
@@ -341,7 +341,7 @@ fn encode_operation(operation: &Operation) -> Option<(u8, Vec<u8>)> {
         Operation::Watch(_, request) => ("Watch", request.encode_to_vec()),
         Operation::Flush => return step(0, Vec::new()),
         Operation::Restart => return step(1, Vec::new()),
-        Operation::Pass(ms) => {
+        Operation::AdvanceTime(ms) => {
             let tens = u16::try_from(ms / 10).unwrap_or(u16::MAX);
             return step(2, tens.to_be_bytes().to_vec());
         }

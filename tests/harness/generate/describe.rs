@@ -1,4 +1,4 @@
-//! Formats operations for readers: only the fields that are set.
+//! Human-readable formatting of operations. Fields with default values are omitted.
 
 use std::fmt;
 
@@ -35,7 +35,7 @@ impl fmt::Display for Operation {
             Self::HashKv(request) => format!("hash at {}", request.revision),
             Self::Reconnect(stream) => format!("stream {stream}: reconnect"),
             Self::Deliver(stream) => format!("stream {stream}: deliver"),
-            Self::Pass(ms) => format!("{ms} ms pass"),
+            Self::AdvanceTime(ms) => format!("advance time by {ms} ms"),
             Self::Flush => "flush".to_owned(),
             Self::Restart => "restart".to_owned(),
         };
@@ -43,7 +43,7 @@ impl fmt::Display for Operation {
     }
 }
 
-/// A line that grows by what differs from its default.
+/// Builder for a line that lists only non-default fields.
 struct Line(String);
 
 impl Line {
@@ -113,10 +113,10 @@ fn compare(compare: &pb::Compare) -> String {
     const TARGETS: [&str; 5] = ["version", "create", "mod", "value", "lease"];
     const RESULTS: [&str; 4] = ["=", ">", "<", "!="];
 
-    let name = |names: &[&'static str], at: i32| {
-        usize::try_from(at)
+    let name = |names: &[&'static str], index: i32| {
+        usize::try_from(index)
             .ok()
-            .and_then(|at| names.get(at).copied())
+            .and_then(|index| names.get(index).copied())
             .unwrap_or("unknown")
     };
 
@@ -138,8 +138,8 @@ fn compare(compare: &pb::Compare) -> String {
 fn txn(request: &pb::TxnRequest, indent: &str) -> String {
     let mut text = "txn".to_owned();
     let deeper = format!("{indent}    ");
-    for one in &request.compare {
-        text.push_str(&format!("\n{indent}if {}", compare(one)));
+    for condition in &request.compare {
+        text.push_str(&format!("\n{indent}if {}", compare(condition)));
     }
 
     for (branch, ops) in [("then", &request.success), ("else", &request.failure)] {

@@ -8,7 +8,7 @@ use super::requests::prefix_end;
 use super::{Generator, Operation, STREAMS};
 use crate::harness::model::{Limits, Model, ModelError, WatchStream};
 
-/// The model alone, driven as a server would be; counts how often each kind of operation came to each outcome.
+/// Drives the model like a server and counts the outcomes of each kind of operation.
 struct OutcomeCounts {
     model: Model,
     streams: Vec<WatchStream>,
@@ -25,41 +25,41 @@ impl OutcomeCounts {
         let model = &mut self.model;
         match operation {
             Operation::Range(r) => {
-                let reply = model.range(&r);
-                self.count("range", reply)
+                let response = model.range(&r);
+                self.count("range", response)
             }
             Operation::Put(r) => {
-                let reply = model.put(&r);
-                self.count("put", reply)
+                let response = model.put(&r);
+                self.count("put", response)
             }
             Operation::DeleteRange(r) => {
-                let reply = model.delete_range(&r);
-                self.count("delete", reply)
+                let response = model.delete_range(&r);
+                self.count("delete", response)
             }
             Operation::Txn(r) => {
-                let reply = model.txn(&r);
-                self.count("txn", reply)
+                let response = model.txn(&r);
+                self.count("txn", response)
             }
             Operation::Compact(r) => {
-                let reply = model.compact(&r);
-                self.count("compact", reply)
+                let response = model.compact(&r);
+                self.count("compact", response)
             }
             Operation::LeaseGrant(r) => {
-                let reply = model.lease_grant(&r);
-                self.count("grant", reply)
+                let response = model.lease_grant(&r);
+                self.count("grant", response)
             }
             Operation::LeaseRevoke(r) => {
-                let reply = model.lease_revoke(&r);
-                self.count("revoke", reply)
+                let response = model.lease_revoke(&r);
+                self.count("revoke", response)
             }
             Operation::HashKv(r) => {
-                let reply = model.hash_kv(&r);
-                self.count("hash", reply)
+                let response = model.hash_kv(&r);
+                self.count("hash", response)
             }
             Operation::Alarm(r) => {
                 model.alarm(&r);
             }
-            Operation::Pass(ms) => model.advance_ms(ms),
+            Operation::AdvanceTime(ms) => model.advance_ms(ms),
             Operation::Reconnect(stream) => self.streams[stream] = WatchStream::default(),
             Operation::Watch(stream, request) => self.watch(stream, request.request_union),
             _ => {}
@@ -71,19 +71,19 @@ impl OutcomeCounts {
             return;
         };
 
-        let refused = self.streams[stream]
+        let cancel_reason = self.streams[stream]
             .create(&self.model, &create)
             .cancel_reason;
-        let outcome = if refused.is_empty() {
+        let outcome = if cancel_reason.is_empty() {
             "watch created".to_owned()
         } else {
-            refused
+            cancel_reason
         };
         *self.seen.entry(outcome).or_default() += 1;
     }
 }
 
-fn census(seeds: u64, steps: u64) -> BTreeMap<String, u64> {
+fn count_outcomes(seeds: u64, steps: u64) -> BTreeMap<String, u64> {
     let mut all = OutcomeCounts {
         model: Model::default(),
         streams: vec![],
@@ -110,8 +110,8 @@ fn census(seeds: u64, steps: u64) -> BTreeMap<String, u64> {
 }
 
 #[test]
-fn every_outcome_of_every_request_is_reached() {
-    let seen = census(60, 1_000);
+fn covers_all_outcomes() {
+    let seen = count_outcomes(60, 1_000);
     let expected = [
         "range Ok",
         "range EmptyKey",
@@ -166,21 +166,21 @@ fn every_outcome_of_every_request_is_reached() {
     assert!(missing.is_empty(), "never seen: {missing:?} of {seen:#?}");
 
     let share = |outcome: &str| seen[&format!("txn {outcome}")];
-    let refused: u64 = seen
+    let rejected: u64 = seen
         .iter()
         .filter(|(k, _)| k.starts_with("txn "))
         .map(|(_, n)| n)
         .sum::<u64>()
         - share("Ok");
     assert!(
-        share("Ok") > refused,
-        "most transactions are to get through: {seen:#?}"
+        share("Ok") > rejected,
+        "most transactions should succeed: {seen:#?}"
     );
 }
 
 #[test]
-fn equal_seeds_give_equal_stories() {
-    let story = |seed| {
+fn generation_is_deterministic() {
+    let scenario = |seed| {
         let mut generator = Generator::new(seed, 8);
         let model = Model::default();
         let streams = vec![WatchStream::default(); STREAMS];
@@ -188,12 +188,12 @@ fn equal_seeds_give_equal_stories() {
             .map(|_| generator.next(&model, &streams).to_string())
             .collect::<Vec<_>>()
     };
-    assert_eq!(story(7), story(7));
-    assert_ne!(story(7), story(8));
+    assert_eq!(scenario(7), scenario(7));
+    assert_ne!(scenario(7), scenario(8));
 }
 
 #[test]
-fn a_prefix_ends_after_its_last_key() {
+fn computes_prefix_end() {
     assert_eq!(prefix_end(b"ab").as_ref(), b"ac");
     assert_eq!(prefix_end(b"a\xff\xff").as_ref(), b"b");
     assert_eq!(prefix_end(b"\xff").as_ref(), b"\0");

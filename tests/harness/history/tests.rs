@@ -1,4 +1,4 @@
-//! A history of two clients, correct and then wrong in each possible way.
+//! Tests of the history checker: a valid history, and one with each kind of violation.
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::Event;
@@ -6,7 +6,7 @@ use kvorum_proto::mvccpb::Event;
 use super::{Call, Reply, Request, Violation, check, check_with_leases, written};
 use crate::harness::model::Model;
 
-/// Calls made one after the other on a model, and its log.
+/// Records sequential calls to a model, and the resulting log.
 #[derive(Default)]
 struct Recorder {
     model: Model,
@@ -60,8 +60,8 @@ fn delete(key: &str) -> Request {
     })
 }
 
-/// Puts of a and b, a read, a delete of a, a read of nothing.
-fn right() -> Recorder {
+/// Returns a valid history with puts, deletes, and reads of existing and missing keys.
+fn valid_history() -> Recorder {
     let mut recorder = Recorder::default();
     for request in [
         put("a", "1"),
@@ -78,24 +78,24 @@ fn right() -> Recorder {
 }
 
 #[test]
-fn what_etcd_does_passes() {
-    assert_eq!(right().verdict(), Ok(()));
+fn accepts_valid_history() {
+    assert_eq!(valid_history().verdict(), Ok(()));
 }
 
 #[test]
-fn a_write_without_an_answer_may_or_may_not_have_happened() {
-    let mut done = right();
-    done.call(put("c", "3")).reply = None;
-    assert_eq!(done.verdict(), Ok(()));
-    let mut undone = right();
-    undone.call(put("c", "3")).reply = None;
-    undone.log.pop();
-    assert_eq!(undone.verdict(), Ok(()));
+fn unacknowledged_write_is_optional() {
+    let mut applied = valid_history();
+    applied.call(put("c", "3")).reply = None;
+    assert_eq!(applied.verdict(), Ok(()));
+    let mut not_applied = valid_history();
+    not_applied.call(put("c", "3")).reply = None;
+    not_applied.log.pop();
+    assert_eq!(not_applied.verdict(), Ok(()));
 }
 
 #[test]
-fn an_acknowledged_write_that_is_gone_is_found() {
-    let mut recorder = right();
+fn detects_lost_write() {
+    let mut recorder = valid_history();
     recorder.log.pop();
     assert!(matches!(
         recorder.verdict(),
@@ -104,50 +104,50 @@ fn an_acknowledged_write_that_is_gone_is_found() {
 }
 
 #[test]
-fn a_write_that_nobody_made_is_found() {
-    let mut recorder = right();
+fn detects_phantom_write() {
+    let mut recorder = valid_history();
     recorder.call(put("c", "3"));
     recorder.calls.pop();
-    assert_eq!(recorder.verdict(), Err(Violation::Ghost(5)));
+    assert_eq!(recorder.verdict(), Err(Violation::PhantomWrite(5)));
 }
 
 #[test]
-fn a_write_done_twice_is_found() {
-    let mut recorder = right();
+fn detects_duplicate_write() {
+    let mut recorder = valid_history();
     recorder.call(put("c", "3"));
     recorder.call(put("c", "3"));
     recorder.calls.pop();
-    assert_eq!(recorder.verdict(), Err(Violation::Ghost(6)));
+    assert_eq!(recorder.verdict(), Err(Violation::PhantomWrite(6)));
 }
 
 #[test]
-fn a_revision_given_out_twice_is_found() {
-    let mut recorder = right();
-    let again = recorder.calls[1].clone();
+fn detects_duplicate_revision() {
+    let mut recorder = valid_history();
+    let duplicate = recorder.calls[1].clone();
     recorder.calls.push(Call {
         called: 0,
         returned: 100,
-        ..again
+        ..duplicate
     });
-    assert_eq!(recorder.verdict(), Err(Violation::RevisionTwice(3)));
+    assert_eq!(recorder.verdict(), Err(Violation::DuplicateRevision(3)));
 }
 
 #[test]
-fn a_wrong_value_is_found() {
-    let mut recorder = right();
+fn detects_wrong_value() {
+    let mut recorder = valid_history();
     let Some(Reply::Range(reply)) = &mut recorder.calls[2].reply else {
-        panic!("a read")
+        panic!("expected a range response")
     };
     reply.kvs[0].value = "9".into();
     assert!(matches!(
         recorder.verdict(),
-        Err(Violation::WrongReply { revision: 3, .. })
+        Err(Violation::WrongResponse { revision: 3, .. })
     ));
 }
 
 #[test]
-fn a_stale_read_is_found_unless_it_may_be_stale() {
-    let mut recorder = right();
+fn detects_stale_read_unless_serializable() {
+    let mut recorder = valid_history();
     let stale = recorder.calls[2].reply.clone();
     recorder.calls[4].reply = stale;
     assert!(matches!(
@@ -166,10 +166,10 @@ fn a_stale_read_is_found_unless_it_may_be_stale() {
 }
 
 #[test]
-fn the_end_of_a_lease_takes_all_its_keys_and_no_others() {
+fn lease_expiry_deletes_exactly_its_keys() {
     let leased = |key: &str| {
         let Request::Put(mut put) = put(key, key) else {
-            unreachable!("made as a put")
+            unreachable!("`put` returns a put request")
         };
         put.lease = 7;
         Request::Put(put)
@@ -183,7 +183,10 @@ fn the_end_of_a_lease_takes_all_its_keys_and_no_others() {
     }
 
     let revoke = pb::LeaseRevokeRequest { id: 7 };
-    recorder.model.lease_revoke(&revoke).expect("it is there");
+    recorder
+        .model
+        .lease_revoke(&revoke)
+        .expect("the lease exists");
     let end = recorder.model.revision();
     recorder.log.push((end, written(&recorder.model, end)));
     recorder.call(get("c"));
@@ -200,5 +203,5 @@ fn the_end_of_a_lease_takes_all_its_keys_and_no_others() {
     );
 
     recorder.log[3].1.pop();
-    assert_eq!(verdict(&recorder), Err(Violation::Ghost(end)));
+    assert_eq!(verdict(&recorder), Err(Violation::PhantomWrite(end)));
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Step, numbered};
 
-/// An action with its values as numbers; 0 is "does not exist".
+/// A register operation with its values mapped to integers; 0 means that the key does not exist.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IndexedOp {
     pub(super) requires: Option<u32>,
@@ -27,7 +27,7 @@ pub(super) enum Found {
     GaveUp,
 }
 
-/// A call or a return, in a list from which both leave together once the call has its place in the order.
+/// A call or return in a doubly linked list. Both are unlinked when the call is linearized.
 #[derive(Clone, Copy)]
 struct Event {
     step: usize,
@@ -37,7 +37,7 @@ struct Event {
 }
 
 struct Timeline {
-    /// Place 0 is the head; it is also what the last event points to.
+    /// Index 0 is the head of the circular list.
     events: Vec<Event>,
     call_at: Vec<usize>,
     return_at: Vec<Option<usize>>,
@@ -51,7 +51,7 @@ impl Timeline {
             times.extend(step.returned.map(|returned| (returned, true, at)));
         }
 
-        // Of what happens at one time calls come first: those calls are concurrent.
+        // At equal times, calls sort before returns, so those operations count as concurrent.
         times.sort_unstable();
         let last = times.len();
         let head = Event {
@@ -66,13 +66,13 @@ impl Timeline {
             return_at: vec![None; steps.len()],
         };
 
-        for (place, (_, returns, step)) in times.into_iter().enumerate() {
-            let at = place + 1;
+        for (index, (_, returns, step)) in times.into_iter().enumerate() {
+            let at = index + 1;
             let after = if at == last { 0 } else { at + 1 };
             timeline.events.push(Event {
                 step,
                 returns,
-                before: place,
+                before: index,
                 after,
             });
 
@@ -105,8 +105,8 @@ impl Timeline {
         }
     }
 
-    /// Undoes the newest `lift`.
-    fn drop_back(&mut self, step: usize) {
+    /// Undoes the latest `lift`.
+    fn unlift(&mut self, step: usize) {
         if let Some(at) = self.return_at[step] {
             self.link(at);
         }
@@ -114,7 +114,7 @@ impl Timeline {
     }
 }
 
-/// Which steps have their place, as a set that can be remembered.
+/// Bit set of the linearized steps; part of the cache key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct LinearizedSet(Vec<u64>);
 
@@ -124,31 +124,31 @@ impl LinearizedSet {
     }
 }
 
-/// Looks for an order in which every call with an answer has a place between its call and its return.
+/// Searches for an order in which every completed call takes effect between its call and its return.
 pub(super) fn search(steps: &[Step], steps_max: usize) -> Found {
     let (actions, count) = numbered(steps);
     let mut timeline = Timeline::new(steps);
-    let mut placed = LinearizedSet(vec![0; count.div_ceil(64)]);
+    let mut linearized = LinearizedSet(vec![0; count.div_ceil(64)]);
     let mut seen: BTreeSet<(u32, LinearizedSet)> = BTreeSet::new();
-    let mut taken: Vec<(usize, u32)> = Vec::new();
-    let mut to_place = timeline.return_at.iter().flatten().count();
-    let mut fewest_left = to_place;
+    let mut stack: Vec<(usize, u32)> = Vec::new();
+    let mut remaining = timeline.return_at.iter().flatten().count();
+    let mut fewest_left = remaining;
     let mut furthest = None;
     let mut state = 0;
     let mut at = timeline.events[0].after;
 
     for _ in 0..steps_max {
-        if to_place == 0 {
+        if remaining == 0 {
             return Found::Order;
         }
 
         let event = timeline.events[at];
         if at != 0 && !event.returns {
             let next = actions[event.step].apply(state).filter(|next| {
-                placed.flip(event.step);
-                let new = seen.insert((*next, placed.clone()));
+                linearized.flip(event.step);
+                let new = seen.insert((*next, linearized.clone()));
                 if !new {
-                    placed.flip(event.step);
+                    linearized.flip(event.step);
                 }
                 new
             });
@@ -157,27 +157,27 @@ pub(super) fn search(steps: &[Step], steps_max: usize) -> Found {
                 continue;
             };
 
-            taken.push((event.step, state));
+            stack.push((event.step, state));
             state = next;
             timeline.lift(event.step);
-            to_place -= usize::from(timeline.return_at[event.step].is_some());
+            remaining -= usize::from(timeline.return_at[event.step].is_some());
             at = timeline.events[0].after;
             continue;
         }
 
-        // A return of a call without a place: the order so far cannot be right.
-        if to_place <= fewest_left {
-            fewest_left = to_place;
+        // This is the return of a call that is not linearized yet, so the current order is invalid. Backtrack.
+        if remaining <= fewest_left {
+            fewest_left = remaining;
             furthest = steps.get(event.step).cloned();
         }
 
-        let Some((step, before)) = taken.pop() else {
+        let Some((step, before)) = stack.pop() else {
             return Found::None(furthest);
         };
         state = before;
-        placed.flip(step);
-        timeline.drop_back(step);
-        to_place += usize::from(timeline.return_at[step].is_some());
+        linearized.flip(step);
+        timeline.unlift(step);
+        remaining += usize::from(timeline.return_at[step].is_some());
         at = timeline.events[timeline.call_at[step]].after;
     }
 

@@ -1,4 +1,4 @@
-//! Small histories, correct and wrong, and random ones that are correct by construction until a read is changed.
+//! Tests of the linearizability checker, with small handwritten histories and with random ones.
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
@@ -78,53 +78,57 @@ fn lost(mut call: Call) -> Call {
     call
 }
 
-fn holds(calls: &[Call]) -> bool {
+fn is_linearizable(calls: &[Call]) -> bool {
     check(calls, STEPS).map(|verdict| assert_eq!(verdict, CheckResult::Linearizable)) == Ok(())
 }
 
 #[test]
-fn concurrent_calls_may_take_either_order() {
-    assert!(holds(&[
+fn concurrent_calls_take_either_order() {
+    assert!(is_linearizable(&[
         put(0, 10, "a"),
         put(0, 10, "b"),
         get(11, 12, Some("a"))
     ]));
-    assert!(holds(&[
+    assert!(is_linearizable(&[
         put(0, 10, "a"),
         put(0, 10, "b"),
         get(11, 12, Some("b"))
     ]));
-    assert!(holds(&[put(0, 10, "a"), get(5, 6, None)]));
+    assert!(is_linearizable(&[put(0, 10, "a"), get(5, 6, None)]));
 }
 
 #[test]
-fn a_read_of_what_was_overwritten_before_is_found() {
+fn detects_stale_read() {
     let calls = [put(0, 1, "a"), put(2, 3, "b"), get(4, 5, Some("a"))];
-    let broken = check(&calls, STEPS).expect_err("is stale");
-    assert_eq!(broken.key, Bytes::from("k"));
-    assert_eq!(broken.furthest.map(|step| step.called), Some(4));
+    let violation = check(&calls, STEPS).expect_err("the read is stale");
+    assert_eq!(violation.key, Bytes::from("k"));
+    assert_eq!(violation.furthest.map(|step| step.called), Some(4));
 }
 
 #[test]
-fn reads_that_go_back_are_found() {
+fn detects_non_monotonic_reads() {
     let calls = [put(0, 100, "a"), get(1, 2, Some("a")), get(3, 4, None)];
-    assert!(!holds(&calls));
+    assert!(!is_linearizable(&calls));
 }
 
 #[test]
-fn a_write_without_an_answer_may_come_late_or_never() {
+fn unacknowledged_write_applies_late_or_never() {
     let unknown = lost(put(0, 1, "a"));
-    assert!(holds(&[unknown.clone(), get(2, 3, None)]));
-    assert!(holds(&[
+    assert!(is_linearizable(&[unknown.clone(), get(2, 3, None)]));
+    assert!(is_linearizable(&[
         unknown.clone(),
         get(2, 3, None),
         get(50, 60, Some("a"))
     ]));
-    assert!(!holds(&[unknown, get(2, 3, Some("a")), get(50, 60, None)]));
+    assert!(!is_linearizable(&[
+        unknown,
+        get(2, 3, Some("a")),
+        get(50, 60, None)
+    ]));
 }
 
 #[test]
-fn a_swap_that_both_won_is_found() {
+fn detects_two_successful_swaps() {
     let calls = |second| {
         [
             put(0, 1, "a"),
@@ -132,18 +136,24 @@ fn a_swap_that_both_won_is_found() {
             swap(2, 9, "a", "c", second),
         ]
     };
-    assert!(holds(&calls(false)));
-    assert!(!holds(&calls(true)));
+    assert!(is_linearizable(&calls(false)));
+    assert!(!is_linearizable(&calls(true)));
 }
 
 #[test]
-fn a_swap_that_failed_had_another_value_before_it() {
-    assert!(!holds(&[put(0, 1, "a"), swap(2, 3, "a", "b", false)]));
-    assert!(holds(&[put(0, 1, "a"), swap(2, 3, "c", "b", false)]));
+fn failed_swap_requires_different_value() {
+    assert!(!is_linearizable(&[
+        put(0, 1, "a"),
+        swap(2, 3, "a", "b", false)
+    ]));
+    assert!(is_linearizable(&[
+        put(0, 1, "a"),
+        swap(2, 3, "c", "b", false)
+    ]));
 }
 
 #[test]
-fn a_search_without_end_is_given_up() {
+fn search_stops_at_step_limit() {
     let mut calls: Vec<Call> = (0..40).map(|n| lost(put(0, 1, &format!("v{n}")))).collect();
     for n in 0..40 {
         calls.push(get(1_000, 2_000, Some(&format!("v{n}"))));
@@ -153,19 +163,19 @@ fn a_search_without_end_is_given_up() {
     assert_eq!(verdict, Ok(CheckResult::Unknown(vec!["k".into()])));
 }
 
-/// Calls whose effects take place in the order of their numbers, with times that overlap.
+/// Returns overlapping calls that take effect in index order, so the history is linearizable.
 fn random(seed: u64) -> Vec<Call> {
-    let mut dice = SeededRandom::new(seed);
+    let mut rng = SeededRandom::new(seed);
     let mut value = None;
     (0..200u64)
         .map(|n| {
-            let called = n * 10 - dice.below(n.min(30) * 3 + 1);
-            let returned = n * 10 + dice.below(40);
+            let called = n * 10 - rng.below(n.min(30) * 3 + 1);
+            let returned = n * 10 + rng.below(40);
             let text = format!("v{n}");
-            if dice.one_in(2) {
+            if rng.one_in(2) {
                 let call = put(called, returned, &text);
                 value = Some(text);
-                if dice.one_in(10) { lost(call) } else { call }
+                if rng.one_in(10) { lost(call) } else { call }
             } else {
                 get(called, returned, value.as_deref())
             }
@@ -174,14 +184,14 @@ fn random(seed: u64) -> Vec<Call> {
 }
 
 #[test]
-fn random_histories_hold_and_spoilt_ones_do_not() {
+fn random_histories_pass_until_corrupted() {
     for seed in 0..50 {
         let mut calls = random(seed);
-        assert!(holds(&calls), "seed {seed}");
+        assert!(is_linearizable(&calls), "seed {seed}");
         let last = calls.iter().map(|call| call.returned).max().unwrap_or(0);
         calls.push(get(last + 1, last + 2, Some("v0")));
         calls.push(put(last + 3, last + 4, "end"));
         calls.push(get(last + 5, last + 6, Some("v1")));
-        assert!(!holds(&calls), "seed {seed}");
+        assert!(!is_linearizable(&calls), "seed {seed}");
     }
 }

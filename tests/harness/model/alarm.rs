@@ -5,25 +5,26 @@ use kvorum_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmResponse, Alarm
 
 use super::{Model, ModelError, Outcome, header};
 
-/// A raised alarm: its type, then the member that raised it.
+/// An active alarm: its type and the ID of the member that raised it.
 pub type Alarm = (i32, u64);
 
 impl Model {
-    /// Answers an alarm request of any action; the list comes by type, then member.
+    /// Handles an alarm request. Alarms are listed by type, then by member.
     pub fn alarm(&mut self, request: &AlarmRequest) -> AlarmResponse {
-        let asked = (request.alarm, request.member_id);
+        let requested = (request.alarm, request.member_id);
         let none = AlarmType::None as i32;
         let alarms = match request.action() {
             AlarmAction::Get => {
-                let wanted = |alarm: &&Alarm| request.alarm == none || alarm.0 == request.alarm;
-                self.alarms.iter().filter(wanted).copied().collect()
+                let matches_type =
+                    |alarm: &&Alarm| request.alarm == none || alarm.0 == request.alarm;
+                self.alarms.iter().filter(matches_type).copied().collect()
             }
             AlarmAction::Activate if request.alarm == none => Vec::new(),
             AlarmAction::Activate => {
-                self.alarms.insert(asked);
-                vec![asked]
+                self.alarms.insert(requested);
+                vec![requested]
             }
-            AlarmAction::Deactivate => self.alarms.take(&asked).into_iter().collect(),
+            AlarmAction::Deactivate => self.alarms.take(&requested).into_iter().collect(),
         };
 
         let member = |(alarm, member_id)| AlarmMember { member_id, alarm };
@@ -33,7 +34,7 @@ impl Model {
         }
     }
 
-    /// The alarms that are raised.
+    /// Returns the active alarms.
     pub fn alarms(&self) -> impl Iterator<Item = Alarm> + '_ {
         self.alarms.iter().copied()
     }
@@ -44,7 +45,7 @@ impl Model {
             .any(|(raised, _)| *raised == alarm as i32)
     }
 
-    pub(super) fn refuse_if_corrupt(&self) -> Outcome<()> {
+    pub(super) fn reject_if_corrupt(&self) -> Outcome<()> {
         if self.raised(AlarmType::Corrupt) {
             Err(ModelError::Corrupt)
         } else {
@@ -52,7 +53,7 @@ impl Model {
         }
     }
 
-    pub(super) fn refuse_if_no_space(&self) -> Outcome<()> {
+    pub(super) fn reject_if_no_space(&self) -> Outcome<()> {
         if self.raised(AlarmType::Nospace) {
             Err(ModelError::NoSpace)
         } else {

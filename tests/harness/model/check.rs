@@ -36,7 +36,7 @@ pub(super) fn delete_range(request: &DeleteRangeRequest) -> Outcome<()> {
     key(&request.key)
 }
 
-/// Operation budget, contents, and last the keys written twice.
+/// Checks the operation limit and each operation first, and duplicate keys last.
 pub(super) fn txn(request: &TxnRequest, max_ops: usize) -> Outcome<()> {
     contents(request, max_ops)?;
     writes(&request.success)?;
@@ -52,7 +52,7 @@ fn key(key: &Bytes) -> Outcome<()> {
     }
 }
 
-/// Each level takes its longest list from the budget; the rest is what each nested transaction may use.
+/// Each nesting level subtracts its longest list from the limit. Every nested transaction may use the remainder.
 fn contents(request: &TxnRequest, max_ops: usize) -> Outcome<()> {
     let longest = request
         .compare
@@ -85,10 +85,10 @@ struct Writes {
 }
 
 impl Writes {
-    /// Adds a put of `key`; `twin` are keys that the other branch of the same transaction puts.
-    fn put(&mut self, key: &Bytes, twin: &BTreeSet<Bytes>) -> Outcome<()> {
-        let put_before = self.puts.contains(key) && !twin.contains(key);
-        // `range_end` is taken as it stands: an open end ("\0") lies before every key and covers none.
+    /// Adds a put of `key`. `other_branch` holds the keys put by the other branch of the same transaction.
+    fn put(&mut self, key: &Bytes, other_branch: &BTreeSet<Bytes>) -> Outcome<()> {
+        let put_before = self.puts.contains(key) && !other_branch.contains(key);
+        // `range_end` is compared literally: an open end ("\0") sorts before every key and therefore covers none.
         let covers = |(start, end): &(Bytes, Bytes)| {
             if end.is_empty() {
                 start == key

@@ -7,10 +7,7 @@ use prost::Message as _;
 use super::{Model, ModelError, Outcome, Record, header};
 
 impl Model {
-    /// Answers HashKV; revision 0 asks for the current one.
-    ///
-    /// # Errors
-    /// The revision is compacted or in the future.
+    /// Handles a HashKV request. Revision 0 means the current revision.
     pub fn hash_kv(&self, request: &HashKvRequest) -> Outcome<HashKvResponse> {
         if request.revision > 0 && request.revision < self.compact_revision {
             return Err(ModelError::Compacted);
@@ -44,9 +41,9 @@ impl Model {
         })
     }
 
-    /// The records that count, in revision order.
+    /// Returns the records included in the hash, in revision order.
     fn hashed(&self, revision: i64) -> Vec<(&bytes::Bytes, &Record)> {
-        let nothing_lives = self
+        let no_live_keys = self
             .history
             .keys()
             .all(|key| self.at(key, revision).is_none());
@@ -56,13 +53,14 @@ impl Model {
             .flat_map(|(key, records)| records.iter().map(move |record| (key, record)))
             .filter(|(key, record)| self.survives(key, record) && record.main <= revision)
             .filter(|(key, record)| {
-                record.main > self.compact_revision || self.is_newest(key, record)
+                record.main > self.compact_revision || self.is_latest(key, record)
             })
             .filter(|(key, record)| {
-                // Below the mark, what a compaction at `revision` would drop does not count, unless it would drop all.
-                let newest = self.at(key, revision);
-                let kept = newest.is_some() && newest == record.kv.as_ref();
-                record.main > self.compact_revision || nothing_lives || kept
+                // Up to the compact revision, skip what a compaction at `revision` would drop, unless it would drop
+                // all.
+                let latest = self.at(key, revision);
+                let kept = latest.is_some() && latest == record.kv.as_ref();
+                record.main > self.compact_revision || no_live_keys || kept
             })
             .filter(|(_, record)| record.main != self.compact_revision || record.kv.is_some())
             .collect();
@@ -70,8 +68,8 @@ impl Model {
         hashed
     }
 
-    /// True if nothing supersedes `record` at the compact revision.
-    fn is_newest(&self, key: &[u8], record: &Record) -> bool {
+    /// Returns `true` if no other record supersedes `record` at the compact revision.
+    fn is_latest(&self, key: &[u8], record: &Record) -> bool {
         let records = self.history.get(key).map_or(&[][..], Vec::as_slice);
         records
             .iter()
@@ -81,7 +79,7 @@ impl Model {
     }
 }
 
-/// The key under which etcd's backend keeps a record.
+/// Returns the key under which etcd's backend stores a record.
 fn stored_key(record: &Record) -> Vec<u8> {
     let mut key = record.main.to_be_bytes().to_vec();
     key.push(b'_');
@@ -127,7 +125,7 @@ mod tests {
     use super::Crc32c;
 
     #[test]
-    fn the_checksum_is_crc_32c() {
+    fn crc32c_check_value() {
         let mut crc = Crc32c::default();
         crc.update(b"123456789");
         assert_eq!(crc.value(), 0xE306_9283);

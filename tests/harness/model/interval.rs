@@ -2,19 +2,19 @@
 
 use bytes::Bytes;
 
-/// The keys that a request is about.
+/// The keys selected by a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Interval {
     /// One key: `range_end` is empty.
     One(Bytes),
-    /// All keys from this one on: `range_end` is one zero byte.
+    /// All keys greater than or equal to this one: `range_end` is a single zero byte.
     From(Bytes),
-    /// From the first on, before the second; empty if they are in the wrong order.
+    /// The half-open range `[start, end)`; empty if the bounds are reversed.
     Between(Bytes, Bytes),
 }
 
 impl Interval {
-    /// Reads etcd's convention.
+    /// Interprets `key` and `range_end` as etcd does.
     #[must_use]
     pub fn new(key: &Bytes, range_end: &Bytes) -> Self {
         match range_end.as_ref() {
@@ -24,13 +24,12 @@ impl Interval {
         }
     }
 
-    /// Every key.
+    /// Returns the interval of all keys.
     #[must_use]
     pub fn all() -> Self {
         Self::From(Bytes::new())
     }
 
-    /// True if `key` is one of them.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {

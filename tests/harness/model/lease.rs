@@ -1,4 +1,4 @@
-//! Leases. A key belongs to the lease in its newest record, so there is no table of attachments.
+//! Leases. A key belongs to the lease in its latest record, so there is no table of attachments.
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb::{
@@ -11,23 +11,19 @@ use super::{Interval, Model, ModelError, Outcome, header};
 
 const MAX_TTL_S: i64 = 9_000_000_000;
 
-/// One lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
     /// The TTL that was granted.
     pub ttl_s: i64,
-    /// When it ends unless it is kept alive.
+    /// Expiry time, unless the lease is renewed.
     pub expires_ms: i64,
 }
 
 impl Model {
-    /// Answers a grant. Id 0 is for the server to replace before it comes here.
-    ///
-    /// # Errors
-    /// An alarm forbids it, the TTL is too large, or the id is taken.
+    /// Handles a lease grant. The caller must already have replaced ID 0 with a generated ID.
     pub fn lease_grant(&mut self, request: &LeaseGrantRequest) -> Outcome<LeaseGrantResponse> {
-        self.refuse_if_corrupt()?;
-        self.refuse_if_no_space()?;
+        self.reject_if_corrupt()?;
+        self.reject_if_no_space()?;
         if request.ttl > MAX_TTL_S {
             return Err(ModelError::LeaseTtlTooLarge);
         }
@@ -52,12 +48,9 @@ impl Model {
         })
     }
 
-    /// Answers a revoke: the lease goes, its keys go in one transaction.
-    ///
-    /// # Errors
-    /// The cluster is corrupt, or there is no such lease.
+    /// Revokes a lease and deletes its keys in one transaction.
     pub fn lease_revoke(&mut self, request: &LeaseRevokeRequest) -> Outcome<LeaseRevokeResponse> {
-        self.refuse_if_corrupt()?;
+        self.reject_if_corrupt()?;
         self.require_lease(request.id)?;
         for key in self.attached(request.id) {
             self.remove(&Interval::One(key));
@@ -70,7 +63,7 @@ impl Model {
         })
     }
 
-    /// Answers a keep-alive; TTL 0 says that the lease is gone.
+    /// Handles a keep-alive. A TTL of 0 means that the lease does not exist.
     pub fn lease_keep_alive(&mut self, request: &LeaseKeepAliveRequest) -> LeaseKeepAliveResponse {
         let now_ms = self.now_ms;
         let ttl = self.leases.get_mut(&request.id).map_or(0, |lease| {
@@ -85,7 +78,7 @@ impl Model {
         }
     }
 
-    /// Answers a question for the rest of a lease's time; keys come in ascending order.
+    /// Returns the remaining TTL of a lease and, if requested, its keys in ascending order.
     #[must_use]
     pub fn lease_time_to_live(&self, request: &LeaseTimeToLiveRequest) -> LeaseTimeToLiveResponse {
         let mut response = LeaseTimeToLiveResponse {
@@ -106,7 +99,7 @@ impl Model {
         response
     }
 
-    /// Lists the leases, those that expire first at the front.
+    /// Lists the leases in order of expiry.
     #[must_use]
     pub fn lease_leases(&self) -> LeaseLeasesResponse {
         let mut by_expiry: Vec<(i64, i64)> = self
@@ -126,23 +119,22 @@ impl Model {
         }
     }
 
-    /// The leases that exist.
     pub fn leases(&self) -> impl Iterator<Item = (i64, Lease)> + '_ {
         self.leases.iter().map(|(id, lease)| (*id, *lease))
     }
 
-    /// The clock of the leases.
+    /// Returns the current time of the lease clock.
     #[must_use]
     pub fn now_ms(&self) -> i64 {
         self.now_ms
     }
 
-    /// Lets time pass. Nothing ends by that alone: the leader has to say so with `lease_revoke`.
+    /// Advances the lease clock. Expired leases remain until the leader revokes them with `lease_revoke`.
     pub fn advance_ms(&mut self, by_ms: i64) {
         self.now_ms += by_ms;
     }
 
-    /// The leases whose time is up, by id.
+    /// Returns the IDs of the expired leases in ascending order.
     #[must_use]
     pub fn expired(&self) -> Vec<i64> {
         let expired = self
@@ -152,14 +144,14 @@ impl Model {
         expired.map(|(id, _)| *id).collect()
     }
 
-    /// Starts every lease anew, as a leader does that has just come to power.
+    /// Resets every lease to its full TTL, as a newly elected leader does.
     pub fn restart_leases(&mut self) {
         for lease in self.leases.values_mut() {
             lease.expires_ms = self.now_ms + lease.ttl_s * 1000;
         }
     }
 
-    /// The keys of a lease, in ascending order.
+    /// Returns the keys attached to a lease in ascending order.
     #[must_use]
     pub fn attached(&self, id: i64) -> Vec<Bytes> {
         let pairs = self.pairs(&Interval::all(), self.revision);
@@ -170,7 +162,7 @@ impl Model {
             .collect()
     }
 
-    /// 0 stands for "no lease".
+    /// Fails if the lease does not exist. ID 0 means no lease.
     pub(super) fn require_lease(&self, id: i64) -> Outcome<()> {
         if id == 0 || self.leases.contains_key(&id) {
             Ok(())

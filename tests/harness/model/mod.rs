@@ -2,6 +2,8 @@
 //!
 //! `history` contains every change ever made. Compaction only moves a revision, and each reader checks which changes
 //! are still visible. Requests and responses are etcd's own messages. Headers contain only the revision.
+//!
+//! Start at [`Model`]. Each submodule adds the methods for one part of the API, and `check` validates requests.
 
 mod alarm;
 mod check;
@@ -30,10 +32,10 @@ pub use watch::{Recorded, Selection, WatchStream, Watcher};
 /// Result of a request.
 pub type Outcome<T> = Result<T, ModelError>;
 
-/// One change of one key.
+/// One change to a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Record {
-    /// The write transaction it belongs to.
+    /// Revision of the write transaction.
     pub main: i64,
     /// Number of the change within the transaction.
     pub sub: u32,
@@ -46,7 +48,7 @@ pub struct Record {
 pub struct Limits {
     /// `--max-txn-ops`.
     pub max_txn_ops: usize,
-    /// Leases get at least this many seconds.
+    /// Minimum lease TTL. Shorter TTLs are raised to it.
     pub min_lease_ttl_s: i64,
 }
 
@@ -59,7 +61,7 @@ impl Default for Limits {
     }
 }
 
-/// A store that answers as etcd does.
+/// A store that responds as etcd does.
 #[derive(Clone, Debug)]
 pub struct Model {
     limits: Limits,
@@ -67,7 +69,7 @@ pub struct Model {
     history: BTreeMap<Bytes, Vec<Record>>,
     revision: i64,
     compact_revision: i64,
-    /// Changes made so far by the transaction that is running; 0 between transactions.
+    /// Number of changes in the current transaction; 0 between transactions.
     pending: u32,
     leases: BTreeMap<i64, Lease>,
     alarms: BTreeSet<Alarm>,
@@ -81,7 +83,7 @@ impl Default for Model {
 }
 
 impl Model {
-    /// An empty store: revision 1, never compacted.
+    /// Creates an empty store at revision 1.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self {
@@ -108,7 +110,7 @@ impl Model {
         self.compact_revision
     }
 
-    /// The revision that a read sees: inside a transaction, its own changes included.
+    /// The revision visible to reads. Inside a transaction, it includes the transaction's own changes.
     fn visible_revision(&self) -> i64 {
         if self.pending > 0 {
             self.revision + 1
@@ -128,13 +130,13 @@ impl Model {
             .as_ref()
     }
 
-    /// The pairs of `interval` at `revision`, in key order.
+    /// The key-value pairs in `interval` at `revision`, in key order.
     fn pairs(&self, interval: &Interval, revision: i64) -> Vec<&KeyValue> {
         let keys = self.history.keys().filter(|key| interval.contains(key));
         keys.filter_map(|key| self.at(key, revision)).collect()
     }
 
-    /// The keys that exist now, with their values.
+    /// Returns all key-value pairs at the current revision.
     #[must_use]
     pub fn current(&self) -> Vec<KeyValue> {
         self.pairs(&Interval::all(), self.revision)
@@ -143,15 +145,15 @@ impl Model {
             .collect()
     }
 
-    /// True if compaction has left `record` in place: it belongs to the compact revision or a younger one, or it is
-    /// what a read at the compact revision finds. (etcd drops a change of the compact revision that the same
-    /// transaction superseded, so that a watch from there misses it; we do not.)
+    /// Returns `true` if `record` survives compaction: it is at or after the compact revision, or it is visible to a
+    /// read at the compact revision. (etcd drops a change at the compact revision that the same transaction superseded,
+    /// so a watch from that revision misses it. kvorum keeps it.)
     fn survives(&self, key: &[u8], record: &Record) -> bool {
         record.main >= self.compact_revision
             || (record.kv.is_some() && self.at(key, self.compact_revision) == record.kv.as_ref())
     }
 
-    /// Appends one change to the running transaction.
+    /// Appends a change to the current transaction.
     fn record(&mut self, key: Bytes, kv: Option<KeyValue>) {
         let record = Record {
             main: self.revision + 1,
@@ -162,13 +164,13 @@ impl Model {
         self.pending += 1;
     }
 
-    /// Ends the running transaction; the revision moves if it changed anything.
+    /// Commits the current transaction. The revision advances only if something changed.
     fn commit(&mut self) {
         self.revision = self.visible_revision();
         self.pending = 0;
     }
 
-    /// Puts a wrong record in the place of a right one, to test those who look for that.
+    /// Overwrites a record with a wrong one, for tests of the checkers.
     #[cfg(test)]
     pub(crate) fn forge(&mut self, kv: KeyValue) {
         let records = self.history.entry(kv.key.clone()).or_default();
@@ -181,7 +183,7 @@ impl Model {
     }
 }
 
-/// A header as the core makes it: revision only.
+/// Returns a header with only the revision set, as the core produces it.
 fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
         revision,

@@ -1,4 +1,4 @@
-//! Range: interval, revision, limit, filters, order; as `executeRange` in etcd's `server/etcdserver/txn/txn.go`.
+//! Range requests, following `executeRange` in etcd's `server/etcdserver/txn/txn.go`.
 
 use std::cmp::Ordering;
 
@@ -10,10 +10,7 @@ use kvorum_proto::mvccpb::KeyValue;
 use super::{Interval, Model, ModelError, Outcome, check, header};
 
 impl Model {
-    /// Answers a range.
-    ///
-    /// # Errors
-    /// The request is malformed, or its revision is compacted or in the future.
+    /// Handles a range request.
     pub fn range(&self, request: &RangeRequest) -> Outcome<RangeResponse> {
         check::range(request)?;
         let current = self.visible_revision();
@@ -48,14 +45,16 @@ impl Model {
     }
 }
 
-/// Filters, sorts and cuts; true if the limit left something out.
+/// Filters, sorts and truncates `pairs`. Also returns whether the limit omitted any.
 fn select(request: &RangeRequest, mut pairs: Vec<&KeyValue>) -> (Vec<KeyValue>, bool) {
     let limit = usize::try_from(request.limit)
         .ok()
         .filter(|limit| *limit > 0);
 
-    // Without an order and without filters etcd fetches one row more than asked for, and sorts those alone.
-    if let (Some(limit), false) = (limit, reads_everything(request)) {
+    // Without a sort order or filters, etcd fetches only `limit + 1` rows and sorts just those.
+    if let Some(limit) = limit
+        && !reads_everything(request)
+    {
         pairs.truncate(limit.saturating_add(1));
     }
 
@@ -82,7 +81,7 @@ fn reads_everything(request: &RangeRequest) -> bool {
         || request.max_create_revision != 0
 }
 
-/// The revision filters; 0 turns one off.
+/// Applies the revision filters. A bound of 0 is disabled.
 fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
     let at_least = |bound: i64, value: i64| bound == 0 || value >= bound;
     let at_most = |bound: i64, value: i64| bound == 0 || value <= bound;
@@ -92,7 +91,7 @@ fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
         && at_least(request.min_create_revision, kv.create_revision)
 }
 
-/// Sorts what came in key order. etcd leaves the order of equals open; here they stay in key order.
+/// Sorts pairs that are in key order. etcd leaves the order of ties unspecified; here they stay in key order.
 fn sort(request: &RangeRequest, pairs: &mut [&KeyValue]) {
     let compare = |a: &&KeyValue, b: &&KeyValue| order(request.sort_target(), a, b);
     if request.sort_order() == SortOrder::Descend {

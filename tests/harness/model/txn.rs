@@ -13,26 +13,22 @@ use kvorum_proto::mvccpb::KeyValue;
 
 use super::{Interval, Model, ModelError, Outcome, check, header};
 
-/// Which branch a transaction takes, and which the transactions nested in that branch take, in their order.
+/// The branch taken by a transaction and, in order, by the transactions nested in that branch.
 struct Path {
     succeeded: bool,
     nested: Vec<Path>,
 }
 
 impl Model {
-    /// Answers a transaction.
-    ///
-    /// # Errors
-    /// The request is malformed, an alarm forbids it, or an operation of a chosen branch cannot be done; then nothing
-    /// was changed.
+    /// Handles a transaction. On error, nothing is changed.
     pub fn txn(&mut self, request: &TxnRequest) -> Outcome<TxnResponse> {
         check::txn(request, self.limits.max_txn_ops)?;
         if !is_read_only(request) {
-            self.refuse_if_corrupt()?;
+            self.reject_if_corrupt()?;
         }
 
-        if puts_anything(request) {
-            self.refuse_if_no_space()?;
+        if contains_put(request) {
+            self.reject_if_no_space()?;
         }
 
         let path = self.choose(request);
@@ -63,7 +59,7 @@ impl Model {
         }
     }
 
-    /// A compare holds if every key of its interval satisfies it; no key at all counts as one that does not exist.
+    /// A compare holds if every key in its interval satisfies it. An empty interval counts as one missing key.
     fn holds(&self, compare: &Compare) -> bool {
         let interval = Interval::new(&compare.key, &compare.range_end);
         let pairs = self.pairs(&interval, self.revision);
@@ -81,7 +77,7 @@ impl Model {
             match &op.request {
                 Some(Request::RequestRange(range)) => self.validate_range(range)?,
                 Some(Request::RequestPut(put)) => {
-                    self.require_kept(put)?;
+                    self.require_existing_key(put)?;
                     self.require_lease(put.lease)?;
                 }
                 Some(Request::RequestTxn(inner)) => {
@@ -96,7 +92,7 @@ impl Model {
         Ok(())
     }
 
-    /// Unlike a plain range, a negative revision is compared as it stands (−1 is "never compacted").
+    /// Unlike in a plain range, a negative revision is compared literally. A store that was never compacted has −1.
     fn validate_range(&self, range: &RangeRequest) -> Outcome<()> {
         match range.revision {
             0 => Ok(()),
@@ -143,30 +139,30 @@ fn branch(request: &TxnRequest, succeeded: bool) -> &[RequestOp] {
     }
 }
 
-/// True if both branches hold plain ranges only; then the transaction never passes the log.
+/// Returns `true` if both branches contain only ranges. Such a transaction bypasses the Raft log.
 fn is_read_only(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| matches!(op.request, Some(Request::RequestRange(_))))
 }
 
-/// True if any branch, taken or not, holds a put.
-fn puts_anything(request: &TxnRequest) -> bool {
+/// Returns `true` if any branch, taken or not, contains a put.
+fn contains_put(request: &TxnRequest) -> bool {
     request
         .success
         .iter()
         .chain(&request.failure)
         .any(|op| match &op.request {
             Some(Request::RequestPut(_)) => true,
-            Some(Request::RequestTxn(inner)) => puts_anything(inner),
+            Some(Request::RequestTxn(inner)) => contains_put(inner),
             _ => false,
         })
 }
 
-/// One compare against one key. A missing or foreign operand counts as 0 or empty; an unknown target always comes out
-/// equal; an unknown result is always satisfied.
+/// Evaluates a compare against one key. A missing or mismatched operand counts as 0 or empty, an unknown target
+/// compares as equal, and an unknown result is always satisfied.
 fn satisfies(compare: &Compare, kv: &KeyValue) -> bool {
     let operand = compare.target_union.as_ref();
-    let number = |own: i64, given: Option<i64>| own.cmp(&given.unwrap_or(0));
+    let number = |actual: i64, given: Option<i64>| actual.cmp(&given.unwrap_or(0));
     let ordering = match (compare.target, operand) {
         (0, Some(TargetUnion::Version(given))) => number(kv.version, Some(*given)),
         (0, _) => number(kv.version, None),

@@ -13,24 +13,23 @@ use kvorum_proto::mvccpb::{Event, KeyValue};
 
 use super::{Interval, Model, Record, header};
 
-/// The watch id of an answer that belongs to no watcher, or to all.
+/// Watch ID of a response that applies to no watcher or to all of them.
 const NO_WATCHER: i64 = -1;
 
-/// Which events a watcher wants, and with what in them.
+/// The events that a watcher subscribes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Selection {
-    /// The keys.
     pub interval: Interval,
-    /// Leave out puts.
+    /// Omit put events.
     pub no_put: bool,
-    /// Leave out deletions.
+    /// Omit delete events.
     pub no_delete: bool,
-    /// Add what the key was before.
+    /// Include the previous key-value pair.
     pub prev_kv: bool,
 }
 
 impl Selection {
-    /// Reads a create request. An empty key is the first possible one.
+    /// Returns the selection of a create request. An empty key means the smallest possible key.
     #[must_use]
     pub fn of(request: &WatchCreateRequest) -> Self {
         let key = if request.key.is_empty() {
@@ -46,7 +45,7 @@ impl Selection {
         }
     }
 
-    /// True if an event of this kind on this key is wanted.
+    /// Returns `true` if the selection includes this kind of event on `key`.
     #[must_use]
     pub fn wants(&self, key: &[u8], is_put: bool) -> bool {
         let filtered = if is_put { self.no_put } else { self.no_delete };
@@ -58,23 +57,23 @@ impl Selection {
     }
 }
 
-/// One event as history has it.
+/// An event as recorded in the history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Recorded {
     /// Main and sub revision.
-    pub place: (i64, u32),
+    pub revision: (i64, u32),
     /// The event, without `prev_kv`.
     pub event: Event,
-    /// The key's state at the revision before.
+    /// The key's state at the previous revision.
     pub before: Option<KeyValue>,
     /// True for a put of a key that did not exist.
     pub creates: bool,
-    /// True if the same transaction changed the key once more. Compaction exactly at that revision drops it.
+    /// True if the same transaction changed the key again. etcd drops such an event when it compacts at that revision.
     pub superseded: bool,
 }
 
 impl Model {
-    /// The events that `selection` wants from the revisions `from..=to`, one list per revision that has any.
+    /// Returns the selected events in `from..=to`, grouped by revision.
     #[must_use]
     pub fn events(&self, selection: &Selection, from: i64, to: i64) -> Vec<(i64, Vec<Event>)> {
         let mut records: Vec<(&Bytes, &Record)> = Vec::new();
@@ -83,10 +82,11 @@ impl Model {
                 .iter()
                 .rev()
                 .take_while(|record| record.main >= from);
-            let due = recent
+            let selected = recent
                 .filter(|record| record.main <= to && selection.wants(key, record.kv.is_some()));
             records.extend(
-                due.filter(|record| self.survives(key, record))
+                selected
+                    .filter(|record| self.survives(key, record))
                     .map(|record| (key, record)),
             );
         }
@@ -104,23 +104,23 @@ impl Model {
         revisions
     }
 
-    /// The events that `selection` wants from the revisions `from..=to`, as they were when they happened: compaction
-    /// takes nothing away, and each event comes with what the key was before, asked for or not.
+    /// Returns the selected events in `from..=to`, ignoring compaction. Each includes the previous state of its key,
+    /// whether or not `prev_kv` is set.
     #[must_use]
     pub fn recorded(&self, selection: &Selection, from: i64, to: i64) -> Vec<Recorded> {
         let mut recorded = Vec::new();
         for (key, history) in &self.history {
-            for (place, record) in history.iter().enumerate() {
-                let due =
+            for (index, record) in history.iter().enumerate() {
+                let selected =
                     (from..=to).contains(&record.main) && selection.wants(key, record.kv.is_some());
-                if !due {
+                if !selected {
                     continue;
                 }
 
-                let before = place.checked_sub(1).and_then(|place| history.get(place));
-                let next = history.get(place + 1);
+                let before = index.checked_sub(1).and_then(|index| history.get(index));
+                let next = history.get(index + 1);
                 recorded.push(Recorded {
-                    place: (record.main, record.sub),
+                    revision: (record.main, record.sub),
                     event: self.event(key, record, false),
                     before: self.at(key, record.main - 1).cloned(),
                     creates: record.kv.is_some() && before.is_none_or(|before| before.kv.is_none()),
@@ -129,7 +129,7 @@ impl Model {
             }
         }
 
-        recorded.sort_by_key(|recorded| recorded.place);
+        recorded.sort_by_key(|recorded| recorded.revision);
         recorded
     }
 
@@ -148,7 +148,7 @@ impl Model {
         let kv = record.kv.clone().unwrap_or(deleted);
         let is_create = kv.create_revision == kv.mod_revision;
 
-        // Asked for with a plain range at the revision before: gone once that is compacted.
+        // etcd reads `prev_kv` with a range at the previous revision, which fails once that is compacted.
         let readable = record.main > self.compact_revision;
         let prev_kv = (prev_kv && !is_create && readable).then(|| self.at(key, record.main - 1));
         Event {
@@ -164,35 +164,35 @@ impl Model {
 pub struct Watcher {
     /// Watched interval and filters.
     pub selection: Selection,
-    /// No event below this revision is for it.
+    /// The requested start revision; 0 means the next revision.
     pub start_revision: i64,
-    /// The first revision that it has not been given.
+    /// The first revision that has not been delivered.
     pub next_revision: i64,
-    /// True once compaction has ended it. Its id stays taken until the client cancels.
+    /// True once compaction has canceled the watcher. Its ID stays in use until the client cancels it.
     pub compacted: bool,
 }
 
 /// The watchers of one client stream.
 #[derive(Clone, Debug, Default)]
 pub struct WatchStream {
-    ended_leave: bool,
+    remove_compacted: bool,
     next_id: i64,
-    /// By watch id.
+    /// Indexed by watch ID.
     pub watchers: BTreeMap<i64, Watcher>,
 }
 
 impl WatchStream {
-    /// A stream without watchers. `ended_leave` says whether a watcher that compaction has ended leaves at once; in
-    /// etcd it stays until the client cancels, keeps its id and holds back the stream's progress.
+    /// Creates an empty stream. With `remove_compacted`, a watcher canceled by compaction is removed immediately. In
+    /// etcd it remains until the client cancels it, keeping its ID and blocking progress notifications on the stream.
     #[must_use]
-    pub fn new(ended_leave: bool) -> Self {
+    pub fn new(remove_compacted: bool) -> Self {
         Self {
-            ended_leave,
+            remove_compacted,
             ..Self::default()
         }
     }
 
-    /// Answers a create request. A watcher exists afterwards unless the answer is also a cancellation.
+    /// Handles a create request. The watcher exists afterward unless the response has `canceled` set.
     pub fn create(&mut self, model: &Model, request: &WatchCreateRequest) -> WatchResponse {
         let mut response = WatchResponse {
             header: header(model.revision),
@@ -202,7 +202,7 @@ impl WatchStream {
         };
 
         let selection = Selection::of(request);
-        let refusal = if request.start_revision < 0 {
+        let rejection = if request.start_revision < 0 {
             Some("etcdserver: mvcc: required revision has been compacted")
         } else if selection.is_empty() {
             Some("mvcc: watcher range is empty")
@@ -211,13 +211,13 @@ impl WatchStream {
         } else {
             None
         };
-        if let Some(reason) = refusal {
+        if let Some(reason) = rejection {
             response.canceled = true;
             response.cancel_reason = reason.to_owned();
             return response;
         }
 
-        response.watch_id = self.take_id(request.watch_id);
+        response.watch_id = self.allocate_id(request.watch_id);
         let next = if request.start_revision == 0 {
             model.revision + 1
         } else {
@@ -234,10 +234,10 @@ impl WatchStream {
         response
     }
 
-    /// 0 asks for the next free id, counted from 0.
-    fn take_id(&mut self, wanted: i64) -> i64 {
-        if wanted != 0 {
-            return wanted;
+    /// Returns `requested`, or the next unused ID if that is 0.
+    fn allocate_id(&mut self, requested: i64) -> i64 {
+        if requested != 0 {
+            return requested;
         }
         while self.watchers.contains_key(&self.next_id) {
             self.next_id += 1;
@@ -246,7 +246,7 @@ impl WatchStream {
         self.next_id - 1
     }
 
-    /// Answers a cancel request; an unknown id gets no answer.
+    /// Handles a cancel request. An unknown ID gets no response.
     pub fn cancel(&mut self, model: &Model, watch_id: i64) -> Option<WatchResponse> {
         self.watchers.remove(&watch_id).map(|_| WatchResponse {
             header: header(model.revision),
@@ -256,13 +256,13 @@ impl WatchStream {
         })
     }
 
-    /// Answers a progress request, given that every event due has been delivered: one answer for the whole stream, or
-    /// none while it has no watcher, an ended one, or one that starts in the future.
+    /// Handles a progress request, assuming that all events have been delivered. There is no response if the stream has
+    /// no watchers, a compacted one, or one that starts in the future.
     #[must_use]
     pub fn progress(&self, model: &Model) -> Option<WatchResponse> {
-        let holds_back =
+        let blocks_progress =
             |watcher: &Watcher| watcher.compacted || watcher.start_revision > model.revision;
-        if self.watchers.is_empty() || self.watchers.values().any(holds_back) {
+        if self.watchers.is_empty() || self.watchers.values().any(blocks_progress) {
             return None;
         }
 
@@ -273,14 +273,14 @@ impl WatchStream {
         })
     }
 
-    /// The cancellations that compaction causes among watchers that are behind it.
-    pub fn end_compacted(&mut self, model: &Model) -> Vec<WatchResponse> {
+    /// Cancels the watchers that are behind the compact revision and returns their responses.
+    pub fn cancel_compacted(&mut self, model: &Model) -> Vec<WatchResponse> {
         let compact_revision = model.compact_revision;
-        let mut ended = Vec::new();
+        let mut canceled = Vec::new();
         for (id, watcher) in &mut self.watchers {
             if !watcher.compacted && watcher.next_revision < compact_revision {
                 watcher.compacted = true;
-                ended.push(WatchResponse {
+                canceled.push(WatchResponse {
                     header: header(0),
                     watch_id: *id,
                     canceled: true,
@@ -291,7 +291,7 @@ impl WatchStream {
         }
 
         self.watchers
-            .retain(|_, watcher| !(watcher.compacted && self.ended_leave));
-        ended
+            .retain(|_, watcher| !(watcher.compacted && self.remove_compacted));
+        canceled
     }
 }

@@ -10,24 +10,21 @@ use kvorum_proto::mvccpb::KeyValue;
 use super::{Interval, Model, ModelError, Outcome, check, header};
 
 impl Model {
-    /// Answers a put.
-    ///
-    /// # Errors
-    /// The request is malformed, an alarm forbids it, or its lease or its key does not exist.
+    /// Handles a put request.
     pub fn put(&mut self, request: &PutRequest) -> Outcome<PutResponse> {
         check::put(request)?;
-        self.refuse_if_corrupt()?;
-        self.refuse_if_no_space()?;
-        // The lease is looked up first; inside a transaction the key is.
+        self.reject_if_corrupt()?;
+        self.reject_if_no_space()?;
+        // A plain put checks the lease first. Inside a transaction, the key is checked first.
         self.require_lease(request.lease)?;
-        self.require_kept(request)?;
+        self.require_existing_key(request)?;
         let response = self.put_in_txn(request);
         self.commit();
         Ok(response)
     }
 
-    /// The key whose value or lease a put keeps must exist.
-    pub(super) fn require_kept(&self, request: &PutRequest) -> Outcome<()> {
+    /// Fails if the put has `ignore_value` or `ignore_lease` set and the key does not exist.
+    pub(super) fn require_existing_key(&self, request: &PutRequest) -> Outcome<()> {
         let exists = self.at(&request.key, self.revision).is_some();
         if (request.ignore_value || request.ignore_lease) && !exists {
             return Err(ModelError::KeyNotFound);
@@ -35,8 +32,8 @@ impl Model {
         Ok(())
     }
 
-    /// A put as part of the running transaction. Where an open-ended delete of the same transaction has just removed
-    /// the key whose value or lease was to be kept, etcd panics; here there is nothing to keep.
+    /// Applies a put within the current transaction. If an open-ended delete in the same transaction has removed the
+    /// key whose value or lease should be kept, etcd panics; the model uses the request's value and lease.
     pub(super) fn put_in_txn(&mut self, request: &PutRequest) -> PutResponse {
         let previous = self.at(&request.key, self.visible_revision()).cloned();
         let (value, lease) = match &previous {
@@ -73,19 +70,16 @@ impl Model {
         }
     }
 
-    /// Answers a delete.
-    ///
-    /// # Errors
-    /// The request is malformed, or the cluster is corrupt.
+    /// Handles a delete request.
     pub fn delete_range(&mut self, request: &DeleteRangeRequest) -> Outcome<DeleteRangeResponse> {
         check::delete_range(request)?;
-        self.refuse_if_corrupt()?;
+        self.reject_if_corrupt()?;
         let response = self.delete_in_txn(request);
         self.commit();
         Ok(response)
     }
 
-    /// A delete as part of the running transaction.
+    /// Applies a delete within the current transaction.
     pub(super) fn delete_in_txn(&mut self, request: &DeleteRangeRequest) -> DeleteRangeResponse {
         let interval = Interval::new(&request.key, &request.range_end);
         let removed = self.remove(&interval);
@@ -96,7 +90,7 @@ impl Model {
         }
     }
 
-    /// Deletes the keys of `interval` in ascending order and says what they were.
+    /// Deletes the keys in `interval` in ascending order and returns their previous state.
     pub(super) fn remove(&mut self, interval: &Interval) -> Vec<KeyValue> {
         let pairs = self.pairs(interval, self.visible_revision());
         let removed: Vec<KeyValue> = pairs.into_iter().cloned().collect();
@@ -106,12 +100,9 @@ impl Model {
         removed
     }
 
-    /// Answers a compaction.
-    ///
-    /// # Errors
-    /// The revision is compacted already or in the future, or the cluster is corrupt.
+    /// Handles a compaction request.
     pub fn compact(&mut self, request: &CompactionRequest) -> Outcome<CompactionResponse> {
-        self.refuse_if_corrupt()?;
+        self.reject_if_corrupt()?;
         if request.revision <= self.compact_revision {
             return Err(ModelError::Compacted);
         }

@@ -33,7 +33,7 @@ fn history() -> Model {
     model
 }
 
-/// A right answer: one response per revision, then progress.
+/// Returns correct responses: one per revision, then a progress notification.
 fn received(model: &Model, request: WatchCreateRequest) -> WatcherLog {
     let events = model.events(
         &Selection::of(&request),
@@ -76,14 +76,14 @@ fn everything() -> WatchCreateRequest {
     }
 }
 
-/// Applies `spoil` to correct responses and returns the violated guarantee.
-fn verdict(spoil: impl FnOnce(&mut WatcherLog)) -> Option<Guarantee> {
+/// Applies `corrupt` to correct responses and returns the violated guarantee.
+fn verdict(corrupt: impl FnOnce(&mut WatcherLog)) -> Option<Guarantee> {
     let model = history();
     let mut received = received(&model, everything());
-    spoil(&mut received);
+    corrupt(&mut received);
     check(&received, &model)
         .err()
-        .map(|broken| broken.guarantee)
+        .map(|violation| violation.guarantee)
 }
 
 fn first_pair(response: &mut WatchResponse) -> &mut kvorum_proto::mvccpb::KeyValue {
@@ -94,7 +94,7 @@ fn first_pair(response: &mut WatchResponse) -> &mut kvorum_proto::mvccpb::KeyVal
 }
 
 #[test]
-fn a_right_answer_keeps_all_promises() {
+fn accepts_correct_responses() {
     assert_eq!(verdict(|_| ()), None);
     let model = history();
     let narrow = WatchCreateRequest {
@@ -103,11 +103,11 @@ fn a_right_answer_keeps_all_promises() {
         start_revision: 3,
         ..Default::default()
     };
-    check(&received(&model, narrow), &model).expect("all promises kept");
+    check(&received(&model, narrow), &model).expect("all guarantees hold");
 }
 
 #[test]
-fn an_event_that_was_not_asked_for_breaks_filter() {
+fn unrequested_event_violates_filter() {
     let only_b = |received: &mut WatcherLog| received.request.key = "b".into();
     assert_eq!(verdict(only_b), Some(Guarantee::Filter));
     let later = |received: &mut WatcherLog| received.request.start_revision = 3;
@@ -115,7 +115,7 @@ fn an_event_that_was_not_asked_for_breaks_filter() {
 }
 
 #[test]
-fn an_older_event_after_a_newer_one_breaks_ordered() {
+fn reordered_events_violate_ordered() {
     assert_eq!(
         verdict(|received| received.responses.swap(0, 1)),
         Some(Guarantee::Ordered)
@@ -123,19 +123,19 @@ fn an_older_event_after_a_newer_one_breaks_ordered() {
 }
 
 #[test]
-fn an_event_again_breaks_unique() {
-    let again = |received: &mut WatcherLog| {
+fn duplicate_event_violates_unique() {
+    let duplicate = |received: &mut WatcherLog| {
         let event = received.responses[0].events[0].clone();
         received.responses[0].events.push(event);
     };
-    assert_eq!(verdict(again), Some(Guarantee::Unique));
+    assert_eq!(verdict(duplicate), Some(Guarantee::Unique));
 }
 
 #[test]
-fn a_revision_in_two_responses_breaks_atomic_unless_they_are_fragments() {
+fn split_revision_violates_atomic_unless_fragmented() {
     let split = |fragment: bool| {
         move |received: &mut WatcherLog| {
-            // Two puts made into one transaction's by giving the second the first one's revision.
+            // Give the second put the revision of the first, as if both were in one transaction.
             let mut second = received.responses.remove(1);
             first_pair(&mut second).mod_revision = 2;
             received.responses[0].fragment = fragment;
@@ -147,23 +147,23 @@ fn a_revision_in_two_responses_breaks_atomic_unless_they_are_fragments() {
     assert_eq!(
         verdict(split(true)),
         Some(Guarantee::Reliable),
-        "another promise, as history has it otherwise"
+        "fragments are atomic, but the event differs from the history"
     );
 }
 
 #[test]
-fn a_missing_event_breaks_reliable() {
+fn missing_event_violates_reliable() {
     let missing = |at: usize| move |received: &mut WatcherLog| drop(received.responses.remove(at));
     assert_eq!(verdict(missing(1)), Some(Guarantee::Reliable));
     assert_eq!(
         verdict(missing(4)),
         Some(Guarantee::Reliable),
-        "the last one, which progress has promised"
+        "the last event is covered by the progress notification"
     );
 }
 
 #[test]
-fn a_watch_that_begins_too_late_breaks_resumable() {
+fn late_start_violates_resumable() {
     assert_eq!(
         verdict(|received| drop(received.responses.remove(0))),
         Some(Guarantee::Resumable)
@@ -171,7 +171,7 @@ fn a_watch_that_begins_too_late_breaks_resumable() {
 }
 
 #[test]
-fn progress_ahead_of_an_event_breaks_bookmarkable() {
+fn early_progress_violates_bookmarkable() {
     let early = |received: &mut WatcherLog| received.responses.insert(1, progress(3));
     assert_eq!(verdict(early), Some(Guarantee::Bookmarkable));
     let back = |received: &mut WatcherLog| received.responses.push(progress(5));
@@ -179,14 +179,14 @@ fn progress_ahead_of_an_event_breaks_bookmarkable() {
 }
 
 #[test]
-fn a_wrong_or_absent_pair_before_breaks_prev_kv() {
+fn wrong_or_missing_previous_value_violates_prev_kv() {
     let absent = |received: &mut WatcherLog| received.responses[2].events[0].prev_kv = None;
     assert_eq!(verdict(absent), Some(Guarantee::PrevKv));
     let wrong = |received: &mut WatcherLog| {
         received.responses[2].events[0]
             .prev_kv
             .as_mut()
-            .expect("there")
+            .expect("prev_kv is set")
             .version += 1;
     };
     assert_eq!(verdict(wrong), Some(Guarantee::PrevKv));
@@ -194,12 +194,12 @@ fn a_wrong_or_absent_pair_before_breaks_prev_kv() {
     assert_eq!(
         verdict(|received| received.request.prev_kv = false),
         Some(Guarantee::PrevKv),
-        "unasked"
+        "prev_kv was not requested"
     );
 }
 
 #[test]
-fn a_compacted_pair_before_may_be_absent() {
+fn compacted_prev_kv_may_be_missing() {
     let mut model = history();
     let mut received = received(&model, everything());
     received.responses[2].events[0].prev_kv = None;
@@ -208,18 +208,19 @@ fn a_compacted_pair_before_may_be_absent() {
             revision: 5,
             physical: false,
         })
-        .expect("5 of 6");
-    check(&received, &model).expect("revision 3 can not be read any more");
+        .expect("revision 5 exists");
+    check(&received, &model).expect("revision 3 is compacted");
 }
 
 #[test]
-fn a_creation_that_history_does_not_know_breaks_is_create() {
+fn false_creation_violates_is_create() {
     let mut model = history();
     let mut received = received(&model, everything());
 
-    // The same history, but with a first version where the second was.
+    // Turn the second version of the key into a first version, in both the response and the history.
     let second = first_pair(&mut received.responses[2]);
-    (second.create_revision, second.version) = (4, 1);
+    second.create_revision = 4;
+    second.version = 1;
     let forged = second.clone();
     model.forge(forged);
     for response in &mut received.responses[2..4] {
@@ -231,7 +232,7 @@ fn a_creation_that_history_does_not_know_breaks_is_create() {
             revision: 5,
             physical: false,
         })
-        .expect("5 of 6");
-    let broken = check(&received, &model).expect_err("it existed before");
-    assert_eq!(broken.guarantee, Guarantee::IsCreate);
+        .expect("revision 5 exists");
+    let violation = check(&received, &model).expect_err("the key existed before");
+    assert_eq!(violation.guarantee, Guarantee::IsCreate);
 }

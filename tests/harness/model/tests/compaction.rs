@@ -12,7 +12,7 @@ fn hash(model: &Model, revision: i64) -> HashKvResponse {
 }
 
 #[test]
-fn a_compaction_moves_forward_and_not_past_the_present() {
+fn compact_revision_must_advance_and_exist() {
     let mut model = model_with(&["a", "b", "c"]);
     let mut at = |revision| {
         model.compact(&CompactionRequest {
@@ -28,7 +28,7 @@ fn a_compaction_moves_forward_and_not_past_the_present() {
 }
 
 #[test]
-fn compaction_keeps_the_newest_record_of_each_key_and_a_deletion_exactly_there() {
+fn keeps_latest_records_and_tombstone_at_compact_revision() {
     let mut model = model_with(&["a", "a", "b", "c"]);
     model.delete_range(&delete("b", "")).expect("a delete at 6");
     model.delete_range(&delete("c", "")).expect("a delete at 7");
@@ -48,16 +48,20 @@ fn compaction_keeps_the_newest_record_of_each_key_and_a_deletion_exactly_there()
     assert_eq!(
         left,
         [3, 7],
-        "of a the newest, of b nothing, of c the deletion"
+        "expected the latest record of a, none of b, and the tombstone of c"
     );
 }
 
 #[test]
-fn the_hash_of_an_empty_store_is_that_of_the_bucket_name() {
-    let reply = hash(&Model::default(), 0);
-    // CRC-32C("key"), computed apart from this code.
+fn empty_store_hashes_bucket_name() {
+    let response = hash(&Model::default(), 0);
+    // CRC-32C("key"), computed independently of this code.
     assert_eq!(
-        (reply.hash, reply.compact_revision, reply.hash_revision),
+        (
+            response.hash,
+            response.compact_revision,
+            response.hash_revision
+        ),
         (CRC_OF_KEY, -1, 1)
     );
 }
@@ -65,7 +69,7 @@ fn the_hash_of_an_empty_store_is_that_of_the_bucket_name() {
 const CRC_OF_KEY: u32 = 0x40A4_756D;
 
 #[test]
-fn a_hash_covers_what_lies_up_to_its_revision() {
+fn hash_covers_history_up_to_revision() {
     let mut model = model_with(&["a"]);
     let before = hash(&model, 2);
     model.put(&put("a", "x")).expect("a put");
@@ -78,7 +82,7 @@ fn a_hash_covers_what_lies_up_to_its_revision() {
 }
 
 #[test]
-fn a_hash_skips_what_compaction_drops() {
+fn hash_skips_compacted_records() {
     let mut long = model_with(&["a", "b", "a"]);
     compact(&mut long, 3);
     assert_eq!(hash(&long, 3).compact_revision, 3);
@@ -94,7 +98,7 @@ fn a_hash_skips_what_compaction_drops() {
 }
 
 #[test]
-fn a_deletion_exactly_at_the_compact_revision_is_not_hashed() {
+fn hash_skips_tombstone_at_compact_revision() {
     let mut model = model_with(&["a", "b"]);
     model.delete_range(&delete("a", "")).expect("a delete at 4");
     let mut without = model_with(&["x", "b"]);

@@ -27,28 +27,31 @@ fn revoke(model: &mut Model, id: i64) -> i64 {
 }
 
 #[test]
-fn a_grant_raises_small_ttls_and_refuses_huge_ones_and_taken_ids() {
+fn grant_validates_ttl_and_id() {
     let mut model = Model::default();
-    let mut ask = |id, ttl| {
+    let mut try_grant = |id, ttl| {
         model
             .lease_grant(&LeaseGrantRequest { id, ttl })
-            .map(|reply| reply.ttl)
+            .map(|response| response.ttl)
     };
-    assert_eq!(ask(1, 60), Ok(60));
-    assert_eq!(ask(2, -5), Ok(2));
-    assert_eq!(ask(3, 9_000_000_000), Ok(9_000_000_000));
-    assert_eq!(ask(4, 9_000_000_001), Err(ModelError::LeaseTtlTooLarge));
-    assert_eq!(ask(1, 60), Err(ModelError::LeaseExists));
+    assert_eq!(try_grant(1, 60), Ok(60));
+    assert_eq!(try_grant(2, -5), Ok(2));
+    assert_eq!(try_grant(3, 9_000_000_000), Ok(9_000_000_000));
+    assert_eq!(
+        try_grant(4, 9_000_000_001),
+        Err(ModelError::LeaseTtlTooLarge)
+    );
+    assert_eq!(try_grant(1, 60), Err(ModelError::LeaseExists));
 
     assert_eq!(
-        ask(1, 9_000_000_001),
+        try_grant(1, 9_000_000_001),
         Err(ModelError::LeaseTtlTooLarge),
-        "the TTL is looked at first"
+        "the TTL is checked first"
     );
 }
 
 #[test]
-fn a_revoke_deletes_its_keys_in_one_revision() {
+fn revoke_deletes_keys_in_one_revision() {
     let mut model = Model::default();
     grant(&mut model, 1, 60);
     leased(&mut model, "b", 1);
@@ -71,7 +74,7 @@ fn a_revoke_deletes_its_keys_in_one_revision() {
 }
 
 #[test]
-fn a_revoke_without_keys_makes_no_revision_and_of_nothing_is_an_error() {
+fn revoke_of_empty_or_missing_lease() {
     let mut model = Model::default();
     grant(&mut model, 1, 60);
     assert_eq!(revoke(&mut model, 1), 1);
@@ -82,7 +85,7 @@ fn a_revoke_without_keys_makes_no_revision_and_of_nothing_is_an_error() {
 }
 
 #[test]
-fn a_key_belongs_to_the_lease_of_its_last_put() {
+fn key_belongs_to_lease_of_last_put() {
     let mut model = Model::default();
     grant(&mut model, 1, 60);
     grant(&mut model, 2, 60);
@@ -94,28 +97,28 @@ fn a_key_belongs_to_the_lease_of_its_last_put() {
     model.delete_range(&delete("c", "")).expect("a delete");
 
     let keys = |id| {
-        let reply = model.lease_time_to_live(&LeaseTimeToLiveRequest { id, keys: true });
-        reply.keys
+        let response = model.lease_time_to_live(&LeaseTimeToLiveRequest { id, keys: true });
+        response.keys
     };
     assert_eq!((keys(1), keys(2)), (vec![], vec![text("a")]));
 }
 
 #[test]
-fn time_to_live_counts_down_and_a_keep_alive_starts_it_again() {
+fn keep_alive_resets_ttl() {
     let mut model = model_with(&[]);
     grant(&mut model, 1, 10);
     model.advance_ms(3_500);
-    let ask = |model: &Model, id| {
-        let reply = model.lease_time_to_live(&LeaseTimeToLiveRequest { id, keys: false });
-        (reply.id, reply.ttl, reply.granted_ttl)
+    let time_to_live = |model: &Model, id| {
+        let response = model.lease_time_to_live(&LeaseTimeToLiveRequest { id, keys: false });
+        (response.id, response.ttl, response.granted_ttl)
     };
-    assert_eq!(ask(&model, 1), (1, 6, 10));
+    assert_eq!(time_to_live(&model, 1), (1, 6, 10));
     assert_eq!(
         model.lease_keep_alive(&LeaseKeepAliveRequest { id: 1 }).ttl,
         10
     );
-    assert_eq!(ask(&model, 1), (1, 10, 10));
-    assert_eq!(ask(&model, 2), (2, -1, 0), "unknown");
+    assert_eq!(time_to_live(&model, 1), (1, 10, 10));
+    assert_eq!(time_to_live(&model, 2), (2, -1, 0), "unknown");
     assert_eq!(
         model.lease_keep_alive(&LeaseKeepAliveRequest { id: 2 }).ttl,
         0,
@@ -123,5 +126,8 @@ fn time_to_live_counts_down_and_a_keep_alive_starts_it_again() {
     );
 
     model.advance_ms(10_000);
-    assert_eq!((ask(&model, 1), model.expired()), ((1, 0, 10), vec![1]));
+    assert_eq!(
+        (time_to_live(&model, 1), model.expired()),
+        ((1, 0, 10), vec![1])
+    );
 }

@@ -1,9 +1,9 @@
-//! Tests of the behavior that the model relies on, one per fact, in etcd's own terms.
+//! Tests that pin down the etcd behavior encoded in the model. This file holds the shared helpers.
 
 mod compaction;
 mod lease;
 mod range;
-mod refusals;
+mod rejections;
 mod txn;
 mod watch;
 mod write;
@@ -104,7 +104,7 @@ fn compare(key: &str, result: CompareResult, target: CompareTarget, union: Targe
     }
 }
 
-/// A model in which `keys` were put in order, from revision 2 on, each with the value "v" and its revision.
+/// Returns a model in which `keys` were put in order, starting at revision 2. Each value is `v{revision}`.
 fn model_with(keys: &[&str]) -> Model {
     let mut model = Model::default();
     for (key, revision) in keys.iter().zip(2..) {
@@ -121,13 +121,13 @@ fn compact(model: &mut Model, revision: i64) {
             revision,
             physical: false,
         })
-        .expect("a possible revision");
+        .expect("a valid revision");
 }
 
 fn grant(model: &mut Model, id: i64, ttl: i64) {
     model
         .lease_grant(&LeaseGrantRequest { ttl, id })
-        .expect("a free id");
+        .expect("an unused ID");
 }
 
 fn raise(model: &mut Model, alarm: i32) {
@@ -147,7 +147,10 @@ fn key_of(kv: &KeyValue) -> &str {
 }
 
 fn revision_of(header: &Option<ResponseHeader>) -> i64 {
-    header.as_ref().expect("every reply has a header").revision
+    header
+        .as_ref()
+        .expect("every response has a header")
+        .revision
 }
 
 fn pair(model: &Model, key: &str) -> Option<KeyValue> {
@@ -157,6 +160,6 @@ fn pair(model: &Model, key: &str) -> Option<KeyValue> {
 fn inner_range(response: &Option<Response>) -> &RangeResponse {
     match response {
         Some(Response::ResponseRange(range)) => range,
-        other => panic!("a range reply, not {other:?}"),
+        other => panic!("expected a range response, got {other:?}"),
     }
 }

@@ -6,31 +6,34 @@ use kvorum_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use super::{Model, ModelError, compact, get, keys, model_with, put, revision_of};
 
 #[test]
-fn an_empty_store_is_at_revision_one() {
-    let reply = Model::default()
+fn empty_store_is_at_revision_one() {
+    let response = Model::default()
         .range(&get("\0", "\0"))
         .expect("the whole store");
     assert_eq!(
-        (revision_of(&reply.header), reply.count, reply.more),
+        (revision_of(&response.header), response.count, response.more),
         (1, 0, false)
     );
 }
 
 #[test]
-fn an_interval_is_one_key_a_half_open_span_or_everything_from_a_key() {
+fn supports_all_interval_forms() {
     let model = model_with(&["a", "aa", "b", "c"]);
-    let asked = |key, end| keys(&model.range(&get(key, end)).expect("a range")).join(" ");
-    assert_eq!(asked("a", ""), "a");
-    assert_eq!(asked("a", "b"), "a aa");
-    assert_eq!(asked("aa", "\0"), "aa b c");
-    assert_eq!(asked("\0", "\0"), "a aa b c");
+    let keys_in = |key, end| keys(&model.range(&get(key, end)).expect("a range")).join(" ");
+    assert_eq!(keys_in("a", ""), "a");
+    assert_eq!(keys_in("a", "b"), "a aa");
+    assert_eq!(keys_in("aa", "\0"), "aa b c");
+    assert_eq!(keys_in("\0", "\0"), "a aa b c");
 }
 
 #[test]
-fn a_reversed_interval_is_empty_and_no_error() {
+fn reversed_interval_is_empty() {
     let model = model_with(&["a", "b"]);
-    let reply = model.range(&get("b", "a")).expect("an empty range");
-    assert_eq!((reply.kvs.len(), reply.count, reply.more), (0, 0, false));
+    let response = model.range(&get("b", "a")).expect("an empty range");
+    assert_eq!(
+        (response.kvs.len(), response.count, response.more),
+        (0, 0, false)
+    );
     assert_eq!(
         model.range(&get("b", "b")).expect("an empty range").count,
         0
@@ -38,24 +41,24 @@ fn a_reversed_interval_is_empty_and_no_error() {
 }
 
 #[test]
-fn a_past_revision_is_read_under_the_current_header() {
+fn past_revision_has_current_header() {
     let mut model = model_with(&["a", "b"]);
     model.put(&put("a", "new")).expect("a put");
-    let reply = model
+    let response = model
         .range(&RangeRequest {
             revision: 2,
             ..get("a", "\0")
         })
         .expect("a past range");
     assert_eq!(
-        (keys(&reply), reply.kvs[0].value.as_ref()),
+        (keys(&response), response.kvs[0].value.as_ref()),
         (vec!["a"], &b"v2"[..])
     );
-    assert_eq!(revision_of(&reply.header), 4);
+    assert_eq!(revision_of(&response.header), 4);
 }
 
 #[test]
-fn a_revision_is_refused_above_the_current_and_below_the_compacted_one() {
+fn rejects_future_and_compacted_revisions() {
     let mut model = model_with(&["a", "b", "c"]);
     compact(&mut model, 3);
     let at = |revision| {
@@ -74,41 +77,41 @@ fn a_revision_is_refused_above_the_current_and_below_the_compacted_one() {
 }
 
 #[test]
-fn count_ignores_limit_and_filters_and_more_tells_of_the_rest() {
+fn count_ignores_limit_and_filters() {
     let model = model_with(&["a", "b", "c", "d"]);
-    let reply = model
+    let response = model
         .range(&RangeRequest {
             limit: 2,
             ..get("a", "\0")
         })
         .expect("a page");
     assert_eq!(
-        (keys(&reply), reply.count, reply.more),
+        (keys(&response), response.count, response.more),
         (vec!["a", "b"], 4, true)
     );
 
-    let reply = model
+    let response = model
         .range(&RangeRequest {
             limit: 4,
             ..get("a", "\0")
         })
         .expect("a page");
-    assert_eq!((reply.kvs.len(), reply.more), (4, false));
+    assert_eq!((response.kvs.len(), response.more), (4, false));
 
     let filtered = RangeRequest {
         limit: 1,
         min_mod_revision: 4,
         ..get("a", "\0")
     };
-    let reply = model.range(&filtered).expect("a filtered page");
+    let response = model.range(&filtered).expect("a filtered page");
     assert_eq!(
-        (keys(&reply), reply.count, reply.more),
+        (keys(&response), response.count, response.more),
         (vec!["c"], 4, true)
     );
 }
 
 #[test]
-fn count_only_gives_no_pairs_and_never_more() {
+fn count_only_returns_no_pairs() {
     let model = model_with(&["a", "b", "c"]);
     let request = RangeRequest {
         count_only: true,
@@ -116,12 +119,15 @@ fn count_only_gives_no_pairs_and_never_more() {
         max_mod_revision: 2,
         ..get("a", "\0")
     };
-    let reply = model.range(&request).expect("a count");
-    assert_eq!((reply.kvs.len(), reply.count, reply.more), (0, 3, false));
+    let response = model.range(&request).expect("a count");
+    assert_eq!(
+        (response.kvs.len(), response.count, response.more),
+        (0, 3, false)
+    );
 }
 
 #[test]
-fn revision_filters_keep_what_lies_between_them() {
+fn filters_by_revision() {
     let mut model = model_with(&["a", "b", "c"]);
     model.put(&put("a", "again")).expect("a put");
     let kept = |request| keys(&model.range(&request).expect("a range")).join(" ");
@@ -166,7 +172,7 @@ fn sorted(order: SortOrder, target: SortTarget, limit: i64) -> RangeRequest {
 }
 
 #[test]
-fn an_order_sorts_everything_before_the_limit_cuts() {
+fn sorts_before_applying_limit() {
     let model = model_with(&["c", "a", "b"]);
     let got = |request| keys(&model.range(&request).expect("a range")).join(" ");
     assert_eq!(got(sorted(SortOrder::Descend, SortTarget::Key, 2)), "c b");
@@ -179,17 +185,17 @@ fn an_order_sorts_everything_before_the_limit_cuts() {
 }
 
 #[test]
-fn a_target_without_an_order_sorts_only_the_first_rows_in_key_order() {
+fn target_without_order_sorts_only_fetched_rows() {
     let model = model_with(&["d", "c", "b", "a"]);
-    let reply = model
+    let response = model
         .range(&sorted(SortOrder::None, SortTarget::Mod, 1))
         .expect("a range");
-    // Of "a" and "b", the two rows fetched, "b" is older; "d", the oldest of all, was never looked at.
-    assert_eq!((keys(&reply), reply.more), (vec!["b"], true));
+    // Only "a" and "b" are fetched, and "b" is older. "d" is the oldest key but is never fetched.
+    assert_eq!((keys(&response), response.more), (vec!["b"], true));
 }
 
 #[test]
-fn keys_only_empties_values_after_sorting_by_them() {
+fn keys_only_clears_values_after_sorting() {
     let mut model = model_with(&["a", "b"]);
     model.put(&put("a", "z")).expect("a put");
     model.put(&put("b", "y")).expect("a put");
@@ -197,11 +203,11 @@ fn keys_only_empties_values_after_sorting_by_them() {
         keys_only: true,
         ..sorted(SortOrder::Ascend, SortTarget::Value, 0)
     };
-    let reply = model.range(&request).expect("a range");
-    assert_eq!(keys(&reply), ["b", "a"]);
+    let response = model.range(&request).expect("a range");
+    assert_eq!(keys(&response), ["b", "a"]);
 
     assert!(
-        reply
+        response
             .kvs
             .iter()
             .all(|kv| kv.value.is_empty() && kv.mod_revision > 0)

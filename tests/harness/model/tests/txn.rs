@@ -21,7 +21,7 @@ fn holds(model: &Model, compare: Compare) -> bool {
 }
 
 #[test]
-fn no_compare_at_all_succeeds_and_all_must_hold() {
+fn succeeds_if_all_compares_hold() {
     let mut model = model_with(&["a"]);
     assert!(model.txn(&when(vec![])).expect("a txn").succeeded);
     let right = compare("a", Equal, Version, TargetUnion::Version(1));
@@ -36,7 +36,7 @@ fn no_compare_at_all_succeeds_and_all_must_hold() {
 }
 
 #[test]
-fn every_target_is_compared_by_every_result() {
+fn compares_all_targets_and_results() {
     let mut model = model_with(&["x", "a", "a"]);
     grant(&mut model, 9, 60);
     model
@@ -53,12 +53,12 @@ fn every_target_is_compared_by_every_result() {
         (Mod, TargetUnion::ModRevision, 5),
         (Lease, TargetUnion::Lease, 9),
     ];
-    for (target, union, own) in targets {
+    for (target, union, actual) in targets {
         let check = |result, given| holds(&model, compare("a", result, target, union(given)));
         let truth = |given| [Equal, Greater, Less, NotEqual].map(|result| check(result, given));
-        assert_eq!(truth(own), [true, false, false, false], "{target:?}");
-        assert_eq!(truth(own - 1), [false, true, false, true], "{target:?}");
-        assert_eq!(truth(own + 1), [false, false, true, true], "{target:?}");
+        assert_eq!(truth(actual), [true, false, false, false], "{target:?}");
+        assert_eq!(truth(actual - 1), [false, true, false, true], "{target:?}");
+        assert_eq!(truth(actual + 1), [false, false, true, true], "{target:?}");
     }
 
     let value = |result, given| {
@@ -71,7 +71,7 @@ fn every_target_is_compared_by_every_result() {
 }
 
 #[test]
-fn a_missing_key_has_zeros_and_no_value() {
+fn missing_key_has_zeros_and_no_value() {
     let model = Model::default();
     assert!(holds(
         &model,
@@ -94,7 +94,7 @@ fn a_missing_key_has_zeros_and_no_value() {
 }
 
 #[test]
-fn a_foreign_or_absent_operand_is_zero() {
+fn mismatched_or_missing_operand_is_zero() {
     let model = model_with(&["a"]);
     assert!(holds(
         &model,
@@ -109,7 +109,7 @@ fn a_foreign_or_absent_operand_is_zero() {
 }
 
 #[test]
-fn an_unknown_result_holds_and_an_unknown_target_is_equal() {
+fn unknown_result_holds_and_unknown_target_is_equal() {
     let model = model_with(&["a"]);
     let version = compare("a", Equal, Version, TargetUnion::Version(99));
     assert!(holds(
@@ -138,7 +138,7 @@ fn an_unknown_result_holds_and_an_unknown_target_is_equal() {
 }
 
 #[test]
-fn a_compare_over_an_interval_must_hold_for_every_key_in_it() {
+fn range_compare_must_hold_for_every_key() {
     let model = model_with(&["a", "b", "b"]);
     let over = |end, result, version| {
         let one = compare("a", result, Version, TargetUnion::Version(version));
@@ -155,7 +155,7 @@ fn a_compare_over_an_interval_must_hold_for_every_key_in_it() {
 }
 
 #[test]
-fn operations_see_the_effects_of_earlier_ones() {
+fn operations_see_earlier_writes() {
     let mut model = model_with(&["a"]);
     let ops = vec![
         op(get("a", "\0")),
@@ -164,10 +164,10 @@ fn operations_see_the_effects_of_earlier_ones() {
         op(delete("a", "")),
         op(get("a", "\0")),
     ];
-    let reply = model.txn(&just(ops)).expect("a txn");
-    assert_eq!((revision_of(&reply.header), model.revision()), (3, 3));
+    let response = model.txn(&just(ops)).expect("a txn");
+    assert_eq!((revision_of(&response.header), model.revision()), (3, 3));
 
-    let seen = |index: usize| inner_range(&reply.responses[index].response);
+    let seen = |index: usize| inner_range(&response.responses[index].response);
     assert_eq!(
         (keys(seen(0)), revision_of(&seen(0).header)),
         (vec!["a"], 2)
@@ -184,27 +184,27 @@ fn operations_see_the_effects_of_earlier_ones() {
 }
 
 #[test]
-fn a_txn_that_changes_nothing_leaves_the_revision() {
+fn no_op_txn_keeps_revision() {
     let mut model = model_with(&["a"]);
-    let reply = model
+    let response = model
         .txn(&just(vec![op(delete("x", "")), op(get("a", ""))]))
         .expect("a txn");
-    assert_eq!((revision_of(&reply.header), model.revision()), (2, 2));
+    assert_eq!((revision_of(&response.header), model.revision()), (2, 2));
 }
 
 #[test]
-fn nested_compares_see_the_state_before_the_whole_txn() {
+fn nested_compares_see_initial_state() {
     let mut model = Model::default();
     let inner = TxnRequest {
         success: vec![op(put("b", "saw it"))],
         failure: vec![op(put("b", "did not"))],
         ..when(vec![compare("a", Equal, Version, TargetUnion::Version(1))])
     };
-    let reply = model
+    let response = model
         .txn(&just(vec![op(put("a", "1")), op(inner)]))
         .expect("a txn");
-    let Some(Response::ResponseTxn(nested)) = &reply.responses[1].response else {
-        panic!("a nested reply")
+    let Some(Response::ResponseTxn(nested)) = &response.responses[1].response else {
+        panic!("expected a nested txn response")
     };
 
     assert_eq!(
@@ -237,31 +237,31 @@ fn all_changes_share_one_revision() {
 }
 
 #[test]
-fn a_failing_check_of_the_chosen_path_undoes_everything() {
+fn failed_validation_writes_nothing() {
     let mut model = model_with(&["a", "b"]);
     compact(&mut model, 3);
-    let mut refused = |last| {
+    let mut error_of = |last| {
         let before = model.current();
-        let reply = model.txn(&just(vec![op(put("c", "1")), op(just(vec![last]))]));
+        let response = model.txn(&just(vec![op(put("c", "1")), op(just(vec![last]))]));
         assert_eq!(model.current(), before, "nothing was written");
-        reply.expect_err("the last operation cannot be done")
+        response.expect_err("the last operation is invalid")
     };
     assert_eq!(
-        refused(op(PutRequest {
+        error_of(op(PutRequest {
             lease: 4,
             ..put("d", "")
         })),
         ModelError::LeaseNotFound
     );
     assert_eq!(
-        refused(op(PutRequest {
+        error_of(op(PutRequest {
             ignore_value: true,
             ..put("d", "")
         })),
         ModelError::KeyNotFound
     );
     assert_eq!(
-        refused(op(RangeRequest {
+        error_of(op(RangeRequest {
             revision: 9,
             ..get("a", "")
         })),
@@ -269,7 +269,7 @@ fn a_failing_check_of_the_chosen_path_undoes_everything() {
     );
 
     assert_eq!(
-        refused(op(RangeRequest {
+        error_of(op(RangeRequest {
             revision: 2,
             ..get("a", "")
         })),
@@ -278,7 +278,7 @@ fn a_failing_check_of_the_chosen_path_undoes_everything() {
 }
 
 #[test]
-fn the_branch_not_taken_is_not_validated() {
+fn untaken_branch_is_not_validated() {
     let mut model = model_with(&["a"]);
     let untaken = TxnRequest {
         failure: vec![op(PutRequest {
@@ -291,7 +291,7 @@ fn the_branch_not_taken_is_not_validated() {
 }
 
 #[test]
-fn an_explicit_revision_is_held_against_the_revision_before_the_txn() {
+fn range_revision_is_checked_against_initial_revision() {
     let mut model = model_with(&["a"]);
     let own = just(vec![
         op(put("b", "1")),
@@ -309,12 +309,12 @@ fn an_explicit_revision_is_held_against_the_revision_before_the_txn() {
             ..get("a", "\0")
         }),
     ]);
-    let reply = model.txn(&before).expect("a txn");
-    assert_eq!(keys(inner_range(&reply.responses[1].response)), ["a"]);
+    let response = model.txn(&before).expect("a txn");
+    assert_eq!(keys(inner_range(&response.responses[1].response)), ["a"]);
 }
 
 #[test]
-fn a_negative_revision_inside_a_txn_is_compacted_once_anything_was() {
+fn negative_revision_fails_after_any_compaction() {
     let mut model = model_with(&["a"]);
     let negative = just(vec![op(RangeRequest {
         revision: -1,

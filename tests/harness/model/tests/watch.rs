@@ -14,8 +14,8 @@ fn watch(key: &str, range_end: &str) -> WatchCreateRequest {
     }
 }
 
-/// Events as "put a@2" or "delete a@3".
-fn story(events: &[Event]) -> Vec<String> {
+/// Formats events as "put a@2" or "delete a@3".
+fn describe(events: &[Event]) -> Vec<String> {
     let line = |event: &Event| {
         let kv = event.kv.as_ref().expect("every event has a pair");
         let verb = if event.r#type == 0 { "put" } else { "delete" };
@@ -24,15 +24,15 @@ fn story(events: &[Event]) -> Vec<String> {
     events.iter().map(line).collect()
 }
 
-fn due(model: &Model, request: &WatchCreateRequest, from: i64) -> Vec<String> {
+fn expected_events(model: &Model, request: &WatchCreateRequest, from: i64) -> Vec<String> {
     let revisions = model.events(&Selection::of(request), from, model.revision());
     revisions
         .iter()
-        .flat_map(|(_, events)| story(events))
+        .flat_map(|(_, events)| describe(events))
         .collect()
 }
 
-fn refusal(response: &WatchResponse) -> (bool, bool, i64, &str) {
+fn status(response: &WatchResponse) -> (bool, bool, i64, &str) {
     (
         response.created,
         response.canceled,
@@ -42,21 +42,24 @@ fn refusal(response: &WatchResponse) -> (bool, bool, i64, &str) {
 }
 
 #[test]
-fn history_comes_in_revision_order_and_inside_one_in_the_order_of_its_operations() {
+fn events_are_ordered_by_revision_and_operation() {
     let mut model = model_with(&["b", "a"]);
     let ops: Vec<RequestOp> = vec![op(put("c", "1")), op(delete("b", "")), op(put("a", "2"))];
     model.txn(&just(ops)).expect("a txn");
     let all = watch("a", "\0");
     assert_eq!(
-        due(&model, &all, 2),
+        expected_events(&model, &all, 2),
         ["put b@2", "put a@3", "put c@4", "delete b@4", "put a@4"]
     );
-    assert_eq!(due(&model, &all, 4).len(), 3);
-    assert_eq!(due(&model, &watch("a", ""), 2), ["put a@3", "put a@4"]);
+    assert_eq!(expected_events(&model, &all, 4).len(), 3);
+    assert_eq!(
+        expected_events(&model, &watch("a", ""), 2),
+        ["put a@3", "put a@4"]
+    );
 }
 
 #[test]
-fn a_delete_event_holds_key_and_revision_only() {
+fn delete_event_has_only_key_and_revision() {
     let mut model = model_with(&["a"]);
     model.delete_range(&delete("a", "")).expect("a delete");
     let events = model.events(&Selection::of(&watch("a", "")), 3, 3);
@@ -69,11 +72,11 @@ fn a_delete_event_holds_key_and_revision_only() {
 }
 
 #[test]
-fn filters_leave_out_puts_or_deletes_and_unknown_ones_nothing() {
+fn filters_omit_puts_or_deletes() {
     let mut model = model_with(&["a"]);
     model.delete_range(&delete("a", "")).expect("a delete");
     let with = |filters| {
-        due(
+        expected_events(
             &model,
             &WatchCreateRequest {
                 filters,
@@ -89,14 +92,14 @@ fn filters_leave_out_puts_or_deletes_and_unknown_ones_nothing() {
 }
 
 #[test]
-fn an_empty_key_is_the_first_one() {
+fn empty_key_means_first_key() {
     let model = model_with(&["\0", "a"]);
-    assert_eq!(due(&model, &watch("", ""), 2).len(), 1);
-    assert_eq!(due(&model, &watch("", "\0"), 2).len(), 2);
+    assert_eq!(expected_events(&model, &watch("", ""), 2).len(), 1);
+    assert_eq!(expected_events(&model, &watch("", "\0"), 2).len(), 2);
 }
 
 #[test]
-fn prev_kv_is_the_pair_before_unless_created_or_compacted() {
+fn prev_kv_is_absent_if_created_or_compacted() {
     let mut model = model_with(&["a", "a", "a"]);
     model.delete_range(&delete("a", "")).expect("a delete at 5");
     compact(&mut model, 4);
@@ -126,7 +129,7 @@ fn prev_kv_is_the_pair_before_unless_created_or_compacted() {
 }
 
 #[test]
-fn ids_are_the_clients_or_counted_from_zero_past_taken_ones() {
+fn assigns_unused_watch_ids() {
     let model = Model::default();
     let mut stream = WatchStream::default();
     let mut create = |watch_id| {
@@ -141,25 +144,25 @@ fn ids_are_the_clients_or_counted_from_zero_past_taken_ones() {
             .watch_id
     };
     assert_eq!([create(0), create(2), create(0), create(0)], [0, 2, 1, 3]);
-    assert_eq!(create(2), -1, "taken");
+    assert_eq!(create(2), -1, "duplicate ID");
 }
 
 #[test]
-fn a_watcher_that_cannot_be_is_created_and_cancelled_in_one_answer() {
+fn invalid_watcher_is_created_and_canceled_in_one_response() {
     let model = model_with(&["a"]);
     let mut stream = WatchStream::default();
     let mut create = |request: WatchCreateRequest| stream.create(&model, &request);
     let compacted = "etcdserver: mvcc: required revision has been compacted";
-    let reply = create(WatchCreateRequest {
+    let response = create(WatchCreateRequest {
         start_revision: -1,
         ..watch("a", "")
     });
     assert_eq!(
-        (refusal(&reply), revision_of(&reply.header)),
+        (status(&response), revision_of(&response.header)),
         ((true, true, -1, compacted), 2)
     );
     assert_eq!(
-        refusal(&create(watch("b", "a"))),
+        status(&create(watch("b", "a"))),
         (true, true, -1, "mvcc: watcher range is empty")
     );
     assert!(
@@ -175,11 +178,11 @@ fn a_watcher_that_cannot_be_is_created_and_cancelled_in_one_answer() {
         ..watch("a", "")
     });
     let duplicate = "mvcc: duplicate watch ID provided on the WatchStream";
-    assert_eq!(refusal(&twice), (true, true, -1, duplicate));
+    assert_eq!(status(&twice), (true, true, -1, duplicate));
 }
 
 #[test]
-fn a_watcher_behind_the_compact_revision_is_ended_but_keeps_its_id() {
+fn compacted_watcher_is_canceled_but_keeps_id() {
     let mut model = model_with(&["a", "a", "a"]);
     compact(&mut model, 3);
     let mut stream = WatchStream::default();
@@ -193,41 +196,52 @@ fn a_watcher_behind_the_compact_revision_is_ended_but_keeps_its_id() {
         );
     }
 
-    let ended = stream.end_compacted(&model);
-    assert_eq!(ended.len(), 1, "equal is fine");
+    let canceled = stream.cancel_compacted(&model);
+    assert_eq!(
+        canceled.len(),
+        1,
+        "a watcher at the compact revision survives"
+    );
     assert_eq!(
         (
-            ended[0].watch_id,
-            ended[0].compact_revision,
-            ended[0].canceled
+            canceled[0].watch_id,
+            canceled[0].compact_revision,
+            canceled[0].canceled
         ),
         (0, 3, true)
     );
     assert_eq!(
         (
-            revision_of(&ended[0].header),
-            ended[0].cancel_reason.as_str()
+            revision_of(&canceled[0].header),
+            canceled[0].cancel_reason.as_str()
         ),
         (0, "")
     );
-    assert!(stream.end_compacted(&model).is_empty(), "once");
-    assert!(stream.cancel(&model, 0).is_some_and(|reply| reply.canceled));
-    assert!(stream.cancel(&model, 0).is_none(), "gone");
+    assert!(
+        stream.cancel_compacted(&model).is_empty(),
+        "canceled only once"
+    );
+    assert!(
+        stream
+            .cancel(&model, 0)
+            .is_some_and(|response| response.canceled)
+    );
+    assert!(stream.cancel(&model, 0).is_none(), "already removed");
 }
 
 #[test]
-fn progress_speaks_for_the_whole_stream_or_not_at_all() {
+fn progress_covers_whole_stream() {
     let model = model_with(&["a"]);
     let mut stream = WatchStream::default();
     assert_eq!(stream.progress(&model), None, "no watcher");
 
     stream.create(&model, &watch("a", ""));
-    let reply = stream.progress(&model).expect("all delivered");
+    let response = stream.progress(&model).expect("all delivered");
     assert_eq!(
         (
-            reply.watch_id,
-            revision_of(&reply.header),
-            reply.events.len()
+            response.watch_id,
+            revision_of(&response.header),
+            response.events.len()
         ),
         (-1, 2, 0)
     );
@@ -239,5 +253,9 @@ fn progress_speaks_for_the_whole_stream_or_not_at_all() {
             ..watch("a", "")
         },
     );
-    assert_eq!(stream.progress(&model), None, "one waits for the future");
+    assert_eq!(
+        stream.progress(&model),
+        None,
+        "a watcher starts in the future"
+    );
 }

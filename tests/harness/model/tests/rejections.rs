@@ -11,7 +11,7 @@ const NOSPACE: i32 = 1;
 const CORRUPT: i32 = 2;
 
 #[test]
-fn every_request_needs_a_key() {
+fn rejects_empty_key() {
     let mut model = Model::default();
     assert_eq!(model.range(&get("", "\0")), Err(ModelError::EmptyKey));
     assert_eq!(model.put(&put("", "x")), Err(ModelError::EmptyKey));
@@ -31,7 +31,7 @@ fn every_request_needs_a_key() {
 }
 
 #[test]
-fn unknown_sort_options_are_refused() {
+fn rejects_unknown_sort_options() {
     let model = Model::default();
     let order = RangeRequest {
         sort_order: 3,
@@ -47,7 +47,7 @@ fn unknown_sort_options_are_refused() {
 }
 
 #[test]
-fn what_is_ignored_must_not_be_given() {
+fn rejects_value_or_lease_with_ignore_flag() {
     let mut model = model_with(&["a"]);
     let both = PutRequest {
         ignore_value: true,
@@ -64,13 +64,13 @@ fn what_is_ignored_must_not_be_given() {
 }
 
 #[test]
-fn an_operation_without_content_is_a_key_not_found() {
+fn empty_operation_is_key_not_found() {
     let empty = just(vec![RequestOp { request: None }]);
     assert_eq!(Model::default().txn(&empty), Err(ModelError::KeyNotFound));
 }
 
 #[test]
-fn the_longest_list_of_a_txn_counts_against_the_budget() {
+fn longest_txn_list_counts_against_limit() {
     let mut model = Model::default();
     let gets = |count| vec![op(get("a", "")); count];
     assert!(
@@ -86,7 +86,7 @@ fn the_longest_list_of_a_txn_counts_against_the_budget() {
 }
 
 #[test]
-fn a_nested_txn_has_what_its_parent_leaves_and_siblings_the_same() {
+fn nested_txns_each_get_remaining_limit() {
     let mut model = Model::default();
     let nested = |count| op(just(vec![op(get("a", "")); count]));
     assert!(model.txn(&just(vec![nested(126), nested(126)])).is_ok());
@@ -97,7 +97,7 @@ fn a_nested_txn_has_what_its_parent_leaves_and_siblings_the_same() {
 }
 
 #[test]
-fn one_branch_puts_a_key_once() {
+fn rejects_duplicate_put_in_branch() {
     let mut model = Model::default();
     let twice = vec![op(put("a", "1")), op(put("a", "2"))];
     assert_eq!(
@@ -120,7 +120,7 @@ fn one_branch_puts_a_key_once() {
 }
 
 #[test]
-fn then_and_else_may_put_the_same_key() {
+fn both_branches_may_put_same_key() {
     let mut model = Model::default();
     let both = TxnRequest {
         success: vec![op(put("a", "1"))],
@@ -135,18 +135,18 @@ fn then_and_else_may_put_the_same_key() {
 }
 
 #[test]
-fn a_branch_does_not_put_what_it_deletes() {
+fn rejects_put_overlapping_delete() {
     let mut model = Model::default();
     let covered = vec![op(put("b", "1")), op(delete("a", "c"))];
     assert_eq!(model.txn(&just(covered)), Err(ModelError::DuplicateKey));
 
-    let beside = vec![
+    let adjacent = vec![
         op(put("c", "1")),
         op(delete("a", "c")),
         op(delete("a", "b")),
     ];
     assert!(
-        model.txn(&just(beside)).is_ok(),
+        model.txn(&just(adjacent)).is_ok(),
         "the end is not included, and deletes may overlap"
     );
 
@@ -155,7 +155,7 @@ fn a_branch_does_not_put_what_it_deletes() {
 }
 
 #[test]
-fn an_open_ended_delete_is_not_matched_with_puts() {
+fn open_ended_delete_does_not_conflict() {
     let mut model = model_with(&["b"]);
     assert!(
         model
@@ -165,7 +165,7 @@ fn an_open_ended_delete_is_not_matched_with_puts() {
 }
 
 #[test]
-fn a_nested_delete_collides_with_later_siblings_only() {
+fn nested_delete_conflicts_with_later_siblings_only() {
     let mut model = Model::default();
     let nested = |inner: RequestOp| op(just(vec![inner]));
     let put_first = just(vec![nested(op(put("a", "1"))), nested(op(delete("a", "")))]);
@@ -181,7 +181,7 @@ fn contents_are_checked_before_duplicates() {
 }
 
 #[test]
-fn nospace_stops_what_adds_and_lets_the_rest_pass() {
+fn nospace_alarm_blocks_only_growth() {
     let mut model = model_with(&["a", "b"]);
     grant(&mut model, 1, 60);
     raise(&mut model, NOSPACE);
@@ -213,7 +213,7 @@ fn nospace_stops_what_adds_and_lets_the_rest_pass() {
 }
 
 #[test]
-fn corrupt_stops_everything_applied_but_not_reads() {
+fn corrupt_alarm_blocks_writes_but_not_reads() {
     let mut model = model_with(&["a"]);
     raise(&mut model, CORRUPT);
     assert_eq!(model.put(&put("a", "x")), Err(ModelError::Corrupt));
@@ -242,29 +242,33 @@ fn corrupt_stops_everything_applied_but_not_reads() {
 #[test]
 fn alarms_are_raised_listed_and_disarmed() {
     let mut model = Model::default();
-    let mut ask = |action, member_id, alarm| {
-        let reply = model.alarm(&AlarmRequest {
+    let mut send = |action, member_id, alarm| {
+        let response = model.alarm(&AlarmRequest {
             action,
             member_id,
             alarm,
         });
-        reply
+        response
             .alarms
             .iter()
             .map(|raised| (raised.member_id, raised.alarm))
             .collect::<Vec<_>>()
     };
-    assert_eq!(ask(1, 7, NOSPACE), [(7, NOSPACE)]);
-    assert_eq!(ask(1, 7, NOSPACE), [(7, NOSPACE)], "once more is no error");
-    assert_eq!(ask(1, 8, CORRUPT), [(8, CORRUPT)]);
-    assert_eq!(ask(1, 8, 0), [], "NONE is not an alarm");
-    assert_eq!(ask(0, 0, 0), [(7, NOSPACE), (8, CORRUPT)]);
+    assert_eq!(send(1, 7, NOSPACE), [(7, NOSPACE)]);
     assert_eq!(
-        ask(0, 99, CORRUPT),
-        [(8, CORRUPT)],
-        "the member does not filter"
+        send(1, 7, NOSPACE),
+        [(7, NOSPACE)],
+        "activation is idempotent"
     );
-    assert_eq!(ask(2, 9, NOSPACE), [], "not raised by that member");
-    assert_eq!(ask(2, 7, NOSPACE), [(7, NOSPACE)]);
-    assert_eq!(ask(0, 0, NOSPACE), []);
+    assert_eq!(send(1, 8, CORRUPT), [(8, CORRUPT)]);
+    assert_eq!(send(1, 8, 0), [], "NONE is not an alarm");
+    assert_eq!(send(0, 0, 0), [(7, NOSPACE), (8, CORRUPT)]);
+    assert_eq!(
+        send(0, 99, CORRUPT),
+        [(8, CORRUPT)],
+        "the member ID is not a filter"
+    );
+    assert_eq!(send(2, 9, NOSPACE), [], "not raised by that member");
+    assert_eq!(send(2, 7, NOSPACE), [(7, NOSPACE)]);
+    assert_eq!(send(0, 0, NOSPACE), []);
 }
