@@ -1,10 +1,14 @@
-//! Clients: each makes one call after the other to some member and records requests and responses.
+//! Clients. Each sends one request at a time to some member and records the requests and responses.
+//!
+//! KV and lease clients are here; start at `Simulation::send_next_request`. Watching clients are in `watcher`.
+
+pub(crate) mod watcher;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kvorum_core::auth::AuthInfo;
-use kvorum_core::command_result::CommandResult as Done;
+use kvorum_core::command_result::CommandResult;
 use kvorum_core::mvcc::ReadError;
 use kvorum_core::mvcc::range::{read_range, to_range_response};
 use kvorum_core::mvcc::{MvccStore, RangeScan, txn};
@@ -14,20 +18,20 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{Command, MemberChange, command::Op};
 use kvorum_tests::harness::history::{Reply, Request};
 
+use crate::check::Checked;
 use crate::config::{Profile, within};
-use crate::log_oracle::Checked;
 use crate::member::{LEASE_TTL_MIN_S, request_id};
 use crate::simulation::{CallId, Event, Simulation};
 
 /// Request of a client.
 #[derive(Clone, Debug)]
 pub(crate) enum ClientOp {
-    /// Keys.
+    /// A request to the KV service.
     Keys(Request),
     Grant(pb::LeaseGrantRequest),
     Revoke(i64),
     KeepAlive(i64),
-    TimeLeft(i64),
+    TimeToLive(i64),
     Compact(i64),
     Change(MemberChange),
     Transfer(u64),
@@ -37,15 +41,15 @@ pub(crate) enum ClientOp {
 /// Outcome of a call.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
-    /// To a call about keys.
+    /// Response to a KV request.
     Keys(Reply),
     /// Succeeded without a response to check; for a lease, its TTL in seconds.
     Done(i64),
-    /// The cluster decided that it is not to be done.
-    Declined(Error),
-    /// The member did not take it.
-    Refused(Error),
-    /// Unknown if it was executed.
+    /// The request was evaluated and returned an error.
+    Failed(Error),
+    /// The member rejected the request without executing it.
+    Rejected(Error),
+    /// The request may or may not have been executed.
     Unknown,
 }
 
@@ -54,41 +58,38 @@ impl Outcome {
         match self {
             Self::Keys(reply) => reply.revision().cast_unsigned() << 3,
             Self::Done(n) => 1 | n.cast_unsigned() << 3,
-            Self::Declined(e) => 2 | u64::from(e.code()) << 3,
-            Self::Refused(e) => 3 | u64::from(e.code()) << 3,
+            Self::Failed(e) => 2 | u64::from(e.code()) << 3,
+            Self::Rejected(e) => 3 | u64::from(e.code()) << 3,
             Self::Unknown => 4,
         }
     }
 }
 
-/// One call.
 #[derive(Clone, Debug)]
 pub(crate) struct CallRecord {
     pub(crate) client: usize,
-    pub(crate) what: ClientOp,
+    pub(crate) client_op: ClientOp,
     pub(crate) called_us: u64,
     pub(crate) returned_us: u64,
-    /// As the member named it, once it got there.
+    /// Request ID assigned by the member; 0 until the request arrives.
     pub(crate) request: u64,
     pub(crate) member: u64,
-    /// `None` while it is under way; the client's knowledge.
+    /// The outcome as seen by the client; `None` while the call is in flight.
     pub(crate) outcome: Option<Outcome>,
 }
 
-/// All calls.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
-    pub(crate) made: Vec<CallRecord>,
+    pub(crate) records: Vec<CallRecord>,
 }
 
-/// A client.
 #[derive(Debug)]
 pub(crate) struct Client {
     id: usize,
     pub(crate) call: Option<CallId>,
     member: u64,
     leases: Vec<i64>,
-    /// Values as it saw them last.
+    /// Last observed value of each key.
     seen: BTreeMap<Bytes, Bytes>,
     pub(crate) revision: i64,
 }
@@ -107,22 +108,22 @@ impl Client {
 }
 
 impl Simulation {
-    /// A client makes its next call.
-    pub(crate) fn client_calls(&mut self, client: usize) -> Checked {
-        let done = self.calls.made.len() as u64 >= self.plan.order.ops;
+    /// Sends the client's next request.
+    pub(crate) fn send_next_request(&mut self, client: usize) -> Checked {
+        let done = self.calls.records.len() as u64 >= self.config.params.ops;
         if self.clients[client].call.is_some() || (done && !self.healing) || self.quiet {
             return Ok(());
         }
 
-        let unnoticed = self.plan.unnoticed;
+        let pauses_unnoticed = self.config.pauses_unnoticed;
         let running = self.members.values().filter(|m| m.running.is_some());
-        let seen = running.filter(|m| unnoticed || !m.paused);
-        let mut up: Vec<u64> = seen.map(|m| m.id).collect();
+        let candidates = running.filter(|m| pauses_unnoticed || !m.paused);
+        let mut up: Vec<u64> = candidates.map(|m| m.id).collect();
 
-        // A removed member that waits for the others answers nobody; clients find that out, and go elsewhere.
-        if self.healing || !self.dice.one_in(8) {
-            let listed = self.listed(false);
-            up.retain(|id| listed.contains(id));
+        // A removed member that has not stopped yet serves no requests, so clients usually avoid it.
+        if self.healing || !self.rng.one_in(8) {
+            let member_ids = self.member_ids();
+            up.retain(|id| member_ids.contains(id));
         }
 
         if up.is_empty() {
@@ -130,29 +131,29 @@ impl Simulation {
             return Ok(());
         }
 
-        let what = if self.healing {
+        let client_op = if self.healing {
             self.probe()
         } else {
             self.choose(client)
         };
-        let stays = up.contains(&self.clients[client].member) && !self.dice.one_in(10);
-        let member = if stays {
+        let keep_member = up.contains(&self.clients[client].member) && !self.rng.one_in(10);
+        let member = if keep_member {
             self.clients[client].member
         } else {
-            self.dice.pick(&up)
+            self.rng.pick(&up)
         };
         self.clients[client].member = member;
-        self.call(client, what, member);
+        self.call(client, client_op, member);
         Ok(())
     }
 
     /// Sends a call to a member.
-    pub(crate) fn call(&mut self, client: usize, what: ClientOp, member: u64) -> CallId {
-        let call = self.calls.made.len();
-        let patience = within(&mut self.dice, self.plan.patience_us);
-        self.calls.made.push(CallRecord {
+    pub(crate) fn call(&mut self, client: usize, client_op: ClientOp, member: u64) -> CallId {
+        let call = self.calls.records.len();
+        let timeout = within(&mut self.rng, self.config.timeout_us);
+        self.calls.records.push(CallRecord {
             client,
-            what,
+            client_op,
             called_us: self.now_us(),
             returned_us: u64::MAX,
             request: 0,
@@ -163,32 +164,36 @@ impl Simulation {
             client.call = Some(call);
         }
 
-        let made = &self.calls.made[call];
+        let record = &self.calls.records[call];
         let now = self.queue.now_us();
-        self.story.line(now, format!("client {client}"), || {
+        self.trace.line(now, format!("client {client}"), || {
             format!(
-                "#{call} asks {member}: {}",
-                crate::report::brief(&made.what)
+                "#{call} to member {member}: {}",
+                crate::report::format_op(&record.client_op)
             )
         });
 
-        let life = self.members.get(&member).map_or(0, |m| m.life);
-        let way = within(&mut self.dice, (20, 500));
-        self.queue.after(way, Event::Request(call, member, life));
-        self.queue.after(patience, Event::Patience(call));
+        let incarnation = self.members.get(&member).map_or(0, |m| m.incarnation);
+        let latency = within(&mut self.rng, (20, 500));
+        self.queue
+            .after(latency, Event::Request(call, member, incarnation));
+        self.queue.after(timeout, Event::Timeout(call));
         call
     }
 
-    /// A call reaches its member.
-    pub(crate) fn request(&mut self, call: CallId, member: u64, life: u64) -> Checked {
+    /// Delivers a request to its member.
+    pub(crate) fn request(&mut self, call: CallId, member: u64, incarnation: u64) -> Checked {
         let now_us = self.now_us();
-        let what = self.calls.made[call].what.clone();
-        let same = self.members.get(&member).is_some_and(|m| m.life == life);
+        let client_op = self.calls.records[call].client_op.clone();
+        let same = self
+            .members
+            .get(&member)
+            .is_some_and(|m| m.incarnation == incarnation);
         let Some((running, now_ms)) = self.running(member, now_us).filter(|_| same) else {
             self.queue.after(100, Event::Reply(call, Outcome::Unknown));
             return Ok(());
         };
-        if let ClientOp::Keys(Request::Range(range)) = &what
+        if let ClientOp::Keys(Request::Range(range)) = &client_op
             && range.serializable
         {
             let read = range_now(&running.store.0.borrow(), range);
@@ -198,10 +203,12 @@ impl Simulation {
         running.requests += 1;
         let id = request_id(running.boot, 0, running.requests);
         running.waiters.insert(id, call);
-        running
-            .replica
-            .handle_request(ask(RequestId(id), &what), now_ms, &mut running.out);
-        self.calls.made[call].request = id;
+        running.replica.handle_request(
+            to_replica_request(RequestId(id), &client_op),
+            now_ms,
+            &mut running.out,
+        );
+        self.calls.records[call].request = id;
         self.turn_soon(member);
         Ok(())
     }
@@ -209,15 +216,15 @@ impl Simulation {
     fn read_done(&mut self, member: u64, call: CallId, read: Result<Reply, ReadError>) -> Checked {
         let outcome = match read {
             Ok(reply) => Outcome::Keys(reply),
-            Err(ReadError::Rejected(e)) => Outcome::Declined(e),
+            Err(ReadError::Rejected(e)) => Outcome::Failed(e),
             Err(ReadError::Backend(e)) => {
                 self.queue.after(100, Event::Reply(call, Outcome::Unknown));
                 return self.failed(member, &e.to_string());
             }
         };
 
-        let way = within(&mut self.dice, (20, 500));
-        self.queue.after(way, Event::Reply(call, outcome));
+        let latency = within(&mut self.rng, (20, 500));
+        self.queue.after(latency, Event::Reply(call, outcome));
         Ok(())
     }
 
@@ -226,11 +233,11 @@ impl Simulation {
         &mut self,
         member: u64,
         call: CallId,
-        answer: ReplicaResponse,
+        response: ReplicaResponse,
     ) -> Outcome {
-        match answer {
-            ReplicaResponse::Applied(Ok(done)) => applied(done),
-            ReplicaResponse::Applied(Err(e)) => Outcome::Declined(e),
+        match response {
+            ReplicaResponse::Applied(Ok(result)) => applied(result),
+            ReplicaResponse::Applied(Err(e)) => Outcome::Failed(e),
             ReplicaResponse::Renewed(ttl) => Outcome::Done(ttl),
             ReplicaResponse::LeaseTimeToLive(left) => {
                 Outcome::Done(left.map_or(-1, |l| l.remaining_s))
@@ -238,71 +245,74 @@ impl Simulation {
             ReplicaResponse::Leases(_)
             | ReplicaResponse::LeaseReport(_)
             | ReplicaResponse::LeaderTransferred => Outcome::Done(0),
-            ReplicaResponse::Rejected(e) => Outcome::Refused(e),
+            ReplicaResponse::Rejected(e) => Outcome::Rejected(e),
             ReplicaResponse::ReadReady => {
-                let what = self.calls.made[call].what.clone();
+                let client_op = self.calls.records[call].client_op.clone();
                 let Some((running, _)) = self.running(member, self.now_us()) else {
                     return Outcome::Unknown;
                 };
 
-                match confirmed_read(&running.store.0.borrow(), &what) {
+                match confirmed_read(&running.store.0.borrow(), &client_op) {
                     Ok(reply) => Outcome::Keys(reply),
-                    Err(ReadError::Rejected(e)) => Outcome::Declined(e),
-                    // The next thing that needs the store ends the member.
+                    Err(ReadError::Rejected(e)) => Outcome::Failed(e),
+                    // The member stops on its next access to the store.
                     Err(ReadError::Backend(_)) => Outcome::Unknown,
                 }
             }
         }
     }
 
-    /// The client hears of it.
-    pub(crate) fn replied(&mut self, call: CallId, outcome: Outcome) -> Checked {
+    /// Delivers the outcome of a call to its client.
+    pub(crate) fn on_reply(&mut self, call: CallId, outcome: Outcome) -> Checked {
         let now_us = self.now_us();
-        let made = &mut self.calls.made[call];
-        if made.outcome.is_some() {
+        let record = &mut self.calls.records[call];
+        if record.outcome.is_some() {
             return Ok(());
         }
 
-        made.returned_us = now_us;
-        made.outcome = Some(outcome.clone());
-        let client = made.client;
-        let what = made.what.clone();
-        self.story.line(now_us, format!("client {client}"), || {
-            format!("#{call} gets {}", crate::report::brief_outcome(&outcome))
+        record.returned_us = now_us;
+        record.outcome = Some(outcome.clone());
+        let client = record.client;
+        let client_op = record.client_op.clone();
+        self.trace.line(now_us, format!("client {client}"), || {
+            format!(
+                "#{call} returned {}",
+                crate::report::format_outcome(&outcome)
+            )
         });
-        self.figures.count(&outcome);
-        self.learn(client, &what, &outcome);
-        self.goes_on(
+        self.stats.count(&outcome);
+        self.observe(client, &client_op, &outcome);
+        self.schedule_next_call(
             client,
             call,
             !matches!(
                 outcome,
-                Outcome::Keys(_) | Outcome::Done(_) | Outcome::Declined(_)
+                Outcome::Keys(_) | Outcome::Done(_) | Outcome::Failed(_)
             ),
         );
         Ok(())
     }
 
-    /// The client gives up.
-    pub(crate) fn out_of_patience(&mut self, call: CallId) -> Checked {
-        let made = &mut self.calls.made[call];
-        if made.outcome.is_none() {
-            made.outcome = Some(Outcome::Unknown);
-            let client = made.client;
+    /// Times out a call unless it has completed.
+    pub(crate) fn on_timeout(&mut self, call: CallId) -> Checked {
+        let record = &mut self.calls.records[call];
+        if record.outcome.is_none() {
+            record.outcome = Some(Outcome::Unknown);
+            let client = record.client;
             let now = self.queue.now_us();
-            self.story.line(now, format!("client {client}"), || {
-                format!("#{call} gets nothing in time")
+            self.trace.line(now, format!("client {client}"), || {
+                format!("#{call} timed out")
             });
-            self.figures.count(&Outcome::Unknown);
-            self.goes_on(client, call, true);
+            self.stats.count(&Outcome::Unknown);
+            self.schedule_next_call(client, call, true);
         }
 
         Ok(())
     }
 
-    fn goes_on(&mut self, client: usize, call: CallId, elsewhere: bool) {
-        let mut think = within(&mut self.dice, self.plan.think_us);
-        if elsewhere {
+    fn schedule_next_call(&mut self, client: usize, call: CallId, switch_member: bool) {
+        let mut think = within(&mut self.rng, self.config.think_us);
+        if switch_member {
             think += 10_000;
         }
 
@@ -315,7 +325,7 @@ impl Simulation {
         };
 
         client.call = None;
-        if elsewhere {
+        if switch_member {
             client.member = 0;
         }
 
@@ -323,11 +333,11 @@ impl Simulation {
         self.queue.after(think, Event::Client(id));
     }
 
-    fn learn(&mut self, client: usize, what: &ClientOp, outcome: &Outcome) {
+    fn observe(&mut self, client: usize, client_op: &ClientOp, outcome: &Outcome) {
         let Some(client) = self.clients.get_mut(client) else {
             return;
         };
-        match (what, outcome) {
+        match (client_op, outcome) {
             (ClientOp::Keys(request), Outcome::Keys(reply)) => {
                 client.revision = client.revision.max(reply.revision());
                 match (request, reply) {
@@ -351,14 +361,14 @@ impl Simulation {
     }
 
     fn key(&mut self) -> Bytes {
-        format!("k{}", self.dice.below(self.plan.keys)).into()
+        format!("k{}", self.rng.below(self.config.keys)).into()
     }
 
     fn value(&self) -> Bytes {
-        format!("v{}", self.calls.made.len()).into()
+        format!("v{}", self.calls.records.len()).into()
     }
 
-    /// After the faults every client writes, to see that it can.
+    /// Returns the write that clients use to verify progress after the faults end.
     fn probe(&mut self) -> ClientOp {
         ClientOp::Keys(Request::Put(pb::PutRequest {
             key: self.key(),
@@ -369,15 +379,15 @@ impl Simulation {
 
     /// Chooses the next request of a client.
     fn choose(&mut self, client: usize) -> ClientOp {
-        if self.plan.order.profile == Profile::Leases && !self.dice.one_in(8) {
+        if self.config.params.profile == Profile::Leases && !self.rng.one_in(8) {
             return self.rare_renewal(client);
         }
-        if self.dice.below(1000) < self.plan.compact_permille {
-            let behind = self.dice.up_to(60);
+        if self.rng.below(1000) < self.config.compact_permille {
+            let behind = self.rng.up_to(60);
             return ClientOp::Compact((self.clients[client].revision - behind).max(1));
         }
 
-        match self.dice.below(100) {
+        match self.rng.below(100) {
             0..30 => ClientOp::Keys(Request::Put(self.put(client))),
             30..52 => ClientOp::Keys(Request::Range(self.range(client))),
             52..60 => ClientOp::Keys(Request::DeleteRange(self.delete())),
@@ -388,23 +398,23 @@ impl Simulation {
 
     fn put(&mut self, client: usize) -> pb::PutRequest {
         let leases = &self.clients[client].leases;
-        let lease = if self.dice.one_in(6) && !leases.is_empty() {
-            self.dice.pick(leases)
+        let lease = if self.rng.one_in(6) && !leases.is_empty() {
+            self.rng.pick(leases)
         } else {
             0
         };
 
-        // Keys that end with a lease are keys of their own.
+        // Leased keys use a separate key space, because the linearizability check does not model expiry.
         let key = if lease == 0 {
             self.key()
         } else {
-            format!("kl{}", self.dice.below(4)).into()
+            format!("kl{}", self.rng.below(4)).into()
         };
         pb::PutRequest {
             key,
             value: self.value(),
             lease,
-            prev_kv: self.dice.one_in(3),
+            prev_kv: self.rng.one_in(3),
             ..Default::default()
         }
     }
@@ -412,16 +422,16 @@ impl Simulation {
     fn range(&mut self, client: usize) -> pb::RangeRequest {
         let mut range = pb::RangeRequest {
             key: self.key(),
-            serializable: self.dice.one_in(5),
+            serializable: self.rng.one_in(5),
             ..Default::default()
         };
 
-        match self.dice.below(10) {
+        match self.rng.below(10) {
             0 | 1 => {
                 range.key = "k".into();
                 range.range_end = "l".into();
             }
-            2 => range.revision = (self.clients[client].revision - self.dice.up_to(40)).max(1),
+            2 => range.revision = (self.clients[client].revision - self.rng.up_to(40)).max(1),
             3 => range.keys_only = true,
             4 => {
                 range.range_end = "l".into();
@@ -434,7 +444,7 @@ impl Simulation {
     }
 
     fn delete(&mut self) -> pb::DeleteRangeRequest {
-        let range_end = if self.dice.one_in(6) {
+        let range_end = if self.rng.one_in(6) {
             "k5".into()
         } else {
             Bytes::new()
@@ -442,29 +452,29 @@ impl Simulation {
         pb::DeleteRangeRequest {
             key: self.key(),
             range_end,
-            prev_kv: self.dice.one_in(3),
+            prev_kv: self.rng.one_in(3),
         }
     }
 
     fn lease(&mut self, client: usize) -> ClientOp {
         let leases = self.clients[client].leases.clone();
-        let id = i64::try_from(self.calls.made.len()).unwrap_or(1) + 1;
-        if leases.is_empty() || (leases.len() < 4 && self.dice.one_in(3)) {
-            let ttl = if self.dice.one_in(8) {
+        let id = i64::try_from(self.calls.records.len()).unwrap_or(1) + 1;
+        if leases.is_empty() || (leases.len() < 4 && self.rng.one_in(3)) {
+            let ttl = if self.rng.one_in(8) {
                 70
             } else {
-                LEASE_TTL_MIN_S + self.dice.up_to(5)
+                LEASE_TTL_MIN_S + self.rng.up_to(5)
             };
             return ClientOp::Grant(pb::LeaseGrantRequest { id, ttl });
         }
 
         // The owner of a lease may renew it after another client has revoked it.
-        let other = &self.clients[self.dice.index(self.clients.len())].leases;
-        let is_foreign = !other.is_empty() && self.dice.one_in(4);
-        let lease = self.dice.pick(if is_foreign { other } else { &leases });
-        match self.dice.below(8) {
+        let other = &self.clients[self.rng.index(self.clients.len())].leases;
+        let is_foreign = !other.is_empty() && self.rng.one_in(4);
+        let lease = self.rng.pick(if is_foreign { other } else { &leases });
+        match self.rng.below(8) {
             0 => ClientOp::Revoke(lease),
-            1 => ClientOp::TimeLeft(lease),
+            1 => ClientOp::TimeToLive(lease),
             _ => ClientOp::KeepAlive(lease),
         }
     }
@@ -472,18 +482,18 @@ impl Simulation {
     /// Renews each of many leases late, so that it has a checkpoint, and often for the last time, so that it expires.
     fn rare_renewal(&mut self, client: usize) -> ClientOp {
         let held = self.clients[client].leases.len();
-        if self.dice.one_in(8) {
+        if self.rng.one_in(8) {
             return self.lease(client);
         }
         if held < 20 {
-            let id = i64::try_from(self.calls.made.len()).unwrap_or(1) + 1;
-            let ttl = self.dice.pick(&[3, 15, 19, 19]);
+            let id = i64::try_from(self.calls.records.len()).unwrap_or(1) + 1;
+            let ttl = self.rng.pick(&[3, 15, 19, 19]);
             return ClientOp::Grant(pb::LeaseGrantRequest { id, ttl });
         }
 
         let leases = &mut self.clients[client].leases;
         let oldest = leases.remove(0);
-        if self.dice.one_in(3) {
+        if self.rng.one_in(3) {
             leases.push(oldest);
         }
 
@@ -513,7 +523,7 @@ impl Simulation {
         ));
 
         let mut txn = pb::TxnRequest::default();
-        match self.dice.below(5) {
+        match self.rng.below(5) {
             0 | 1 => {
                 let expected = self.clients[client]
                     .seen
@@ -533,7 +543,7 @@ impl Simulation {
                     .push(compare(&key, pb::compare::CompareTarget::Version, None));
                 txn.success.push(put(&key, &value));
                 txn.failure
-                    .push(if self.dice.one_in(2) { delete } else { get });
+                    .push(if self.rng.one_in(2) { delete } else { get });
             }
             3 => {
                 let other = self.key();
@@ -556,7 +566,7 @@ fn op(request: pb::request_op::Request) -> pb::RequestOp {
     }
 }
 
-/// Equal to a value, or if there is none, absent.
+/// Returns a compare for equality with `value`, or for the key's absence if `value` is `None`.
 fn compare(key: &Bytes, target: pb::compare::CompareTarget, value: Option<Bytes>) -> pb::Compare {
     use pb::compare::TargetUnion;
     pb::Compare {
@@ -568,8 +578,8 @@ fn compare(key: &Bytes, target: pb::compare::CompareTarget, value: Option<Bytes>
     }
 }
 
-fn ask(id: RequestId, what: &ClientOp) -> ReplicaRequest {
-    let op = match what {
+fn to_replica_request(id: RequestId, client_op: &ClientOp) -> ReplicaRequest {
+    let op = match client_op {
         ClientOp::Keys(Request::Range(_)) => return ReplicaRequest::ReadIndex(id),
         ClientOp::Keys(Request::Txn(r)) if txn::is_read_only(r) => {
             return ReplicaRequest::ReadIndex(id);
@@ -586,7 +596,7 @@ fn ask(id: RequestId, what: &ClientOp) -> ReplicaRequest {
         ClientOp::KeepAlive(lease) => {
             return ReplicaRequest::KeepAlive(id, LeaseId(*lease), AuthInfo::internal());
         }
-        ClientOp::TimeLeft(lease) => {
+        ClientOp::TimeToLive(lease) => {
             return ReplicaRequest::LeaseTimeToLive(
                 id,
                 LeaseId(*lease),
@@ -617,27 +627,27 @@ fn ask(id: RequestId, what: &ClientOp) -> ReplicaRequest {
     })
 }
 
-fn applied(done: Done) -> Outcome {
-    match done {
-        Done::Put(r) => Outcome::Keys(Reply::Put(r)),
-        Done::DeleteRange(r) => Outcome::Keys(Reply::DeleteRange(r)),
-        Done::Txn(r) => Outcome::Keys(Reply::Txn(r)),
-        Done::LeaseGrant(r) => Outcome::Done(r.ttl),
-        // It was applied before, and its answer is lost.
-        Done::Done => Outcome::Unknown,
+fn applied(result: CommandResult) -> Outcome {
+    match result {
+        CommandResult::Put(r) => Outcome::Keys(Reply::Put(r)),
+        CommandResult::DeleteRange(r) => Outcome::Keys(Reply::DeleteRange(r)),
+        CommandResult::Txn(r) => Outcome::Keys(Reply::Txn(r)),
+        CommandResult::LeaseGrant(r) => Outcome::Done(r.ttl),
+        // The command was already applied, and its result is no longer available.
+        CommandResult::Done => Outcome::Unknown,
         _ => Outcome::Done(0),
     }
 }
 
 fn range_now(store: &MvccStore, range: &pb::RangeRequest) -> Result<Reply, ReadError> {
-    let reading = RangeScan::new(store, range)?;
-    read_range(store, reading)
+    let scan = RangeScan::new(store, range)?;
+    read_range(store, scan)
         .map(to_range_response)
         .map(Reply::Range)
 }
 
-fn confirmed_read(store: &MvccStore, what: &ClientOp) -> Result<Reply, ReadError> {
-    match what {
+fn confirmed_read(store: &MvccStore, client_op: &ClientOp) -> Result<Reply, ReadError> {
+    match client_op {
         ClientOp::Keys(Request::Range(range)) => range_now(store, range),
         ClientOp::Keys(Request::Txn(request)) => {
             txn::read_txn(store, request).map(|(reply, _)| Reply::Txn(reply))

@@ -8,47 +8,47 @@ use crate::mutant::Mutant;
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// A machine loses power.
+    /// A host loses power.
     Crash,
-    /// All machines lose power at once.
+    /// All hosts lose power simultaneously.
     CrashAll,
-    /// A process dies; its disk keeps what was written.
+    /// A process is killed. Its unsynced writes survive.
     Kill,
-    /// A process stands still for a while.
+    /// A process is paused for a while.
     Pause,
-    /// The leader stands still for longer than the others need to elect another.
+    /// The leader is paused for longer than the election timeout.
     PauseLeader,
-    /// One direction between two members.
+    /// The link between two members is cut in one direction.
     CutOneWay,
-    /// Both directions between two members.
+    /// The link between two members is cut in both directions.
     CutPair,
-    /// One member, from all others.
+    /// A member is partitioned from all others.
     Isolate,
-    /// The leader, from all others.
+    /// The leader is partitioned from all others.
     IsolateLeader,
-    /// Two halves that meet in one member only.
+    /// The cluster is split into two halves that can both reach one member.
     Bridge,
-    /// A link that comes and goes.
+    /// A link repeatedly fails and recovers.
     Flap,
-    /// A disk that takes long for each sync.
+    /// Every sync of a disk is slow.
     SlowDisk,
-    /// A disk that does not answer for a while.
-    HangDisk,
-    /// A sync that fails with EIO.
+    /// A disk stalls for a while.
+    StallDisk,
+    /// A sync fails with EIO.
     SyncError,
-    /// A disk without room for a while.
+    /// A disk is full for a while.
     FullDisk,
-    /// Bits that rot.
+    /// Bits flip in the state store's file.
     BitFlip,
-    /// Clocks that run at other speeds.
+    /// A member's clock rate changes.
     ClockRate,
-    /// The leadership is handed over by command.
+    /// Leadership is transferred on request.
     Transfer,
-    /// A member more, as a learner.
+    /// A learner is added.
     AddLearner,
-    /// A learner votes.
+    /// A learner is promoted to voter.
     Promote,
-    /// A member less.
+    /// A member is removed.
     Remove,
     /// The leader is removed.
     RemoveLeader,
@@ -56,7 +56,7 @@ pub enum Fault {
     Replace,
     /// A member restarts with a build that supports one more feature level.
     Upgrade,
-    /// A member restarts with a build that supports one level less, whether or not that is still possible.
+    /// A member restarts with a build that supports one fewer level, whether or not that is still possible.
     Rollback,
     /// The feature level is raised on request.
     RaiseLevel,
@@ -75,7 +75,7 @@ pub(crate) const FAULTS: [Fault; 25] = [
     Fault::Bridge,
     Fault::Flap,
     Fault::SlowDisk,
-    Fault::HangDisk,
+    Fault::StallDisk,
     Fault::SyncError,
     Fault::FullDisk,
     Fault::BitFlip,
@@ -91,23 +91,23 @@ pub(crate) const FAULTS: [Fault; 25] = [
     Fault::RaiseLevel,
 ];
 
-/// Which faults a run is about.
+/// Selects the faults of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// Any mixture.
+    /// A random subset of all faults.
     #[default]
     Swarm,
-    /// None at all.
+    /// No faults.
     Calm,
-    /// Power failures, dying processes, disks.
+    /// Power failures, killed processes and disk faults.
     Disks,
-    /// The network.
+    /// Network partitions.
     Partitions,
-    /// Processes that stand still, clocks, late messages. (etcd #20418)
+    /// Process pauses, clock drift and delayed messages (etcd #20418).
     Pauses,
-    /// Members come and go.
+    /// Membership changes.
     Members,
-    /// As `Pauses`, with a network that delivers messages twice: what the transport must never do.
+    /// Like `Pauses`, but the network also duplicates messages, which the real transport must never do.
     Duplicates,
     /// Many leases with rare renewals, while the leader pauses and changes.
     Leases,
@@ -116,7 +116,7 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// All, by name.
+    /// All profiles with their names.
     pub const ALL: [(&'static str, Self); 9] = [
         ("swarm", Self::Swarm),
         ("calm", Self::Calm),
@@ -129,7 +129,7 @@ impl Profile {
         ("upgrades", Self::Upgrades),
     ];
 
-    /// The profile of that name.
+    /// Looks up a profile by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let found = Self::ALL.iter().find(|(known, _)| *known == name);
@@ -153,7 +153,7 @@ impl Profile {
                 F::CrashAll,
                 F::Kill,
                 F::SlowDisk,
-                F::HangDisk,
+                F::StallDisk,
                 F::SyncError,
                 F::FullDisk,
                 F::BitFlip,
@@ -202,158 +202,156 @@ impl Profile {
 /// Parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct SimRequest {
-    /// Draws everything.
+    /// Determines every random choice.
     pub seed: u64,
-    /// Client calls.
+    /// Number of client calls.
     pub ops: u64,
-    /// Which faults.
     pub profile: Profile,
-    /// A bug that is built in.
+    /// Deliberate bug to enable.
     pub mutant: Option<Mutant>,
 }
 
-/// From least to most.
+/// Inclusive range as `(min, max)`.
 pub(crate) type Span = (u64, u64);
 
 /// Configuration drawn from a seed.
 #[derive(Clone, Debug)]
 pub(crate) struct SimConfig {
-    /// Parameters of the run.
-    pub order: SimRequest,
-    /// Members at first.
+    pub params: SimRequest,
+    /// Initial cluster size.
     pub members: u64,
     /// Clients that read and write.
     pub clients: usize,
     /// Clients that watch.
     pub watchers: usize,
-    /// Keys.
+    /// Number of distinct keys.
     pub keys: u64,
-    /// A client's pause between two calls, µs.
+    /// Pause between two calls of a client.
     pub think_us: Span,
-    /// A client waits so long for an answer, µs.
-    pub patience_us: Span,
-    /// Faults that may occur, and the mean time between two, µs.
+    /// Client timeout for a call.
+    pub timeout_us: Span,
+    /// Faults that may occur, and the mean interval between them.
     pub faults: Vec<Fault>,
     pub fault_every_us: u64,
-    /// A message's time on the way, µs.
+    /// Network latency.
     pub delay_us: Span,
-    /// Of a million messages so many are lost, late, and doubled.
+    /// Rates of lost, delayed and duplicated messages, in parts per million.
     pub lost_ppm: u64,
     pub late_ppm: u64,
-    pub doubled_ppm: u64,
-    /// The time of a sync, µs, and how many of a million take much longer.
+    pub duplicated_ppm: u64,
+    /// Sync latency, and the rate of much slower syncs.
     pub sync_us: Span,
     pub sync_late_ppm: u64,
-    /// Between an input and the turn that takes it, µs.
+    /// Delay between an input and the turn that processes it.
     pub turn_us: u64,
-    /// Between two looks of the store thread, µs.
+    /// Interval between passes of the store thread.
     pub flush_every_us: u64,
-    /// Sizes that make things happen often.
+    /// This and the following sizes are often tiny, so that rare code paths run frequently.
     pub tail_bytes: usize,
-    /// Segments of the log that are kept for peers at most.
+    /// Maximum number of log segments retained for peers.
     pub retained_segments: usize,
     pub segment_bytes: u64,
     pub recent_bytes: usize,
     pub compact_slice: usize,
     pub digest_interval_ms: u64,
-    /// Clocks differ by up to so many per mille.
+    /// Maximum clock drift, in parts per thousand.
     pub clock_permille: u64,
     /// The log's disk writes through, as with `O_DSYNC`.
     pub durable_log: bool,
-    /// The rules for changes of the members, and what learners wish.
+    /// Strict reconfiguration checks, and automatic promotion of learners.
     pub strict: bool,
     pub auto_promote: bool,
-    /// Clients do not notice that a member stands still, and what they asked may come before what peers sent.
-    pub unnoticed: bool,
-    /// Compactions among the calls, in a thousand.
+    /// Clients keep using a paused member, and their requests may be processed before earlier peer messages.
+    pub pauses_unnoticed: bool,
+    /// Share of calls that are compactions, in parts per thousand.
     pub compact_permille: u64,
     /// Highest feature level of the build with which each member starts.
     pub level_max: u32,
 }
 
 impl SimConfig {
-    /// Draws a plan.
+    /// Derives the configuration from the seed.
     #[must_use]
-    pub(crate) fn draw(order: SimRequest) -> Self {
-        let mut dice = SeededRandom::new(order.seed ^ 0x706c_616e);
-        let profile = order.profile;
+    pub(crate) fn draw(params: SimRequest) -> Self {
+        let mut rng = SeededRandom::new(params.seed ^ 0x706c_616e);
+        let profile = params.profile;
         let all = profile.faults();
         let faults: Vec<Fault> = match profile {
-            Profile::Swarm => all.iter().copied().filter(|_| dice.one_in(3)).collect(),
+            Profile::Swarm => all.iter().copied().filter(|_| rng.one_in(3)).collect(),
             _ => all.to_vec(),
         };
         let calm = profile == Profile::Calm;
 
         let members = match profile {
-            Profile::Swarm => dice.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
-            _ => dice.pick(&[3, 3, 3, 5]),
+            Profile::Swarm => rng.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
+            _ => rng.pick(&[3, 3, 3, 5]),
         };
 
         Self {
-            order,
+            params,
             members,
-            clients: 3 + dice.index(10),
-            watchers: 1 + dice.index(5),
-            keys: dice.pick(&[3, 8, 10, 10, 12]),
+            clients: 3 + rng.index(10),
+            watchers: 1 + rng.index(5),
+            keys: rng.pick(&[3, 8, 10, 10, 12]),
             think_us: match profile {
                 Profile::Leases => (0, 100_000),
-                _ => dice.pick(&[(0, 2_000), (0, 20_000), (1_000, 60_000)]),
+                _ => rng.pick(&[(0, 2_000), (0, 20_000), (1_000, 60_000)]),
             },
-            patience_us: dice.pick(&[
+            timeout_us: rng.pick(&[
                 (300_000, 1_000_000),
                 (1_000_000, 5_000_000),
                 (7_000_000, 9_000_000),
             ]),
             faults,
             fault_every_us: match profile {
-                // Checkpoints need a leader that lasts.
-                Profile::Leases => dice.pick(&[2_000_000, 8_000_000, 8_000_000]),
-                _ => dice.pick(&[300_000, 1_000_000, 1_000_000, 3_000_000]),
+                // Checkpoints need a stable leader.
+                Profile::Leases => rng.pick(&[2_000_000, 8_000_000, 8_000_000]),
+                _ => rng.pick(&[300_000, 1_000_000, 1_000_000, 3_000_000]),
             },
             delay_us: match profile {
                 Profile::Leases => (5_000, 80_000),
-                _ => dice.pick(&[(50, 300), (100, 2_000), (500, 20_000)]),
+                _ => rng.pick(&[(50, 300), (100, 2_000), (500, 20_000)]),
             },
             lost_ppm: if calm {
                 0
             } else {
-                dice.pick(&[0, 0, 1_000, 10_000, 100_000])
+                rng.pick(&[0, 0, 1_000, 10_000, 100_000])
             },
             late_ppm: if calm {
                 0
             } else {
-                dice.pick(&[0, 1_000, 20_000])
+                rng.pick(&[0, 1_000, 20_000])
             },
-            doubled_ppm: if profile == Profile::Duplicates {
+            duplicated_ppm: if profile == Profile::Duplicates {
                 300_000
             } else {
                 0
             },
-            sync_us: dice.pick(&[(20, 200), (200, 2_000), (1_000, 8_000)]),
-            sync_late_ppm: dice.pick(&[0, 1_000, 20_000]),
-            turn_us: dice.pick(&[0, 20, 200]),
-            flush_every_us: dice.pick(&[30_000, 200_000, 1_000_000, 2_000_000]),
-            tail_bytes: dice.pick(&[0, 2_000, 20_000, 4 << 20]),
-            retained_segments: dice.pick(&[0, 2, 100]),
-            segment_bytes: dice.pick(&[8, 16, 64, 256]) * 4096,
-            recent_bytes: dice.pick(&[0, 2_000, 100_000, 1 << 20]),
-            compact_slice: dice.pick(&[1, 4, 1_000]),
-            digest_interval_ms: dice.pick(&[200, 1_000, 5_000]),
-            clock_permille: if calm { 0 } else { dice.pick(&[0, 20, 100]) },
-            durable_log: dice.one_in(2),
-            strict: dice.one_in(2),
-            auto_promote: dice.one_in(2),
-            unnoticed: matches!(
+            sync_us: rng.pick(&[(20, 200), (200, 2_000), (1_000, 8_000)]),
+            sync_late_ppm: rng.pick(&[0, 1_000, 20_000]),
+            turn_us: rng.pick(&[0, 20, 200]),
+            flush_every_us: rng.pick(&[30_000, 200_000, 1_000_000, 2_000_000]),
+            tail_bytes: rng.pick(&[0, 2_000, 20_000, 4 << 20]),
+            retained_segments: rng.pick(&[0, 2, 100]),
+            segment_bytes: rng.pick(&[8, 16, 64, 256]) * 4096,
+            recent_bytes: rng.pick(&[0, 2_000, 100_000, 1 << 20]),
+            compact_slice: rng.pick(&[1, 4, 1_000]),
+            digest_interval_ms: rng.pick(&[200, 1_000, 5_000]),
+            clock_permille: if calm { 0 } else { rng.pick(&[0, 20, 100]) },
+            durable_log: rng.one_in(2),
+            strict: rng.one_in(2),
+            auto_promote: rng.one_in(2),
+            pauses_unnoticed: matches!(
                 profile,
                 Profile::Pauses | Profile::Duplicates | Profile::Leases
             ),
-            compact_permille: dice.pick(&[0, 1, 5, 20]),
-            level_max: dice.pick(&[1, 2, 2]),
+            compact_permille: rng.pick(&[0, 1, 5, 20]),
+            level_max: rng.pick(&[1, 2, 2]),
         }
     }
 }
 
-/// A number of a span.
-pub(crate) fn within(dice: &mut SeededRandom, span: Span) -> u64 {
-    span.0 + dice.below(span.1 - span.0 + 1)
+/// Returns a random number within `span`.
+pub(crate) fn within(rng: &mut SeededRandom, span: Span) -> u64 {
+    span.0 + rng.below(span.1 - span.0 + 1)
 }

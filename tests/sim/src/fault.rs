@@ -1,59 +1,64 @@
-//! Faults: how they begin and end.
+//! Fault injection and recovery. Start at `Simulation::inject_fault`.
+//!
+//! Network, disk and process faults are here. `membership` and `upgrade` contain the operator's actions.
 
+mod membership;
+pub(crate) mod upgrade;
+
+use crate::check::Checked;
 use crate::client::ClientOp;
 use crate::config::{Fault, Span, within};
-use crate::log_oracle::Checked;
 use crate::simulation::{Event, MemberEvent, Simulation};
 
 /// The end of a fault.
 #[derive(Clone, Debug)]
 pub(crate) enum FaultEnd {
-    /// A member goes on.
+    /// A paused member resumes.
     Resume(u64),
-    /// These ways are open again.
-    Ways(Vec<(u64, u64)>),
-    /// A disk answers, has room, is fast again.
+    /// These links are restored.
+    Links(Vec<(u64, u64)>),
+    /// A disk is no longer stalled, full or slow.
     Disk(u64),
-    /// A way comes and goes so many times more.
+    /// These links change state this many more times.
     Flap(Vec<(u64, u64)>, u32),
 }
 
 impl Simulation {
-    /// The next fault of this seed.
-    pub(crate) fn fault(&mut self) -> Checked {
+    /// Injects a random fault and schedules the next one.
+    pub(crate) fn inject_fault(&mut self) -> Checked {
         if self.healing {
             return Ok(());
         }
 
-        let mean = self.plan.fault_every_us;
-        let pause = within(&mut self.dice, (mean / 4, mean * 2));
+        let mean = self.config.fault_every_us;
+        let pause = within(&mut self.rng, (mean / 4, mean * 2));
         self.queue.after(pause, Event::Fault);
-        self.start_newcomers();
+        self.start_new_members();
 
-        let faults = self.plan.faults.clone();
-        let fault = self.dice.pick(&faults);
-        self.figures.fault(fault);
+        let faults = self.config.faults.clone();
+        let fault = self.rng.pick(&faults);
+        self.stats.fault(fault);
         let ids: Vec<u64> = self
             .members
             .values()
-            .filter(|m| !m.gone)
+            .filter(|m| !m.retired)
             .map(|m| m.id)
             .collect();
         if ids.is_empty() {
             return Ok(());
         }
 
-        let id = self.dice.pick(&ids);
+        let id = self.rng.pick(&ids);
         match fault {
             Fault::Crash | Fault::Kill => {
                 let power = fault == Fault::Crash;
-                self.tell(id, || if power { "loses power" } else { "is killed" });
+                self.trace_line(id, || if power { "loses power" } else { "is killed" });
                 if self.members.get(&id).is_some_and(|m| m.running.is_some()) {
                     self.crash(id, power);
                 }
             }
             Fault::CrashAll => {
-                self.tell("all", || "lose power");
+                self.trace_line("all", || "lose power");
                 for id in self.up() {
                     self.crash(id, true);
                 }
@@ -67,10 +72,10 @@ impl Simulation {
             | Fault::Bridge
             | Fault::Flap => self.cut(fault, id, &ids),
             Fault::SlowDisk
-            | Fault::HangDisk
+            | Fault::StallDisk
             | Fault::SyncError
             | Fault::FullDisk
-            | Fault::BitFlip => self.spoil_disk(fault, id),
+            | Fault::BitFlip => self.inject_disk_fault(fault, id),
             Fault::ClockRate => self.change_clock(id),
             Fault::Transfer
             | Fault::AddLearner
@@ -80,7 +85,7 @@ impl Simulation {
             | Fault::Replace => self.change_members(fault),
             Fault::Upgrade => self.upgrade(),
             Fault::Rollback => self.roll_back(id),
-            Fault::RaiseLevel => self.operate(ClientOp::RaiseLevel, id),
+            Fault::RaiseLevel => self.operator_call(ClientOp::RaiseLevel, id),
         }
 
         Ok(())
@@ -95,9 +100,9 @@ impl Simulation {
         }
 
         member.paused = true;
-        let us = within(&mut self.dice, span);
-        self.tell(id, || format!("stands still for {} ms", us / 1000));
-        self.queue.after(us, Event::Mend(FaultEnd::Resume(id)));
+        let us = within(&mut self.rng, span);
+        self.trace_line(id, || format!("pauses for {} ms", us / 1000));
+        self.queue.after(us, Event::EndFault(FaultEnd::Resume(id)));
     }
 
     fn cut(&mut self, fault: Fault, id: u64, ids: &[u64]) {
@@ -106,9 +111,9 @@ impl Simulation {
             return;
         }
 
-        let other = self.dice.pick(&others);
+        let other = self.rng.pick(&others);
         let both = |a: u64, b: u64| vec![(a, b), (b, a)];
-        let ways: Vec<(u64, u64)> = match fault {
+        let links: Vec<(u64, u64)> = match fault {
             Fault::CutOneWay => vec![(id, other)],
             Fault::CutPair | Fault::Flap => both(id, other),
             Fault::Bridge => {
@@ -119,70 +124,74 @@ impl Simulation {
                 pairs.flat_map(|(l, r)| both(l, r)).collect()
             }
             _ => {
-                let alone = match fault {
+                let isolated = match fault {
                     Fault::IsolateLeader => self.leader().unwrap_or(id),
                     _ => id,
                 };
-                let rest = ids.iter().filter(|o| **o != alone);
-                rest.flat_map(|o| both(alone, *o)).collect()
+                let rest = ids.iter().filter(|o| **o != isolated);
+                rest.flat_map(|o| both(isolated, *o)).collect()
             }
         };
-        self.tell("net", || format!("cuts {ways:?}"));
-        ways.iter().for_each(|(from, to)| self.net.cut(*from, *to));
-        self.figures.cuts += 1;
+        self.trace_line("net", || format!("cuts {links:?}"));
+        links.iter().for_each(|(from, to)| self.net.cut(*from, *to));
+        self.stats.cuts += 1;
 
-        let mending = if fault == Fault::Flap {
-            FaultEnd::Flap(ways, 6)
+        let end = if fault == Fault::Flap {
+            FaultEnd::Flap(links, 6)
         } else {
-            FaultEnd::Ways(ways)
+            FaultEnd::Links(links)
         };
-        let us = within(&mut self.dice, (50_000, 5_000_000));
-        self.queue.after(us, Event::Mend(mending));
+        let us = within(&mut self.rng, (50_000, 5_000_000));
+        self.queue.after(us, Event::EndFault(end));
     }
 
-    fn spoil_disk(&mut self, fault: Fault, id: u64) {
-        let us = within(&mut self.dice, (100_000, 4_000_000));
+    fn inject_disk_fault(&mut self, fault: Fault, id: u64) {
+        let us = within(&mut self.rng, (100_000, 4_000_000));
         if fault == Fault::BitFlip {
-            crate::panics::note_rot();
+            crate::panics::note_bit_flip();
             return self.flip_bits(id);
         }
 
-        let slow_us = within(&mut self.dice, (5_000, 60_000));
-        let nth = self.dice.below(4);
-        let of_log = self.dice.one_in(2);
+        let slow_us = within(&mut self.rng, (5_000, 60_000));
+        let nth = self.rng.below(4);
+        let on_log_disk = self.rng.one_in(2);
         let Some(member) = self.members.get_mut(&id) else {
             return;
         };
 
         match fault {
             Fault::SlowDisk => member.slow_us = slow_us,
-            Fault::HangDisk => member.hung = true,
+            Fault::StallDisk => member.stalled = true,
             Fault::FullDisk => {
                 member.full = true;
                 member.disks.fill();
             }
-            _ if of_log => member.disks.log.fail_sync_at(nth),
+            _ if on_log_disk => member.disks.log.fail_sync_at(nth),
             _ => member.disks.state.fail_sync_at(nth),
         }
 
-        self.tell(id, || format!("{fault:?} for {} ms", us / 1000));
+        self.trace_line(id, || format!("{fault:?} for {} ms", us / 1000));
         if fault != Fault::SyncError {
-            self.queue.after(us, Event::Mend(FaultEnd::Disk(id)));
+            self.queue.after(us, Event::EndFault(FaultEnd::Disk(id)));
         }
     }
 
-    /// Only so many members rot that the others can make good for them.
+    /// Flips bits in a member's state store, unless that would leave no quorum of intact voters.
     fn flip_bits(&mut self, id: u64) {
         let voters = self.voters();
-        let lost = |v: &&u64| self.members.get(v).is_none_or(|m| m.gone || m.rotten);
+        let lost = |v: &&u64| {
+            self.members
+                .get(v)
+                .is_none_or(|m| m.retired || m.bits_flipped)
+        };
         let bad = voters.iter().filter(lost).count();
         let allowed = voters.len().saturating_sub(1) / 2;
-        let already = self.members.get(&id).is_some_and(|m| m.rotten);
-        if !already && bad >= allowed {
+        let already_corrupt = self.members.get(&id).is_some_and(|m| m.bits_flipped);
+        if !already_corrupt && bad >= allowed {
             return;
         }
 
-        let flips = 1 + self.dice.below(8);
+        let flips = 1 + self.rng.below(8);
         let Some(member) = self.members.get_mut(&id) else {
             return;
         };
@@ -192,48 +201,52 @@ impl Simulation {
             let Some((name, bytes)) = files.first().filter(|(_, b)| !b.is_empty()) else {
                 return;
             };
-            let offset = self.dice.below(bytes.len() as u64);
-            let bit = u8::try_from(self.dice.below(8)).unwrap_or(0);
-            // The file is there and as long as it was found to be.
+            let offset = self.rng.below(bytes.len() as u64);
+            let bit = u8::try_from(self.rng.below(8)).unwrap_or(0);
+            // Cannot fail: the name and length come from the dump above.
             let _flipped = member.disks.state.flip_bit(name, offset, bit);
         }
 
-        member.rotten = true;
-        self.tell(id, || format!("{flips} bits of its state rot"));
+        member.bits_flipped = true;
+        self.trace_line(id, || {
+            format!("has {flips} bits flipped in its state store")
+        });
     }
 
     fn change_clock(&mut self, id: u64) {
-        let spread = self.plan.clock_permille;
-        let permille = 1000 - spread + self.dice.below(2 * spread + 1);
+        let spread = self.config.clock_permille;
+        let permille = 1000 - spread + self.rng.below(2 * spread + 1);
         let now_us = self.now_us();
         if let Some(member) = self.members.get_mut(&id) {
             member.clock.set_speed(permille, now_us);
         }
     }
 
-    /// A fault ends.
-    pub(crate) fn mend(&mut self, mending: FaultEnd) -> Checked {
-        match mending {
+    /// Ends a fault.
+    pub(crate) fn end_fault(&mut self, end: FaultEnd) -> Checked {
+        match end {
             FaultEnd::Resume(id) => self.resume(id),
-            FaultEnd::Ways(ways) => {
-                self.tell("net", || format!("mends {ways:?}"));
-                ways.iter().for_each(|(from, to)| self.net.mend(*from, *to));
+            FaultEnd::Links(links) => {
+                self.trace_line("net", || format!("restores {links:?}"));
+                links
+                    .iter()
+                    .for_each(|(from, to)| self.net.restore(*from, *to));
             }
-            FaultEnd::Disk(id) => self.mend_disk(id),
-            FaultEnd::Flap(ways, left) => {
-                let open = left % 2 == 1;
-                for (from, to) in &ways {
-                    if open {
+            FaultEnd::Disk(id) => self.repair_disk(id),
+            FaultEnd::Flap(links, left) => {
+                let is_connected = left % 2 == 1;
+                for (from, to) in &links {
+                    if is_connected {
                         self.net.cut(*from, *to);
                     } else {
-                        self.net.mend(*from, *to);
+                        self.net.restore(*from, *to);
                     }
                 }
 
-                if left > 0 || open {
-                    let us = within(&mut self.dice, (20_000, 800_000));
-                    let next = FaultEnd::Flap(ways, left.saturating_sub(1));
-                    self.queue.after(us, Event::Mend(next));
+                if left > 0 || is_connected {
+                    let us = within(&mut self.rng, (20_000, 800_000));
+                    let next = FaultEnd::Flap(links, left.saturating_sub(1));
+                    self.queue.after(us, Event::EndFault(next));
                 }
             }
         }
@@ -246,15 +259,16 @@ impl Simulation {
         };
 
         member.paused = false;
-        self.tell(id, || "goes on");
+        self.trace_line(id, || "resumes");
 
-        // The replica thread looks at its clock first. Clients and peers have connections of their own, so that what clients
-        // asked meanwhile may come before what peers sent much earlier (etcd #20418); of each the order stays.
-        let asked_first = self.plan.unnoticed && self.dice.one_in(2);
+        // The replica thread checks its clock first. Clients and peers use separate connections, so recent client
+        // requests may overtake much older peer messages (etcd #20418). The stable sort keeps the order within each
+        // group.
+        let requests_first = self.config.pauses_unnoticed && self.rng.one_in(2);
         let mut held = self.held.remove(&id).unwrap_or_default();
         held.sort_by_key(|event| match event {
             Event::Member(_, _, MemberEvent::Tick) => 0,
-            Event::Request(..) if asked_first => 1,
+            Event::Request(..) if requests_first => 1,
             _ => 2,
         });
         for event in held {
@@ -262,26 +276,26 @@ impl Simulation {
         }
     }
 
-    fn mend_disk(&mut self, id: u64) {
+    fn repair_disk(&mut self, id: u64) {
         if let Some(member) = self.members.get_mut(&id) {
-            member.hung = false;
+            member.stalled = false;
             member.full = false;
             member.slow_us = 0;
             member.disks.clear_faults();
-            self.tell(id, || "has a good disk again");
+            self.trace_line(id, || "has a healthy disk again");
         }
     }
 
-    /// All faults end; what can run is started.
+    /// Ends all faults and restarts every member that can run.
     pub(crate) fn heal(&mut self) -> Checked {
         self.healing = true;
-        self.tell("all", || "faults end");
-        self.net.calm_down();
-        self.start_newcomers();
+        self.trace_line("all", || "faults end");
+        self.net.end_faults();
+        self.start_new_members();
 
         let ids: Vec<u64> = self.members.keys().copied().collect();
         for id in ids {
-            self.mend_disk(id);
+            self.repair_disk(id);
             if self.members.get(&id).is_some_and(|m| m.paused) {
                 self.resume(id);
             }
@@ -289,7 +303,7 @@ impl Simulation {
             if self
                 .members
                 .get(&id)
-                .is_some_and(|m| m.running.is_none() && !m.gone && m.life > 0)
+                .is_some_and(|m| m.running.is_none() && !m.retired && m.incarnation > 0)
             {
                 self.queue.after(1_000, Event::Start(id));
             }

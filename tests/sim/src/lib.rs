@@ -1,19 +1,18 @@
-//! Simulator: whole clusters with the real state machine and the real storage, in one thread, from one seed, in
-//! virtual time, as FoundationDB and TigerBeetle are tested.
+//! Deterministic simulator in the style of FoundationDB and TigerBeetle. It runs whole clusters with the real state
+//! machine and storage in one thread and in virtual time. The same seed always produces the same run.
 //!
-//! `config` draws the configuration of a seed, `simulation` runs the events, `fault` injects faults, `log_oracle`
-//! checks Raft's guarantees at every step, and `history_check` checks the responses to clients. The same seed always
-//! gives the same run.
+//! Start at `run`, which executes one seed: `config` derives its configuration and `simulation` runs its event loop.
+//!
+//! - `member`: a simulated member, with its threads, disks and clock
+//! - `client`: the workload
+//! - `fault`: fault injection and operator actions
+//! - `check`: Raft's invariants at every step, and the client history at the end
 
-mod changes;
+mod check;
 mod client;
 mod config;
 mod fault;
-mod history_check;
-mod lifecycle;
-mod log_oracle;
 mod member;
-mod member_threads;
 mod mutant;
 mod net;
 mod panics;
@@ -22,13 +21,10 @@ mod report;
 mod run;
 mod simulation;
 mod trace;
-mod transfer;
-mod upgrade;
-mod watcher;
 
+pub use check::Violation;
 pub use config::{Profile, SimRequest};
-pub use log_oracle::Violation;
 pub use mutant::Mutant;
-pub use panics::on_lost;
+pub use panics::on_double_panic;
 pub use report::RunStats;
 pub use run::{SimResult, run};

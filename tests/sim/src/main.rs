@@ -1,4 +1,4 @@
-//! `kvorum-sim`: runs many seeds on all processors, or a single one with its trace.
+//! `kvorum-sim`: runs many seeds on all cores, or a single one with its trace.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ usage: cargo xtask sim [OPTIONS]
   --seeds N       number of seeds (200)
   --from SEED     first seed (1)
   --seed SEED     run only this seed
-  --story         print the events of the run
+  --trace         print the events of the run
   --ops N         client requests per seed (10,000)
   --profile NAME  swarm, calm, disks, partitions, pauses, members, duplicates, leases or upgrades (swarm)
   --mutant NAME   enable this deliberate bug
@@ -30,21 +30,21 @@ struct Options {
     profile: Profile,
     mutant: Option<Mutant>,
     jobs: usize,
-    story: bool,
+    trace: bool,
     keep_going: bool,
 }
 
-fn number(words: &mut impl Iterator<Item = String>, flag: &str) -> Result<u64> {
-    let word = words
+fn number(args: &mut impl Iterator<Item = String>, flag: &str) -> Result<u64> {
+    let arg = args
         .next()
-        .with_context(|| format!("{flag} needs a number"))?;
-    word.replace('_', "")
+        .with_context(|| format!("{flag} requires a number"))?;
+    arg.replace('_', "")
         .parse()
-        .with_context(|| format!("{flag} needs a number, not {word:?}"))
+        .with_context(|| format!("{flag} requires a number, got {arg:?}"))
 }
 
 impl Options {
-    fn parse(mut words: impl Iterator<Item = String>) -> Result<Self> {
+    fn parse(mut args: impl Iterator<Item = String>) -> Result<Self> {
         let mut options = Self {
             from: 1,
             seeds: 200,
@@ -52,92 +52,92 @@ impl Options {
             profile: Profile::Swarm,
             mutant: None,
             jobs: thread::available_parallelism().map_or(1, usize::from),
-            story: false,
+            trace: false,
             keep_going: false,
         };
 
-        while let Some(word) = words.next() {
-            match word.as_str() {
-                "--seeds" => options.seeds = number(&mut words, "--seeds")?,
-                "--from" => options.from = number(&mut words, "--from")?,
+        while let Some(arg) = args.next() {
+            match arg.as_str() {
+                "--seeds" => options.seeds = number(&mut args, "--seeds")?,
+                "--from" => options.from = number(&mut args, "--from")?,
                 "--seed" => {
-                    options.from = number(&mut words, "--seed")?;
+                    options.from = number(&mut args, "--seed")?;
                     options.seeds = 1;
                 }
-                "--ops" => options.ops = number(&mut words, "--ops")?,
-                "--jobs" => options.jobs = usize::try_from(number(&mut words, "--jobs")?)?.max(1),
+                "--ops" => options.ops = number(&mut args, "--ops")?,
+                "--jobs" => options.jobs = usize::try_from(number(&mut args, "--jobs")?)?.max(1),
                 "--profile" => {
-                    let name = words.next().unwrap_or_default();
+                    let name = args.next().unwrap_or_default();
                     options.profile = Profile::named(&name)
-                        .with_context(|| format!("there is no profile {name:?}"))?;
+                        .with_context(|| format!("unknown profile {name:?}"))?;
                 }
                 "--mutant" => {
-                    let name = words.next().unwrap_or_default();
+                    let name = args.next().unwrap_or_default();
                     let found = Mutant::ALL.iter().find(|m| m.name() == name);
                     options.mutant =
-                        Some(*found.with_context(|| format!("there is no mutant {name:?}"))?);
+                        Some(*found.with_context(|| format!("unknown mutant {name:?}"))?);
                 }
-                "--story" => options.story = true,
+                "--trace" => options.trace = true,
                 "--keep-going" => options.keep_going = true,
                 "--help" | "-h" => bail!(USAGE),
-                _ => bail!("unknown argument {word:?}\n\n{USAGE}"),
+                _ => bail!("unknown argument {arg:?}\n\n{USAGE}"),
             }
         }
 
         Ok(options)
     }
 
-    /// The seed at this place of all.
-    fn order(&self, at: u64) -> Option<SimRequest> {
-        (at < self.seeds).then(|| SimRequest {
-            seed: self.from + at,
+    /// Returns the parameters of the run with this index, or `None` past the last seed.
+    fn params(&self, index: u64) -> Option<SimRequest> {
+        (index < self.seeds).then(|| SimRequest {
+            seed: self.from + index,
             ops: self.ops,
             profile: self.profile,
             mutant: self.mutant,
         })
     }
 
-    /// The command that plays one seed of these alone.
-    fn again(&self, seed: u64) -> String {
-        let mut words = format!("cargo xtask sim --seed {seed} --ops {}", self.ops);
+    /// Returns the command that reproduces one seed.
+    fn reproduce_command(&self, seed: u64) -> String {
+        let mut command = format!("cargo xtask sim --seed {seed} --ops {}", self.ops);
         if self.profile != Profile::Swarm {
-            words += &format!(" --profile {}", self.profile.name());
+            command += &format!(" --profile {}", self.profile.name());
         }
         if let Some(mutant) = self.mutant {
-            words += &format!(" --mutant {}", mutant.name());
+            command += &format!(" --mutant {}", mutant.name());
         }
-        words + " --story"
+        command + " --trace"
     }
 }
 
 /// Message from a worker thread.
 enum WorkerMessage {
-    Ended(u64, Box<SimResult>),
-    /// The thread hangs in this seed.
-    Lost(u64, String),
-    /// No seed is left for it.
+    Finished(u64, Box<SimResult>),
+    /// The thread is blocked forever in this seed; see `on_double_panic`.
+    Abandoned(u64, String),
+    /// No seeds are left.
     Done,
 }
 
-/// Takes seeds until there is none.
+/// Runs seeds until none are left.
 struct Worker {
     options: Arc<Options>,
     next: Arc<AtomicU64>,
-    news: mpsc::Sender<WorkerMessage>,
+    sender: mpsc::Sender<WorkerMessage>,
 }
 
 impl Worker {
     fn work(&self) {
         loop {
-            let at = self.next.fetch_add(1, Ordering::Relaxed);
-            let news = match self.options.order(at) {
-                Some(order) => {
-                    WorkerMessage::Ended(order.seed, Box::new(run(order, self.options.story)))
+            let index = self.next.fetch_add(1, Ordering::Relaxed);
+            let message = match self.options.params(index) {
+                Some(params) => {
+                    WorkerMessage::Finished(params.seed, Box::new(run(params, self.options.trace)))
                 }
                 None => WorkerMessage::Done,
             };
-            let is_done = matches!(news, WorkerMessage::Done);
-            if self.news.send(news).is_err() || is_done {
+            let is_done = matches!(message, WorkerMessage::Done);
+            if self.sender.send(message).is_err() || is_done {
                 return;
             }
         }
@@ -147,83 +147,86 @@ impl Worker {
 /// Totals over all seeds.
 #[derive(Default)]
 struct Totals {
-    figures: RunStats,
+    stats: RunStats,
     failed: u64,
-    lost: u64,
+    abandoned: u64,
 }
 
-/// All seeds; true if none failed.
+/// Runs all seeds. Returns `true` if none failed.
 #[expect(
     clippy::print_stdout,
-    reason = "the figures are what this program is run for"
+    reason = "the statistics are this program's output"
 )]
 fn run_all(options: Options) -> bool {
-    let begun = Instant::now();
+    let start = Instant::now();
     let options = Arc::new(options);
-    let (news, told) = mpsc::channel();
-    let lost = news.clone();
-    kvorum_sim::on_lost(move |seed, place| {
-        // Nobody listens any more: then nobody misses it.
-        let _ = lost.send(WorkerMessage::Lost(seed, place.to_owned()));
+    let (sender, receiver) = mpsc::channel();
+    let abandoned = sender.clone();
+    kvorum_sim::on_double_panic(move |seed, location| {
+        // The receiver is dropped only when the process is about to exit.
+        let _ = abandoned.send(WorkerMessage::Abandoned(seed, location.to_owned()));
     });
 
     let next = Arc::new(AtomicU64::new(0));
-    let begin = || {
+    let spawn_worker = || {
         let worker = Worker {
             options: options.clone(),
             next: next.clone(),
-            news: news.clone(),
+            sender: sender.clone(),
         };
         thread::spawn(move || worker.work());
     };
 
     let seeds = usize::try_from(options.seeds).unwrap_or(usize::MAX);
-    let mut working = options.jobs.min(seeds);
-    (0..working).for_each(|_| begin());
-    let mut sum = Totals::default();
-    while working > 0 {
-        match told.recv() {
-            Ok(WorkerMessage::Ended(seed, ended)) => {
-                sum.take(&options, seed, &ended);
-                if sum.failed > 0 && !options.keep_going {
+    let mut active_workers = options.jobs.min(seeds);
+    (0..active_workers).for_each(|_| spawn_worker());
+    let mut totals = Totals::default();
+    while active_workers > 0 {
+        match receiver.recv() {
+            Ok(WorkerMessage::Finished(seed, result)) => {
+                totals.record(&options, seed, &result);
+                if totals.failed > 0 && !options.keep_going {
                     next.store(u64::MAX / 2, Ordering::Relaxed);
                 }
             }
-            Ok(WorkerMessage::Lost(seed, place)) => {
+            Ok(WorkerMessage::Abandoned(seed, location)) => {
                 println!(
-                    "seed {seed}: without a judgement: redb panics in a file with flipped bits ({place}), and again as \
-                     that unwinds\n  again: {}",
-                    options.again(seed)
+                    "seed {seed}: inconclusive: redb panicked twice on a file with flipped bits ({location})\n  reproduce: {}",
+                    options.reproduce_command(seed)
                 );
-                sum.lost += 1;
-                begin();
+                totals.abandoned += 1;
+                spawn_worker();
             }
-            Ok(WorkerMessage::Done) => working -= 1,
+            Ok(WorkerMessage::Done) => active_workers -= 1,
             Err(_) => return false,
         }
     }
 
-    println!("{}", sum.figures);
-    if sum.lost > 0 {
-        println!("{} seeds more ended without a judgement", sum.lost);
+    println!("{}", totals.stats);
+    if totals.abandoned > 0 {
+        println!("{} more seeds were inconclusive", totals.abandoned);
     }
 
-    println!("{} violations, {} s", sum.failed, begun.elapsed().as_secs());
-    sum.failed == 0
+    println!(
+        "{} violations, {} s",
+        totals.failed,
+        start.elapsed().as_secs()
+    );
+    totals.failed == 0
 }
 
 impl Totals {
-    #[expect(
-        clippy::print_stdout,
-        reason = "a failure is told as soon as it is known"
-    )]
-    fn take(&mut self, options: &Options, seed: u64, ended: &SimResult) {
-        self.figures.add(&ended.figures);
-        if let Some(violation) = &ended.violation {
-            println!("seed {seed}: {violation}\n  again: {}", options.again(seed));
+    #[expect(clippy::print_stdout, reason = "failures are reported immediately")]
+    fn record(&mut self, options: &Options, seed: u64, result: &SimResult) {
+        self.stats.add(&result.stats);
+        if let Some(violation) = &result.violation {
+            println!(
+                "seed {seed}: {violation}\n  reproduce: {}",
+                options.reproduce_command(seed)
+            );
             self.failed += 1;
         } else if options.seeds == 1 {
-            println!("seed {seed}: trace {:016x}", ended.hash);
+            println!("seed {seed}: trace {:016x}", result.hash);
         }
     }
 }

@@ -1,4 +1,10 @@
-//! Simulated member: its disks, its clock, and while it runs the real state machine and storage.
+//! A simulated member: its disks, its clock and, while it runs, the real replica and storage. Start at [`Member`].
+//!
+//! `lifecycle` starts and stops members, `threads` simulates their threads, and `snapshot` transfers their state.
+
+mod lifecycle;
+pub(crate) mod snapshot;
+mod threads;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,22 +37,21 @@ use prost::Message as _;
 use crate::config::SimConfig;
 use crate::simulation::CallId;
 
-/// A heartbeat interval, and heartbeats without an answer before an election.
+/// Heartbeat interval, and the election timeout in heartbeat intervals.
 pub(crate) const TICK_MS: u64 = 100;
 pub(crate) const ELECTION_TICKS: u64 = 10;
-/// The shortest lease, seconds.
 pub(crate) const LEASE_TTL_MIN_S: i64 = 2;
 /// Cluster version that the members report.
 pub(crate) const VERSION: &str = "3.6.0";
 
-/// A clock that runs at its own speed.
+/// A clock with drift.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// Local microseconds per thousand of world time.
+    /// Local microseconds per 1,000 microseconds of simulation time.
     pub(crate) permille: u64,
-    /// Local and world time of its last change of speed, µs.
+    /// Local time and simulation time of the last rate change.
     local_us: u64,
-    world_us: u64,
+    sim_us: u64,
 }
 
 impl Clock {
@@ -54,31 +59,31 @@ impl Clock {
         Self {
             permille,
             local_us,
-            world_us: 0,
+            sim_us: 0,
         }
     }
 
-    pub(crate) fn now_ms(&self, world_us: u64) -> u64 {
-        self.now_us(world_us) / 1000
+    pub(crate) fn now_ms(&self, sim_us: u64) -> u64 {
+        self.now_us(sim_us) / 1000
     }
 
-    fn now_us(&self, world_us: u64) -> u64 {
-        self.local_us + (world_us - self.world_us) * self.permille / 1000
+    fn now_us(&self, sim_us: u64) -> u64 {
+        self.local_us + (sim_us - self.sim_us) * self.permille / 1000
     }
 
-    pub(crate) fn set_speed(&mut self, permille: u64, world_us: u64) {
-        self.local_us = self.now_us(world_us);
-        self.world_us = world_us;
+    pub(crate) fn set_speed(&mut self, permille: u64, sim_us: u64) {
+        self.local_us = self.now_us(sim_us);
+        self.sim_us = sim_us;
         self.permille = permille;
     }
 
-    /// World time that passes in `us` of local time.
-    pub(crate) fn world_span(&self, us: u64) -> u64 {
+    /// Converts a local duration to simulation time.
+    pub(crate) fn to_sim_duration(&self, us: u64) -> u64 {
         us * 1000 / self.permille
     }
 }
 
-/// The store, shared between the machine and those who read.
+/// The store, shared between the state machine and readers.
 #[derive(Clone, Debug)]
 pub(crate) struct Shared(pub(crate) Rc<RefCell<MvccStore>>);
 
@@ -96,10 +101,10 @@ pub(crate) struct Disks {
 }
 
 impl Disks {
-    pub(crate) fn new(plan: &SimConfig) -> Self {
+    pub(crate) fn new(config: &SimConfig) -> Self {
         let log = MemDisk::new();
         Self {
-            log: if plan.durable_log {
+            log: if config.durable_log {
                 log.with_durable_log()
             } else {
                 log
@@ -109,11 +114,11 @@ impl Disks {
     }
 
     /// Returns the disks after a power failure, or after the process alone was killed.
-    pub(crate) fn after(&self, power: bool, dice: &mut SeededRandom) -> Self {
+    pub(crate) fn after(&self, power: bool, rng: &mut SeededRandom) -> Self {
         if power {
             Self {
-                log: self.log.crash(dice.any()),
-                state: self.state.crash(dice.any()),
+                log: self.log.crash(rng.any()),
+                state: self.state.crash(rng.any()),
             }
         } else {
             Self {
@@ -138,23 +143,23 @@ impl Disks {
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: u64,
-    /// Counts its starts.
-    pub(crate) life: u64,
+    /// Incremented on every start and stop, so that events for an earlier process are discarded.
+    pub(crate) incarnation: u64,
     pub(crate) disks: Disks,
     pub(crate) clock: Clock,
     pub(crate) running: Option<Box<Running>>,
-    /// Stands still: what happens to it waits.
+    /// While the member is paused, its events are deferred.
     pub(crate) paused: bool,
-    pub(crate) hung: bool,
+    pub(crate) stalled: bool,
     pub(crate) full: bool,
-    /// A slow disk's extra time for each sync, µs.
+    /// Additional sync latency of a slow disk.
     pub(crate) slow_us: u64,
     /// The highest commit index in its log's hard state.
     pub(crate) wrote_commit: u64,
-    /// Bits were flipped: its files may be refused.
-    pub(crate) rotten: bool,
-    /// Not a member any more, or given up: never started again.
-    pub(crate) gone: bool,
+    /// Bits were flipped, so its files may be rejected.
+    pub(crate) bits_flipped: bool,
+    /// Removed from the cluster or corrupt; never restarted.
+    pub(crate) retired: bool,
     /// Highest feature level of its build, and of all builds that it has had.
     pub(crate) level_max: u32,
     pub(crate) level_max_ever: u32,
@@ -171,30 +176,29 @@ pub(crate) struct Running {
     pub(crate) writing: Vec<LogItem>,
     pub(crate) flushed: Index,
     pub(crate) compacting: Option<CompactionCursor>,
-    pub(crate) decided: Option<i64>,
+    pub(crate) scheduled_compaction: Option<i64>,
     pub(crate) hub: WatchHub,
-    /// Events that a busy thread has not taken.
+    /// Events that a busy I/O thread has not consumed yet.
     pub(crate) unpublished: Option<EventBatch>,
     pub(crate) waiters: BTreeMap<u64, CallId>,
     pub(crate) boot: u64,
     pub(crate) requests: u64,
     pub(crate) turn_due: bool,
-    /// Members that it has heard of since its start.
+    /// Peers from which it has received a message since startup.
     pub(crate) connected: BTreeSet<u64>,
-    /// A snapshot that is complete on the disk.
+    /// A fully received snapshot that awaits installation.
     pub(crate) staged: Option<Box<StagedDatabase>>,
-    pub(crate) told_applied: u64,
+    pub(crate) checked_applied: u64,
     pub(crate) retained_segments: usize,
-    /// Read of the log that the store thread has yet to do.
+    /// Pending log read for the store thread.
     pub(crate) log_read: Option<kvorum_core::raft_log::LogRead>,
 }
 
 /// Task of the log thread.
 #[derive(Clone, Debug)]
 pub(crate) enum LogItem {
-    /// Write a group.
     Append(LogBatch),
-    /// Begin anew after this entry, of this term.
+    /// Discards the log and restarts it after this index and term.
     Reset(Index, Term, HardState),
 }
 
@@ -204,22 +208,21 @@ impl std::fmt::Debug for Running {
     }
 }
 
-/// Reason why a member does not start.
+/// Reason why a member failed to start.
 #[derive(Debug)]
-pub(crate) enum Refusal {
-    /// The disk failed during the start.
+pub(crate) enum StartError {
+    /// The disk failed during startup.
     Disk(String),
-    /// The files are damaged.
-    Damaged(String),
+    Corrupt(String),
     /// The build does not support the feature level of the files.
     Unsupported(Unsupported),
 }
 
-impl From<StorageError> for Refusal {
+impl From<StorageError> for StartError {
     fn from(e: StorageError) -> Self {
         match e {
             StorageError::Io { .. } | StorageError::Poisoned(_) => Self::Disk(e.to_string()),
-            _ => Self::Damaged(e.to_string()),
+            _ => Self::Corrupt(e.to_string()),
         }
     }
 }
@@ -231,29 +234,29 @@ pub(crate) struct Started {
 }
 
 impl Member {
-    pub(crate) fn new(id: u64, plan: &SimConfig, dice: &mut SeededRandom) -> Self {
-        let spread = plan.clock_permille;
-        let permille = 1000 - spread + dice.below(2 * spread + 1);
+    pub(crate) fn new(id: u64, config: &SimConfig, rng: &mut SeededRandom) -> Self {
+        let spread = config.clock_permille;
+        let permille = 1000 - spread + rng.below(2 * spread + 1);
         Self {
             id,
-            life: 0,
-            disks: Disks::new(plan),
-            clock: Clock::new(permille, dice.below(1 << 40)),
+            incarnation: 0,
+            disks: Disks::new(config),
+            clock: Clock::new(permille, rng.below(1 << 40)),
             running: None,
             paused: false,
-            hung: false,
+            stalled: false,
             full: false,
             slow_us: 0,
             wrote_commit: 0,
-            rotten: false,
-            gone: false,
-            level_max: plan.level_max,
-            level_max_ever: plan.level_max,
+            bits_flipped: false,
+            retired: false,
+            level_max: config.level_max,
+            level_max_ever: config.level_max,
         }
     }
 
-    /// Writes the first state of a new cluster, as a member does that is started as one of its first.
-    pub(crate) fn found(&self, voters: &[u64]) -> Result<(), Refusal> {
+    /// Writes the initial state of a founding member of a new cluster.
+    pub(crate) fn bootstrap(&self, voters: &[u64]) -> Result<(), StartError> {
         let (state, restored) = StateStore::open(Arc::new(self.disks.state.clone()), options())?;
         if restored.applied != Index(0) {
             return Ok(());
@@ -269,30 +272,30 @@ impl Member {
             MetadataWrite::MetaPut(format!("member/{id:016x}"), member.encode_to_vec().into())
         });
 
-        let mark = FlushMetadata {
+        let metadata = FlushMetadata {
             applied: Index(1),
             term: Term(1),
             writes: std::iter::once(conf_state).chain(rows).collect(),
         };
-        state.flush_base(std::iter::empty(), &mark)?;
+        state.flush_base(std::iter::empty(), &metadata)?;
         Ok(())
     }
 
-    /// Opens the files and goes on from what is in them.
+    /// Opens the member's files and recovers from them.
     pub(crate) fn start(
         &mut self,
-        plan: &SimConfig,
+        config: &SimConfig,
         boot: u64,
         seed: u64,
-    ) -> Result<Started, Refusal> {
+    ) -> Result<Started, StartError> {
         let (state, restored) = StateStore::open(Arc::new(self.disks.state.clone()), options())?;
         let supported = SupportedLevels::from_wire(1, self.level_max);
         let level = FeatureLevelState::from_meta(&restored.meta).level;
-        supported.check(level).map_err(Refusal::Unsupported)?;
+        supported.check(level).map_err(StartError::Unsupported)?;
 
         let base = state.base()?.map(|(index, term)| (index.0, term.0));
         let log_options = RaftLogOptions {
-            segment_bytes: plan.segment_bytes,
+            segment_bytes: config.segment_bytes,
             seed,
             applied: Some(restored.applied.0),
             base,
@@ -301,7 +304,7 @@ impl Member {
         state.clear_base(restored.applied)?;
 
         let state = Arc::new(state);
-        let (store, machine) = rebuild(&state, &restored, plan)?;
+        let (store, state_machine) = rebuild(&state, &restored, config)?;
         let start = RaftStart {
             conf_state: conf_state(&restored),
             hard_state: recovered.hard_state,
@@ -310,9 +313,9 @@ impl Member {
             applied_term: restored.term,
         };
 
-        let options = replica_options(self.id, plan, (boot, seed), supported);
-        let replica = Replica::new(options, start, machine)
-            .map_err(|error| Refusal::Damaged(error.to_string()))?;
+        let options = replica_options(self.id, config, boot, seed, supported);
+        let replica = Replica::new(options, start, state_machine)
+            .map_err(|error| StartError::Corrupt(error.to_string()))?;
         let running = Running {
             replica,
             out: ReplicaOutput::default(),
@@ -323,7 +326,7 @@ impl Member {
             writing: Vec::new(),
             flushed: restored.applied,
             compacting: None,
-            decided: interrupted(&restored),
+            scheduled_compaction: interrupted(&restored),
             hub: WatchHub::new(WatchResponseHeader::default()),
             unpublished: None,
             waiters: BTreeMap::new(),
@@ -332,8 +335,8 @@ impl Member {
             turn_due: false,
             connected: BTreeSet::new(),
             staged: None,
-            told_applied: restored.applied.0,
-            retained_segments: plan.retained_segments,
+            checked_applied: restored.applied.0,
+            retained_segments: config.retained_segments,
             log_read: None,
         };
 
@@ -343,9 +346,9 @@ impl Member {
         })
     }
 
-    /// Returns the member's clock, ms.
-    pub(crate) fn now_ms(&self, world_us: u64) -> u64 {
-        self.clock.now_ms(world_us)
+    /// Returns the member's local time.
+    pub(crate) fn now_ms(&self, sim_us: u64) -> u64 {
+        self.clock.now_ms(sim_us)
     }
 }
 
@@ -355,7 +358,7 @@ fn options() -> StateStoreOptions {
     }
 }
 
-/// A member's peer URL; nothing listens there.
+/// Returns a placeholder peer URL.
 pub(crate) fn url(id: u64) -> String {
     format!("http://sim/{id}")
 }
@@ -365,36 +368,36 @@ fn conf_state(restored: &RecoveredState) -> bytes::Bytes {
     found.map_or_else(|| encode_conf_state(&[]), |(_, value)| value.clone())
 }
 
-/// The store and the machine over a state.
+/// Rebuilds the MVCC store and the state machine from the state store.
 pub(crate) fn rebuild(
     state: &Arc<StateStore>,
     restored: &RecoveredState,
-    plan: &SimConfig,
-) -> Result<(MvccStore, StateMachine), Refusal> {
+    config: &SimConfig,
+) -> Result<(MvccStore, StateMachine), StartError> {
     let mut restore = IndexBuilder::default();
-    let mut broken = None;
+    let mut undecodable = None;
     state.scan_all(|revision, tombstone, kv| match decode_meta(kv) {
-        Some(numbers) => restore.add(revision, tombstone, &numbers, kv.len()),
-        None => broken = Some(revision),
+        Some(meta) => restore.add(revision, tombstone, &meta, kv.len()),
+        None => undecodable = Some(revision),
     })?;
-    if let Some(at) = broken {
-        return Err(Refusal::Damaged(format!("no pair at {at:?}")));
+    if let Some(at) = undecodable {
+        return Err(StartError::Corrupt(format!("undecodable record at {at:?}")));
     }
 
     let compact = restored_compact_revision(restored);
     let applied = (restored.applied, restored.term);
-    let mut store = restore.finish(state.clone(), plan.recent_bytes, compact, applied);
+    let mut store = restore.finish(state.clone(), config.recent_bytes, compact, applied);
     store.set_digest(restored_digest(restored));
 
-    let mut machine = StateMachine::new(StateMachineOptions {
+    let mut state_machine = StateMachine::new(StateMachineOptions {
         quota_bytes: i64::MAX,
         lease_ttl_min_s: LEASE_TTL_MIN_S,
     });
-    machine.restore(&store, restored);
-    Ok((store, machine))
+    state_machine.restore(&store, restored);
+    Ok((store, state_machine))
 }
 
-/// A compaction that was decided and not carried out to the end.
+/// Returns the revision of a compaction that was scheduled but not finished.
 pub(crate) fn interrupted(restored: &RecoveredState) -> Option<i64> {
     let scheduled = restored_compact_revision(restored)?;
     let finished = restored_finished_compaction(restored).unwrap_or(0);
@@ -403,8 +406,9 @@ pub(crate) fn interrupted(restored: &RecoveredState) -> Option<i64> {
 
 fn replica_options(
     id: u64,
-    plan: &SimConfig,
-    (boot, seed): (u64, u64),
+    config: &SimConfig,
+    boot: u64,
+    seed: u64,
     supported: SupportedLevels,
 ) -> ReplicaOptions {
     ReplicaOptions {
@@ -417,25 +421,25 @@ fn replica_options(
         session: boot,
         election_timeout_ms: ELECTION_TICKS * TICK_MS,
         request_timeout_ms: 7_000,
-        digest_interval_ms: plan.digest_interval_ms,
-        tail_bytes: plan.tail_bytes,
+        digest_interval_ms: config.digest_interval_ms,
+        tail_bytes: config.tail_bytes,
         membership: MembershipOptions {
             name: format!("m{id}"),
             client_urls: Vec::new(),
             peer_urls: vec![url(id)],
             version: VERSION.into(),
-            strict: plan.strict,
+            strict: config.strict,
             learners_max: 2,
-            auto_promote: plan.auto_promote,
+            auto_promote: config.auto_promote,
         },
         upgrade: UpgradeOptions {
             supported,
-            wait_ms: crate::upgrade::WAIT_MS,
+            wait_ms: crate::fault::upgrade::WAIT_MS,
         },
     }
 }
 
-/// A request's id: start, port, number.
+/// Builds a request ID that is unique across restarts.
 pub(crate) fn request_id(boot: u64, port: u64, number: u64) -> u64 {
     boot << 44 | port << 36 | number
 }

@@ -1,3 +1,3 @@
-//! Built-in bugs, which the checkers must find: a checker that never fails proves nothing.
+//! Deliberate bugs that the checkers must detect: a checker that never fails proves nothing.
 
 pub use kvorum_core::mutants::Mutant;

@@ -1,5 +1,5 @@
-//! Network between the members. Each channel and direction is one connection: it keeps the order, may lose its
-//! content, and never delivers anything twice.
+//! Network between the members. Each channel and direction is one connection, which preserves order and may lose
+//! messages. Only the `Duplicates` profile delivers a message twice.
 
 use std::collections::BTreeMap;
 
@@ -8,23 +8,21 @@ use kvorum_tests::harness::generate::SeededRandom;
 
 use crate::config::{SimConfig, within};
 
-/// A connection.
+/// Sender, receiver and channel of a connection.
 type LinkId = (u64, u64, PeerChannel);
 
-/// The network.
 #[derive(Debug)]
 pub(crate) struct SimNetwork {
-    dice: SeededRandom,
+    rng: SeededRandom,
     cuts: BTreeMap<(u64, u64), u32>,
-    /// When the last message of a line arrives: the next one comes after it.
+    /// Arrival time of the last message on each link. Later messages arrive after it.
     last_us: BTreeMap<LinkId, u64>,
     delay_us: (u64, u64),
     lost_ppm: u64,
     late_ppm: u64,
-    doubled_ppm: u64,
+    duplicated_ppm: u64,
 }
 
-/// Fate of a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DeliveryOutcome {
     /// Arrives at these times.
@@ -34,24 +32,24 @@ pub(crate) enum DeliveryOutcome {
 }
 
 impl SimNetwork {
-    pub(crate) fn new(plan: &SimConfig) -> Self {
+    pub(crate) fn new(config: &SimConfig) -> Self {
         Self {
-            dice: SeededRandom::new(plan.order.seed ^ 0x006e_6574),
+            rng: SeededRandom::new(config.params.seed ^ 0x006e_6574),
             cuts: BTreeMap::new(),
             last_us: BTreeMap::new(),
-            delay_us: plan.delay_us,
-            lost_ppm: plan.lost_ppm,
-            late_ppm: plan.late_ppm,
-            doubled_ppm: plan.doubled_ppm,
+            delay_us: config.delay_us,
+            lost_ppm: config.lost_ppm,
+            late_ppm: config.late_ppm,
+            duplicated_ppm: config.duplicated_ppm,
         }
     }
 
-    /// Cuts one direction; as often as it was cut it has to be mended.
+    /// Cuts one direction. Cuts are counted, so each needs its own `restore`.
     pub(crate) fn cut(&mut self, from: u64, to: u64) {
         *self.cuts.entry((from, to)).or_default() += 1;
     }
 
-    pub(crate) fn mend(&mut self, from: u64, to: u64) {
+    pub(crate) fn restore(&mut self, from: u64, to: u64) {
         if let Some(times) = self.cuts.get_mut(&(from, to)) {
             *times -= 1;
             if *times == 0 {
@@ -60,16 +58,16 @@ impl SimNetwork {
         }
     }
 
-    pub(crate) fn mend_all(&mut self) {
+    pub(crate) fn restore_all(&mut self) {
         self.cuts.clear();
     }
 
-    /// From now on nothing is lost, late or doubled any more.
-    pub(crate) fn calm_down(&mut self) {
-        self.mend_all();
+    /// Stops losing, delaying and duplicating messages.
+    pub(crate) fn end_faults(&mut self) {
+        self.restore_all();
         self.lost_ppm = 0;
         self.late_ppm = 0;
-        self.doubled_ppm = 0;
+        self.duplicated_ppm = 0;
     }
 
     pub(crate) fn is_cut(&self, from: u64, to: u64) -> bool {
@@ -78,14 +76,14 @@ impl SimNetwork {
 
     /// Returns `true` if the next message gets through.
     pub(crate) fn passes(&mut self, from: u64, to: u64) -> bool {
-        !self.is_cut(from, to) && self.dice.below(1_000_000) >= self.lost_ppm
+        !self.is_cut(from, to) && self.rng.below(1_000_000) >= self.lost_ppm
     }
 
-    /// A way's time, µs.
-    pub(crate) fn way_us(&mut self) -> u64 {
-        let delay = within(&mut self.dice, self.delay_us);
-        if self.dice.below(1_000_000) < self.late_ppm {
-            delay + self.dice.below(200_000)
+    /// Returns a random one-way latency.
+    pub(crate) fn latency_us(&mut self) -> u64 {
+        let delay = within(&mut self.rng, self.delay_us);
+        if self.rng.below(1_000_000) < self.late_ppm {
+            delay + self.rng.below(200_000)
         } else {
             delay
         }
@@ -96,19 +94,19 @@ impl SimNetwork {
         now_us: u64,
         from: u64,
         to: u64,
-        lane: PeerChannel,
+        channel: PeerChannel,
     ) -> DeliveryOutcome {
         if !self.passes(from, to) {
-            return DeliveryOutcome::Lost(self.dice.one_in(2));
+            return DeliveryOutcome::Lost(self.rng.one_in(2));
         }
 
         let mut arrivals = Vec::new();
-        let times = 1 + usize::from(self.dice.below(1_000_000) < self.doubled_ppm);
+        let times = 1 + usize::from(self.rng.below(1_000_000) < self.duplicated_ppm);
         for _ in 0..times {
-            let line = (from, to, lane);
-            let after = self.last_us.get(&line).copied().unwrap_or(0);
-            let at = (now_us + self.way_us()).max(after + 1);
-            self.last_us.insert(line, at);
+            let link = (from, to, channel);
+            let after = self.last_us.get(&link).copied().unwrap_or(0);
+            let at = (now_us + self.latency_us()).max(after + 1);
+            self.last_us.insert(link, at);
             arrivals.push(at);
         }
 

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-/// Events to come.
 #[derive(Debug)]
 pub(crate) struct Queue<E> {
     events: BTreeMap<(u64, u64), E>,
-    made: u64,
+    sequence: u64,
     now_us: u64,
 }
 
@@ -14,12 +13,12 @@ impl<E> Queue<E> {
     pub(crate) fn new() -> Self {
         Self {
             events: BTreeMap::new(),
-            made: 0,
+            sequence: 0,
             now_us: 0,
         }
     }
 
-    /// Virtual time, µs.
+    /// Returns the virtual time.
     pub(crate) fn now_us(&self) -> u64 {
         self.now_us
     }
@@ -29,12 +28,12 @@ impl<E> Queue<E> {
     }
 
     pub(crate) fn at(&mut self, at_us: u64, event: E) {
-        self.made += 1;
+        self.sequence += 1;
         self.events
-            .insert((at_us.max(self.now_us), self.made), event);
+            .insert((at_us.max(self.now_us), self.sequence), event);
     }
 
-    /// The next event; time moves on to it.
+    /// Removes the next event and advances the time to it.
     pub(crate) fn next(&mut self) -> Option<E> {
         let ((at, _), event) = self.events.pop_first()?;
         self.now_us = at;

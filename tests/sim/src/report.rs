@@ -1,4 +1,4 @@
-//! Statistics of a run, and calls formatted as one line.
+//! Run statistics, and one-line formatting of calls.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,53 +11,51 @@ use crate::config::Fault;
 /// Statistics of one or several runs.
 #[derive(Clone, Debug, Default)]
 pub struct RunStats {
-    /// Runs.
     pub seeds: u64,
-    /// Calls that were answered.
-    pub answered: u64,
-    /// Calls that a member did not take.
-    pub refusals: u64,
-    /// Calls without an answer.
+    /// Calls that received a response.
+    pub completed: u64,
+    /// Calls that a member rejected.
+    pub rejected: u64,
+    /// Calls with an unknown outcome.
     pub unknown: u64,
     /// Events of the simulation.
     pub events: u64,
-    /// Messages between members, and how many were lost.
+    /// Messages sent between members.
     pub messages: u64,
-    /// See `messages`.
+    /// Messages lost by the network.
     pub lost: u64,
-    /// Messages that a guard refused.
-    pub refused: u64,
-    /// Starts of members.
+    /// Messages that failed the receiver's validation.
+    pub rejected_messages: u64,
+    /// Successful member starts.
     pub starts: u64,
     /// Faults, by kind.
     pub faults: BTreeMap<Fault, u64>,
-    /// Cuts of the network.
+    /// Network partitions.
     pub cuts: u64,
-    /// Members whose files were found damaged.
-    pub damaged: u64,
-    /// Changes of the members that were asked for.
+    /// Members whose files were found to be corrupt.
+    pub corrupt_members: u64,
+    /// Requested membership changes.
     pub changes: u64,
-    /// Members that learnt that they are none any more.
+    /// Members that learned of their removal.
     pub removed: u64,
-    /// Snapshots that were sent, and that took the place of a state.
+    /// Snapshots sent.
     pub snapshots: u64,
-    /// See `snapshots`.
+    /// Snapshots installed.
     pub installs: u64,
     /// Entries that leaders read back from their logs.
     pub entries_read: u64,
-    /// Rises of the feature level.
-    pub level_rises: u64,
+    /// Feature level increases.
+    pub level_increases: u64,
     /// Members that stopped because their build was too old.
     pub unsupported: u64,
     /// Terms that had a leader.
     pub elections: u64,
     /// Entries that were applied.
     pub entries: u64,
-    /// Events that watchers got.
+    /// Events received by watchers.
     pub watched: u64,
-    /// Keys whose order took too long to look for.
-    pub gave_up: u64,
-    /// Virtual time, ms.
+    /// Keys for which the linearizability search hit its step limit.
+    pub inconclusive_keys: u64,
     pub virtual_ms: u64,
 }
 
@@ -65,8 +63,8 @@ impl RunStats {
     pub(crate) fn count(&mut self, outcome: &Outcome) {
         match outcome {
             Outcome::Unknown => self.unknown += 1,
-            Outcome::Refused(_) => self.refusals += 1,
-            _ => self.answered += 1,
+            Outcome::Rejected(_) => self.rejected += 1,
+            _ => self.completed += 1,
         }
     }
 
@@ -76,32 +74,32 @@ impl RunStats {
 
     /// Adds another run.
     pub fn add(&mut self, other: &Self) {
-        for (mine, more) in [
+        for (total, count) in [
             (&mut self.seeds, other.seeds),
-            (&mut self.answered, other.answered),
-            (&mut self.refusals, other.refusals),
+            (&mut self.completed, other.completed),
+            (&mut self.rejected, other.rejected),
             (&mut self.unknown, other.unknown),
             (&mut self.events, other.events),
             (&mut self.messages, other.messages),
             (&mut self.lost, other.lost),
-            (&mut self.refused, other.refused),
+            (&mut self.rejected_messages, other.rejected_messages),
             (&mut self.starts, other.starts),
             (&mut self.cuts, other.cuts),
-            (&mut self.damaged, other.damaged),
+            (&mut self.corrupt_members, other.corrupt_members),
             (&mut self.changes, other.changes),
             (&mut self.removed, other.removed),
             (&mut self.snapshots, other.snapshots),
             (&mut self.installs, other.installs),
             (&mut self.entries_read, other.entries_read),
-            (&mut self.level_rises, other.level_rises),
+            (&mut self.level_increases, other.level_increases),
             (&mut self.unsupported, other.unsupported),
             (&mut self.elections, other.elections),
             (&mut self.entries, other.entries),
             (&mut self.watched, other.watched),
-            (&mut self.gave_up, other.gave_up),
+            (&mut self.inconclusive_keys, other.inconclusive_keys),
             (&mut self.virtual_ms, other.virtual_ms),
         ] {
-            *mine += more;
+            *total += count;
         }
         for (fault, times) in &other.faults {
             *self.faults.entry(*fault).or_default() += times;
@@ -115,18 +113,18 @@ impl fmt::Display for RunStats {
         write!(
             f,
             "{} seeds, {} s of virtual time, {} events\n\
-             calls: {} answered, {} refused, {} without an answer; {} watch events\n\
-             members: {} starts, {} power failures of one, {} of all, {} kills, {} pauses, {} changes asked for, {} removed\n\
-             network: {} messages, {} lost, {} cuts, {} refused by a guard\n\
-             disks: {} slow, {} hung, {} sync errors, {} full, {} with flipped bits, {} members given up\n\
+             calls: {} completed, {} rejected, {} unknown; {} watch events\n\
+             members: {} starts, {} power failures, {} cluster-wide, {} kills, {} pauses, {} changes requested, {} removed\n\
+             network: {} messages, {} lost, {} partitions, {} rejected\n\
+             disks: {} slow, {} stalled, {} sync errors, {} full, {} with flipped bits, {} corrupt members\n\
              raft: {} terms with a leader, {} entries applied, {} read back, {} snapshots sent, {} installed\n\
-             upgrades: {} upgrades, {} rollbacks, {} rises of the level, {} stops of an old build\n\
-             {} keys whose order was not found in time",
+             upgrades: {} upgrades, {} rollbacks, {} level increases, {} exits of outdated builds\n\
+             {} keys with an inconclusive linearizability check",
             self.seeds,
             self.virtual_ms / 1000,
             self.events,
-            self.answered,
-            self.refusals,
+            self.completed,
+            self.rejected,
             self.unknown,
             self.watched,
             self.starts,
@@ -139,13 +137,13 @@ impl fmt::Display for RunStats {
             self.messages,
             self.lost,
             self.cuts,
-            self.refused,
+            self.rejected_messages,
             of(&[Fault::SlowDisk]),
-            of(&[Fault::HangDisk]),
+            of(&[Fault::StallDisk]),
             of(&[Fault::SyncError]),
             of(&[Fault::FullDisk]),
             of(&[Fault::BitFlip]),
-            self.damaged,
+            self.corrupt_members,
             self.elections,
             self.entries,
             self.entries_read,
@@ -153,17 +151,17 @@ impl fmt::Display for RunStats {
             self.installs,
             of(&[Fault::Upgrade]),
             of(&[Fault::Rollback]),
-            self.level_rises,
+            self.level_increases,
             self.unsupported,
-            self.gave_up,
+            self.inconclusive_keys,
         )
     }
 }
 
-/// A call in a line.
-pub(crate) fn brief(what: &ClientOp) -> String {
+/// Formats a request as one line.
+pub(crate) fn format_op(client_op: &ClientOp) -> String {
     let text = |bytes: &bytes::Bytes| String::from_utf8_lossy(bytes).into_owned();
-    match what {
+    match client_op {
         ClientOp::Keys(Request::Range(r)) => {
             let kind = if r.serializable { "serializable " } else { "" };
             let end = if r.range_end.is_empty() {
@@ -200,8 +198,8 @@ pub(crate) fn brief(what: &ClientOp) -> String {
     }
 }
 
-/// An outcome in a line.
-pub(crate) fn brief_outcome(outcome: &Outcome) -> String {
+/// Formats an outcome as one line.
+pub(crate) fn format_outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Keys(reply) => {
             let rest = match reply {

@@ -8,169 +8,170 @@ use kvorum_core::mvcc::hash::KvHasher;
 use kvorum_core::watch::HistoryReader as _;
 use kvorum_proto::etcdserverpb as pb;
 
+use crate::check::history::{self, Replay};
+use crate::check::{Checked, Violation, fail};
 use crate::config::{Fault, SimConfig, SimRequest};
-use crate::history_check::{self, Replay};
-use crate::log_oracle::{Checked, Violation, wrong};
 use crate::panics;
 use crate::report::RunStats;
 use crate::simulation::Simulation;
 
-/// The calls of a seed take no longer than this, however few get through, µs of virtual time.
+/// Virtual time limit for the workload, even if few calls complete.
 const CALLS_US: u64 = 900_000_000;
-/// After the faults the cluster is whole again, and quiet, within this time each, µs.
+/// Time allowed for the cluster to make progress after the faults end.
 const HEAL_US: u64 = 60_000_000;
-/// The longest lease that the end of a run waits for has ended by then, µs.
+/// Time allowed for the cluster to settle. All short leases expire within it.
 const LEASES_US: u64 = 60_000_000;
-/// Each client makes so many calls after the faults.
+/// Successful calls required per client after the faults end.
 const PROBES: u64 = 3;
 
 /// Result of a seed.
 #[derive(Clone, Debug)]
 pub struct SimResult {
-    /// Figures, whatever came of it.
-    pub figures: RunStats,
-    /// Equal for equal runs.
+    /// Statistics, also of a failed run.
+    pub stats: RunStats,
+    /// Trace hash; identical for identical runs.
     pub hash: u64,
     /// Violated guarantee, if there is one.
     pub violation: Option<Violation>,
 }
 
-/// Plays a seed.
+/// Runs one seed. With `print_trace`, its events are printed.
 #[must_use]
-pub fn run(order: SimRequest, told: bool) -> SimResult {
-    panics::listen(order.seed);
-    kvorum_core::mutants::set(order.mutant);
-    let plan = SimConfig::draw(order);
-    let mut world = Simulation::new(plan, told);
-    if told {
-        let plan = format!("{:?}", world.plan);
-        world.tell("plan", || plan);
+pub fn run(params: SimRequest, print_trace: bool) -> SimResult {
+    panics::begin_seed(params.seed);
+    kvorum_core::mutants::set(params.mutant);
+    let config = SimConfig::draw(params);
+    let mut sim = Simulation::new(config, print_trace);
+    if print_trace {
+        let config = format!("{:?}", sim.config);
+        sim.trace_line("config", || config);
     }
 
-    let played = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
-    let violation = match played {
+    let result = catch_unwind(AssertUnwindSafe(|| simulate(&mut sim)));
+    let violation = match result {
         Ok(result) => result.err(),
         Err(panic) => Some(Violation(format!("panic: {}", panics::text(&*panic)))),
     };
-    let broken = violation.is_some();
-    let flipped = world.figures.faults.contains_key(&Fault::BitFlip);
-    let violation = violation.filter(|v| !is_rot(flipped, v));
+    let failed = violation.is_some();
+    let flipped = sim.stats.faults.contains_key(&Fault::BitFlip);
+    let violation = violation.filter(|v| !is_bit_flip_panic(flipped, v));
     kvorum_core::mutants::set(None);
 
-    let mut figures = world.figures.clone();
-    figures.seeds = 1;
-    figures.elections = world.ledger.elections() as u64;
-    figures.entries = world.ledger.applied.len() as u64;
-    figures.virtual_ms = world.now_us() / 1000;
+    let mut stats = sim.stats.clone();
+    stats.seeds = 1;
+    stats.elections = sim.oracle.elections() as u64;
+    stats.entries = sim.oracle.applied.len() as u64;
+    stats.virtual_ms = sim.now_us() / 1000;
 
-    let hash = world.story.hash();
-    let closed = if broken {
-        // What a panic left behind may panic once more.
-        std::mem::forget(world);
+    let hash = sim.trace.hash();
+    let closed = if failed {
+        // Dropping the state after a panic might panic again.
+        std::mem::forget(sim);
         None
     } else {
-        let closed = catch_unwind(AssertUnwindSafe(|| drop(world)));
+        let closed = catch_unwind(AssertUnwindSafe(|| drop(sim)));
         closed
             .err()
             .map(|panic| Violation(format!("panic: {}", panics::text(&*panic))))
     };
-    let closed = closed.filter(|v| !is_rot(flipped, v));
+    let closed = closed.filter(|v| !is_bit_flip_panic(flipped, v));
 
     SimResult {
-        figures,
+        stats,
         hash,
         violation: violation.or(closed),
     }
 }
 
-/// True for a panic of redb in a seed that flipped bits, where no member could be blamed: as the judge reads the files,
-/// or as they are closed. A process of the product ends there with one line. Such a seed is over without a judgement,
-/// and says so.
-fn is_rot(flipped: bool, violation: &Violation) -> bool {
-    let rot = flipped && violation.0.starts_with("panic: ") && violation.0.contains("/redb-");
-    if rot {
-        eprintln!("without a judgement: redb in a file with flipped bits: {violation}");
+/// Returns `true` for a redb panic in a seed with flipped bits that cannot be attributed to a member, because it
+/// happened during the final check or while closing the files. A real member would exit at that point, so the seed is
+/// reported as inconclusive.
+fn is_bit_flip_panic(flipped: bool, violation: &Violation) -> bool {
+    let is_expected =
+        flipped && violation.0.starts_with("panic: ") && violation.0.contains("/redb-");
+    if is_expected {
+        eprintln!("inconclusive: redb panicked on a file with flipped bits: {violation}");
     }
-    rot
+    is_expected
 }
 
-fn play(world: &mut Simulation) -> Checked {
-    world.begin()?;
-    let ops = world.plan.order.ops;
-    let all_made = |w: &Simulation| {
-        w.calls.made.len() as u64 >= ops && w.clients.iter().all(|c| c.call.is_none())
+fn simulate(sim: &mut Simulation) -> Checked {
+    sim.bootstrap()?;
+    let ops = sim.config.params.ops;
+    let workload_done = |w: &Simulation| {
+        w.calls.records.len() as u64 >= ops && w.clients.iter().all(|c| c.call.is_none())
     };
-    world.run_until(CALLS_US, all_made)?;
+    sim.run_until(CALLS_US, workload_done)?;
 
-    // What clients saw is judged before anything else: a cluster that went wrong may not come right.
-    history_check::real_time(&world.calls)?;
-    let made = world.calls.made.len() as u64;
-    world.heal()?;
+    // Check the clients' history first: after a safety violation, the cluster may never recover.
+    history::check_real_time(&sim.calls)?;
+    let workload_calls = sim.calls.records.len() as u64;
+    sim.heal()?;
 
-    let probes = PROBES * world.clients.len() as u64;
+    let probes = PROBES * sim.clients.len() as u64;
     let probed = move |w: &Simulation| {
-        let answered = w
+        let probe_calls = w
             .calls
-            .made
+            .records
             .iter()
-            .skip(usize::try_from(made).unwrap_or(usize::MAX));
-        answered
+            .skip(usize::try_from(workload_calls).unwrap_or(usize::MAX));
+        probe_calls
             .filter(|m| matches!(m.outcome, Some(crate::client::Outcome::Keys(_))))
             .count() as u64
             >= probes
     };
 
-    let until = world.now_us() + HEAL_US;
-    if !world.run_until(until, probed)? {
-        if world.damage_took_the_quorum() {
-            let seed = world.plan.order.seed;
-            eprintln!("seed {seed}: progress without a judgement: damaged files took the quorum");
+    let until = sim.now_us() + HEAL_US;
+    if !sim.run_until(until, probed)? {
+        if sim.quorum_lost_to_corruption() {
+            let seed = sim.config.params.seed;
+            eprintln!("seed {seed}: liveness check inconclusive: quorum lost to corrupt files");
             return Ok(());
         }
-        return wrong(format!(
+        return fail(format!(
             "no progress within {} s after the faults; {}",
             HEAL_US / 1_000_000,
-            world.standing()
+            sim.describe_members()
         ));
     }
 
-    world.quiet = true;
-    let until = world.now_us() + LEASES_US;
-    if !world.run_until(until, Simulation::is_settled)? {
-        return wrong(world.unsettled());
+    sim.quiet = true;
+    let until = sim.now_us() + LEASES_US;
+    if !sim.run_until(until, Simulation::is_settled)? {
+        return fail(sim.unsettled_reason());
     }
 
-    judge(world)
+    final_check(sim)
 }
 
-fn judge(world: &mut Simulation) -> Checked {
-    history_check::real_time(&world.calls)?;
-    let model = Replay::new(&world.calls).run(&world.ledger)?;
-    world.equal(&model)?;
-    history_check::watches(&world.watchers, &model)?;
-    world.figures.gave_up = history_check::registers(&world.calls)?;
+fn final_check(sim: &mut Simulation) -> Checked {
+    history::check_real_time(&sim.calls)?;
+    let model = Replay::new(&sim.calls).run(&sim.oracle)?;
+    sim.check_state(&model)?;
+    history::watches(&sim.watchers, &model)?;
+    sim.stats.inconclusive_keys = history::check_linearizability(&sim.calls)?;
     Ok(())
 }
 
 impl Simulation {
-    /// True once all members have applied the same, watchers were told everything, and short leases have ended.
+    /// Returns `true` once all members and watchers have caught up and all short leases have expired.
     fn is_settled(&self) -> bool {
-        self.unsettled().is_empty()
+        self.unsettled_reason().is_empty()
     }
 
-    fn unsettled(&self) -> String {
-        let listed = self.listed(false);
-        let last = self.ledger.last();
+    fn unsettled_reason(&self) -> String {
+        let member_ids = self.member_ids();
+        let last = self.oracle.last();
         let mut revision = 0;
-        for id in &listed {
+        for id in &member_ids {
             let Some(member) = self.members.get(id) else {
-                return format!("member {id} is nobody");
+                return format!("member {id} is unknown");
             };
-            if member.gone {
+            if member.retired {
                 continue;
             }
             let Some(running) = member.running.as_ref() else {
-                return format!("member {id} does not run");
+                return format!("member {id} is not running");
             };
 
             let applied = running.replica.applied().0;
@@ -181,27 +182,27 @@ impl Simulation {
             revision = running.store.0.borrow().current();
             let short = running.replica.state_machine().lessor().ids().len();
             if short > 0 && self.has_short_lease(running) {
-                return format!("member {id} still has leases that are over");
+                return format!("member {id} still has expired leases");
             }
         }
 
-        let told = |w: &crate::watcher::Watcher| w.complete_to >= revision;
-        match self.watchers.iter().position(|w| !told(w)) {
-            Some(at) => format!("watcher {at} was not told everything up to {revision}"),
+        let is_caught_up = |w: &crate::client::watcher::Watcher| w.complete_to >= revision;
+        match self.watchers.iter().position(|w| !is_caught_up(w)) {
+            Some(at) => format!("watcher {at} has not received all events up to {revision}"),
             None => String::new(),
         }
     }
 
     /// Describes the state of each member that the most advanced one knows.
-    fn standing(&self) -> String {
+    fn describe_members(&self) -> String {
         let describe = |id: u64| {
             let Some(running) = self.members.get(&id).and_then(|m| m.running.as_deref()) else {
-                return format!("{id} does not run");
+                return format!("{id} is not running");
             };
 
             let node = running.replica.node();
             format!(
-                "{id}: {node:?}, applied {}, {} and {} to write, installing {}, listed {}, pending {}, holding {}, \
+                "{id}: {node:?}, applied {}, {} and {} to write, installing {}, listed {}, pending {}, backpressure {}, \
                  settled {}",
                 running.replica.applied(),
                 running.log_queue.len(),
@@ -214,7 +215,7 @@ impl Simulation {
             )
         };
 
-        let mut ids = self.listed(false);
+        let mut ids = self.member_ids();
         let others = self.members.iter().filter(|(_, m)| m.running.is_some());
         let others: Vec<u64> = others
             .map(|(id, _)| *id)
@@ -222,7 +223,11 @@ impl Simulation {
             .collect();
         ids.extend(others);
         let all: Vec<String> = ids.into_iter().map(describe).collect();
-        format!("furthest {:?}; {}", self.furthest(), all.join("; "))
+        format!(
+            "most advanced {:?}; {}",
+            self.most_advanced(),
+            all.join("; ")
+        )
     }
 
     fn has_short_lease(&self, running: &crate::member::Running) -> bool {
@@ -234,12 +239,12 @@ impl Simulation {
         lessor.ids().iter().any(short)
     }
 
-    /// All members hold what the model holds.
-    fn equal(&mut self, model: &kvorum_tests::harness::model::Model) -> Checked {
+    /// Checks that the state of every member equals the model's.
+    fn check_state(&mut self, model: &kvorum_tests::harness::model::Model) -> Checked {
         let expected = model
             .hash_kv(&pb::HashKvRequest { revision: 0 })
             .map_err(|e| Violation(e.to_string()))?;
-        for id in self.listed(false) {
+        for id in self.member_ids() {
             let Some(running) = self.members.get(&id).and_then(|m| m.running.as_ref()) else {
                 continue;
             };
@@ -247,22 +252,22 @@ impl Simulation {
             let store = running.store.0.borrow();
             let hash = match hash(&store) {
                 Ok(hash) => hash,
-                // A member that reads this asks the others for all of it.
-                Err(_) if self.members.get(&id).is_some_and(|m| m.rotten) => continue,
-                Err(e) => return wrong(format!("member {id}: {e}")),
+                // A real member would recover from this error by requesting a snapshot.
+                Err(_) if self.members.get(&id).is_some_and(|m| m.bits_flipped) => continue,
+                Err(e) => return fail(format!("member {id}: {e}")),
             };
 
             let current = store.current();
             let compacted = store.compacted();
             let got = (current, compacted, hash);
-            let wanted = (model.revision(), expected.compact_revision, expected.hash);
-            if got != wanted {
-                return wrong(format!(
-                    "member {id} holds {got:?} (revision, compacted, hash), but the model {wanted:?}"
+            let expected_state = (model.revision(), expected.compact_revision, expected.hash);
+            if got != expected_state {
+                return fail(format!(
+                    "member {id} has {got:?} (revision, compacted, hash), but the model has {expected_state:?}"
                 ));
             }
 
-            let leases: Vec<i64> = running
+            let mut leases: Vec<i64> = running
                 .replica
                 .state_machine()
                 .lessor()
@@ -270,13 +275,12 @@ impl Simulation {
                 .iter()
                 .map(|l| l.0)
                 .collect();
-            let mut leases = leases;
             leases.sort_unstable();
 
             let known: Vec<i64> = model.leases().map(|(id, _)| id).collect();
             if leases != known {
-                return wrong(format!(
-                    "member {id} has leases {leases:?}, the model {known:?}"
+                return fail(format!(
+                    "member {id} has leases {leases:?}, but the model has {known:?}"
                 ));
             }
         }
@@ -285,7 +289,7 @@ impl Simulation {
     }
 }
 
-/// Hash over everything a store holds, as `HashKV` counts it.
+/// Computes the hash of the whole store, as `HashKV` does.
 fn hash(store: &MvccStore) -> Result<u32, BackendError> {
     let current = store.current();
     let compacted = store.compacted();

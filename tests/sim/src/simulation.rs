@@ -1,4 +1,4 @@
-//! Simulated world of one seed: members, network, clients and time, and the event loop.
+//! The event loop and the state of one run: members, network, clients and virtual time.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,50 +9,51 @@ use kvorum_proto::kvorumpb::PeerMessage;
 use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_tests::harness::generate::SeededRandom;
 
+use crate::check::log_oracle::LogOracle;
+use crate::check::{Checked, Violation, fail};
+use crate::client::watcher::Watcher;
 use crate::client::{Calls, Client, Outcome};
 use crate::config::SimConfig;
 use crate::fault::FaultEnd;
-use crate::log_oracle::{Checked, LogOracle, Violation, wrong};
+use crate::member::snapshot::Transfer;
 use crate::member::{Member, TICK_MS};
 use crate::net::SimNetwork;
 use crate::queue::Queue;
 use crate::report::RunStats;
 use crate::trace::Trace;
-use crate::transfer::Transfer;
-use crate::watcher::Watcher;
 
-/// A client's call.
+/// Index of a call in `Calls`.
 pub(crate) type CallId = usize;
 
 /// Event of the simulation.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// To one start of a member; after its end it is nothing.
+    /// Event for one incarnation of a member. It is discarded if that process has stopped.
     Member(u64, u64, MemberEvent),
-    /// A message reaches a member; the life is that of the receiver when it was sent.
+    /// A message reaches a member. `incarnation` is the receiver's incarnation at the time of sending.
     Arrives {
         from: u64,
         to: u64,
-        life: u64,
+        incarnation: u64,
         message: Box<PeerMessage>,
     },
-    /// A client may call again.
+    /// A client may send its next request.
     Client(usize),
     /// A call reaches a member.
     Request(CallId, u64, u64),
-    /// A call's answer, or the end of its connection, reaches the client.
+    /// A response, or the loss of the connection, reaches the client.
     Reply(CallId, Outcome),
-    /// A client waits no longer.
-    Patience(CallId),
-    /// A watching client looks.
+    /// A call times out.
+    Timeout(CallId),
+    /// A watching client polls its stream.
     Watch(usize),
     /// A fault is due.
     Fault,
     /// A fault ends.
-    Mend(FaultEnd),
+    EndFault(FaultEnd),
     /// A member is started.
     Start(u64),
-    /// A piece of a snapshot is on its way.
+    /// The next chunk of a snapshot arrives.
     Snapshot(u64),
 }
 
@@ -63,61 +64,61 @@ pub(crate) enum MemberEvent {
     Tick,
     /// Processes pending inputs.
     Turn,
-    /// The log's disk is done.
+    /// The pending log write completes.
     Written,
-    /// The store thread looks.
+    /// The store thread runs one pass.
     Store,
-    /// A snapshot takes the place of the state.
+    /// A received snapshot is installed.
     Install,
     /// Entries for a peer have been read from the log.
     LogRead,
-    /// A member that is none any more ends.
+    /// A removed member stops.
     Leave,
 }
 
-/// All of it.
+/// State of one run.
 #[derive(Debug)]
 pub(crate) struct Simulation {
-    pub(crate) plan: SimConfig,
-    pub(crate) dice: SeededRandom,
+    pub(crate) config: SimConfig,
+    pub(crate) rng: SeededRandom,
     pub(crate) queue: Queue<Event>,
     pub(crate) members: BTreeMap<u64, Member>,
     pub(crate) net: SimNetwork,
     pub(crate) clients: Vec<Client>,
     pub(crate) calls: Calls,
     pub(crate) watchers: Vec<Watcher>,
-    pub(crate) ledger: LogOracle,
+    pub(crate) oracle: LogOracle,
     /// Feature level after each entry at which a member has reported one.
     pub(crate) levels: BTreeMap<u64, FeatureLevel>,
-    pub(crate) story: Trace,
-    pub(crate) figures: RunStats,
+    pub(crate) trace: Trace,
+    pub(crate) stats: RunStats,
     pub(crate) transfers: BTreeMap<u64, Transfer>,
     pub(crate) next_transfer: u64,
     pub(crate) next_member: u64,
     pub(crate) next_boot: u64,
-    /// Faults have ended; everything has to come right.
+    /// The faults have ended, and the cluster must recover.
     pub(crate) healing: bool,
-    /// Clients have stopped to change anything.
+    /// Clients have stopped sending requests.
     pub(crate) quiet: bool,
-    /// Events of members that stand still.
+    /// Deferred events of paused members.
     pub(crate) held: BTreeMap<u64, Vec<Event>>,
 }
 
 impl Simulation {
-    pub(crate) fn new(plan: SimConfig, told: bool) -> Self {
-        let seed = plan.order.seed;
-        let mut world = Self {
-            dice: SeededRandom::new(seed),
+    pub(crate) fn new(config: SimConfig, print_trace: bool) -> Self {
+        let seed = config.params.seed;
+        let mut sim = Self {
+            rng: SeededRandom::new(seed),
             queue: Queue::new(),
             members: BTreeMap::new(),
-            net: SimNetwork::new(&plan),
+            net: SimNetwork::new(&config),
             clients: Vec::new(),
             calls: Calls::default(),
             watchers: Vec::new(),
-            ledger: LogOracle::default(),
+            oracle: LogOracle::default(),
             levels: BTreeMap::new(),
-            story: Trace::new(told),
-            figures: RunStats::default(),
+            trace: Trace::new(print_trace),
+            stats: RunStats::default(),
             transfers: BTreeMap::new(),
             next_transfer: 0,
             next_member: 1,
@@ -125,57 +126,57 @@ impl Simulation {
             healing: false,
             quiet: false,
             held: BTreeMap::new(),
-            plan,
+            config,
         };
-        world.ledger.first = 1;
-        world
+        sim.oracle.first = 1;
+        sim
     }
 
     pub(crate) fn now_us(&self) -> u64 {
         self.queue.now_us()
     }
 
-    pub(crate) fn tell<T: std::fmt::Display>(
+    pub(crate) fn trace_line<T: std::fmt::Display>(
         &mut self,
-        who: impl std::fmt::Display,
-        what: impl FnOnce() -> T,
+        source: impl std::fmt::Display,
+        message: impl FnOnce() -> T,
     ) {
         let now = self.queue.now_us();
-        self.story.line(now, who, what);
+        self.trace.line(now, source, message);
     }
 
-    /// Founds the cluster and wakes everybody.
-    pub(crate) fn begin(&mut self) -> Checked {
-        let voters: Vec<u64> = (1..=self.plan.members).collect();
+    /// Bootstraps the cluster and schedules the first events.
+    pub(crate) fn bootstrap(&mut self) -> Checked {
+        let voters: Vec<u64> = (1..=self.config.members).collect();
         for id in &voters {
-            let member = Member::new(*id, &self.plan, &mut self.dice);
-            if let Err(refusal) = member.found(&voters) {
-                return wrong(format!("member {id} cannot be founded: {refusal:?}"));
+            let member = Member::new(*id, &self.config, &mut self.rng);
+            if let Err(error) = member.bootstrap(&voters) {
+                return fail(format!("failed to bootstrap member {id}: {error:?}"));
             }
             self.members.insert(*id, member);
-            self.queue.after(self.dice.below(50_000), Event::Start(*id));
+            self.queue.after(self.rng.below(50_000), Event::Start(*id));
         }
 
-        self.next_member = self.plan.members + 1;
-        for client in 0..self.plan.clients {
+        self.next_member = self.config.members + 1;
+        for client in 0..self.config.clients {
             self.clients.push(Client::new(client));
             self.queue
-                .after(1_000_000 + self.dice.below(100_000), Event::Client(client));
+                .after(1_000_000 + self.rng.below(100_000), Event::Client(client));
         }
 
-        for watcher in 0..self.plan.watchers {
+        for watcher in 0..self.config.watchers {
             self.watchers.push(Watcher::new());
             self.queue
-                .after(500_000 + self.dice.below(2_000_000), Event::Watch(watcher));
+                .after(500_000 + self.rng.below(2_000_000), Event::Watch(watcher));
         }
 
-        if !self.plan.faults.is_empty() {
+        if !self.config.faults.is_empty() {
             self.queue.after(1_500_000, Event::Fault);
         }
         Ok(())
     }
 
-    /// Lets things happen until the condition holds or the time has come. True if it held.
+    /// Processes events until `done` holds or `end_us` is reached. Returns whether `done` holds.
     pub(crate) fn run_until(
         &mut self,
         end_us: u64,
@@ -184,15 +185,15 @@ impl Simulation {
         let mut steps = 0u64;
         while self.now_us() < end_us {
             steps += 1;
-            // Looking is dearer than one event.
+            // Evaluating the condition costs more than processing an event.
             if steps.is_multiple_of(16) && done(self) {
                 return Ok(true);
             }
             let Some(event) = self.queue.next() else {
-                return wrong("nothing happens any more");
+                return fail("the event queue is empty");
             };
 
-            self.figures.events += 1;
+            self.stats.events += 1;
             self.step(event)?;
         }
 
@@ -200,31 +201,30 @@ impl Simulation {
     }
 
     fn step(&mut self, event: Event) -> Checked {
-        let event = match self.hold_back(event) {
-            Some(event) => event,
-            None => return Ok(()),
+        let Some(event) = self.defer_if_paused(event) else {
+            return Ok(());
         };
-        let member = concerned(&event);
+        let member = target_member(&event);
 
-        // A member with rotten files may panic inside redb: that is the end of its process, and no more.
-        match catch_unwind(AssertUnwindSafe(|| self.happen(event))) {
+        // redb may panic on corrupt files. That ends only the affected member's process.
+        match catch_unwind(AssertUnwindSafe(|| self.dispatch(event))) {
             Ok(result) => result,
             Err(panic) => {
                 let text = crate::panics::text(&*panic);
-                match member.filter(|id| self.members.get(id).is_some_and(|m| m.rotten)) {
-                    Some(id) => self.damaged(id, &text),
-                    None => wrong(format!("panic: {text}")),
+                match member.filter(|id| self.members.get(id).is_some_and(|m| m.bits_flipped)) {
+                    Some(id) => self.retire_corrupt(id, &text),
+                    None => fail(format!("panic: {text}")),
                 }
             }
         }
     }
 
-    /// A member that stands still takes nothing; it will find all of it when it goes on.
-    fn hold_back(&mut self, event: Event) -> Option<Event> {
-        let Some(id) = concerned(&event) else {
+    /// Defers the event if its member is paused. Otherwise returns it.
+    fn defer_if_paused(&mut self, event: Event) -> Option<Event> {
+        let Some(id) = target_member(&event) else {
             return Some(event);
         };
-        // The disk works on while the process stands still, and a start is one.
+        // A start is never deferred, because it creates a new process.
         if self.members.get(&id).is_some_and(|m| m.paused) && !matches!(event, Event::Start(_)) {
             self.held.entry(id).or_default().push(event);
             return None;
@@ -232,69 +232,76 @@ impl Simulation {
         Some(event)
     }
 
-    fn happen(&mut self, event: Event) -> Checked {
-        self.trace(&event);
+    fn dispatch(&mut self, event: Event) -> Checked {
+        self.hash_event(&event);
         match event {
-            Event::Member(id, life, happening) => {
+            Event::Member(id, incarnation, member_event) => {
                 if self
                     .members
                     .get(&id)
-                    .is_some_and(|m| m.life == life && m.running.is_some())
+                    .is_some_and(|m| m.incarnation == incarnation && m.running.is_some())
                 {
-                    self.member_event(id, happening)?;
+                    self.member_event(id, member_event)?;
                 }
                 Ok(())
             }
             Event::Arrives {
                 from,
                 to,
-                life,
+                incarnation,
                 message,
-            } => self.arrives(from, to, life, *message),
-            Event::Client(client) => self.client_calls(client),
-            Event::Request(call, member, life) => self.request(call, member, life),
-            Event::Reply(call, outcome) => self.replied(call, outcome),
-            Event::Patience(call) => self.out_of_patience(call),
+            } => self.deliver_message(from, to, incarnation, *message),
+            Event::Client(client) => self.send_next_request(client),
+            Event::Request(call, member, incarnation) => self.request(call, member, incarnation),
+            Event::Reply(call, outcome) => self.on_reply(call, outcome),
+            Event::Timeout(call) => self.on_timeout(call),
             Event::Watch(watcher) => self.watch(watcher),
-            Event::Fault => self.fault(),
-            Event::Mend(mending) => self.mend(mending),
+            Event::Fault => self.inject_fault(),
+            Event::EndFault(end) => self.end_fault(end),
             Event::Start(id) => self.start(id),
-            Event::Snapshot(transfer) => self.transfer_goes_on(transfer),
+            Event::Snapshot(transfer) => self.continue_transfer(transfer),
         }
     }
 
-    fn trace(&mut self, event: &Event) {
+    fn hash_event(&mut self, event: &Event) {
         let now = self.queue.now_us();
         let words = match event {
-            Event::Member(id, life, happening) => [1, *id, *life, *happening as u64],
-            Event::Arrives { from, to, life, .. } => [2, *from, *to, *life],
+            Event::Member(id, incarnation, member_event) => {
+                [1, *id, *incarnation, *member_event as u64]
+            }
+            Event::Arrives {
+                from,
+                to,
+                incarnation,
+                ..
+            } => [2, *from, *to, *incarnation],
             Event::Client(client) => [3, *client as u64, 0, 0],
-            Event::Request(call, member, life) => [4, *call as u64, *member, *life],
+            Event::Request(call, member, incarnation) => [4, *call as u64, *member, *incarnation],
             Event::Reply(call, outcome) => [5, *call as u64, outcome.word(), 0],
-            Event::Patience(call) => [6, *call as u64, 0, 0],
+            Event::Timeout(call) => [6, *call as u64, 0, 0],
             Event::Watch(watcher) => [7, *watcher as u64, 0, 0],
             Event::Fault => [8, 0, 0, 0],
-            Event::Mend(_) => [9, 0, 0, 0],
+            Event::EndFault(_) => [9, 0, 0, 0],
             Event::Start(id) => [10, *id, 0, 0],
             Event::Snapshot(transfer) => [11, *transfer, 0, 0],
         };
-        self.story.mix(&[now]);
-        self.story.mix(&words);
+        self.trace.mix(&[now]);
+        self.trace.mix(&words);
     }
 
     /// Schedules an event of a running member.
-    pub(crate) fn later(&mut self, id: u64, us: u64, happening: MemberEvent) {
+    pub(crate) fn schedule(&mut self, id: u64, us: u64, member_event: MemberEvent) {
         if let Some(member) = self.members.get(&id) {
             self.queue
-                .after(us, Event::Member(id, member.life, happening));
+                .after(us, Event::Member(id, member.incarnation, member_event));
         }
     }
 
-    /// The next tick, by the member's own clock.
+    /// Schedules the next tick according to the member's own clock.
     pub(crate) fn next_tick(&mut self, id: u64) {
         if let Some(member) = self.members.get(&id) {
-            let us = member.clock.world_span(TICK_MS * 1000);
-            self.later(id, us, MemberEvent::Tick);
+            let us = member.clock.to_sim_duration(TICK_MS * 1000);
+            self.schedule(id, us, MemberEvent::Tick);
         }
     }
 
@@ -303,18 +310,18 @@ impl Simulation {
         &mut self,
         from: u64,
         to: u64,
-        lane: PeerChannel,
+        channel: PeerChannel,
         message: PeerMessage,
     ) -> Checked {
         use crate::net::DeliveryOutcome;
 
-        let Some(life) = self.members.get(&to).map(|m| m.life) else {
+        let Some(incarnation) = self.members.get(&to).map(|m| m.incarnation) else {
             return Ok(());
         };
 
-        self.figures.messages += 1;
+        self.stats.messages += 1;
         if let Some(Body::Raft(raft)) = &message.body {
-            self.ledger.known(
+            self.oracle.known(
                 from,
                 raft.entries
                     .iter()
@@ -323,7 +330,7 @@ impl Simulation {
             )?;
         }
 
-        match self.net.send(self.queue.now_us(), from, to, lane) {
+        match self.net.send(self.queue.now_us(), from, to, channel) {
             DeliveryOutcome::Arrives(times) => {
                 for at in times {
                     let message = Box::new(message.clone());
@@ -332,14 +339,14 @@ impl Simulation {
                         Event::Arrives {
                             from,
                             to,
-                            life,
+                            incarnation,
                             message,
                         },
                     );
                 }
             }
             DeliveryOutcome::Lost(noticed) => {
-                self.figures.lost += 1;
+                self.stats.lost += 1;
                 if noticed {
                     self.unreachable(from, to);
                 }
@@ -349,7 +356,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Members that run.
+    /// Returns the members that are running and not paused.
     pub(crate) fn up(&self) -> Vec<u64> {
         let up = self
             .members
@@ -358,7 +365,7 @@ impl Simulation {
         up.map(|m| m.id).collect()
     }
 
-    /// The member that leads the highest term, as it believes.
+    /// Returns the member that considers itself leader in the highest term.
     pub(crate) fn leader(&self) -> Option<u64> {
         let leads = |m: &&Member| {
             m.running
@@ -375,7 +382,7 @@ impl Simulation {
     }
 }
 
-fn concerned(event: &Event) -> Option<u64> {
+fn target_member(event: &Event) -> Option<u64> {
     match event {
         Event::Member(id, ..) | Event::Request(_, id, _) | Event::Start(id) => Some(*id),
         Event::Arrives { to, .. } => Some(*to),

@@ -2,23 +2,22 @@
 
 use std::fmt::Display;
 
-/// The story of a run.
 #[derive(Debug)]
 pub(crate) struct Trace {
-    told: bool,
+    enabled: bool,
     hash: u64,
 }
 
 impl Trace {
-    /// `told` prints every line as it happens.
-    pub(crate) fn new(told: bool) -> Self {
+    /// With `enabled`, every line is printed. The hash is computed either way.
+    pub(crate) fn new(enabled: bool) -> Self {
         Self {
-            told,
+            enabled,
             hash: 0xcbf2_9ce4_8422_2325,
         }
     }
 
-    /// Adds numbers to the hash. (FNV-1a, a word at a time)
+    /// Mixes numbers into the hash, using FNV-1a on whole words.
     pub(crate) fn mix(&mut self, words: &[u64]) {
         for word in words {
             self.hash = (self.hash ^ word)
@@ -31,28 +30,31 @@ impl Trace {
         self.hash
     }
 
-    /// A line; the closure runs only if somebody reads it.
+    /// Prints a line. `message` is evaluated only if printing is enabled.
     pub(crate) fn line<T: Display>(
         &mut self,
         now_us: u64,
-        who: impl Display,
-        what: impl FnOnce() -> T,
+        source: impl Display,
+        message: impl FnOnce() -> T,
     ) {
-        if !self.told {
+        if !self.enabled {
             return;
         }
 
         let line = format!(
-            "{:>10}.{:03} ms  {who:<10} {}",
+            "{:>10}.{:03} ms  {source:<10} {}",
             now_us / 1000,
             now_us % 1000,
-            what()
+            message()
         );
         print(&line);
     }
 }
 
-#[expect(clippy::print_stdout, reason = "the story is what this was asked for")]
+#[expect(
+    clippy::print_stdout,
+    reason = "the trace was requested on the command line"
+)]
 fn print(line: &str) {
     println!("{line}");
 }

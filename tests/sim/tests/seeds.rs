@@ -1,4 +1,4 @@
-//! Tests of the simulator itself: equal seeds must give equal runs, and the built-in bugs must be found.
+//! Tests of the simulator itself: equal seeds must give equal runs, and the mutants must be detected.
 //!
 //! `KVORUM_TEST_SIM_SEEDS` multiplies the number of seeds of each test.
 
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use kvorum_sim::{Mutant, Profile, SimRequest, SimResult, run};
 
-fn order(seed: u64, ops: u64, profile: Profile) -> SimRequest {
+fn params(seed: u64, ops: u64, profile: Profile) -> SimRequest {
     SimRequest {
         seed,
         ops,
@@ -15,21 +15,21 @@ fn order(seed: u64, ops: u64, profile: Profile) -> SimRequest {
     }
 }
 
-/// Seeds of a test, more where the environment asks for more.
-fn times(seeds: u64) -> u64 {
+/// Scales the number of seeds by `KVORUM_TEST_SIM_SEEDS`.
+fn scaled(seeds: u64) -> u64 {
     let text = std::env::var("KVORUM_TEST_SIM_SEEDS").unwrap_or_default();
     seeds * text.parse::<u64>().unwrap_or(1).max(1)
 }
 
 #[test]
-fn the_same_seed_gives_the_same_run() {
+fn same_seed_gives_same_run() {
     for (_, profile) in Profile::ALL {
-        for seed in 1..=times(4) {
-            let once = run(order(seed, 600, profile), false);
-            let again = run(order(seed, 600, profile), false);
+        for seed in 1..=scaled(4) {
+            let first = run(params(seed, 600, profile), false);
+            let second = run(params(seed, 600, profile), false);
             assert_eq!(
-                (once.hash, once.violation),
-                (again.hash, again.violation),
+                (first.hash, first.violation),
+                (second.hash, second.violation),
                 "{} seed {seed}",
                 profile.name()
             );
@@ -38,21 +38,21 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 #[test]
-fn other_seeds_give_other_runs() {
-    let first = run(order(1, 300, Profile::Swarm), false);
-    let second = run(order(2, 300, Profile::Swarm), false);
+fn different_seeds_give_different_runs() {
+    let first = run(params(1, 300, Profile::Swarm), false);
+    let second = run(params(2, 300, Profile::Swarm), false);
     assert_ne!(first.hash, second.hash);
 }
 
 #[test]
-fn without_a_bug_nothing_is_found() {
+fn no_violations_without_mutant() {
     for (_, profile) in Profile::ALL {
-        // What duplicates may do to raft 0.7 is why the transport never makes any.
+        // raft 0.7 is not safe under duplicated messages, which is why the transport never duplicates any.
         if profile == Profile::Duplicates {
             continue;
         }
-        for seed in 1..=times(5) {
-            let SimResult { violation, .. } = run(order(seed, 1_000, profile), false);
+        for seed in 1..=scaled(5) {
+            let SimResult { violation, .. } = run(params(seed, 1_000, profile), false);
             assert_eq!(violation, None, "{} seed {seed}", profile.name());
         }
     }
@@ -61,20 +61,20 @@ fn without_a_bug_nothing_is_found() {
 /// Runs the binary, because it survives a seed in which redb panics twice.
 #[test]
 #[ignore = "slow tier"]
-fn long_runs_with_every_fault_have_no_violation() {
+fn long_runs_have_no_violations() {
     let mut simulator = Command::new(env!("CARGO_BIN_EXE_kvorum-sim"));
-    simulator.args(["--ops", "10000", "--seeds", &times(100).to_string()]);
+    simulator.args(["--ops", "10000", "--seeds", &scaled(100).to_string()]);
     assert!(simulator.status().expect("the simulator starts").success());
 }
 
-/// Plays seeds until the bug is found; says how many it took.
-fn found(mutant: Mutant, profile: Profile, ops: u64, seeds: u64) {
+/// Runs seeds until the mutant is detected, and prints the seed that detected it.
+fn assert_detected(mutant: Mutant, profile: Profile, ops: u64, seeds: u64) {
     for seed in 1..=seeds {
-        let order = SimRequest {
+        let params = SimRequest {
             mutant: Some(mutant),
-            ..order(seed, ops, profile)
+            ..params(seed, ops, profile)
         };
-        if let Some(violation) = run(order, false).violation {
+        if let Some(violation) = run(params, false).violation {
             let text: String = violation.to_string().chars().take(200).collect();
             eprintln!("{} found by seed {seed}: {text}", mutant.name());
             return;
@@ -84,48 +84,48 @@ fn found(mutant: Mutant, profile: Profile, ops: u64, seeds: u64) {
 }
 
 #[test]
-fn a_reply_before_the_sync_is_found() {
-    found(Mutant::ReplyBeforeSync, Profile::Disks, 2_000, 20);
+fn detects_reply_before_sync() {
+    assert_detected(Mutant::ReplyBeforeSync, Profile::Disks, 2_000, 20);
 }
 
 #[test]
-fn a_local_read_is_found() {
-    found(Mutant::LocalRead, Profile::Partitions, 2_000, 10);
+fn detects_local_read() {
+    assert_detected(Mutant::LocalRead, Profile::Partitions, 2_000, 10);
 }
 
 #[test]
-fn a_duplicated_proposal_is_found() {
-    found(Mutant::DuplicatedProposal, Profile::Partitions, 2_000, 10);
+fn detects_duplicated_proposal() {
+    assert_detected(Mutant::DuplicatedProposal, Profile::Partitions, 2_000, 10);
 }
 
 /// Shows if a paused leader gets a read request after another member has become the leader, but before it learns of
 /// that.
 #[test]
-fn a_reused_read_context_is_found() {
-    found(Mutant::ReusedReadContext, Profile::Pauses, 2_000, 40);
+fn detects_reused_read_context() {
+    assert_detected(Mutant::ReusedReadContext, Profile::Pauses, 2_000, 40);
 }
 
 #[test]
-fn a_lost_hard_state_is_found() {
-    found(Mutant::LostHardState, Profile::Disks, 2_000, 20);
+fn detects_lost_hard_state() {
+    assert_detected(Mutant::LostHardState, Profile::Disks, 2_000, 20);
 }
 
 #[test]
-fn an_event_after_progress_is_found() {
-    found(Mutant::EventAfterProgress, Profile::Calm, 2_000, 20);
+fn detects_event_after_progress() {
+    assert_detected(Mutant::EventAfterProgress, Profile::Calm, 2_000, 20);
 }
 
 #[test]
-fn an_unconfirmed_renewal_is_found() {
-    found(Mutant::UnconfirmedRenewal, Profile::Leases, 2_000, 200);
+fn detects_unconfirmed_renewal() {
+    assert_detected(Mutant::UnconfirmedRenewal, Profile::Leases, 2_000, 200);
 }
 
 #[test]
-fn a_stale_checkpoint_is_found() {
-    found(Mutant::StaleCheckpoint, Profile::Leases, 2_000, 200);
+fn detects_stale_checkpoint() {
+    assert_detected(Mutant::StaleCheckpoint, Profile::Leases, 2_000, 200);
 }
 
 #[test]
-fn a_skipped_unknown_command_is_found() {
-    found(Mutant::SkippedUnknownCommand, Profile::Upgrades, 2_000, 200);
+fn detects_skipped_unknown_command() {
+    assert_detected(Mutant::SkippedUnknownCommand, Profile::Upgrades, 2_000, 200);
 }

@@ -1,8 +1,8 @@
 //! Model of permissions: it checks every key of a small universe separately and processes a request with a work list.
 //! Nothing is merged, sorted or shared with the code under test.
 //!
-//! The universe contains every key at which an interval of the tests begins or ends, and the key right after each.
-//! Between two neighbors no interval begins or ends, so a result for all these keys holds for all possible keys.
+//! The universe contains every key at which an interval of the tests starts or ends, and the key right after each.
+//! Between two neighbors no interval starts or ends, so a result for all these keys holds for all possible keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,23 +15,22 @@ pub(super) const ENDS: [&[u8]; 10] = [
     b"\0", b"a", b"a\0", b"aa", b"ab", b"b", b"b\0", b"ba", b"c", b"\xff",
 ];
 
-/// A set of keys of the universe, a bit each.
+/// Bit set over the keys of the universe.
 type Keys = u64;
 
 /// Kind of client, by its permissions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum CallerKind {
-    /// A client without a name.
-    Nobody,
-    /// A name that is no user.
-    Stranger,
-    /// The user, known by tables that are old by now.
+    /// An unauthenticated client.
+    Anonymous,
+    /// A user name that does not exist.
+    UnknownUser,
+    /// The user, authenticated at an outdated auth revision.
     Stale,
-    /// The user.
+    /// The user, authenticated at the current auth revision.
     User,
 }
 
-/// One request, of any kind.
 #[derive(Clone, Debug)]
 pub(super) enum Request {
     Range(pb::RangeRequest),
@@ -43,19 +42,19 @@ pub(super) enum Request {
     LeaseRevoke(i64),
     LeaseKeepAlive(i64),
     LeaseKeys(i64),
-    LeaseTime,
+    LeaseTimeToLive,
     Leases,
-    /// Compaction, members, users, roles, maintenance.
-    ForRoot,
-    /// Alarms that are looked at, status, the list of members.
-    ForSomebody,
+    /// Compaction, and management of members, users, roles and maintenance.
+    RootOnly,
+    /// Listing alarms or members, and status.
+    AnyUser,
 }
 
 /// State of the model.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
     universe: Vec<Vec<u8>>,
-    /// Permissions of the user, one by one: kind, key, end.
+    /// The user's permissions as type, key and range end.
     permissions: Vec<(Type, Vec<u8>, Vec<u8>)>,
     pub(super) is_root: bool,
     /// Keys by lease.
@@ -72,7 +71,7 @@ impl Model {
             universe.insert([end, b"\0"].concat());
         }
 
-        // Beyond everything that has an end.
+        // Greater than every range end.
         universe.insert(b"\xff\xff\xff".to_vec());
         Self {
             universe: universe.into_iter().collect(),
@@ -84,10 +83,10 @@ impl Model {
         self.permissions.push((kind, key.to_vec(), end.to_vec()));
     }
 
-    /// To be called when all is permitted.
-    pub(super) fn settle(&mut self) {
+    /// Computes the readable and writable keys. Call it after the last `permit`.
+    pub(super) fn finalize(&mut self) {
         for (kind, key, end) in &self.permissions {
-            let keys = self.named(key, end);
+            let keys = self.keys_in(key, end);
             if *kind != Type::Write {
                 self.readable |= keys;
             }
@@ -97,7 +96,7 @@ impl Model {
         }
     }
 
-    fn is_named(candidate: &[u8], key: &[u8], end: &[u8]) -> bool {
+    fn in_interval(candidate: &[u8], key: &[u8], end: &[u8]) -> bool {
         if end.is_empty() {
             candidate == key
         } else if end == b"\0" {
@@ -107,63 +106,67 @@ impl Model {
         }
     }
 
-    /// The keys of the universe that a request names.
-    fn named(&self, key: &[u8], end: &[u8]) -> Keys {
+    /// Returns the keys of the universe within an interval.
+    fn keys_in(&self, key: &[u8], end: &[u8]) -> Keys {
         let mut keys = 0;
-        for (at, candidate) in self.universe.iter().enumerate() {
-            if Self::is_named(candidate, key, end) {
-                keys |= 1 << at;
+        for (index, candidate) in self.universe.iter().enumerate() {
+            if Self::in_interval(candidate, key, end) {
+                keys |= 1 << index;
             }
         }
         keys
     }
 
     /// Returns the keys of an interval, or the first key if the interval is empty.
-    fn asked(&self, key: &[u8], end: &[u8]) -> Keys {
-        match self.named(key, end) {
-            0 => self.named(key, b""),
+    fn requested_keys(&self, key: &[u8], end: &[u8]) -> Keys {
+        match self.keys_in(key, end) {
+            0 => self.keys_in(key, b""),
             keys => keys,
         }
     }
 
-    fn reads(&self, key: &[u8], end: &[u8]) -> bool {
-        self.asked(key, end) & !self.readable == 0
+    fn can_read(&self, key: &[u8], end: &[u8]) -> bool {
+        self.requested_keys(key, end) & !self.readable == 0
     }
 
-    fn writes(&self, key: &[u8], end: &[u8]) -> bool {
-        self.asked(key, end) & !self.writable == 0
+    fn can_write(&self, key: &[u8], end: &[u8]) -> bool {
+        self.requested_keys(key, end) & !self.writable == 0
     }
 
-    fn puts(&self, r: &pb::PutRequest) -> bool {
-        let tied = self.leases.get(&r.lease).into_iter().flatten();
-        self.writes(&r.key, b"")
-            && (!r.prev_kv || self.reads(&r.key, b""))
-            && tied.into_iter().all(|key| self.writes(key, b""))
+    fn allows_put(&self, r: &pb::PutRequest) -> bool {
+        let attached = self.leases.get(&r.lease).into_iter().flatten();
+        self.can_write(&r.key, b"")
+            && (!r.prev_kv || self.can_read(&r.key, b""))
+            && attached.into_iter().all(|key| self.can_write(key, b""))
     }
 
-    fn deletes(&self, r: &pb::DeleteRangeRequest) -> bool {
-        self.writes(&r.key, &r.range_end) && (!r.prev_kv || self.reads(&r.key, &r.range_end))
+    fn allows_delete(&self, r: &pb::DeleteRangeRequest) -> bool {
+        self.can_write(&r.key, &r.range_end) && (!r.prev_kv || self.can_read(&r.key, &r.range_end))
     }
 
-    fn transacts(&self, r: &pb::TxnRequest) -> bool {
-        let mut left = vec![r];
-        while let Some(txn) = left.pop() {
-            if !txn.compare.iter().all(|c| self.reads(&c.key, &c.range_end)) {
+    fn allows_txn(&self, r: &pb::TxnRequest) -> bool {
+        let mut pending = vec![r];
+        while let Some(txn) = pending.pop() {
+            if !txn
+                .compare
+                .iter()
+                .all(|c| self.can_read(&c.key, &c.range_end))
+            {
                 return false;
             }
             for branch in [&txn.failure, &txn.success] {
                 for operation in branch {
-                    let fine = match &operation.request {
-                        Some(Operation::RequestRange(r)) => self.reads(&r.key, &r.range_end),
-                        Some(Operation::RequestPut(r)) => self.puts(r),
-                        Some(Operation::RequestDeleteRange(r)) => self.deletes(r),
+                    let allowed = match &operation.request {
+                        Some(Operation::RequestRange(r)) => self.can_read(&r.key, &r.range_end),
+                        Some(Operation::RequestPut(r)) => self.allows_put(r),
+                        Some(Operation::RequestDeleteRange(r)) => self.allows_delete(r),
                         Some(Operation::RequestTxn(inner)) => {
-                            left.push(inner);
+                            pending.push(inner);
                             true
                         }
                         None => true,
                     };
-                    if !fine {
+                    if !allowed {
                         return false;
                     }
                 }
@@ -173,12 +176,12 @@ impl Model {
         true
     }
 
-    fn ties(&self, lease: i64, all: impl Fn(&[u8]) -> bool) -> bool {
+    fn all_lease_keys(&self, lease: i64, all: impl Fn(&[u8]) -> bool) -> bool {
         let keys = self.leases.get(&lease).into_iter().flatten();
         keys.into_iter().all(|key| all(key))
     }
 
-    /// True if the request names keys, by itself or through a lease.
+    /// Returns `true` if the request involves keys, directly or through a lease.
     fn has_keys(&self, request: &Request) -> bool {
         match request {
             Request::Range(_) | Request::Put(_) | Request::Delete(_) | Request::Watch(_) => true,
@@ -187,53 +190,54 @@ impl Model {
                 self.leases.get(id).is_some_and(|keys| !keys.is_empty())
             }
             Request::Leases => self.leases.values().any(|keys| !keys.is_empty()),
-            Request::LeaseGrant | Request::LeaseTime | Request::ForRoot | Request::ForSomebody => {
-                false
-            }
+            Request::LeaseGrant
+            | Request::LeaseTimeToLive
+            | Request::RootOnly
+            | Request::AnyUser => false,
         }
     }
 
-    /// True if the answer may be more than a refusal.
-    pub(super) fn allows(&self, asks: &CallerKind, request: &Request) -> bool {
-        match asks {
-            CallerKind::Nobody => return false,
-            CallerKind::Stranger
-                if matches!(request, Request::ForRoot) || self.has_keys(request) =>
+    /// Returns `true` if the request must be authorized.
+    pub(super) fn allows(&self, caller: &CallerKind, request: &Request) -> bool {
+        match caller {
+            CallerKind::Anonymous => return false,
+            CallerKind::UnknownUser
+                if matches!(request, Request::RootOnly) || self.has_keys(request) =>
             {
                 return false;
             }
-            // Leases are let go by whoever is root now.
+            // Lease requests are allowed for a user who is currently root, even with an outdated revision.
             CallerKind::Stale
-                if self.has_keys(request) && !(self.is_root && is_of_lease(request)) =>
+                if self.has_keys(request) && !(self.is_root && is_lease_request(request)) =>
             {
                 return false;
             }
-            CallerKind::Stranger => return true,
+            CallerKind::UnknownUser => return true,
             CallerKind::Stale | CallerKind::User if self.is_root => return true,
             CallerKind::Stale | CallerKind::User => {}
         }
         match request {
-            Request::Range(r) => self.reads(&r.key, &r.range_end),
-            Request::Put(r) => self.puts(r),
-            Request::Delete(r) => self.deletes(r),
-            Request::Txn(r) => self.transacts(r),
-            Request::Watch(r) if r.key.is_empty() => self.reads(b"\0", &r.range_end),
-            Request::Watch(r) => self.reads(&r.key, &r.range_end),
+            Request::Range(r) => self.can_read(&r.key, &r.range_end),
+            Request::Put(r) => self.allows_put(r),
+            Request::Delete(r) => self.allows_delete(r),
+            Request::Txn(r) => self.allows_txn(r),
+            Request::Watch(r) if r.key.is_empty() => self.can_read(b"\0", &r.range_end),
+            Request::Watch(r) => self.can_read(&r.key, &r.range_end),
             Request::LeaseRevoke(id) | Request::LeaseKeepAlive(id) => {
-                self.ties(*id, |key| self.writes(key, b""))
+                self.all_lease_keys(*id, |key| self.can_write(key, b""))
             }
-            Request::LeaseKeys(id) => self.ties(*id, |key| self.reads(key, b"")),
+            Request::LeaseKeys(id) => self.all_lease_keys(*id, |key| self.can_read(key, b"")),
             Request::Leases => {
                 let mut all = self.leases.values().flatten();
-                all.all(|key| self.reads(key, b""))
+                all.all(|key| self.can_read(key, b""))
             }
-            Request::ForRoot => false,
-            Request::LeaseGrant | Request::LeaseTime | Request::ForSomebody => true,
+            Request::RootOnly => false,
+            Request::LeaseGrant | Request::LeaseTimeToLive | Request::AnyUser => true,
         }
     }
 }
 
-fn is_of_lease(request: &Request) -> bool {
+fn is_lease_request(request: &Request) -> bool {
     matches!(
         request,
         Request::LeaseRevoke(_)

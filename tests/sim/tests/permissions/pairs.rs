@@ -17,22 +17,22 @@ use pb::request_op::Request as Operation;
 use super::model::{CallerKind, ENDS, Model, Request};
 
 const PAIRS: u64 = 1_000_000;
-const REQUESTS_PER_WORLD: u64 = 10;
+const REQUESTS_PER_FIXTURE: u64 = 10;
 const USER: &str = "u";
 const LEASES: [i64; 3] = [1, 2, 3];
-/// Leases that a request may name; the last is none.
+/// Lease IDs used in requests. The last one does not exist.
 const NAMED_LEASES: [i64; 4] = [1, 2, 3, 9];
 
-/// Numbers that follow from a seed. (splitmix64)
-struct Dice(u64);
+/// SplitMix64 random number generator.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self, sides: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((z ^ (z >> 31)) % sides as u64).expect("it is below a usize")
+        usize::try_from((z ^ (z >> 31)) % sides as u64).expect("the result is less than `sides`")
     }
 
     fn one_of<'a, T>(&mut self, all: &'a [T]) -> &'a T {
@@ -47,7 +47,7 @@ impl Dice {
         ENDS[self.roll(ENDS.len())]
     }
 
-    /// One key, an open end, or something between, which may be nothing.
+    /// Returns a single key, an open-ended range, or a bounded range that may be empty.
     fn interval(&mut self) -> (Bytes, Bytes) {
         let key = self.end();
         let end: &[u8] = match self.roll(10) {
@@ -59,14 +59,14 @@ impl Dice {
     }
 }
 
-/// Roles, a user, leases.
-struct World {
+/// Random roles and leases, in both the code under test and the model.
+struct Fixture {
     auth: Arc<AuthStore>,
     lessor: Lessor,
     model: Model,
 }
 
-/// Carries a change out; false if it is refused.
+/// Applies an auth operation. Returns `false` if it is rejected.
 fn change(auth: &mut Arc<AuthStore>, op: auth_op::Op) -> bool {
     let op = kvorumpb::AuthOp { op: Some(op) };
     AuthStore::apply(auth, &op, 1, &mut Vec::new()).is_ok()
@@ -90,13 +90,13 @@ fn grant_role(auth: &mut Arc<AuthStore>, user: &str, role: &str) {
 
 type Granted = (Type, Bytes, Bytes);
 
-/// A new role and what it grants.
-fn add_role(auth: &mut Arc<AuthStore>, dice: &mut Dice, name: &str) -> Vec<Granted> {
+/// Adds a role with random permissions and returns them.
+fn add_role(auth: &mut Arc<AuthStore>, rng: &mut Rng, name: &str) -> Vec<Granted> {
     assert!(change(auth, auth_op::Op::RoleAdd(name.into())));
     let mut granted: Vec<Granted> = Vec::new();
-    for _ in 0..dice.roll(5) {
-        let kind = *dice.one_of(&[Type::Read, Type::Write, Type::Readwrite]);
-        let (key, range_end) = dice.interval();
+    for _ in 0..rng.roll(5) {
+        let kind = *rng.one_of(&[Type::Read, Type::Write, Type::Readwrite]);
+        let (key, range_end) = rng.interval();
         let grant = kvorumpb::RoleGrant {
             role: name.into(),
             permission: Some(Permission {
@@ -106,7 +106,7 @@ fn add_role(auth: &mut Arc<AuthStore>, dice: &mut Dice, name: &str) -> Vec<Grant
             }),
         };
         if change(auth, auth_op::Op::RoleGrantPermission(grant)) {
-            // The newest on an interval counts.
+            // The latest grant on an interval replaces earlier ones.
             granted.retain(|(_, k, e)| (k, e) != (&key, &range_end));
             granted.push((kind, key, range_end));
         }
@@ -115,7 +115,7 @@ fn add_role(auth: &mut Arc<AuthStore>, dice: &mut Dice, name: &str) -> Vec<Grant
     granted
 }
 
-fn world(dice: &mut Dice) -> World {
+fn fixture(rng: &mut Rng) -> Fixture {
     let mut model = Model::new();
     let mut auth = Arc::default();
     add_user(&mut auth, "root");
@@ -123,20 +123,20 @@ fn world(dice: &mut Dice) -> World {
     add_user(&mut auth, USER);
 
     for name in ["r", "s", "t"] {
-        let granted = add_role(&mut auth, dice, name);
-        if dice.chance(70) {
+        let granted = add_role(&mut auth, rng, name);
+        if rng.chance(70) {
             grant_role(&mut auth, USER, name);
             let all = granted.iter();
             all.for_each(|(kind, key, end)| model.permit(*kind, key, end));
         }
     }
 
-    if dice.chance(3) {
+    if rng.chance(3) {
         grant_role(&mut auth, USER, "root");
         model.is_root = true;
     }
 
-    model.settle();
+    model.finalize();
     assert!(change(
         &mut auth,
         auth_op::Op::Enable(kvorumpb::AuthEnable {})
@@ -144,26 +144,26 @@ fn world(dice: &mut Dice) -> World {
 
     let mut lessor = Lessor::new(1);
     for id in LEASES {
-        lessor.grant(LeaseId(id), 100, 0).expect("it is new");
+        lessor.grant(LeaseId(id), 100, 0).expect("the ID is unused");
         let keys = model.leases.entry(id).or_default();
-        for _ in 0..dice.roll(4) {
-            let key = dice.end();
+        for _ in 0..rng.roll(4) {
+            let key = rng.end();
             lessor.attach(LeaseId(id), key);
             keys.insert(key.to_vec());
         }
     }
 
-    World {
+    Fixture {
         auth,
         lessor,
         model,
     }
 }
 
-fn put(dice: &mut Dice) -> pb::PutRequest {
-    let (key, _) = dice.interval();
-    let lease = if dice.chance(35) {
-        *dice.one_of(&NAMED_LEASES)
+fn put(rng: &mut Rng) -> pb::PutRequest {
+    let (key, _) = rng.interval();
+    let lease = if rng.chance(35) {
+        *rng.one_of(&NAMED_LEASES)
     } else {
         0
     };
@@ -171,22 +171,22 @@ fn put(dice: &mut Dice) -> pb::PutRequest {
     pb::PutRequest {
         key,
         lease,
-        prev_kv: dice.chance(30),
+        prev_kv: rng.chance(30),
         ..Default::default()
     }
 }
 
-fn delete(dice: &mut Dice) -> pb::DeleteRangeRequest {
-    let (key, range_end) = dice.interval();
+fn delete(rng: &mut Rng) -> pb::DeleteRangeRequest {
+    let (key, range_end) = rng.interval();
     pb::DeleteRangeRequest {
         key,
         range_end,
-        prev_kv: dice.chance(30),
+        prev_kv: rng.chance(30),
     }
 }
 
-fn range(dice: &mut Dice) -> pb::RangeRequest {
-    let (key, range_end) = dice.interval();
+fn range(rng: &mut Rng) -> pb::RangeRequest {
+    let (key, range_end) = rng.interval();
     pb::RangeRequest {
         key,
         range_end,
@@ -194,26 +194,26 @@ fn range(dice: &mut Dice) -> pb::RangeRequest {
     }
 }
 
-fn txn(dice: &mut Dice, depth: usize) -> pb::TxnRequest {
-    let branch = |dice: &mut Dice| {
-        let operations = (0..dice.roll(3)).map(|_| {
-            let request = match dice.roll(10) {
-                0..3 => Some(Operation::RequestRange(range(dice))),
-                3..6 => Some(Operation::RequestPut(put(dice))),
-                6..8 => Some(Operation::RequestDeleteRange(delete(dice))),
+fn txn(rng: &mut Rng, depth: usize) -> pb::TxnRequest {
+    let branch = |rng: &mut Rng| {
+        let operations = (0..rng.roll(3)).map(|_| {
+            let request = match rng.roll(10) {
+                0..3 => Some(Operation::RequestRange(range(rng))),
+                3..6 => Some(Operation::RequestPut(put(rng))),
+                6..8 => Some(Operation::RequestDeleteRange(delete(rng))),
                 8 if depth == 0 => None,
-                _ if depth == 0 => Some(Operation::RequestRange(range(dice))),
-                _ => Some(Operation::RequestTxn(txn(dice, depth - 1))),
+                _ if depth == 0 => Some(Operation::RequestRange(range(rng))),
+                _ => Some(Operation::RequestTxn(txn(rng, depth - 1))),
             };
             pb::RequestOp { request }
         });
         operations.collect::<Vec<_>>()
     };
 
-    let compares = dice.roll(5).saturating_sub(2);
+    let compares = rng.roll(5).saturating_sub(2);
     let mut compare = Vec::new();
     for _ in 0..compares {
-        let (key, range_end) = dice.interval();
+        let (key, range_end) = rng.interval();
         compare.push(pb::Compare {
             key,
             range_end,
@@ -223,21 +223,21 @@ fn txn(dice: &mut Dice, depth: usize) -> pb::TxnRequest {
 
     pb::TxnRequest {
         compare,
-        success: branch(dice),
-        failure: branch(dice),
+        success: branch(rng),
+        failure: branch(rng),
     }
 }
 
-fn request(dice: &mut Dice) -> Request {
-    let lease = *dice.one_of(&NAMED_LEASES);
-    match dice.roll(20) {
-        0..2 => Request::Range(range(dice)),
-        2..5 => Request::Put(put(dice)),
-        5..7 => Request::Delete(delete(dice)),
-        7..12 => Request::Txn(txn(dice, 2)),
+fn request(rng: &mut Rng) -> Request {
+    let lease = *rng.one_of(&NAMED_LEASES);
+    match rng.roll(20) {
+        0..2 => Request::Range(range(rng)),
+        2..5 => Request::Put(put(rng)),
+        5..7 => Request::Delete(delete(rng)),
+        7..12 => Request::Txn(txn(rng, 2)),
         12 => {
-            let (key, range_end) = dice.interval();
-            let key = if dice.chance(20) { Bytes::new() } else { key };
+            let (key, range_end) = rng.interval();
+            let key = if rng.chance(20) { Bytes::new() } else { key };
             Request::Watch(pb::WatchCreateRequest {
                 key,
                 range_end,
@@ -248,36 +248,36 @@ fn request(dice: &mut Dice) -> Request {
         14 => Request::LeaseKeepAlive(lease),
         15 => Request::LeaseKeys(lease),
         16 => Request::Leases,
-        17 => Request::ForRoot,
-        18 => Request::ForSomebody,
-        _ if dice.chance(50) => Request::LeaseGrant,
-        _ => Request::LeaseTime,
+        17 => Request::RootOnly,
+        18 => Request::AnyUser,
+        _ if rng.chance(50) => Request::LeaseGrant,
+        _ => Request::LeaseTimeToLive,
     }
 }
 
 /// Returns the decision of the code under test.
-fn allows(world: &World, caller: &AuthInfo, request: &Request) -> bool {
-    let auth = &world.auth;
-    let by = |needs: &[RequiredPermission<'_>]| {
-        let decided = auth.authorize_with_leases(caller, needs, Some(&world.lessor));
+fn allows(fixture: &Fixture, caller: &AuthInfo, request: &Request) -> bool {
+    let auth = &fixture.auth;
+    let authorize = |needs: &[RequiredPermission<'_>]| {
+        let decided = auth.authorize_with_leases(caller, needs, Some(&fixture.lessor));
         decided.is_ok()
     };
-    let logged = |op: Op| by(&required_permissions::command(&op));
+    let logged = |op: Op| authorize(&required_permissions::command(&op));
 
     match request {
-        Request::Range(r) => by(&required_permissions::range(r)),
+        Request::Range(r) => authorize(&required_permissions::range(r)),
         Request::Put(r) => logged(Op::Put(r.clone())),
         Request::Delete(r) => logged(Op::DeleteRange(r.clone())),
         Request::Txn(r) => logged(Op::Txn(r.clone())),
-        Request::Watch(r) => by(&required_permissions::watch(r)),
+        Request::Watch(r) => authorize(&required_permissions::watch(r)),
         Request::LeaseGrant => logged(Op::LeaseGrant(pb::LeaseGrantRequest::default())),
         Request::LeaseRevoke(id) => logged(Op::LeaseRevoke(pb::LeaseRevokeRequest { id: *id })),
-        Request::LeaseKeepAlive(id) => by(&[RequiredPermission::LeaseWrite(LeaseId(*id))]),
-        Request::LeaseKeys(id) => by(&[RequiredPermission::LeaseRead(LeaseId(*id))]),
-        Request::Leases => by(&[RequiredPermission::AllLeasesRead]),
-        Request::LeaseTime => by(&[RequiredPermission::Authenticated]),
-        Request::ForRoot => logged(Op::Compaction(pb::CompactionRequest::default())),
-        Request::ForSomebody => logged(Op::Alarm(pb::AlarmRequest::default())),
+        Request::LeaseKeepAlive(id) => authorize(&[RequiredPermission::LeaseWrite(LeaseId(*id))]),
+        Request::LeaseKeys(id) => authorize(&[RequiredPermission::LeaseRead(LeaseId(*id))]),
+        Request::Leases => authorize(&[RequiredPermission::AllLeasesRead]),
+        Request::LeaseTimeToLive => authorize(&[RequiredPermission::Authenticated]),
+        Request::RootOnly => logged(Op::Compaction(pb::CompactionRequest::default())),
+        Request::AnyUser => logged(Op::Alarm(pb::AlarmRequest::default())),
     }
 }
 
@@ -295,36 +295,38 @@ fn compare(pairs: u64, seed: u64) -> Tally {
     let mut tally = Tally::default();
     let mut number = 0;
     while tally.pairs < pairs {
-        let mut dice = Dice(seed ^ number);
+        let mut rng = Rng(seed ^ number);
         number += 1;
-        let world = world(&mut dice);
-        for _ in 0..REQUESTS_PER_WORLD {
-            let asks = match dice.roll(20) {
-                0 => CallerKind::Nobody,
-                1 => CallerKind::Stranger,
+        let fixture = fixture(&mut rng);
+        for _ in 0..REQUESTS_PER_FIXTURE {
+            let kind = match rng.roll(20) {
+                0 => CallerKind::Anonymous,
+                1 => CallerKind::UnknownUser,
                 2 => CallerKind::Stale,
                 _ => CallerKind::User,
             };
 
-            let now = world.auth.revision();
-            let caller = match asks {
-                CallerKind::Nobody => AuthInfo::anonymous(),
-                CallerKind::Stranger => AuthInfo::user("x", now),
+            let now = fixture.auth.revision();
+            let caller = match kind {
+                CallerKind::Anonymous => AuthInfo::anonymous(),
+                CallerKind::UnknownUser => AuthInfo::user("x", now),
                 CallerKind::Stale => AuthInfo::user(USER, now - 1),
                 CallerKind::User => AuthInfo::user(USER, now),
             };
 
-            let request = request(&mut dice);
-            let wanted = world.model.allows(&asks, &request);
-            let found = allows(&world, &caller, &request);
+            let request = request(&mut rng);
+            let expected = fixture.model.allows(&kind, &request);
+            let actual = allows(&fixture, &caller, &request);
             tally.pairs += 1;
-            tally.allowed += u64::from(wanted);
-            tally.leaks += u64::from(found && !wanted);
-            tally.false_denials += u64::from(!found && wanted);
+            tally.allowed += u64::from(expected);
+            tally.leaks += u64::from(actual && !expected);
+            tally.false_denials += u64::from(!actual && expected);
 
-            if found != wanted && tally.first.is_none() {
-                let model = &world.model;
-                tally.first = Some(format!("{asks:?} {request:?}\nby {model:?}\nfound {found}"));
+            if actual != expected && tally.first.is_none() {
+                let model = &fixture.model;
+                tally.first = Some(format!(
+                    "{kind:?} {request:?}\nmodel: {model:?}\nactual: {actual}"
+                ));
             }
         }
     }
@@ -334,23 +336,23 @@ fn compare(pairs: u64, seed: u64) -> Tally {
 
 fn number_from(variable: &str) -> Option<u64> {
     let set = std::env::var(variable).ok()?;
-    Some(set.parse().expect("it is a number"))
+    Some(set.parse().expect("the variable must be a number"))
 }
 
 #[test]
-fn code_and_model_agree_on_every_pair_of_roles_and_request() {
+fn permission_checks_match_model() {
     let pairs = number_from("KVORUM_TEST_AUTH_PAIRS").unwrap_or(PAIRS);
     let seed = number_from("KVORUM_TEST_AUTH_SEED").unwrap_or(0x5eed);
     let tally = compare(pairs, seed << 32);
     assert_eq!((tally.leaks, tally.false_denials), (0, 0), "{tally:?}");
-    // Both answers are worth something only if there are enough of each.
+    // The comparison is meaningful only if both outcomes are common.
     assert!(tally.allowed * 10 > tally.pairs, "{tally:?}");
     assert!(tally.allowed * 10 < tally.pairs * 9, "{tally:?}");
     eprintln!("{tally:?}");
 }
 
 #[test]
-fn the_model_finds_each_check_that_is_left_out() {
+fn model_detects_omitted_checks() {
     for mutant in [
         Mutant::NestedTxnUnchecked,
         Mutant::PrevKvUnchecked,

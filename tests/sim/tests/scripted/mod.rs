@@ -1,4 +1,5 @@
-//! Building blocks of the scripted scenarios: the history and watchers of one member, a single member, three members.
+//! Building blocks for scripted scenarios: a single member, a three-member cluster, and a member with a watching
+//! client.
 
 pub(crate) mod single_member;
 pub(crate) mod three_members;
@@ -17,17 +18,17 @@ use kvorum_proto::kvorumpb::{Command, command::Op};
 use kvorum_storage::{MemDisk, StateStore, StateStoreOptions};
 use prost::Message as _;
 
-/// Result of a scenario, with the error found.
-pub(crate) type Found = Result<(), String>;
+/// Result of a scenario. The error describes the violation.
+pub(crate) type ScenarioResult = Result<(), String>;
 
-/// The scenario passes, and with the bug built in its check notices.
-pub(crate) fn passes_but_not_with(mutant: Mutant, scenario: impl Fn() -> Found) {
+/// Asserts that the scenario passes normally and fails with `mutant` enabled.
+pub(crate) fn assert_detects(mutant: Mutant, scenario: impl Fn() -> ScenarioResult) {
     mutants::set(None);
     assert_eq!(scenario(), Ok(()), "without the bug");
     mutants::set(Some(mutant));
     let found = scenario();
     mutants::set(None);
-    let reason = found.expect_err("the check has to notice the bug");
+    let reason = found.expect_err("the check must detect the bug");
     eprintln!("{}: {reason}", mutant.name());
 }
 
@@ -53,7 +54,7 @@ pub(crate) fn open(disk: &MemDisk) -> (Arc<StateStore>, RecoveredState) {
         cache_bytes: 1 << 20,
     };
     let (state, restored) =
-        StateStore::open(Arc::new(disk.clone()), options).expect("a whole disk");
+        StateStore::open(Arc::new(disk.clone()), options).expect("the disk is intact");
     (Arc::new(state), restored)
 }
 
@@ -65,7 +66,7 @@ pub(crate) fn machine() -> StateMachine {
 }
 
 /// Returns the metadata rows of a new cluster.
-pub(crate) fn founded(voters: &[u64]) -> Vec<(String, bytes::Bytes)> {
+pub(crate) fn bootstrap_meta(voters: &[u64]) -> Vec<(String, bytes::Bytes)> {
     let conf_state = (META_CONF_STATE.to_owned(), encode_conf_state(voters));
     let rows = voters.iter().map(|id| {
         let member = pb::Member {
@@ -104,7 +105,7 @@ pub(crate) fn replica_options(id: u64, boot: u64) -> ReplicaOptions {
     }
 }
 
-/// The store thread's flush: everything that counts as applied.
+/// Flushes everything that is marked as applied, as the store thread does.
 pub(crate) fn flush(store: &mut MvccStore, state: &StateStore, flushed: Index) -> Index {
     let Some(plan) = store.begin_flush(flushed) else {
         return flushed;
@@ -112,7 +113,7 @@ pub(crate) fn flush(store: &mut MvccStore, state: &StateStore, flushed: Index) -
     let records = store.unflushed_records(plan.after, plan.to, usize::MAX);
     state
         .flush(records.into_iter(), &plan.metadata)
-        .expect("a whole disk");
+        .expect("the disk is intact");
     while store.finish_flush(plan.to) {}
     plan.metadata.applied
 }

@@ -15,17 +15,17 @@ use kvorum_core::{Index, Term};
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_storage::{MemDisk, RaftLog, RaftLogOptions, StateStore};
 
-use super::{command, flush, founded, machine, open, replica_options, rows};
+use super::{bootstrap_meta, command, flush, machine, open, replica_options, rows};
 
-/// The store, and the store thread: it flushes after the store was held so many times more.
-struct Flushed {
+/// A store that is flushed after it has been locked `holds` more times, simulating the store thread.
+struct FlushingStore {
     store: RefCell<MvccStore>,
     state: Arc<StateStore>,
     flushed: Cell<Index>,
     holds: Cell<Option<u32>>,
 }
 
-impl StoreAccess for Flushed {
+impl StoreAccess for FlushingStore {
     fn with<R>(&self, f: impl FnOnce(&mut MvccStore) -> R) -> R {
         let mut store = self.store.borrow_mut();
         let result = f(&mut store);
@@ -43,30 +43,29 @@ impl StoreAccess for Flushed {
     }
 }
 
-/// The member, running.
 pub(crate) struct SingleMember {
     disks: (MemDisk, MemDisk),
     replica: Replica,
-    store: Flushed,
+    store: FlushingStore,
     log: RaftLog,
     out: ReplicaOutput,
     now_ms: u64,
-    asked: u64,
-    answered: u64,
+    requests: u64,
+    completed: u64,
 }
 
 impl SingleMember {
-    /// The first and only member of a new cluster.
-    pub(crate) fn found() -> Result<Self, String> {
+    /// Bootstraps a single-member cluster.
+    pub(crate) fn bootstrap() -> Result<Self, String> {
         let disks = (MemDisk::new(), MemDisk::new());
         let (state, _) = open(&disks.1);
-        let mark = FlushMetadata {
+        let metadata = FlushMetadata {
             applied: Index(1),
             term: Term(1),
-            writes: rows(founded(&[1])),
+            writes: rows(bootstrap_meta(&[1])),
         };
         state
-            .flush_base(std::iter::empty(), &mark)
+            .flush_base(std::iter::empty(), &metadata)
             .map_err(|e| e.to_string())?;
         drop(state);
         Self::start(disks, 1)
@@ -86,8 +85,8 @@ impl SingleMember {
         let mut restore = IndexBuilder::default();
         state
             .scan_all(|revision, tombstone, kv| {
-                let numbers = decode_meta(kv).expect("a pair");
-                restore.add(revision, tombstone, &numbers, kv.len());
+                let meta = decode_meta(kv).expect("a pair");
+                restore.add(revision, tombstone, &meta, kv.len());
             })
             .map_err(|e| e.to_string())?;
 
@@ -107,11 +106,11 @@ impl SingleMember {
             applied_term: restored.term,
         };
 
-        let mut alone = Self {
+        let mut member = Self {
             disks,
             replica: Replica::new(replica_options(1, boot), start, machine)
                 .map_err(|error| error.to_string())?,
-            store: Flushed {
+            store: FlushingStore {
                 store: RefCell::new(store),
                 state,
                 flushed: Cell::new(restored.applied),
@@ -120,41 +119,41 @@ impl SingleMember {
             log,
             out: ReplicaOutput::default(),
             now_ms: 0,
-            asked: 0,
-            answered: 0,
+            requests: 0,
+            completed: 0,
         };
-        alone.lead()?;
-        Ok(alone)
+        member.become_leader()?;
+        Ok(member)
     }
 
-    fn lead(&mut self) -> Result<(), String> {
+    fn become_leader(&mut self) -> Result<(), String> {
         for _ in 0..60 {
             self.now_ms += 100;
             self.replica.tick(self.now_ms);
-            self.work()?;
+            self.run_until_idle()?;
             if self.replica.is_ready_leader() {
                 return Ok(());
             }
         }
-        Err("it does not lead".into())
+        Err("the member did not become leader".into())
     }
 
-    /// Turns until nothing is left to do; the log is written at once.
-    fn work(&mut self) -> Result<(), String> {
+    /// Advances the replica until it is idle. Log writes complete immediately.
+    fn run_until_idle(&mut self) -> Result<(), String> {
         loop {
             let more = self
                 .replica
                 .advance(&self.store, &mut (), self.now_ms, &mut self.out)
                 .map_err(|e| e.to_string())?;
-            let done = |(_, answer): &(_, ReplicaResponse)| {
-                matches!(answer, ReplicaResponse::Applied(Ok(_)))
+            let done = |(_, response): &(_, ReplicaResponse)| {
+                matches!(response, ReplicaResponse::Applied(Ok(_)))
             };
-            let answers = std::mem::take(&mut self.out.responses);
-            self.answered += answers.iter().filter(|a| done(a)).count() as u64;
+            let responses = std::mem::take(&mut self.out.responses);
+            self.completed += responses.iter().filter(|a| done(a)).count() as u64;
 
-            let groups = std::mem::take(&mut self.out.log_batches);
-            if let Some(last) = groups.last() {
-                self.log.append(&groups).map_err(|e| e.to_string())?;
+            let batches = std::mem::take(&mut self.out.log_batches);
+            if let Some(last) = batches.last() {
+                self.log.append(&batches).map_err(|e| e.to_string())?;
                 self.replica.on_persisted(last.number);
             } else if !more {
                 return Ok(());
@@ -162,28 +161,29 @@ impl SingleMember {
         }
     }
 
-    /// Proposes all of them at once. The store is flushed once, after it was held `holds` times more.
+    /// Proposes all operations in one batch. The store is flushed once, after it has been locked `holds` more times.
     pub(crate) fn propose(&mut self, ops: Vec<Op>, holds: u32) -> Result<(), String> {
         self.store.holds.set(Some(holds));
         for op in ops {
-            self.asked += 1;
-            let ask = ReplicaRequest::Propose(command(1 << 40 | self.asked, op));
-            self.replica.handle_request(ask, self.now_ms, &mut self.out);
+            self.requests += 1;
+            let request = ReplicaRequest::Propose(command(1 << 40 | self.requests, op));
+            self.replica
+                .handle_request(request, self.now_ms, &mut self.out);
         }
-        self.work()
+        self.run_until_idle()
     }
 
-    /// True if the flush came before everything was applied.
-    pub(crate) fn flushed_on_the_way(&self) -> bool {
+    /// Returns `true` if the flush happened before everything was applied.
+    pub(crate) fn flushed_during_apply(&self) -> bool {
         self.store.holds.get().is_none()
     }
 
-    /// Requests that were answered.
-    pub(crate) fn answered(&self) -> u64 {
-        self.answered
+    /// Returns the number of successful requests.
+    pub(crate) fn completed(&self) -> u64 {
+        self.completed
     }
 
-    /// The power goes, and it starts again.
+    /// Simulates a power failure and restarts the member.
     pub(crate) fn lose_power(self, seed: u64) -> Result<Self, String> {
         let disks = (self.disks.0.crash(seed), self.disks.1.crash(seed + 1));
         drop(self);

@@ -14,7 +14,7 @@ use kvorum_proto::kvorumpb::PeerMessage;
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_storage::MemDisk;
 
-use super::{command, founded, machine, open, replica_options};
+use super::{bootstrap_meta, command, machine, open, replica_options};
 
 const TICK_MS: u64 = 100;
 
@@ -32,15 +32,14 @@ struct Member {
     out: ReplicaOutput,
     paused: bool,
     held: Vec<(MemberId, PeerMessage)>,
-    /// Answers, each with the revision that was applied at that moment.
-    answers: BTreeMap<RequestId, (ReplicaResponse, i64)>,
+    /// Responses, each with the revision applied at that time.
+    responses: BTreeMap<RequestId, (ReplicaResponse, i64)>,
 }
 
-/// The three.
 pub(crate) struct ThreeMembers {
     members: BTreeMap<u64, Member>,
     now_ms: u64,
-    asked: u64,
+    requests: u64,
 }
 
 fn member(id: u64, ids: &[u64]) -> Member {
@@ -53,7 +52,7 @@ fn member(id: u64, ids: &[u64]) -> Member {
 
     let mut machine = machine();
     machine.restore_tables(&RecoveredState {
-        meta: founded(ids),
+        meta: bootstrap_meta(ids),
         ..RecoveredState::default()
     });
 
@@ -64,31 +63,31 @@ fn member(id: u64, ids: &[u64]) -> Member {
         out: ReplicaOutput::default(),
         paused: false,
         held: Vec::new(),
-        answers: BTreeMap::new(),
+        responses: BTreeMap::new(),
     }
 }
 
 impl Member {
-    /// Turns until nothing is left to do; gives what is to be sent.
+    /// Advances the replica until it is idle, and returns its outgoing messages.
     fn turn(&mut self, now_ms: u64) -> Vec<OutgoingMessage> {
-        let mut sends = Vec::new();
+        let mut messages = Vec::new();
         loop {
             let more = self
                 .replica
                 .advance(&self.store, &mut (), now_ms, &mut self.out)
-                .expect("nothing fails here");
-            sends.append(&mut self.out.messages);
+                .expect("applying cannot fail");
+            messages.append(&mut self.out.messages);
 
             let at = self.store.with(|store| store.current());
-            for (id, answer) in self.out.responses.drain(..) {
-                self.answers.insert(id, (answer, at));
+            for (id, response) in self.out.responses.drain(..) {
+                self.responses.insert(id, (response, at));
             }
 
-            let groups = std::mem::take(&mut self.out.log_batches);
-            if let Some(last) = groups.last() {
+            let batches = std::mem::take(&mut self.out.log_batches);
+            if let Some(last) = batches.last() {
                 self.replica.on_persisted(last.number);
             } else if !more {
-                return sends;
+                return messages;
             }
         }
     }
@@ -106,18 +105,18 @@ impl ThreeMembers {
         Self {
             members: ids.iter().map(|id| (*id, member(*id, &ids))).collect(),
             now_ms: 0,
-            asked: 0,
+            requests: 0,
         }
     }
 
     fn member(&mut self, id: u64) -> &mut Member {
-        self.members.get_mut(&id).expect("one of the three")
+        self.members.get_mut(&id).expect("a valid member ID")
     }
 
     /// Returns the leader with the highest term among the members that are not paused.
     pub(crate) fn leader(&self) -> Option<u64> {
-        let awake = self.members.iter().filter(|(_, m)| !m.paused);
-        let leads = awake.filter(|(_, m)| m.replica.leadership().is_leader);
+        let running = self.members.iter().filter(|(_, m)| !m.paused);
+        let leads = running.filter(|(_, m)| m.replica.leadership().is_leader);
         leads
             .max_by_key(|(_, m)| m.replica.leadership().term)
             .map(|(id, _)| *id)
@@ -134,24 +133,26 @@ impl ThreeMembers {
         }
     }
 
-    /// Delivers until nothing is under way.
+    /// Delivers messages until none are in flight.
     pub(crate) fn settle(&mut self) {
         loop {
-            let mut sends = Vec::new();
+            let mut messages = Vec::new();
             for (id, m) in self.members.iter_mut().filter(|(_, m)| !m.paused) {
                 let from = MemberId(*id);
                 let turned = m.turn(self.now_ms);
-                sends.extend(turned.into_iter().map(|s| (from, s)));
+                messages.extend(turned.into_iter().map(|s| (from, s)));
             }
 
-            if sends.is_empty() {
+            if messages.is_empty() {
                 return;
             }
-            sends.into_iter().for_each(|(from, s)| self.carry(from, s));
+            messages
+                .into_iter()
+                .for_each(|(from, s)| self.deliver(from, s));
         }
     }
 
-    fn carry(&mut self, from: MemberId, send: OutgoingMessage) {
+    fn deliver(&mut self, from: MemberId, send: OutgoingMessage) {
         let now_ms = self.now_ms;
         let to = self.member(send.to.0);
         if to.paused {
@@ -161,41 +162,41 @@ impl ThreeMembers {
         }
     }
 
-    fn ask(&mut self, id: u64, ask: impl FnOnce(RequestId) -> ReplicaRequest) -> RequestId {
-        self.asked += 1;
-        let request = RequestId(self.asked);
+    fn submit(&mut self, id: u64, build: impl FnOnce(RequestId) -> ReplicaRequest) -> RequestId {
+        self.requests += 1;
+        let request = RequestId(self.requests);
         let now_ms = self.now_ms;
         let m = self.member(id);
-        m.replica.handle_request(ask(request), now_ms, &mut m.out);
+        m.replica.handle_request(build(request), now_ms, &mut m.out);
         request
     }
 
     pub(crate) fn propose(&mut self, id: u64, op: Op) -> RequestId {
-        let request = self.ask(id, |request| {
+        let request = self.submit(id, |request| {
             ReplicaRequest::Propose(command(request.0, op))
         });
         self.settle();
         request
     }
 
-    /// Asks for a read; nothing moves yet.
+    /// Submits a read index request without advancing the replica.
     pub(crate) fn read(&mut self, id: u64) -> RequestId {
-        self.ask(id, ReplicaRequest::ReadIndex)
+        self.submit(id, ReplicaRequest::ReadIndex)
     }
 
-    /// Does what is asked of a member, and stands still before anybody answers it.
+    /// Advances a member, then pauses it before it receives any response.
     pub(crate) fn turn_and_pause(&mut self, id: u64) {
         let now_ms = self.now_ms;
         let m = self.member(id);
-        let sends = m.turn(now_ms);
+        let messages = m.turn(now_ms);
         m.paused = true;
-        for send in sends {
-            self.carry(MemberId(id), send);
+        for send in messages {
+            self.deliver(MemberId(id), send);
         }
         self.settle();
     }
 
-    /// Goes on: the clock first, then a read that is asked at once, then what was sent to it long ago.
+    /// Resumes a paused member. It processes a tick, then a new read, and only then the messages sent during the pause.
     pub(crate) fn resume_reading(&mut self, id: u64) -> RequestId {
         let now_ms = self.now_ms;
         let m = self.member(id);
@@ -204,22 +205,26 @@ impl ThreeMembers {
 
         let request = self.read(id);
         let m = self.member(id);
-        let mut sends = m.turn(now_ms);
+        let mut messages = m.turn(now_ms);
         for (from, message) in std::mem::take(&mut m.held) {
             m.receive(from, message, now_ms);
-            sends.extend(m.turn(now_ms));
+            messages.extend(m.turn(now_ms));
         }
 
-        for send in sends {
-            self.carry(MemberId(id), send);
+        for send in messages {
+            self.deliver(MemberId(id), send);
         }
         self.settle();
         request
     }
 
-    /// The answer, and the revision that was applied where it was given.
-    pub(crate) fn answer(&mut self, id: u64, request: RequestId) -> Option<(ReplicaResponse, i64)> {
-        self.member(id).answers.remove(&request)
+    /// Takes the response to a request, with the revision that the member had applied at that time.
+    pub(crate) fn response(
+        &mut self,
+        id: u64,
+        request: RequestId,
+    ) -> Option<(ReplicaResponse, i64)> {
+        self.member(id).responses.remove(&request)
     }
 
     pub(crate) fn revision(&mut self, id: u64) -> i64 {

@@ -25,7 +25,7 @@ pub(crate) struct AppliedHistory {
 }
 
 impl AppliedHistory {
-    /// An empty one that keeps nothing in memory beyond what is not flushed.
+    /// Creates an empty history that keeps only unflushed records in memory.
     pub(crate) fn new() -> Self {
         let (state, _) = open(&MemDisk::new());
         Self {
@@ -37,7 +37,7 @@ impl AppliedHistory {
         }
     }
 
-    /// Applies an entry; gives its answer, and what watchers are told of it.
+    /// Applies an entry and returns its result and its watch events.
     pub(crate) fn apply(&mut self, op: Op) -> (Result<CommandResult, Error>, EventBatch) {
         let first = self.store.current() + 1;
         self.applied.0 += 1;
@@ -50,7 +50,7 @@ impl AppliedHistory {
         let applied = self
             .machine
             .apply(&mut self.store, context, &command(0, op))
-            .expect("a whole disk");
+            .expect("the disk is intact");
         self.store.set_applied(self.applied, Term(1));
 
         let batch = EventBatch {
@@ -62,20 +62,20 @@ impl AppliedHistory {
         (applied.result, batch)
     }
 
-    /// Compacts, and removes what that leaves unreadable.
+    /// Compacts at `revision` and removes the obsolete records.
     pub(crate) fn compact(&mut self, revision: i64) {
         let request = pb::CompactionRequest {
             revision,
             ..Default::default()
         };
-        let (answer, _) = self.apply(Op::Compaction(request));
-        answer.expect("within the history");
+        let (result, _) = self.apply(Op::Compaction(request));
+        result.expect("within the history");
         self.flush();
 
         let mut removed = Vec::new();
         let mut cursor = CompactionCursor::new(revision);
         while self.store.compact_slice(&mut cursor, 1, &mut removed) {}
-        self.state.remove(&removed).expect("a whole disk");
+        self.state.remove(&removed).expect("the disk is intact");
         self.store.finish_compaction(revision);
     }
 
@@ -83,18 +83,19 @@ impl AppliedHistory {
         self.flushed = flush(&mut self.store, &self.state, self.flushed);
     }
 
-    /// The records that are left on the disk.
+    /// Returns the records that remain on disk.
     pub(crate) fn records(&self) -> Vec<Record> {
         use kvorum_core::Revision;
-        let all = (Revision::first_of(0), Revision::last_of(i64::MAX - 1));
-        let records = self.store.records().scan(all.0, all.1, 10_000);
-        records.expect("a whole disk")
+        let from = Revision::first_of(0);
+        let to = Revision::last_of(i64::MAX - 1);
+        let records = self.store.records().scan(from, to, 10_000);
+        records.expect("the disk is intact")
     }
 }
 
 /// A member with one watching client.
 pub(crate) struct WatchedMember {
-    pub(crate) past: AppliedHistory,
+    pub(crate) history: AppliedHistory,
     hub: WatchHub,
     stream: StreamId,
 }
@@ -104,14 +105,14 @@ impl WatchedMember {
         let mut hub = WatchHub::new(WatchResponseHeader::default());
         let stream = hub.open_stream(1 << 20);
         Self {
-            past: AppliedHistory::new(),
+            history: AppliedHistory::new(),
             hub,
             stream,
         }
     }
 
     pub(crate) fn put(&mut self, key: &str, value: &str) {
-        let (_, batch) = self.past.apply(put(key, value));
+        let (_, batch) = self.history.apply(put(key, value));
         self.publish(&batch);
     }
 
@@ -120,66 +121,66 @@ impl WatchedMember {
             key: key.to_owned().into(),
             ..Default::default()
         };
-        let (_, batch) = self.past.apply(Op::DeleteRange(request));
+        let (_, batch) = self.history.apply(Op::DeleteRange(request));
         self.publish(&batch);
     }
 
     fn publish(&mut self, batch: &EventBatch) {
         self.hub
-            .publish(batch, &self.past.store)
-            .expect("a whole disk");
+            .publish(batch, &self.history.store)
+            .expect("the disk is intact");
     }
 
-    /// The state of another member takes the place of its own.
-    pub(crate) fn install(&mut self, past: AppliedHistory) {
-        self.past = past;
+    /// Replaces the state with that of another member, as installing a snapshot does.
+    pub(crate) fn install(&mut self, history: AppliedHistory) {
+        self.history = history;
     }
 
     pub(crate) fn watch(&mut self, key: &str, start_revision: i64) {
-        self.ask(RequestUnion::CreateRequest(pb::WatchCreateRequest {
+        self.send(RequestUnion::CreateRequest(pb::WatchCreateRequest {
             key: key.to_owned().into(),
             start_revision,
             ..Default::default()
         }));
     }
 
-    pub(crate) fn ask_progress(&mut self) {
-        self.ask(RequestUnion::ProgressRequest(
+    pub(crate) fn request_progress(&mut self) {
+        self.send(RequestUnion::ProgressRequest(
             pb::WatchProgressRequest::default(),
         ));
     }
 
-    fn ask(&mut self, union: RequestUnion) {
+    fn send(&mut self, union: RequestUnion) {
         let request = pb::WatchRequest {
             request_union: Some(union),
         };
-        let current = self.past.store.current();
+        let current = self.history.store.current();
         self.hub
             .handle_internal_request(self.stream, request, current);
     }
 
-    /// Lets watchers go on through history until nobody can.
+    /// Lets unsynced watchers catch up as far as they can.
     pub(crate) fn catch_up(&mut self) {
         while self
             .hub
-            .sync_watchers(&self.past.store)
-            .expect("a whole disk")
+            .sync_watchers(&self.history.store)
+            .expect("the disk is intact")
         {}
     }
 
     /// Reads all available responses of the client.
-    pub(crate) fn told(&mut self) -> Vec<pb::WatchResponse> {
+    pub(crate) fn responses(&mut self) -> Vec<pb::WatchResponse> {
         let frames = std::iter::from_fn(|| self.hub.take_response(self.stream));
-        let whole = frames.map(|f| [f.head.as_ref(), f.body.as_ref()].concat());
-        whole
+        let messages = frames.map(|f| [f.head.as_ref(), f.body.as_ref()].concat());
+        messages
             .map(|m| pb::WatchResponse::decode(m.as_slice()).expect("a response"))
             .collect()
     }
 }
 
-/// The revisions of all events, in the order in which they came.
-pub(crate) fn revisions(told: &[pb::WatchResponse]) -> Vec<i64> {
-    let events = told.iter().flat_map(|r| &r.events);
+/// Returns the revisions of all events in order of arrival.
+pub(crate) fn revisions(responses: &[pb::WatchResponse]) -> Vec<i64> {
+    let events = responses.iter().flat_map(|r| &r.events);
     events
         .filter_map(|e| e.kv.as_ref())
         .map(|kv| kv.mod_revision)

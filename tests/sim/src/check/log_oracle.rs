@@ -1,55 +1,40 @@
-//! Record of every entry that any log has contained, with the time at which it was applied.
+//! Checks Raft's safety properties by recording every entry that any member has logged or applied.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kvorum_core::raft_log::Entry;
 
-/// Violation of a guarantee.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Violation(pub String);
+use crate::check::{Checked, fail};
 
-impl std::fmt::Display for Violation {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-pub(crate) type Checked = Result<(), Violation>;
-
-/// Makes a violation.
-pub(crate) fn wrong<T>(text: impl Into<String>) -> Result<T, Violation> {
-    Err(Violation(text.into()))
-}
-
-/// An entry that was applied by somebody.
+/// An entry that at least one member has applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Applied {
     pub(crate) term: u64,
     pub(crate) data: Bytes,
     pub(crate) is_normal: bool,
-    /// When the first member applied it, µs.
+    /// Time at which the first member applied it.
     pub(crate) at_us: u64,
 }
 
 /// An entry of a member's log.
 #[derive(Clone, Debug)]
-struct Own {
+struct LoggedEntry {
     term: u64,
     data: Bytes,
     is_normal: bool,
 }
 
-/// One member's log as it was handed out to be written.
+/// Copy of a member's log, as submitted for writing.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ShadowLog {
     /// Last index that is in the state and no longer in the log.
     base: u64,
-    entries: BTreeMap<u64, Own>,
+    entries: BTreeMap<u64, LoggedEntry>,
 }
 
 impl ShadowLog {
-    pub(crate) fn begin(base: u64) -> Self {
+    pub(crate) fn new(base: u64) -> Self {
         Self {
             base,
             entries: BTreeMap::new(),
@@ -65,33 +50,33 @@ impl ShadowLog {
     }
 }
 
-/// All members' truth.
+/// Global view of the logs of all members.
 #[derive(Debug, Default)]
 pub(crate) struct LogOracle {
-    /// Hash of the payload of each entry that somebody may know of, by index and term.
+    /// Payload hash of each entry that was persisted or sent, by index and term.
     entries: BTreeMap<(u64, u64), u64>,
     pub(crate) applied: BTreeMap<u64, Applied>,
     leaders: BTreeMap<u64, u64>,
     shadows: BTreeMap<u64, ShadowLog>,
     digests: BTreeMap<u64, (u64, u64)>,
-    /// State of a member before the first entry was applied: the first of the cluster.
+    /// Index of the bootstrap state, which precedes the first applied entry.
     pub(crate) first: u64,
 }
 
 impl LogOracle {
-    /// A member has this in its log after a start.
+    /// Records the log that a member recovered at startup.
     pub(crate) fn recovered(&mut self, member: u64, base: u64, entries: &[Entry]) -> Checked {
-        self.shadows.insert(member, ShadowLog::begin(base));
+        self.shadows.insert(member, ShadowLog::new(base));
         self.appended(member, entries)?;
         self.known(member, entries.iter().map(|e| (e.index, e.term, &e.data)))
     }
 
-    /// A member's state was replaced.
+    /// Records that a member installed a snapshot.
     pub(crate) fn installed(&mut self, member: u64, index: u64) {
-        self.shadows.insert(member, ShadowLog::begin(index));
+        self.shadows.insert(member, ShadowLog::new(index));
     }
 
-    /// A member hands out entries to be written.
+    /// Records entries that a member submitted for writing.
     pub(crate) fn appended(&mut self, member: u64, entries: &[Entry]) -> Checked {
         let shadow = self.shadows.entry(member).or_default();
         for entry in entries {
@@ -99,7 +84,7 @@ impl LogOracle {
                 continue;
             }
             if entry.index > shadow.last() + 1 {
-                return wrong(format!(
+                return fail(format!(
                     "member {member} has entry {} after {}",
                     entry.index,
                     shadow.last()
@@ -107,19 +92,19 @@ impl LogOracle {
             }
 
             drop(shadow.entries.split_off(&entry.index));
-            let own = Own {
+            let logged = LoggedEntry {
                 term: entry.term,
                 data: entry.data.clone(),
                 is_normal: entry.kind == kvorum_core::raft_log::EntryKind::Normal,
             };
-            shadow.entries.insert(entry.index, own);
+            shadow.entries.insert(entry.index, logged);
         }
 
         Ok(())
     }
 
-    /// Entries are durable at a member, or on their way to another one: from now on there is only one of that index
-    /// and term. (Raft paper 5.3: Log Matching)
+    /// Records entries that were persisted or sent to a peer. From then on, their index and term must identify a unique
+    /// payload (Log Matching, section 5.3 of the Raft paper).
     pub(crate) fn known<'a>(
         &mut self,
         member: u64,
@@ -128,18 +113,18 @@ impl LogOracle {
         for (index, term, data) in entries {
             let hash = hash_of(data);
             if *self.entries.entry((index, term)).or_insert(hash) != hash {
-                return wrong(format!(
-                    "log matching: member {member} has another entry {index} of term {term}"
+                return fail(format!(
+                    "log matching: member {member} has a different entry {index} of term {term}"
                 ));
             }
         }
         Ok(())
     }
 
-    /// A member has applied everything up to `to`. (State Machine Safety)
+    /// Records that a member applied all entries up to `to`, and checks State Machine Safety.
     pub(crate) fn applied(&mut self, member: u64, to: u64, at_us: u64) -> Checked {
         let shadow = self.shadows.entry(member).or_default();
-        for (index, own) in shadow
+        for (index, logged) in shadow
             .entries
             .range(self.first + 1..=to.max(self.first + 1))
         {
@@ -148,10 +133,10 @@ impl LogOracle {
             }
 
             if let Some(applied) = self.applied.get(index) {
-                if applied.term != own.term || applied.data != own.data {
-                    return wrong(format!(
-                        "state machine safety: member {member} applied entry {index} of term {}, another one of term {}",
-                        own.term, applied.term
+                if applied.term != logged.term || applied.data != logged.data {
+                    return fail(format!(
+                        "state machine safety: member {member} applied entry {index} of term {}, but another member applied one of term {}",
+                        logged.term, applied.term
                     ));
                 }
                 continue;
@@ -164,34 +149,34 @@ impl LogOracle {
                 .copied()
                 .unwrap_or(self.first);
             if *index != last + 1 {
-                return wrong(format!(
-                    "member {member} applied entry {index}, and nobody entry {}",
+                return fail(format!(
+                    "member {member} applied entry {index}, but no member applied entry {}",
                     last + 1
                 ));
             }
 
             let applied = Applied {
-                term: own.term,
-                data: own.data.clone(),
-                is_normal: own.is_normal,
+                term: logged.term,
+                data: logged.data.clone(),
+                is_normal: logged.is_normal,
                 at_us,
             };
             self.applied.insert(*index, applied);
         }
 
-        // What is applied by this member needs no second look.
+        // Entries that this member has applied need not be checked again.
         let rest = shadow.entries.split_off(&to.max(1));
         shadow.base = shadow.base.max(to.saturating_sub(1));
         shadow.entries = rest;
         Ok(())
     }
 
-    /// A member leads. (Election Safety, Leader Completeness)
+    /// Records a leader, and checks Election Safety and Leader Completeness.
     pub(crate) fn leads(&mut self, member: u64, term: u64) -> Checked {
         if let Some(other) = self.leaders.insert(term, member)
             && other != member
         {
-            return wrong(format!(
+            return fail(format!(
                 "members {other} and {member} both lead term {term}"
             ));
         }
@@ -200,10 +185,10 @@ impl LogOracle {
         };
 
         let shadow = self.shadows.entry(member).or_default();
-        let own = shadow.entries.get(index).map(|own| own.term);
-        let has = *index <= shadow.base || own == Some(applied.term);
-        if !has && applied.term < term {
-            return wrong(format!(
+        let logged = shadow.entries.get(index).map(|logged| logged.term);
+        let has_entry = *index <= shadow.base || logged == Some(applied.term);
+        if !has_entry && applied.term < term {
+            return fail(format!(
                 "leader completeness: member {member} leads term {term} without entry {index} of term {}; its log ends \
                  at {}",
                 applied.term,
@@ -214,18 +199,18 @@ impl LogOracle {
         Ok(())
     }
 
-    /// The whole state of a member at an applied index.
+    /// Checks that all members have the same state digest at an applied index.
     pub(crate) fn digest(&mut self, member: u64, index: u64, digest: u64) -> Checked {
         let (first, by) = *self.digests.entry(index).or_insert((digest, member));
         if first != digest {
-            return wrong(format!(
+            return fail(format!(
                 "members {by} and {member} have different states at entry {index}"
             ));
         }
         Ok(())
     }
 
-    /// Terms that had a leader.
+    /// Returns the number of terms that had a leader.
     pub(crate) fn elections(&self) -> usize {
         self.leaders.len()
     }

@@ -11,18 +11,19 @@ use kvorum_tests::harness::model::{Limits, Model};
 use kvorum_tests::harness::watch_guarantees;
 use prost::Message as _;
 
+use crate::check::log_oracle::LogOracle;
+use crate::check::{Checked, Violation, fail};
+use crate::client::watcher::Watcher;
 use crate::client::{CallRecord, Calls, ClientOp, Outcome};
-use crate::log_oracle::{Checked, LogOracle, Violation, wrong};
 use crate::member::LEASE_TTL_MIN_S;
-use crate::report::{brief, brief_outcome};
-use crate::watcher::Watcher;
+use crate::report::{format_op, format_outcome};
 
-/// Steps of the search for an order, for each key.
+/// Step limit of the linearizability search, per key.
 const STEPS_MAX: usize = 200_000;
-/// The fastest clock gains a tenth; a deadline may be looked at a little early in ms.
+/// Rate of the fastest clock, which runs 10% fast.
 const FASTEST_PERMILLE: u64 = 1_100;
 
-/// Which stamped commands count, in the words of the rule: of a session each sequence once, and none below its floor.
+/// Model of proposal deduplication: each sequence number of a session applies once, and none below the session's floor.
 #[derive(Default)]
 struct Sessions(BTreeMap<u64, (u64, BTreeSet<u64>)>);
 
@@ -39,14 +40,14 @@ struct Effect {
     outcome: Result<Option<Reply>, Error>,
 }
 
-/// The replay of a log.
+/// Replays the applied log through the model.
 pub(crate) struct Replay<'a> {
     calls: &'a Calls,
     by_request: BTreeMap<u64, usize>,
     model: Model,
     sessions: Sessions,
     done: BTreeSet<u64>,
-    /// Calls about keys by the revision of their reply, if they only read.
+    /// Read-only KV calls, by response revision.
     reads: BTreeMap<i64, Vec<usize>>,
     /// Acknowledged grants and renewals of each lease: the call, and the TTL in seconds.
     renewals: BTreeMap<i64, Vec<(usize, i64)>>,
@@ -67,18 +68,18 @@ impl<'a> Replay<'a> {
             renewals: BTreeMap::new(),
         };
 
-        for (at, made) in calls.made.iter().enumerate() {
-            if made.request != 0 {
-                replay.by_request.insert(made.request, at);
+        for (at, record) in calls.records.iter().enumerate() {
+            if record.request != 0 {
+                replay.by_request.insert(record.request, at);
             }
-            replay.note(at, made);
+            replay.note(at, record);
         }
 
         replay
     }
 
-    fn note(&mut self, at: usize, made: &CallRecord) {
-        match (&made.what, &made.outcome) {
+    fn note(&mut self, at: usize, record: &CallRecord) {
+        match (&record.client_op, &record.outcome) {
             (ClientOp::Keys(request), Some(Outcome::Keys(reply))) if reads_only(request) => {
                 self.reads.entry(reply.revision()).or_default().push(at);
             }
@@ -90,21 +91,21 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Replays everything, and gives back the model as it is in the end.
-    pub(crate) fn run(mut self, ledger: &LogOracle) -> Result<Model, Violation> {
+    /// Replays the whole log and returns the final model.
+    pub(crate) fn run(mut self, oracle: &LogOracle) -> Result<Model, Violation> {
         self.check_reads()?;
-        for (index, applied) in &ledger.applied {
+        for (index, applied) in &oracle.applied {
             if !applied.is_normal {
                 continue;
             }
             let batch = EntryBatch::decode(applied.data.clone())
-                .map_err(|e| Violation(format!("entry {index} cannot be read: {e}")))?;
+                .map_err(|e| Violation(format!("failed to decode entry {index}: {e}")))?;
             for command in &batch.commands {
                 self.command(*index, applied.term, applied.at_us, command)?;
             }
         }
 
-        self.nothing_is_lost()?;
+        self.check_nothing_lost()?;
         Ok(self.model)
     }
 
@@ -119,21 +120,21 @@ impl<'a> Replay<'a> {
 
         let id = command.request_id;
         if id != 0 && self.by_request.contains_key(&id) && !self.done.insert(id) {
-            return wrong(format!(
-                "entry {index} does a call once more: {}",
+            return fail(format!(
+                "entry {index} applies a call twice: {}",
                 self.describe(id)
             ));
         }
         let Some(op) = &command.op else { return Ok(()) };
         let before = self.model.revision();
-        let effect = self.perform(term, op);
+        let effect = self.apply(term, op);
         match op {
             _ if effect.outcome.is_err() => {}
             Op::LeaseExpire(r) if r.term == term => {
-                self.no_renewal_after_the_end(r.id, at_us)?;
-                self.full_ttl_after_each_renewal(r.id, at_us)?;
+                self.check_no_renewal_after_removal(r.id, at_us)?;
+                self.check_full_ttl(r.id, at_us)?;
             }
-            Op::LeaseRevoke(r) => self.no_renewal_after_the_end(r.id, at_us)?,
+            Op::LeaseRevoke(r) => self.check_no_renewal_after_removal(r.id, at_us)?,
             _ => {}
         }
 
@@ -147,7 +148,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    fn perform(&mut self, term: u64, op: &Op) -> Effect {
+    fn apply(&mut self, term: u64, op: &Op) -> Effect {
         let model = &mut self.model;
         let outcome = match op {
             Op::Put(r) => model.put(r).map(|r| Some(Reply::Put(r))),
@@ -164,35 +165,35 @@ impl<'a> Replay<'a> {
         Effect { outcome }
     }
 
-    /// The client must have got what the model says, if it got anything.
+    /// Checks that the client's response, if it received one, matches the model.
     fn compare(&self, id: u64, index: u64, effect: &Effect) -> Checked {
-        let Some(made) = self
+        let Some(record) = self
             .by_request
             .get(&id)
-            .and_then(|at| self.calls.made.get(*at))
+            .and_then(|at| self.calls.records.get(*at))
         else {
             return Ok(());
         };
 
-        let fits = match (&made.outcome, &effect.outcome) {
+        let matches_model = match (&record.outcome, &effect.outcome) {
             (Some(Outcome::Keys(got)), Ok(Some(expected))) => got == expected,
             (Some(Outcome::Done(_)), Ok(None)) => true,
-            (Some(Outcome::Declined(got)), Err(expected)) => got == expected,
+            (Some(Outcome::Failed(got)), Err(expected)) => got == expected,
             (None | Some(Outcome::Unknown), _) => true,
-            // The client may have repeated it.
-            (Some(Outcome::Refused(_)), _) => false,
+            // A rejected request must never be applied, because the client may have retried it.
+            (Some(Outcome::Rejected(_)), _) => false,
             // The model has no members.
             _ => !matches!(
-                made.what,
+                record.client_op,
                 ClientOp::Keys(_) | ClientOp::Grant(_) | ClientOp::Revoke(_) | ClientOp::Compact(_)
             ),
         };
-        if fits {
+        if matches_model {
             return Ok(());
         }
 
-        wrong(format!(
-            "entry {index}: {}, but the model says {:?}",
+        fail(format!(
+            "entry {index}: {}; the model expects {:?}",
             self.describe(id),
             effect.outcome
         ))
@@ -200,17 +201,18 @@ impl<'a> Replay<'a> {
 
     fn describe(&self, id: u64) -> String {
         match self.by_request.get(&id) {
-            Some(at) => describe(*at, &self.calls.made[*at]),
+            Some(at) => describe(*at, &self.calls.records[*at]),
             None => format!("request {id:x}"),
         }
     }
 
-    /// Reads whose reply names the present revision.
+    /// Checks the reads whose response has the model's current revision.
     fn check_reads(&mut self) -> Checked {
         let revision = self.model.revision();
         for at in self.reads.remove(&revision).unwrap_or_default() {
-            let made = &self.calls.made[at];
-            let (ClientOp::Keys(request), Some(Outcome::Keys(got))) = (&made.what, &made.outcome)
+            let record = &self.calls.records[at];
+            let (ClientOp::Keys(request), Some(Outcome::Keys(got))) =
+                (&record.client_op, &record.outcome)
             else {
                 continue;
             };
@@ -221,9 +223,9 @@ impl<'a> Replay<'a> {
                 _ => continue,
             };
             if expected.as_ref() != Ok(got) {
-                return wrong(format!(
-                    "{}, but the model says {expected:?}",
-                    describe(at, made)
+                return fail(format!(
+                    "{}; the model expects {expected:?}",
+                    describe(at, record)
                 ));
             }
         }
@@ -231,15 +233,15 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// No renewal is acknowledged for a lease that had ended before the renewal was sent.
-    fn no_renewal_after_the_end(&self, lease: i64, ended_us: u64) -> Checked {
+    /// Checks that no renewal was acknowledged if it was sent after the lease had been revoked or had expired.
+    fn check_no_renewal_after_removal(&self, lease: i64, removed_us: u64) -> Checked {
         for (at, _) in self.renewals.get(&lease).into_iter().flatten() {
-            let made = &self.calls.made[*at];
-            if ended_us < made.called_us {
-                let ended_ms = ended_us / 1000;
-                let call = describe(*at, made);
-                return wrong(format!(
-                    "renewal of a lease that ended at {ended_ms} ms: {call}"
+            let record = &self.calls.records[*at];
+            if removed_us < record.called_us {
+                let removed_ms = removed_us / 1000;
+                let call = describe(*at, record);
+                return fail(format!(
+                    "renewal of a lease that was removed at {removed_ms} ms: {call}"
                 ));
             }
         }
@@ -247,44 +249,47 @@ impl<'a> Replay<'a> {
     }
 
     /// An acknowledged renewal gives a full TTL from the time at which it was sent, on the fastest clock.
-    fn full_ttl_after_each_renewal(&self, lease: i64, expired_us: u64) -> Checked {
+    fn check_full_ttl(&self, lease: i64, expired_us: u64) -> Checked {
         for (at, ttl) in self.renewals.get(&lease).into_iter().flatten() {
-            let made = &self.calls.made[*at];
+            let record = &self.calls.records[*at];
             let ttl_us = ttl.unsigned_abs() * 1_000_000 * 1_000 / FASTEST_PERMILLE;
-            if expired_us + 2_000 < made.called_us + ttl_us {
+            if expired_us + 2_000 < record.called_us + ttl_us {
                 let expired_ms = expired_us / 1000;
-                let call = describe(*at, made);
-                return wrong(format!("a lease expired early, at {expired_ms} ms: {call}"));
+                let call = describe(*at, record);
+                return fail(format!("a lease expired early, at {expired_ms} ms: {call}"));
             }
         }
         Ok(())
     }
 
-    fn nothing_is_lost(&self) -> Checked {
+    fn check_nothing_lost(&self) -> Checked {
         for (id, at) in &self.by_request {
-            let made = &self.calls.made[*at];
-            let Some(outcome) = &made.outcome else {
+            let record = &self.calls.records[*at];
+            let Some(outcome) = &record.outcome else {
                 continue;
             };
 
-            let through_the_log = match &made.what {
+            let is_logged = match &record.client_op {
                 ClientOp::Keys(request) => !reads_only(request),
                 ClientOp::Grant(_) | ClientOp::Revoke(_) | ClientOp::Compact(_) => true,
                 _ => false,
             };
-            let answered = matches!(
+            let completed = matches!(
                 outcome,
-                Outcome::Keys(_) | Outcome::Done(_) | Outcome::Declined(_)
+                Outcome::Keys(_) | Outcome::Done(_) | Outcome::Failed(_)
             );
-            if through_the_log && answered && !self.done.contains(id) {
-                return wrong(format!("lost: {}", describe(*at, made)));
+            if is_logged && completed && !self.done.contains(id) {
+                return fail(format!(
+                    "acknowledged write was lost: {}",
+                    describe(*at, record)
+                ));
             }
         }
         match self.reads.first_key_value() {
             Some((_, at)) => match at.first() {
-                Some(at) => wrong(format!(
-                    "a revision that never was: {}",
-                    describe(*at, &self.calls.made[*at])
+                Some(at) => fail(format!(
+                    "read at a revision that never existed: {}",
+                    describe(*at, &self.calls.records[*at])
                 )),
                 None => Ok(()),
             },
@@ -301,50 +306,55 @@ fn reads_only(request: &Request) -> bool {
     }
 }
 
-fn describe(at: usize, made: &CallRecord) -> String {
-    let outcome = made
+fn describe(at: usize, record: &CallRecord) -> String {
+    let outcome = record
         .outcome
         .as_ref()
-        .map_or_else(|| "nothing".into(), brief_outcome);
+        .map_or_else(|| "nothing".into(), format_outcome);
     format!(
         "#{at} of client {} to member {}, {}..{} ms: {} got {outcome}",
-        made.client,
-        made.member,
-        made.called_us / 1000,
-        if made.returned_us == u64::MAX {
+        record.client,
+        record.member,
+        record.called_us / 1000,
+        if record.returned_us == u64::MAX {
             0
         } else {
-            made.returned_us / 1000
+            record.returned_us / 1000
         },
-        brief(&made.what)
+        format_op(&record.client_op)
     )
 }
 
-/// A write comes after every revision seen before it was called; a linearizable read shows at least that.
-pub(crate) fn real_time(calls: &Calls) -> Checked {
-    let about_keys = |made: &&CallRecord| matches!(made.outcome, Some(Outcome::Keys(_)));
+/// Checks real-time order: a write must be newer than every revision observed before it was sent, and a linearizable
+/// read must be at least as new.
+pub(crate) fn check_real_time(calls: &Calls) -> Checked {
+    let is_kv_response = |record: &&CallRecord| matches!(record.outcome, Some(Outcome::Keys(_)));
     let mut by_call: Vec<(usize, &CallRecord)> = calls
-        .made
+        .records
         .iter()
         .enumerate()
-        .filter(|(_, m)| about_keys(m))
+        .filter(|(_, m)| is_kv_response(m))
         .collect();
     let mut by_return = by_call.clone();
-    by_call.sort_by_key(|(_, made)| made.called_us);
-    by_return.sort_by_key(|(_, made)| made.returned_us);
+    by_call.sort_by_key(|(_, record)| record.called_us);
+    by_return.sort_by_key(|(_, record)| record.returned_us);
 
     let mut returned = by_return.into_iter().peekable();
     let mut seen = 0;
-    let mut by = 0;
-    for (at, made) in by_call {
-        while let Some((who, earlier)) = returned.next_if(|(_, e)| e.returned_us < made.called_us) {
+    let mut seen_by = 0;
+    for (at, record) in by_call {
+        while let Some((index, earlier)) =
+            returned.next_if(|(_, e)| e.returned_us < record.called_us)
+        {
             let revision = revision(earlier);
             if revision > seen {
-                (seen, by) = (revision, who);
+                seen = revision;
+                seen_by = index;
             }
         }
 
-        let (ClientOp::Keys(request), Some(Outcome::Keys(reply))) = (&made.what, &made.outcome)
+        let (ClientOp::Keys(request), Some(Outcome::Keys(reply))) =
+            (&record.client_op, &record.outcome)
         else {
             continue;
         };
@@ -356,10 +366,10 @@ pub(crate) fn real_time(calls: &Calls) -> Checked {
             reply.revision() < seen
         };
         if stale && !serializable {
-            return wrong(format!(
-                "stale: {} after {}",
-                describe(at, made),
-                describe(by, &calls.made[by])
+            return fail(format!(
+                "stale response: {} after {}",
+                describe(at, record),
+                describe(seen_by, &calls.records[seen_by])
             ));
         }
     }
@@ -367,14 +377,14 @@ pub(crate) fn real_time(calls: &Calls) -> Checked {
     Ok(())
 }
 
-fn revision(made: &CallRecord) -> i64 {
-    match &made.outcome {
+fn revision(record: &CallRecord) -> i64 {
+    match &record.outcome {
         Some(Outcome::Keys(reply)) => reply.revision(),
         _ => 0,
     }
 }
 
-/// True if the revision is the reply's own.
+/// Returns `true` if the call created the revision in its response.
 fn wrote(reply: &Reply) -> bool {
     use pb::response_op::Response;
     match reply {
@@ -390,28 +400,28 @@ fn wrote(reply: &Reply) -> bool {
 }
 
 /// Checks the calls for linearizability, without the log. Returns the number of keys for which the search was stopped.
-pub(crate) fn registers(calls: &Calls) -> Result<u64, Violation> {
-    let list: Vec<Call> = calls.made.iter().filter_map(as_call).collect();
+pub(crate) fn check_linearizability(calls: &Calls) -> Result<u64, Violation> {
+    let list: Vec<Call> = calls.records.iter().filter_map(as_call).collect();
     match linearizable::check(&list, STEPS_MAX) {
         Ok(CheckResult::Linearizable) => Ok(0),
         Ok(CheckResult::Unknown(keys)) => Ok(keys.len() as u64),
-        Err(broken) => wrong(broken.to_string()),
+        Err(error) => fail(error.to_string()),
     }
 }
 
-fn as_call(made: &CallRecord) -> Option<Call> {
-    let ClientOp::Keys(request) = &made.what else {
+fn as_call(record: &CallRecord) -> Option<Call> {
+    let ClientOp::Keys(request) = &record.client_op else {
         return None;
     };
 
-    // Their keys end with a lease, of which a register knows nothing.
+    // Leased keys can expire, which a register does not model.
     if matches!(request, Request::Put(put) if put.lease != 0) {
         return None;
     }
 
-    let reply = match &made.outcome {
+    let reply = match &record.outcome {
         Some(Outcome::Keys(reply)) => Some(reply.clone()),
-        Some(Outcome::Declined(_)) => return None,
+        Some(Outcome::Failed(_)) => return None,
         _ => None,
     };
     if reply.is_none() && reads_only(request) {
@@ -419,20 +429,20 @@ fn as_call(made: &CallRecord) -> Option<Call> {
     }
 
     Some(Call {
-        called: made.called_us,
-        returned: made.returned_us,
+        called: record.called_us,
+        returned: record.returned_us,
         request: request.clone(),
         reply,
     })
 }
 
-/// Every watch kept its promises.
+/// Checks the guarantees of every watch.
 pub(crate) fn watches(watchers: &[Watcher], model: &Model) -> Checked {
     for (at, watcher) in watchers.iter().enumerate() {
         for received in watcher.all() {
-            if let Err(broken) = watch_guarantees::check(received, model) {
-                let text: String = broken.to_string().chars().take(600).collect();
-                return wrong(format!("watcher {at}, {:?}: {text}", received.request));
+            if let Err(error) = watch_guarantees::check(received, model) {
+                let text: String = error.to_string().chars().take(600).collect();
+                return fail(format!("watcher {at}, {:?}: {text}", received.request));
             }
         }
     }

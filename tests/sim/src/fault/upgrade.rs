@@ -4,11 +4,11 @@ use kvorum_core::MemberId;
 use kvorum_core::feature_level::{FeatureLevel, SupportedLevels, Unsupported};
 use kvorum_core::replica::PeerBuild;
 
-use crate::log_oracle::{Checked, wrong};
+use crate::check::{Checked, fail};
 use crate::member::VERSION;
 use crate::simulation::Simulation;
 
-/// Waiting period before the level rises, milliseconds.
+/// Waiting period before the feature level is raised.
 pub(crate) const WAIT_MS: u64 = 3000;
 
 impl Simulation {
@@ -22,7 +22,7 @@ impl Simulation {
 
     /// Upgrades the member with the oldest build.
     pub(crate) fn upgrade(&mut self) {
-        let members = self.members.values().filter(|m| !m.gone);
+        let members = self.members.values().filter(|m| !m.retired);
         if let Some(oldest) = members.min_by_key(|m| m.level_max) {
             self.install_build(oldest.id, oldest.level_max + 1);
         }
@@ -33,7 +33,7 @@ impl Simulation {
     }
 
     fn install_build(&mut self, id: u64, level_max: u32) {
-        self.tell(id, || format!("gets a build for levels up to {level_max}"));
+        self.trace_line(id, || format!("gets a build for levels up to {level_max}"));
         if self.members[&id].running.is_some() {
             self.crash(id, false);
         }
@@ -52,39 +52,39 @@ impl Simulation {
 
     /// A member has stopped because of its build. The operator follows the advice and installs a newer one.
     pub(crate) fn unsupported(&mut self, id: u64, reason: &Unsupported) -> Checked {
-        self.tell(id, || format!("stops: {reason}"));
+        self.trace_line(id, || format!("stops: {reason}"));
         let Unsupported::LevelTooHigh { level, .. } = reason else {
-            return wrong(format!("member {id} stops: {reason}"));
+            return fail(format!("member {id} stops: {reason}"));
         };
-        self.figures.unsupported += 1;
+        self.stats.unsupported += 1;
         self.install_build(id, level.0);
         Ok(())
     }
 
-    /// Checks the level that a member has after entry `index`: it is the same on all members, and it has risen only if
-    /// every member of the new cluster that is still there has had a build for it.
+    /// Checks a member's feature level after entry `index`. It must be the same on all members, and may increase only
+    /// if every remaining founding member has at some point run a build that supports it.
     pub(crate) fn check_level(&mut self, id: u64, index: u64, level: FeatureLevel) -> Checked {
         let highest = self.levels.values().next_back().copied();
         let expected = *self.levels.entry(index).or_insert(level);
         if level != expected {
-            return wrong(format!(
-                "member {id} has level {level} at entry {index}, and another member {expected}"
+            return fail(format!(
+                "member {id} has level {level} at entry {index}, but another member has {expected}"
             ));
         }
         if highest.is_none_or(|highest| level <= highest) {
             return Ok(());
         }
 
-        self.figures.level_rises += 1;
+        self.stats.level_increases += 1;
         let founders = self
-            .listed(false)
+            .member_ids()
             .into_iter()
-            .filter(|id| *id <= self.plan.members);
+            .filter(|id| *id <= self.config.members);
         match founders
             .into_iter()
             .find(|id| self.members[id].level_max_ever < level.0)
         {
-            Some(old) => wrong(format!(
+            Some(old) => fail(format!(
                 "the level rose to {level}, which member {old} never supported"
             )),
             None => Ok(()),

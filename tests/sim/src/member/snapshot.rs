@@ -9,17 +9,17 @@ use kvorum_storage::{
     SnapshotChunkError, SnapshotReader, SnapshotWriter, StagedDatabase, StorageError,
 };
 
+use crate::check::{Checked, fail};
 use crate::config::SimConfig;
-use crate::log_oracle::{Checked, wrong};
-use crate::member::{LogItem, Refusal, Running, interrupted, rebuild};
+use crate::member::{LogItem, Running, StartError, interrupted, rebuild};
 use crate::simulation::{Event, Simulation};
 
-/// A snapshot on its way.
+/// A snapshot transfer in progress.
 #[derive(Debug)]
 pub(crate) struct Transfer {
     pub(crate) from: u64,
     pub(crate) to: u64,
-    lives: (u64, u64),
+    incarnations: (u64, u64),
     raft: RaftMessage,
     source: SnapshotReader,
     sink: SnapshotWriter,
@@ -33,18 +33,18 @@ enum Progress {
 }
 
 impl Simulation {
-    /// A member begins to send its state.
+    /// Starts sending a snapshot.
     pub(crate) fn begin_transfer(&mut self, from: u64, to: u64, raft: RaftMessage) {
-        self.figures.snapshots += 1;
-        self.tell(from, || format!("sends its state to {to}"));
+        self.stats.snapshots += 1;
+        self.trace_line(from, || format!("sends a snapshot to {to}"));
         let id = self.next_transfer;
         self.next_transfer += 1;
         if let Some(transfer) = self.connect_transfer(id, from, to, raft) {
             self.transfers.insert(id, transfer);
-            let way = self.net.way_us();
-            self.queue.after(way, Event::Snapshot(id));
+            let latency = self.net.latency_us();
+            self.queue.after(latency, Event::Snapshot(id));
         } else {
-            self.transfer_ends(from, to, false);
+            self.finish_transfer(from, to, false);
         }
     }
 
@@ -68,14 +68,14 @@ impl Simulation {
         Some(Transfer {
             from,
             to,
-            lives: (sender.life, receiver.life),
+            incarnations: (sender.incarnation, receiver.incarnation),
             raft,
             source,
             sink,
         })
     }
 
-    fn transfer_ends(&mut self, from: u64, to: u64, complete: bool) {
+    fn finish_transfer(&mut self, from: u64, to: u64, complete: bool) {
         let now_us = self.now_us();
         if let Some((running, _)) = self.running(from, now_us) {
             running.replica.report_snapshot(MemberId(to), complete);
@@ -83,58 +83,62 @@ impl Simulation {
         }
     }
 
-    /// The next piece of a snapshot.
-    pub(crate) fn transfer_goes_on(&mut self, id: u64) -> Checked {
+    /// Transfers the next chunk of a snapshot.
+    pub(crate) fn continue_transfer(&mut self, id: u64) -> Checked {
         let Some(mut transfer) = self.transfers.remove(&id) else {
             return Ok(());
         };
 
         let from = transfer.from;
         let to = transfer.to;
-        let life = |id: u64| {
+        let incarnation = |id: u64| {
             self.members
                 .get(&id)
                 .filter(|m| m.running.is_some())
-                .map(|m| m.life)
+                .map(|m| m.incarnation)
         };
-        if (life(from), life(to)) != (Some(transfer.lives.0), Some(transfer.lives.1)) {
-            if life(from) == Some(transfer.lives.0) {
-                self.transfer_ends(from, to, false);
+        if (incarnation(from), incarnation(to))
+            != (Some(transfer.incarnations.0), Some(transfer.incarnations.1))
+        {
+            if incarnation(from) == Some(transfer.incarnations.0) {
+                self.finish_transfer(from, to, false);
             }
             return Ok(());
         }
 
-        let still = |id: u64| self.members.get(&id).is_some_and(|m| m.paused || m.hung);
-        if still(from) || still(to) {
+        let is_blocked = |id: u64| self.members.get(&id).is_some_and(|m| m.paused || m.stalled);
+        if is_blocked(from) || is_blocked(to) {
             self.transfers.insert(id, transfer);
             self.queue.after(20_000, Event::Snapshot(id));
             return Ok(());
         }
         if !self.net.passes(from, to) {
-            self.transfer_ends(from, to, false);
+            self.finish_transfer(from, to, false);
             return Ok(());
         }
 
-        let spoilt = self.dice.one_in(20) && !self.healing;
-        match piece(&mut transfer, spoilt) {
+        let corrupt = self.rng.one_in(20) && !self.healing;
+        match send_chunk(&mut transfer, corrupt) {
             Ok(Progress::More) => {
                 self.transfers.insert(id, transfer);
-                let way = self.net.way_us();
-                self.queue.after(way, Event::Snapshot(id));
+                let latency = self.net.latency_us();
+                self.queue.after(latency, Event::Snapshot(id));
                 Ok(())
             }
             Ok(Progress::Failed) => {
-                self.transfer_ends(from, to, false);
+                self.finish_transfer(from, to, false);
                 Ok(())
             }
-            Ok(Progress::Done(staged)) => self.transfer_arrived(from, to, transfer.raft, *staged),
-            Err(error) => self.transfer_broke(from, to, &error),
+            Ok(Progress::Done(staged)) => {
+                self.on_transfer_complete(from, to, transfer.raft, *staged)
+            }
+            Err(error) => self.on_transfer_error(from, to, &error),
         }
     }
 
-    /// A disk failed under it: whose it was, that member ends.
-    fn transfer_broke(&mut self, from: u64, to: u64, error: &TransferError) -> Checked {
-        self.transfer_ends(from, to, false);
+    /// Handles a disk error during a transfer. The member that owns the disk exits.
+    fn on_transfer_error(&mut self, from: u64, to: u64, error: &TransferError) -> Checked {
+        self.finish_transfer(from, to, false);
         match error {
             TransferError::Source(e) => self.failed(from, &e.to_string()),
             TransferError::Sink(e) if e.is_out_of_space() => Ok(()),
@@ -142,7 +146,7 @@ impl Simulation {
         }
     }
 
-    fn transfer_arrived(
+    fn on_transfer_complete(
         &mut self,
         from: u64,
         to: u64,
@@ -150,13 +154,13 @@ impl Simulation {
         staged: StagedDatabase,
     ) -> Checked {
         let now_us = self.now_us();
-        let mark = staged.header().map(|head| SnapshotMetadata {
+        let metadata = staged.header().map(|head| SnapshotMetadata {
             index: head.index,
             term: head.term,
             conf_state: head.conf_state.clone(),
         });
-        raft.snapshot = mark.and_then(|mark| mark.to_message().ok());
-        self.transfer_ends(from, to, true);
+        raft.snapshot = metadata.and_then(|metadata| metadata.to_message().ok());
+        self.finish_transfer(from, to, true);
         let Some((running, _)) = self.running(to, now_us) else {
             return Ok(());
         };
@@ -172,9 +176,9 @@ impl Simulation {
         ) {
             Ok(()) => running.staged = Some(Box::new(staged)),
             Err(MessageError::Unsupported(reason)) => return self.unsupported(to, &reason),
-            Err(MessageError::InstallingSnapshot) => self.figures.refused += 1,
+            Err(MessageError::InstallingSnapshot) => self.stats.rejected_messages += 1,
             Err(error) => {
-                return wrong(format!(
+                return fail(format!(
                     "member {to} rejects the snapshot of {from}: {error}"
                 ));
             }
@@ -184,7 +188,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// The store thread puts a snapshot in the place of the state.
+    /// Installs the staged snapshot, as the store thread does.
     pub(crate) fn install(&mut self, id: u64) -> Checked {
         let Some(member) = self.members.get_mut(&id) else {
             return Ok(());
@@ -193,22 +197,18 @@ impl Simulation {
             return Ok(());
         };
         let Some(staged) = running.staged.take() else {
-            return wrong(format!(
-                "member {id} is to install a snapshot that it has not got"
-            ));
+            return fail(format!("member {id} has no staged snapshot to install"));
         };
 
-        match swap(running, *staged, &self.plan) {
+        match install_snapshot(running, *staged, &self.config) {
             Ok(index) => {
-                self.figures.installs += 1;
-                self.tell(id, || {
-                    format!("has the state of another member, at entry {index}")
-                });
+                self.stats.installs += 1;
+                self.trace_line(id, || format!("installs a snapshot at entry {index}"));
                 self.begin_write(id);
                 self.turn(id)
             }
-            Err(Refusal::Unsupported(reason)) => self.unsupported(id, &reason),
-            Err(Refusal::Disk(reason) | Refusal::Damaged(reason)) => self.failed(id, &reason),
+            Err(StartError::Unsupported(reason)) => self.unsupported(id, &reason),
+            Err(StartError::Disk(reason) | StartError::Corrupt(reason)) => self.failed(id, &reason),
         }
     }
 }
@@ -218,8 +218,8 @@ enum TransferError {
     Sink(StorageError),
 }
 
-/// Carries one chunk; a spoilt one is refused and asked for again.
-fn piece(transfer: &mut Transfer, spoilt: bool) -> Result<Progress, TransferError> {
+/// Transfers one chunk. A corrupted chunk is rejected and requested again.
+fn send_chunk(transfer: &mut Transfer, corrupt: bool) -> Result<Progress, TransferError> {
     let chunk = transfer
         .source
         .next_chunk()
@@ -229,7 +229,7 @@ fn piece(transfer: &mut Transfer, spoilt: bool) -> Result<Progress, TransferErro
     };
 
     let mut bytes = chunk.to_vec();
-    if spoilt && let Some(last) = bytes.last_mut() {
+    if corrupt && let Some(last) = bytes.last_mut() {
         *last ^= 1;
     }
 
@@ -241,38 +241,42 @@ fn piece(transfer: &mut Transfer, spoilt: bool) -> Result<Progress, TransferErro
             let sink = std::mem::replace(&mut transfer.sink, next);
             match sink.finish() {
                 Ok(staged) => Ok(Progress::Done(Box::new(staged))),
-                Err(refused) => refusal(refused),
+                Err(error) => on_chunk_error(error),
             }
         }
-        Err(SnapshotChunkError::Chunk { .. }) if spoilt => {
-            let due = transfer.sink.next_chunk_number();
-            Ok(if transfer.source.resume(due) {
+        Err(SnapshotChunkError::Chunk { .. }) if corrupt => {
+            let next_chunk = transfer.sink.next_chunk_number();
+            Ok(if transfer.source.resume(next_chunk) {
                 Progress::More
             } else {
                 Progress::Failed
             })
         }
-        Err(refused) => refusal(refused),
+        Err(error) => on_chunk_error(error),
     }
 }
 
-fn refusal(refused: SnapshotChunkError) -> Result<Progress, TransferError> {
-    match refused {
+fn on_chunk_error(error: SnapshotChunkError) -> Result<Progress, TransferError> {
+    match error {
         SnapshotChunkError::Storage(e) => Err(TransferError::Sink(e)),
         _ => Ok(Progress::Failed),
     }
 }
 
-fn swap(running: &mut Running, staged: StagedDatabase, plan: &SimConfig) -> Result<u64, Refusal> {
+fn install_snapshot(
+    running: &mut Running,
+    staged: StagedDatabase,
+    config: &SimConfig,
+) -> Result<u64, StartError> {
     let restored = running.state.install(staged)?;
-    let (store, machine) = rebuild(&running.state, &restored, plan)?;
+    let (store, state_machine) = rebuild(&running.state, &restored, config)?;
     let index = restored.applied;
     let term = restored.term;
     running.compacting = None;
-    running.decided = interrupted(&restored);
+    running.scheduled_compaction = interrupted(&restored);
     *running.store.0.borrow_mut() = store;
     running.flushed = index;
-    running.told_applied = index.0;
+    running.checked_applied = index.0;
 
     let mut hard_state = running.replica.node().hard_state();
     hard_state.commit = hard_state.commit.min(index.0);
@@ -281,7 +285,7 @@ fn swap(running: &mut Running, staged: StagedDatabase, plan: &SimConfig) -> Resu
         .push(LogItem::Reset(index, term, hard_state));
     running
         .replica
-        .on_installed(machine, index, &mut running.out);
+        .on_installed(state_machine, index, &mut running.out);
 
     let revision = running.store.0.borrow().current();
     running.out.events.first = revision + 1;

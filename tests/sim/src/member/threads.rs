@@ -1,4 +1,4 @@
-//! Threads of a member, one event at a time: core, log and store.
+//! The replica, log and store threads of a member, simulated one event at a time.
 
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::{CompactionCursor, FlushPlan};
@@ -9,69 +9,71 @@ use kvorum_core::{RequestId, Revision};
 use kvorum_proto::kvorumpb::PeerMessage;
 use kvorum_storage::StorageError;
 
+use crate::check::{Checked, fail};
 use crate::client::Outcome;
 use crate::config::within;
-use crate::log_oracle::{Checked, wrong};
 use crate::member::{LogItem, Running};
 use crate::simulation::{Event, MemberEvent, Simulation};
 
-/// A full disk is tried again after this long, µs; so is one that hangs.
-const TRY_AGAIN_US: u64 = 50_000;
-/// Turns in a row that are work; beyond, something spins.
+/// Retry interval for a full or stalled disk.
+const RETRY_US: u64 = 50_000;
+/// More consecutive turns than this indicate a livelock.
 const TURNS_MAX: usize = 10_000;
 
 impl Simulation {
-    pub(crate) fn member_event(&mut self, id: u64, happening: MemberEvent) -> Checked {
-        match happening {
+    pub(crate) fn member_event(&mut self, id: u64, event: MemberEvent) -> Checked {
+        match event {
             MemberEvent::Tick => {
                 self.next_tick(id);
                 let now_us = self.now_us();
                 if let Some((member, now_ms)) = self.running(id, now_us) {
                     member.replica.tick(now_ms);
                 }
-                // What has come in meanwhile is taken before the turn, as the replica thread does.
+                // Like the replica thread, accept pending inputs before the turn.
                 self.turn_soon(id);
                 Ok(())
             }
             MemberEvent::Turn => self.turn(id),
             MemberEvent::Written => self.written(id),
-            MemberEvent::Store => self.store_looks(id),
+            MemberEvent::Store => self.run_store_thread(id),
             MemberEvent::Install => self.install(id),
             MemberEvent::LogRead => self.read_log(id),
             MemberEvent::Leave => {
                 if self.may_leave(id) {
-                    self.leaves(id);
+                    self.retire_removed(id);
                 } else {
-                    self.later(id, 200_000, MemberEvent::Leave);
+                    self.schedule(id, 200_000, MemberEvent::Leave);
                 }
                 Ok(())
             }
         }
     }
 
-    /// The machine lets a removed member go once the others know; where all others lose power before one of them has
-    /// written it down, somebody has to start the removed one once more, which no operator of these clusters does.
+    /// Returns `true` once a majority of voters has persisted the commit of this member's removal.
+    ///
+    /// The real member stops as soon as the others know of the removal. If they all lose power before persisting it,
+    /// the removed member must be restarted manually, which the simulated operator never does.
     fn may_leave(&self, id: u64) -> bool {
         let Some(running) = self.members.get(&id).and_then(|m| m.running.as_deref()) else {
             return false;
         };
 
-        // The others write down that this one is committed, and nothing that comes after it.
-        let left = running.replica.node().removed_at().map_or(0, |at| at.0);
+        // The voters must have persisted a commit index that covers the removal.
+        let removed_at = running.replica.node().removed_at().map_or(0, |at| at.0);
         let voters = running.replica.node().voters();
 
-        // A state on disk that has it says the same: who started from one, or got one, need not apply it again.
-        let wrote = |id: &kvorum_core::MemberId| {
+        // A flushed state that includes the removal is equivalent, because the entry need not be applied again.
+        let has_persisted = |id: &kvorum_core::MemberId| {
             self.members.get(&id.0).is_some_and(|m| {
                 let flushed = m.running.as_deref().map_or(0, |r| r.flushed.0);
-                m.wrote_commit.max(flushed) >= left
+                m.wrote_commit.max(flushed) >= removed_at
             })
         };
         running.replica.node().can_stop_after_removal()
-            && voters.iter().filter(|v| wrote(v)).count() * 2 > voters.len()
+            && voters.iter().filter(|v| has_persisted(v)).count() * 2 > voters.len()
     }
 
-    /// A running member and its clock.
+    /// Returns a running member and its local time.
     pub(crate) fn running(&mut self, id: u64, now_us: u64) -> Option<(&mut Running, u64)> {
         let member = self.members.get_mut(&id)?;
         let now_ms = member.now_ms(now_us);
@@ -84,20 +86,24 @@ impl Simulation {
             return;
         };
         if !std::mem::replace(&mut running.turn_due, true) {
-            let us = self.plan.turn_us;
-            self.later(id, us, MemberEvent::Turn);
+            let us = self.config.turn_us;
+            self.schedule(id, us, MemberEvent::Turn);
         }
     }
 
-    pub(crate) fn arrives(
+    pub(crate) fn deliver_message(
         &mut self,
         from: u64,
         to: u64,
-        life: u64,
+        incarnation: u64,
         message: PeerMessage,
     ) -> Checked {
         let now_us = self.now_us();
-        if self.members.get(&to).is_none_or(|m| m.life != life) {
+        if self
+            .members
+            .get(&to)
+            .is_none_or(|m| m.incarnation != incarnation)
+        {
             return Ok(());
         }
 
@@ -111,38 +117,38 @@ impl Simulation {
             running.replica.on_connected(from, build, now_ms);
         }
 
-        let refused = running
+        let error = running
             .replica
             .receive(from, message, now_ms, &mut running.out)
             .err();
-        if let Some(refused) = refused {
-            self.refused(to, from.0, &refused)?;
+        if let Some(error) = error {
+            self.on_message_rejected(to, from.0, &error)?;
         }
 
         self.turn_soon(to);
         Ok(())
     }
 
-    /// A message that a guard refused. Correct peers with whole disks send none that tells of a loss.
-    fn refused(
+    /// Handles a message that failed validation. With intact disks, no message may indicate data loss.
+    fn on_message_rejected(
         &mut self,
         to: u64,
         from: u64,
-        refused: &kvorum_core::raft_node::MessageError,
+        error: &kvorum_core::raft_node::MessageError,
     ) -> Checked {
         use kvorum_core::raft_node::MessageError;
 
-        self.figures.refused += 1;
-        self.tell(to, || format!("refuses a message of {from}: {refused}"));
-        let rotten = self.members.values().any(|m| m.rotten);
-        match refused {
+        self.stats.rejected_messages += 1;
+        self.trace_line(to, || format!("rejects a message from {from}: {error}"));
+        let bits_flipped = self.members.values().any(|m| m.bits_flipped);
+        match error {
             MessageError::LostEntries { .. }
             | MessageError::Conflict { .. }
             | MessageError::OwnDataLost { .. }
-                if !rotten =>
+                if !bits_flipped =>
             {
-                wrong(format!(
-                    "member {to} refuses a message of {from}: {refused}"
+                fail(format!(
+                    "member {to} rejects a message from {from}: {error}"
                 ))
             }
             _ => Ok(()),
@@ -159,7 +165,7 @@ impl Simulation {
         }
     }
 
-    /// Works off what came in.
+    /// Processes pending inputs until the replica is idle.
     pub(crate) fn turn(&mut self, id: u64) -> Checked {
         let now_us = self.now_us();
         for _ in 0..TURNS_MAX {
@@ -168,8 +174,8 @@ impl Simulation {
             };
 
             running.turn_due = false;
-            let holding = running.store.0.borrow().unflushed_bytes() > 64 << 10;
-            running.replica.set_backpressure(holding);
+            let backpressure = running.store.0.borrow().unflushed_bytes() > 64 << 10;
+            running.replica.set_backpressure(backpressure);
             let store = running.store.clone();
             let more = running
                 .replica
@@ -178,14 +184,14 @@ impl Simulation {
 
             match more {
                 Ok(more) => {
-                    self.drain(id, out)?;
+                    self.dispatch_output(id, out)?;
                     if !more {
                         return Ok(());
                     }
                 }
                 Err(ApplyError::Unsupported(reason)) => {
                     // The entries before it are applied, and may be flushed.
-                    self.hand_to_log(id, out.log_batches)?;
+                    self.enqueue_log_batches(id, out.log_batches)?;
                     self.note_applied(id)?;
                     return self.unsupported(id, &reason);
                 }
@@ -193,39 +199,39 @@ impl Simulation {
             }
         }
 
-        wrong(format!("member {id} turns without end"))
+        fail(format!("member {id} never becomes idle"))
     }
 
-    /// Does what a turn asks for.
-    fn drain(&mut self, id: u64, out: kvorum_core::replica::ReplicaOutput) -> Checked {
-        if let Some(mark) = out.install {
-            self.ledger.installed(id, mark.index.0);
-            let us = within(&mut self.dice, (100, 20_000));
-            self.later(id, us, MemberEvent::Install);
+    /// Dispatches the output of a turn.
+    fn dispatch_output(&mut self, id: u64, out: kvorum_core::replica::ReplicaOutput) -> Checked {
+        if let Some(metadata) = out.install {
+            self.oracle.installed(id, metadata.index.0);
+            let us = within(&mut self.rng, (100, 20_000));
+            self.schedule(id, us, MemberEvent::Install);
         }
 
         if let (Some(read), Some((running, _))) = (out.log_read, self.running(id, self.now_us())) {
             running.log_read = Some(read);
-            let us = within(&mut self.dice, (100, 20_000));
-            self.later(id, us, MemberEvent::LogRead);
+            let us = within(&mut self.rng, (100, 20_000));
+            self.schedule(id, us, MemberEvent::LogRead);
         }
 
-        self.hand_to_log(id, out.log_batches)?;
+        self.enqueue_log_batches(id, out.log_batches)?;
         self.note_applied(id)?;
         if let Some(leadership) = out.leadership {
-            self.tell(id, || format!("{leadership:?}"));
+            self.trace_line(id, || format!("{leadership:?}"));
             if leadership.is_leader {
-                self.ledger.leads(id, leadership.term.0)?;
+                self.oracle.leads(id, leadership.term.0)?;
             }
         }
 
         for OutgoingMessage {
             to,
-            channel: lane,
+            channel,
             message,
         } in out.messages
         {
-            self.send(id, to.0, lane, message)?;
+            self.send(id, to.0, channel, message)?;
         }
 
         for SnapshotRequest { to, raft } in out.snapshots {
@@ -233,30 +239,30 @@ impl Simulation {
         }
 
         self.publish(id, out.events)?;
-        for (request, answer) in out.responses {
-            self.answered(id, request, answer);
+        for (request, response) in out.responses {
+            self.send_response(id, request, response);
         }
 
         if let (Some(at), Some((running, _))) = (out.compacted, self.running(id, self.now_us())) {
-            running.decided = Some(at);
+            running.scheduled_compaction = Some(at);
         }
 
         if let Some(divergence) = out.divergence {
             self.divergence(id, &format!("{divergence:?}"))?;
         }
         if out.removed {
-            self.figures.removed += 1;
-            self.later(id, 1_000_000, MemberEvent::Leave);
+            self.stats.removed += 1;
+            self.schedule(id, 1_000_000, MemberEvent::Leave);
         }
 
         Ok(())
     }
 
-    fn divergence(&mut self, id: u64, what: &str) -> Checked {
-        if self.members.get(&id).is_some_and(|m| m.rotten) {
-            return self.damaged(id, what);
+    fn divergence(&mut self, id: u64, description: &str) -> Checked {
+        if self.members.get(&id).is_some_and(|m| m.bits_flipped) {
+            return self.retire_corrupt(id, description);
         }
-        wrong(format!("member {id} finds {what}"))
+        fail(format!("member {id} detected {description}"))
     }
 
     fn note_applied(&mut self, id: u64) -> Checked {
@@ -269,19 +275,19 @@ impl Simulation {
         let applied = store.applied().0.0;
         let digest = store.digest();
         drop(store);
-        if applied <= running.told_applied {
+        if applied <= running.checked_applied {
             return Ok(());
         }
 
-        running.told_applied = applied;
+        running.checked_applied = applied;
         let level = running.replica.state_machine().feature_level().level;
         self.check_level(id, applied, level)?;
-        self.story.mix(&[id, applied, digest]);
-        self.ledger.applied(id, applied, now_us)?;
-        self.ledger.digest(id, applied, digest)
+        self.trace.mix(&[id, applied, digest]);
+        self.oracle.applied(id, applied, now_us)?;
+        self.oracle.digest(id, applied, digest)
     }
 
-    fn answered(&mut self, id: u64, request: RequestId, answer: ReplicaResponse) {
+    fn send_response(&mut self, id: u64, request: RequestId, response: ReplicaResponse) {
         let now_us = self.now_us();
         let Some((running, _)) = self.running(id, now_us) else {
             return;
@@ -290,19 +296,19 @@ impl Simulation {
             return;
         };
 
-        let outcome = self.outcome(id, call, answer);
-        let way = self.net.way_us();
-        self.queue.after(way, Event::Reply(call, outcome));
+        let outcome = self.outcome(id, call, response);
+        let latency = self.net.latency_us();
+        self.queue.after(latency, Event::Reply(call, outcome));
     }
 
-    /// A thread that is busy gets a batch late; where another one comes before, the first is dropped, and the thread
-    /// sees the gap and reads it from history.
+    /// Publishes a batch, unless the I/O thread is simulated as busy. A delayed batch is dropped if another one
+    /// follows; the hub then detects the gap and reads it from history.
     fn publish(&mut self, id: u64, batch: EventBatch) -> Checked {
         if batch.last == 0 {
             return Ok(());
         }
 
-        let busy = self.dice.one_in(30);
+        let busy = self.rng.one_in(30);
         let now_us = self.now_us();
         let Some((running, _)) = self.running(id, now_us) else {
             return Ok(());
@@ -334,11 +340,11 @@ impl Simulation {
         }
     }
 
-    fn hand_to_log(&mut self, id: u64, groups: Vec<LogBatch>) -> Checked {
-        for group in &groups {
-            self.ledger.appended(id, &group.entries)?;
-            for entry in &group.entries {
-                self.story.mix(&[entry.index, entry.term]);
+    fn enqueue_log_batches(&mut self, id: u64, batches: Vec<LogBatch>) -> Checked {
+        for batch in &batches {
+            self.oracle.appended(id, &batch.entries)?;
+            for entry in &batch.entries {
+                self.trace.mix(&[entry.index, entry.term]);
             }
         }
 
@@ -346,7 +352,7 @@ impl Simulation {
         if let Some((running, _)) = self.running(id, now_us) {
             running
                 .log_queue
-                .extend(groups.into_iter().map(LogItem::Append));
+                .extend(batches.into_iter().map(LogItem::Append));
         }
 
         self.begin_write(id);
@@ -362,28 +368,28 @@ impl Simulation {
             return;
         }
 
-        // A log that begins anew is a step of its own.
+        // A reset is never batched with appends.
         let is_append = |item: &LogItem| matches!(item, LogItem::Append(_));
-        let groups = running
+        let batches = running
             .log_queue
             .iter()
             .take_while(|item| is_append(item))
             .count();
-        running.writing = running.log_queue.drain(..groups.max(1)).collect();
+        running.writing = running.log_queue.drain(..batches.max(1)).collect();
 
-        let mut us = within(&mut self.dice, self.plan.sync_us);
-        if self.dice.below(1_000_000) < self.plan.sync_late_ppm && !self.healing {
-            us += self.dice.below(60_000);
+        let mut us = within(&mut self.rng, self.config.sync_us);
+        if self.rng.below(1_000_000) < self.config.sync_late_ppm && !self.healing {
+            us += self.rng.below(60_000);
         }
 
         us += self.members.get(&id).map_or(0, |m| m.slow_us);
-        self.later(id, us, MemberEvent::Written);
+        self.schedule(id, us, MemberEvent::Written);
     }
 
-    /// The log's disk answers.
+    /// Completes the pending log write.
     fn written(&mut self, id: u64) -> Checked {
-        if self.members.get(&id).is_some_and(|m| m.hung) {
-            self.later(id, TRY_AGAIN_US, MemberEvent::Written);
+        if self.members.get(&id).is_some_and(|m| m.stalled) {
+            self.schedule(id, RETRY_US, MemberEvent::Written);
             return Ok(());
         }
 
@@ -392,17 +398,17 @@ impl Simulation {
             return Ok(());
         };
 
-        let groups = running.writing.clone();
+        let batches = running.writing.clone();
         match write(running) {
             Ok(()) => {
-                for item in &groups {
-                    if let LogItem::Append(group) = item {
-                        let commit = group.hard_state.map_or(0, |hs| hs.commit);
+                for item in &batches {
+                    if let LogItem::Append(batch) = item {
+                        let commit = batch.hard_state.map_or(0, |hs| hs.commit);
                         if let Some(member) = self.members.get_mut(&id) {
                             member.wrote_commit = member.wrote_commit.max(commit);
                         }
-                        let entries = group.entries.iter();
-                        self.ledger
+                        let entries = batch.entries.iter();
+                        self.oracle
                             .known(id, entries.map(|e| (e.index, e.term, &e.data)))?;
                     }
                 }
@@ -411,7 +417,7 @@ impl Simulation {
                 self.turn(id)
             }
             Err(e) if e.is_out_of_space() => {
-                self.later(id, TRY_AGAIN_US, MemberEvent::Written);
+                self.schedule(id, RETRY_US, MemberEvent::Written);
                 Ok(())
             }
             Err(e) => self.failed(id, &e.to_string()),
@@ -419,7 +425,7 @@ impl Simulation {
     }
 
     fn read_log(&mut self, id: u64) -> Checked {
-        let bytes_max = self.dice.pick(&[1, 2_000, 1 << 20]);
+        let bytes_max = self.rng.pick(&[1, 2_000, 1 << 20]);
         if let Some((running, _)) = self.running(id, self.now_us())
             && let Some(read) = running.log_read.take()
         {
@@ -427,20 +433,20 @@ impl Simulation {
             let entries = running.log.reader(read).read(bytes_max).unwrap_or_default();
             let count = entries.len() as u64;
             running.replica.on_log_read(read, entries);
-            self.figures.entries_read += count;
+            self.stats.entries_read += count;
         }
 
         self.turn(id)
     }
 
-    /// The store thread's work: a flush, a slice of a compaction, segments.
-    fn store_looks(&mut self, id: u64) -> Checked {
-        self.later(id, self.plan.flush_every_us, MemberEvent::Store);
-        if self.members.get(&id).is_some_and(|m| m.hung || m.full) {
+    /// Runs one pass of the store thread: a flush, log maintenance and one compaction slice.
+    fn run_store_thread(&mut self, id: u64) -> Checked {
+        self.schedule(id, self.config.flush_every_us, MemberEvent::Store);
+        if self.members.get(&id).is_some_and(|m| m.stalled || m.full) {
             return Ok(());
         }
 
-        let slice = self.plan.compact_slice;
+        let slice = self.config.compact_slice;
         let now_us = self.now_us();
         let Some((running, _)) = self.running(id, now_us) else {
             return Ok(());
@@ -455,9 +461,9 @@ impl Simulation {
         }
     }
 
-    /// A member's storage failed: its process ends with one line, and is started again by and by.
+    /// Handles a storage failure: the process exits and is restarted later.
     pub(crate) fn failed(&mut self, id: u64, reason: &str) -> Checked {
-        self.tell(id, || format!("ends: {reason}"));
+        self.trace_line(id, || format!("exits: {reason}"));
         let Some(member) = self.members.get(&id) else {
             return Ok(());
         };
@@ -466,55 +472,55 @@ impl Simulation {
             || reason.contains("failed earlier")
             || reason.contains("previous")
             || reason.contains("no storage space");
-        if member.rotten {
-            return self.damaged(id, reason);
+        if member.bits_flipped {
+            return self.retire_corrupt(id, reason);
         }
         if !expected {
-            return wrong(format!("member {id} ends: {reason}"));
+            return fail(format!("member {id} exited unexpectedly: {reason}"));
         }
 
         self.stop(id, false);
-        let after = 50_000 + self.dice.below(1_450_000);
+        let after = 50_000 + self.rng.below(1_450_000);
         self.queue.after(after, Event::Start(id));
         Ok(())
     }
 
-    /// Ends the calls that a member has not answered.
-    pub(crate) fn hang_up(&mut self, running: &Running) {
+    /// Completes a member's pending calls with an unknown outcome.
+    pub(crate) fn abort_pending_calls(&mut self, running: &Running) {
         for call in running.waiters.values() {
-            let way = self.net.way_us();
-            self.queue.after(way, Event::Reply(*call, Outcome::Unknown));
+            let latency = self.net.latency_us();
+            self.queue
+                .after(latency, Event::Reply(*call, Outcome::Unknown));
         }
     }
 }
 
-/// The log's thread does what it has taken.
+/// Performs the write that the log thread has dequeued.
 pub(crate) fn write(running: &mut Running) -> Result<(), StorageError> {
     if let Some(LogItem::Reset(index, term, hard_state)) = running.writing.first() {
         running.log.reset(index.0, term.0, *hard_state)?;
-        let begins = *index;
+        let first_index = *index;
         running.writing.clear();
-        return running.state.clear_base(begins);
+        return running.state.clear_base(first_index);
     }
 
-    let groups: Vec<LogBatch> = running
+    let batches: Vec<LogBatch> = running
         .writing
         .iter()
         .filter_map(|item| match item {
-            LogItem::Append(group) => Some(group.clone()),
+            LogItem::Append(batch) => Some(batch.clone()),
             LogItem::Reset(..) => None,
         })
         .collect();
-    running.log.append(&groups)?;
+    running.log.append(&batches)?;
     running.writing.clear();
-    if let Some(last) = groups.last() {
+    if let Some(last) = batches.last() {
         running.replica.on_persisted(last.number);
     }
 
     Ok(())
 }
 
-/// A look of the store thread.
 fn store_turn(running: &mut Running, slice: usize) -> Result<(), StorageError> {
     flush(running)?;
     if running.log.needs_preallocation() {
@@ -547,7 +553,10 @@ fn flush(running: &mut Running) -> Result<(), StorageError> {
         .on_log_released(kvorum_core::Index(running.log.released()));
     running.replica.on_flushed(running.flushed);
     if running.compacting.is_none() {
-        running.compacting = running.decided.take().map(CompactionCursor::new);
+        running.compacting = running
+            .scheduled_compaction
+            .take()
+            .map(CompactionCursor::new);
     }
 
     Ok(())
@@ -593,8 +602,8 @@ fn compact(running: &mut Running, slice: usize) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// A flush begun as the power goes: its remains are on the disk.
+/// Starts a flush that a power failure interrupts, leaving partial writes on the disk.
 pub(crate) fn interrupted_flush(running: &mut Running) {
-    // It fails, as it is meant to.
+    // The failure is intended.
     let _failed = flush(running);
 }

@@ -8,15 +8,14 @@ use pb::watch_create_request::FilterType;
 use pb::watch_request::RequestUnion;
 use prost::Message as _;
 
-use crate::log_oracle::{Checked, wrong};
+use crate::check::{Checked, fail};
 use crate::simulation::{Event, Simulation};
 
-/// Watches on one stream.
+/// Maximum number of watches per stream.
 const WATCHES_MAX: usize = 3;
-/// Pages of history that one look may bring.
+/// Maximum number of history pages read per poll.
 const PAGES: usize = 4;
 
-/// A watch of a client.
 #[derive(Debug)]
 struct Watch {
     id: i64,
@@ -24,18 +23,18 @@ struct Watch {
     received: WatcherLog,
 }
 
-/// A client's stream, and what it got on earlier ones.
+/// A client's current watch stream, and the responses it received on earlier streams.
 #[derive(Debug)]
 pub(crate) struct Watcher {
-    /// Member, its life, and the stream there.
+    /// Member ID, its incarnation, and the stream on that member.
     stream: Option<(u64, u64, StreamId)>,
     watches: Vec<Watch>,
     /// Watchers to create on the next stream.
-    wanted: Vec<pb::WatchCreateRequest>,
+    pending: Vec<pb::WatchCreateRequest>,
     next_id: i64,
     /// Responses of closed watchers.
-    pub(crate) ended: Vec<WatcherLog>,
-    /// Up to here everything was told, on a quiet cluster.
+    pub(crate) closed: Vec<WatcherLog>,
+    /// Revision up to which all events were received. Set only after the workload has ended.
     pub(crate) complete_to: i64,
 }
 
@@ -44,9 +43,9 @@ impl Watcher {
         Self {
             stream: None,
             watches: Vec::new(),
-            wanted: Vec::new(),
+            pending: Vec::new(),
             next_id: 1,
-            ended: Vec::new(),
+            closed: Vec::new(),
             complete_to: 0,
         }
     }
@@ -58,29 +57,29 @@ impl Watcher {
             .iter()
             .filter(|w| w.created)
             .map(|w| &w.received);
-        self.ended.iter().chain(open)
+        self.closed.iter().chain(open)
     }
 
-    /// The stream is gone: its watches go on elsewhere.
+    /// Drops the stream. Its watches resume on the next one.
     fn disconnect(&mut self) {
         self.stream = None;
         for watch in std::mem::take(&mut self.watches) {
-            self.wanted.push(resumed(&watch));
-            self.end(watch);
+            self.pending.push(resumed(&watch));
+            self.close(watch);
         }
     }
 
-    fn end(&mut self, mut watch: Watch) {
-        // Half of a revision is of no use to a client that resumes.
+    fn close(&mut self, mut watch: Watch) {
+        // A client that resumes discards an incomplete revision.
         while watch.received.responses.last().is_some_and(|r| r.fragment) {
             watch.received.responses.pop();
         }
         if watch.created {
-            self.ended.push(watch.received);
+            self.closed.push(watch.received);
         }
     }
 
-    fn take(&mut self, response: pb::WatchResponse) -> Checked {
+    fn on_response(&mut self, response: pb::WatchResponse) -> Checked {
         let revision = response.header.as_ref().map_or(0, |h| h.revision);
         if response.watch_id == -1 && !response.created {
             for watch in self.watches.iter_mut().filter(|w| w.created) {
@@ -89,12 +88,12 @@ impl Watcher {
             return Ok(());
         }
 
-        let place = self.watches.iter().position(|w| w.id == response.watch_id);
-        let Some(place) = place else {
-            return wrong(format!("a response to no watch: {response:?}"));
+        let index = self.watches.iter().position(|w| w.id == response.watch_id);
+        let Some(index) = index else {
+            return fail(format!("response for an unknown watch: {response:?}"));
         };
 
-        let watch = &mut self.watches[place];
+        let watch = &mut self.watches[index];
         if response.created {
             watch.created = true;
             watch.received.created_revision = revision;
@@ -102,13 +101,13 @@ impl Watcher {
         }
 
         if response.canceled {
-            let watch = self.watches.remove(place);
+            let watch = self.watches.remove(index);
             if response.compact_revision > 0 {
-                let mut again = resumed(&watch);
-                again.start_revision = again.start_revision.max(response.compact_revision);
-                self.wanted.push(again);
+                let mut request = resumed(&watch);
+                request.start_revision = request.start_revision.max(response.compact_revision);
+                self.pending.push(request);
             }
-            self.end(watch);
+            self.close(watch);
             return Ok(());
         }
 
@@ -125,61 +124,61 @@ fn resumed(watch: &Watch) -> pb::WatchCreateRequest {
         trimmed.responses.pop();
     }
 
-    let told = trimmed.last_revision();
+    let last_revision = trimmed.last_revision();
     if watch.created {
-        request.start_revision = watch.received.first_revision().max(told + 1);
+        request.start_revision = watch.received.first_revision().max(last_revision + 1);
     }
 
     request
 }
 
-fn draw(dice: &mut SeededRandom, revision: i64) -> pb::WatchCreateRequest {
+fn random_watch(rng: &mut SeededRandom, revision: i64) -> pb::WatchCreateRequest {
     let mut request = pb::WatchCreateRequest {
         key: "k".into(),
         range_end: "l".into(),
-        prev_kv: dice.one_in(2),
-        fragment: dice.one_in(3),
-        progress_notify: dice.one_in(2),
+        prev_kv: rng.one_in(2),
+        fragment: rng.one_in(3),
+        progress_notify: rng.one_in(2),
         ..Default::default()
     };
-    if dice.one_in(3) {
-        request.key = format!("k{}", dice.below(5)).into();
+    if rng.one_in(3) {
+        request.key = format!("k{}", rng.below(5)).into();
         request.range_end = bytes::Bytes::new();
     }
 
-    match dice.below(6) {
+    match rng.below(6) {
         0 => request.filters.push(FilterType::Noput as i32),
         1 => request.filters.push(FilterType::Nodelete as i32),
         _ => {}
     }
 
-    request.start_revision = match dice.below(6) {
+    request.start_revision = match rng.below(6) {
         0 | 1 => 0,
         2 => 1,
-        3 | 4 => (revision - dice.up_to(200)).max(1),
-        _ => revision + dice.up_to(20),
+        3 | 4 => (revision - rng.up_to(200)).max(1),
+        _ => revision + rng.up_to(20),
     };
     request
 }
 
 impl Simulation {
-    /// A watching client looks at its stream.
-    pub(crate) fn watch(&mut self, at: usize) -> Checked {
+    /// Polls the stream of a watching client.
+    pub(crate) fn watch(&mut self, watcher_id: usize) -> Checked {
         let pause = if self.quiet {
             20_000
         } else {
-            1_000 + self.dice.below(100_000)
+            1_000 + self.rng.below(100_000)
         };
-        self.queue.after(pause, Event::Watch(at));
-        let Some((member, life, stream)) = self.watchers[at].stream else {
-            self.connect(at);
+        self.queue.after(pause, Event::Watch(watcher_id));
+        let Some((member, incarnation, stream)) = self.watchers[watcher_id].stream else {
+            self.connect(watcher_id);
             return Ok(());
         };
-        if self.healing && self.dice.one_in(10) {
-            self.start_newcomers();
-            // A member that was removed and has not heard of it knows nothing new any more.
-            if !self.listed(false).contains(&member) {
-                self.hang_up_watcher(at, member, stream);
+        if self.healing && self.rng.one_in(10) {
+            self.start_new_members();
+            // A member that is unaware of its removal receives no new events.
+            if !self.member_ids().contains(&member) {
+                self.close_stream(watcher_id, member, stream);
                 return Ok(());
             }
         }
@@ -187,35 +186,35 @@ impl Simulation {
         let alive = self
             .members
             .get(&member)
-            .is_some_and(|m| m.life == life && m.running.is_some());
+            .is_some_and(|m| m.incarnation == incarnation && m.running.is_some());
         if !alive {
-            self.watchers[at].disconnect();
+            self.watchers[watcher_id].disconnect();
             return Ok(());
         }
         if self.members.get(&member).is_some_and(|m| m.paused) {
-            // A client whose member stands still goes elsewhere after a while.
-            if self.dice.one_in(10) || self.quiet {
-                self.watchers[at].disconnect();
+            // The client of a paused member eventually reconnects to another one.
+            if self.rng.one_in(10) || self.quiet {
+                self.watchers[watcher_id].disconnect();
             }
             return Ok(());
         }
 
-        if !self.quiet && self.dice.one_in(4) {
+        if !self.quiet && self.rng.one_in(4) {
             return Ok(());
         }
-        self.look(at, member, stream)?;
-        if self.watchers[at].stream.is_some() {
-            self.fidget(at, member, stream);
+        self.poll_stream(watcher_id, member, stream)?;
+        if self.watchers[watcher_id].stream.is_some() {
+            self.random_action(watcher_id, member, stream);
         }
 
         Ok(())
     }
 
-    fn connect(&mut self, at: usize) {
+    fn connect(&mut self, watcher_id: usize) {
         let mut up = self.up();
         if self.healing {
-            let listed = self.listed(false);
-            up.retain(|id| listed.contains(id));
+            let member_ids = self.member_ids();
+            up.retain(|id| member_ids.contains(id));
         }
 
         let revision = self.clients.iter().map(|c| c.revision).max().unwrap_or(1);
@@ -223,35 +222,37 @@ impl Simulation {
             return;
         }
 
-        let member = self.dice.pick(&up);
-        let fragment_bytes = self.dice.pick(&[60, 1 << 20]);
-        let mut wanted = std::mem::take(&mut self.watchers[at].wanted);
-        if wanted.is_empty() && !self.quiet {
-            wanted.push(draw(&mut self.dice, revision));
+        let member = self.rng.pick(&up);
+        let fragment_bytes = self.rng.pick(&[60, 1 << 20]);
+        let mut pending = std::mem::take(&mut self.watchers[watcher_id].pending);
+        if pending.is_empty() && !self.quiet {
+            pending.push(random_watch(&mut self.rng, revision));
         }
 
-        let life = self.members.get(&member).map_or(0, |m| m.life);
+        let incarnation = self.members.get(&member).map_or(0, |m| m.incarnation);
         let now_us = self.now_us();
         let Some((running, _)) = self.running(member, now_us) else {
             return;
         };
 
         let stream = running.hub.open_stream(fragment_bytes);
-        self.watchers[at].stream = Some((member, life, stream));
-        self.tell(format!("watcher {at}"), || format!("connects to {member}"));
-        for request in wanted {
-            self.create(at, member, stream, request);
+        self.watchers[watcher_id].stream = Some((member, incarnation, stream));
+        self.trace_line(format!("watcher {watcher_id}"), || {
+            format!("connects to {member}")
+        });
+        for request in pending {
+            self.create(watcher_id, member, stream, request);
         }
     }
 
     fn create(
         &mut self,
-        at: usize,
+        watcher_id: usize,
         member: u64,
         stream: StreamId,
         mut request: pb::WatchCreateRequest,
     ) {
-        let watcher = &mut self.watchers[at];
+        let watcher = &mut self.watchers[watcher_id];
         let id = watcher.next_id;
         watcher.next_id += 1;
         request.watch_id = id;
@@ -263,10 +264,10 @@ impl Simulation {
                 ..WatcherLog::default()
             },
         });
-        self.ask_hub(member, stream, RequestUnion::CreateRequest(request));
+        self.send_to_hub(member, stream, RequestUnion::CreateRequest(request));
     }
 
-    fn ask_hub(&mut self, member: u64, stream: StreamId, request: RequestUnion) {
+    fn send_to_hub(&mut self, member: u64, stream: StreamId, request: RequestUnion) {
         let now_us = self.now_us();
         let Some((running, _)) = self.running(member, now_us) else {
             return;
@@ -281,10 +282,10 @@ impl Simulation {
             .handle_internal_request(stream, request, current);
     }
 
-    /// Lets the hub go on, and takes what there is.
-    fn look(&mut self, at: usize, member: u64, stream: StreamId) -> Checked {
+    /// Lets unsynced watchers catch up, and reads all pending responses.
+    fn poll_stream(&mut self, watcher_id: usize, member: u64, stream: StreamId) -> Checked {
         let now_us = self.now_us();
-        let ticks = self.dice.one_in(20);
+        let ticks = self.rng.one_in(20);
         self.publish_now(member)?;
         let Some((running, _)) = self.running(member, now_us) else {
             return Ok(());
@@ -295,14 +296,14 @@ impl Simulation {
         }
 
         let mut frames: Vec<WatchFrame> = Vec::new();
-        let mut broken = None;
+        let mut error = None;
         for _ in 0..PAGES {
             let store = running.store.0.borrow();
             match running.hub.sync_watchers(&*store) {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(e) => {
-                    broken = Some(e.to_string());
+                    error = Some(e.to_string());
                     break;
                 }
             }
@@ -312,7 +313,7 @@ impl Simulation {
             frames.push(frame);
         }
 
-        if let Some(reason) = broken {
+        if let Some(reason) = error {
             return self.failed(member, &reason);
         }
 
@@ -320,75 +321,79 @@ impl Simulation {
             let bytes = [frame.head.as_ref(), frame.body.as_ref()].concat();
             let response = match pb::WatchResponse::decode(bytes.as_slice()) {
                 Ok(response) => response,
-                Err(e) => return wrong(format!("a watch response cannot be read: {e}")),
+                Err(e) => return fail(format!("failed to decode a watch response: {e}")),
             };
-            self.figures.watched += response.events.len() as u64;
-            self.watchers[at].take(response)?;
+            self.stats.watched += response.events.len() as u64;
+            self.watchers[watcher_id].on_response(response)?;
         }
 
         Ok(())
     }
 
-    /// Clients ask for progress, end watches, begin others, go elsewhere; at the end they only wait for the last word.
-    fn fidget(&mut self, at: usize, member: u64, stream: StreamId) {
+    /// Randomly requests progress, cancels or creates a watch, or reconnects. After the workload, it only catches up.
+    fn random_action(&mut self, watcher_id: usize, member: u64, stream: StreamId) {
         if self.quiet {
-            return self.conclude(at, member, stream);
+            return self.catch_up(watcher_id, member, stream);
         }
 
         let revision = self.clients.iter().map(|c| c.revision).max().unwrap_or(1);
-        let wanted = std::mem::take(&mut self.watchers[at].wanted);
-        for request in wanted {
-            self.create(at, member, stream, request);
+        let pending = std::mem::take(&mut self.watchers[watcher_id].pending);
+        for request in pending {
+            self.create(watcher_id, member, stream, request);
         }
 
-        match self.dice.below(40) {
-            0..4 => self.ask_hub(
+        match self.rng.below(40) {
+            0..4 => self.send_to_hub(
                 member,
                 stream,
                 RequestUnion::ProgressRequest(pb::WatchProgressRequest {}),
             ),
             4 => {
-                let ids: Vec<i64> = self.watchers[at].watches.iter().map(|w| w.id).collect();
+                let ids: Vec<i64> = self.watchers[watcher_id]
+                    .watches
+                    .iter()
+                    .map(|w| w.id)
+                    .collect();
                 if !ids.is_empty() {
-                    let watch_id = self.dice.pick(&ids);
-                    self.ask_hub(
+                    let watch_id = self.rng.pick(&ids);
+                    self.send_to_hub(
                         member,
                         stream,
                         RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id }),
                     );
                 }
             }
-            5 | 6 if self.watchers[at].watches.len() < WATCHES_MAX => {
-                let request = draw(&mut self.dice, revision);
-                self.create(at, member, stream, request);
+            5 | 6 if self.watchers[watcher_id].watches.len() < WATCHES_MAX => {
+                let request = random_watch(&mut self.rng, revision);
+                self.create(watcher_id, member, stream, request);
             }
-            7 => self.hang_up_watcher(at, member, stream),
+            7 => self.close_stream(watcher_id, member, stream),
             _ => {}
         }
     }
 
-    fn hang_up_watcher(&mut self, at: usize, member: u64, stream: StreamId) {
+    fn close_stream(&mut self, watcher_id: usize, member: u64, stream: StreamId) {
         if let Some((running, _)) = self.running(member, self.now_us()) {
             running.hub.close_stream(stream);
         }
-        self.watchers[at].disconnect();
+        self.watchers[watcher_id].disconnect();
     }
 
-    fn conclude(&mut self, at: usize, member: u64, stream: StreamId) {
+    fn catch_up(&mut self, watcher_id: usize, member: u64, stream: StreamId) {
         let now_us = self.now_us();
         let Some((running, _)) = self.running(member, now_us) else {
             return;
         };
 
         let current = running.store.0.borrow().current();
-        let watcher = &mut self.watchers[at];
-        let wanted = std::mem::take(&mut watcher.wanted);
-        watcher.wanted = wanted
+        let watcher = &mut self.watchers[watcher_id];
+        let pending = std::mem::take(&mut watcher.pending);
+        watcher.pending = pending
             .into_iter()
             .filter(|w| w.start_revision <= current)
             .collect();
 
-        let wanted = std::mem::take(&mut watcher.wanted);
+        let pending = std::mem::take(&mut watcher.pending);
         let future: Vec<i64> = watcher
             .watches
             .iter()
@@ -396,18 +401,19 @@ impl Simulation {
             .map(|w| w.id)
             .collect();
 
-        // A watch that stands at the end is told so; one that begins later has nothing to be told.
-        let waits = |w: &Watch| {
+        // A watch is complete once it has reached the current revision. One that starts later expects nothing.
+        let is_behind = |w: &Watch| {
             w.received.last_revision() < current && w.received.first_revision() <= current
         };
-        let waiting = !wanted.is_empty() || watcher.watches.iter().any(|w| !w.created || waits(w));
+        let waiting =
+            !pending.is_empty() || watcher.watches.iter().any(|w| !w.created || is_behind(w));
         watcher.complete_to = if waiting { 0 } else { current };
-        for request in wanted {
-            self.create(at, member, stream, request);
+        for request in pending {
+            self.create(watcher_id, member, stream, request);
         }
 
         for watch_id in future {
-            self.ask_hub(
+            self.send_to_hub(
                 member,
                 stream,
                 RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id }),
@@ -415,7 +421,7 @@ impl Simulation {
         }
 
         if waiting {
-            self.ask_hub(
+            self.send_to_hub(
                 member,
                 stream,
                 RequestUnion::ProgressRequest(pb::WatchProgressRequest {}),
