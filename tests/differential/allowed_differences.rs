@@ -1,9 +1,7 @@
-//! Allowed differences between the responses of kvorum and the reference: the complete list, each entry as narrow as
-//! possible and with its reason. Any difference that is neither here nor in another `allowed_*_differences.rs` fails
-//! the run.
+//! Allowed differences between the responses of kvorum and etcd. Each entry is as narrow as possible and states its
+//! reason. Any difference that is neither here nor in another `allowed_*_differences.rs` fails the run.
 //!
-//! An entry that applies to an exchange makes both responses equal in the affected part only. Remaining differences
-//! are unexplained.
+//! A matching entry makes both responses equal in the affected part only, so other differences are still reported.
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
@@ -11,8 +9,8 @@ use kvorum_tests::harness::model::{Interval, Model, Selection};
 use prost::Message;
 
 use crate::{
-    allowed_protocol_differences as odd,
-    messages::{Answer, Outcome, Rpc},
+    allowed_protocol_differences as protocol,
+    messages::{Outcome, Rpc, RpcResponse},
     wire::Head,
 };
 
@@ -23,22 +21,21 @@ pub(crate) const NOT_FOUND: i32 = 5;
 
 pub(crate) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
-/// One request with both answers, after the rules of `rules.rs`.
+/// A request with both responses, already normalized by `normalize.rs`.
 pub(crate) struct Exchange<'a> {
-    pub(crate) asked: RequestKind<'a>,
+    pub(crate) request_kind: RequestKind<'a>,
     pub(crate) kvorum: Outcome,
     pub(crate) etcd: Outcome,
     /// The state before the request.
     pub(crate) model: &'a Model,
 }
 
-/// Kind of a request.
 #[derive(Clone, Copy)]
 pub(crate) enum RequestKind<'a> {
     Call(Rpc, &'a Bytes),
     KeepAlive(&'a Bytes),
     Watch(&'a Bytes),
-    Odd(&'a Head),
+    Raw(&'a Head),
 }
 
 /// Result of applying an entry.
@@ -46,137 +43,135 @@ pub(crate) enum RequestKind<'a> {
 pub(crate) enum MatchResult {
     No,
     Yes,
-    /// Yes, and the two stores are in different states now: the story ends.
-    Parted,
+    /// The entry matched and the stores have diverged, which ends the scenario.
+    Diverged,
 }
 
-/// One entry of the list.
 pub(crate) struct AllowedDifference {
     pub(crate) name: &'static str,
     pub(crate) reason: &'static str,
-    pub(crate) mend: fn(&mut Exchange<'_>) -> MatchResult,
+    pub(crate) apply: fn(&mut Exchange<'_>) -> MatchResult,
 }
 
-/// The entry for what is not asked at all.
-pub(crate) const NOT_ASKED: &str = "empty range end spelled out";
+/// Name of the entry for requests that are never sent.
+pub(crate) const NOT_SENT: &str = "explicitly encoded empty range_end";
 
-/// The list.
 pub(crate) const LIST: &[AllowedDifference] = &[
     AllowedDifference {
-        name: "words about a broken message",
-        reason: "each protobuf library has its own; the code and the words before them are gRPC's and equal",
-        mend: broken_message,
+        name: "decode error text",
+        reason: "each protobuf library has its own wording; the code and gRPC's prefix are equal",
+        apply: decode_error_text,
     },
     AllowedDifference {
-        name: "alarm that cannot be",
-        reason: "etcd takes any number as alarm type or member and keeps it, and an unknown action ends its process; here \
-                 such a request is refused",
-        mend: impossible_alarm,
+        name: "invalid alarm",
+        reason: "etcd stores any number as alarm type or member ID and crashes on an unknown action; kvorum rejects \
+                 such requests",
+        apply: invalid_alarm,
     },
     AllowedDifference {
         name: "versions in Status",
         reason: "kvorum reports the version and the storage version of etcd 3.6",
-        mend: status_versions,
+        apply: status_versions,
     },
     AllowedDifference {
         name: "spaces in the alarms of Status",
-        reason: "the protobuf library of 3.7 varies them on purpose; here they are those of 3.6",
-        mend: alarm_spacing,
+        reason: "the protobuf library of 3.7 varies them deliberately; kvorum formats them as 3.6 does",
+        apply: alarm_spacing,
     },
     AllowedDifference {
         name: "known field with another wire type",
-        reason: "3.7 skips it like an unknown field; here it is rejected, as in 3.6",
-        mend: wrong_wire_type,
+        reason: "3.7 skips it like an unknown field; kvorum rejects it, as 3.6 does",
+        apply: wrong_wire_type,
     },
     AllowedDifference {
         name: "put with a missing lease and a missing key",
-        reason: "3.7 checks the lease first; here the key is checked first, as in 3.6",
-        mend: put_check_order,
+        reason: "3.7 checks the lease first; kvorum checks the key first, as 3.6 does",
+        apply: put_check_order,
     },
     AllowedDifference {
         name: "lease in a keys-only range",
-        reason: "3.7 answers from its index, which has no leases; here they are set, as in 3.6",
-        mend: keys_only_lease,
+        reason: "3.7 responds from its index, which has no leases; kvorum sets them, as 3.6 does",
+        apply: keys_only_lease,
     },
     AllowedDifference {
         name: "malformed timeout",
-        reason: "grpc-go adds HTTP status 400 and its number parser's words; code and first words are equal",
-        mend: odd::malformed_timeout,
+        reason: "grpc-go adds HTTP status 400 and the error of its number parser; the code and prefix are equal",
+        apply: protocol::malformed_timeout,
     },
     AllowedDifference {
         name: "HTTP/2 without gRPC",
-        reason: "an etcd without TLS gives every HTTP/2 request to its gRPC server; here the HTTP pages answer, as \
-                 they do for HTTP/1",
-        mend: odd::plain_http2,
+        reason: "without TLS, etcd passes every HTTP/2 request to its gRPC server; kvorum serves the HTTP endpoints, \
+                 as it does for HTTP/1",
+        apply: protocol::plain_http2,
     },
     AllowedDifference {
         name: "hash at a compaction",
-        reason: "etcd keeps the hashes that its last ten compactions made, and answers from them at these revisions, \
-                 as of before the compaction, until it is restarted; here the hash is made from what is stored",
-        mend: hash_at_compaction,
+        reason: "until it restarts, etcd serves these revisions from the hashes cached by its last ten compactions; \
+                 kvorum hashes the stored data",
+        apply: hash_at_compaction,
     },
     AllowedDifference {
         name: "headers over 64 KiB",
-        reason: "grpc-go takes 16 MiB of headers from anybody; here a connection may not hold so much memory",
-        mend: odd::large_headers,
+        reason: "grpc-go accepts 16 MiB of headers from any client; kvorum limits the memory per connection",
+        apply: protocol::large_headers,
     },
     AllowedDifference {
         name: "gzip",
-        reason: "etcd links grpc-go's gzip and answers in kind; here it is unpacked and answers leave as they are",
-        mend: odd::gzip,
+        reason: "etcd compresses its response to a compressed request; kvorum responds uncompressed",
+        apply: protocol::gzip,
     },
     AllowedDifference {
         name: "content type with parameters",
-        reason: "grpc-go echoes them as a subtype; here the plain type is answered",
-        mend: odd::content_type,
+        reason: "grpc-go echoes them as a subtype; kvorum responds with the plain type",
+        apply: protocol::content_type,
     },
     AllowedDifference {
-        name: NOT_ASKED,
-        reason: "a range_end that is spelled out as empty means \"from the key on\" to etcd's decoder and nothing here, as the \
-                 format has it; such bytes, which no library writes, are not sent",
-        mend: |_| MatchResult::No,
+        name: NOT_SENT,
+        reason: "etcd treats an explicitly encoded empty range_end as open-ended, kvorum as absent, per the protobuf \
+                 specification; no library encodes this, so it is not sent",
+        apply: |_| MatchResult::No,
     },
     AllowedDifference {
-        name: "groups that do not match",
-        reason: "etcd's decoder skips a group to any end mark, whatever is in it; here, as the format has it, only to its own",
-        mend: loose_groups,
+        name: "mismatched groups",
+        reason: "etcd's decoder skips a group up to any end tag; kvorum requires the matching one, per the specification",
+        apply: mismatched_groups,
     },
     AllowedDifference {
         name: "ignored value of a deleted key",
-        reason: "etcd's process ends at a put with ignore_value or ignore_lease behind an open-ended delete of its key in \
-                 one transaction; here nothing is kept",
-        mend: deleted_before,
+        reason: "etcd crashes on a put with ignore_value or ignore_lease after an open-ended delete of its key in the \
+                 same transaction; kvorum has nothing to keep and applies the put",
+        apply: ignored_value_of_deleted_key,
     },
     AllowedDifference {
-        name: "overlong numbers",
-        reason: "etcd's decoder cuts a field number or a value to its width; here bytes that no encoder writes are no message",
-        mend: overlong,
+        name: "overlong varints",
+        reason: "etcd's decoder truncates a field number or value to its width; kvorum rejects the message",
+        apply: overlong_varint,
     },
     AllowedDifference {
-        name: "hash where all was deleted and put again",
-        reason: "etcd overlooks keys that the hashed revision itself deleted and put again; if there are no others it takes the \
-                 store for empty, and hashes what the compaction is about to remove",
-        mend: hash_of_renewed,
+        name: "hash after all keys were deleted and recreated",
+        reason: "etcd overlooks keys that were deleted and recreated at the hashed revision; if there are no others, it \
+                 considers the store empty and hashes records that the compaction is about to remove",
+        apply: hash_of_recreated,
     },
 ];
 
-fn broken_message(exchange: &mut Exchange<'_>) -> MatchResult {
+fn decode_error_text(exchange: &mut Exchange<'_>) -> MatchResult {
     const UNARY: &str = "grpc: error unmarshalling request: ";
     const STREAM: &str = "grpc: failed to unmarshal the received message";
 
     let common = |ours: &str, theirs: &str| {
         [UNARY, STREAM]
             .iter()
-            .any(|words| ours.starts_with(words) && theirs.starts_with(words))
+            .any(|prefix| ours.starts_with(prefix) && theirs.starts_with(prefix))
     };
 
     match (&mut exchange.kvorum, &exchange.etcd) {
         (
-            Outcome::Refused {
+            Outcome::Rejected {
                 code: INTERNAL,
                 text: ours,
             },
-            Outcome::Refused {
+            Outcome::Rejected {
                 code: INTERNAL,
                 text: theirs,
             },
@@ -188,43 +183,48 @@ fn broken_message(exchange: &mut Exchange<'_>) -> MatchResult {
     }
 }
 
-fn impossible_alarm(exchange: &mut Exchange<'_>) -> MatchResult {
-    const WORDS: &str =
+fn invalid_alarm(exchange: &mut Exchange<'_>) -> MatchResult {
+    const ERROR_TEXT: &str =
         "kvorum: alarm types are NONE, NOSPACE and CORRUPT, actions GET, ACTIVATE and DEACTIVATE";
 
-    let RequestKind::Call(Rpc::Alarm, request) = exchange.asked else {
+    let RequestKind::Call(Rpc::Alarm, request) = exchange.request_kind else {
         return MatchResult::No;
     };
     let Ok(request) = pb::AlarmRequest::decode(request.clone()) else {
         return MatchResult::No;
     };
 
-    let numbers = !(0..=2).contains(&request.alarm) || !(0..=2).contains(&request.action);
-    let refused = exchange.kvorum.is_refused(INVALID_ARGUMENT, WORDS) && numbers
+    let out_of_range = !(0..=2).contains(&request.alarm) || !(0..=2).contains(&request.action);
+    let rejected = exchange
+        .kvorum
+        .is_rejected_with(INVALID_ARGUMENT, ERROR_TEXT)
+        && out_of_range
         || exchange
             .kvorum
-            .is_refused(NOT_FOUND, "etcdserver: member not found");
+            .is_rejected_with(NOT_FOUND, "etcdserver: member not found");
 
-    // An action that it does not know ends etcd's process.
-    let parts = match &exchange.etcd {
-        Outcome::Answer(Answer::Alarm(taken)) => !taken.alarms.is_empty(),
-        etcd => etcd.is_gone(),
+    // etcd crashes on an unknown action.
+    let diverges = match &exchange.etcd {
+        Outcome::Response(RpcResponse::Alarm(response)) => !response.alarms.is_empty(),
+        etcd => etcd.is_disconnected(),
     };
-    if !refused || !(parts || exchange.etcd.answer().is_some()) {
+    if !rejected || !(diverges || exchange.etcd.response().is_some()) {
         return MatchResult::No;
     }
 
     exchange.kvorum = exchange.etcd.clone();
-    if parts {
-        MatchResult::Parted
+    if diverges {
+        MatchResult::Diverged
     } else {
         MatchResult::Yes
     }
 }
 
 fn status_versions(exchange: &mut Exchange<'_>) -> MatchResult {
-    let (Outcome::Answer(Answer::Status(ours)), Outcome::Answer(Answer::Status(theirs))) =
-        (&mut exchange.kvorum, &exchange.etcd)
+    let (
+        Outcome::Response(RpcResponse::Status(ours)),
+        Outcome::Response(RpcResponse::Status(theirs)),
+    ) = (&mut exchange.kvorum, &exchange.etcd)
     else {
         return MatchResult::No;
     };
@@ -238,8 +238,10 @@ fn status_versions(exchange: &mut Exchange<'_>) -> MatchResult {
 }
 
 fn alarm_spacing(exchange: &mut Exchange<'_>) -> MatchResult {
-    let (Outcome::Answer(Answer::Status(ours)), Outcome::Answer(Answer::Status(theirs))) =
-        (&mut exchange.kvorum, &exchange.etcd)
+    let (
+        Outcome::Response(RpcResponse::Status(ours)),
+        Outcome::Response(RpcResponse::Status(theirs)),
+    ) = (&mut exchange.kvorum, &exchange.etcd)
     else {
         return MatchResult::No;
     };
@@ -257,23 +259,23 @@ fn alarm_spacing(exchange: &mut Exchange<'_>) -> MatchResult {
 }
 
 fn wrong_wire_type(exchange: &mut Exchange<'_>) -> MatchResult {
-    let is_rejected = matches!(&exchange.kvorum, Outcome::Refused { code: INTERNAL, text }
+    let is_rejected = matches!(&exchange.kvorum, Outcome::Rejected { code: INTERNAL, text }
         if text.contains("invalid wire type: "));
-    if !(is_rejected && was_taken(&exchange.etcd)) {
+    if !(is_rejected && was_decoded(&exchange.etcd)) {
         return MatchResult::No;
     }
 
     exchange.kvorum = exchange.etcd.clone();
-    MatchResult::Parted
+    MatchResult::Diverged
 }
 
 fn put_check_order(exchange: &mut Exchange<'_>) -> MatchResult {
     let key_first = exchange
         .kvorum
-        .is_refused(INVALID_ARGUMENT, "etcdserver: key not found");
+        .is_rejected_with(INVALID_ARGUMENT, "etcdserver: key not found");
     let lease_first = exchange
         .etcd
-        .is_refused(NOT_FOUND, "etcdserver: requested lease not found");
+        .is_rejected_with(NOT_FOUND, "etcdserver: requested lease not found");
     if !(key_first && lease_first) {
         return MatchResult::No;
     }
@@ -283,18 +285,18 @@ fn put_check_order(exchange: &mut Exchange<'_>) -> MatchResult {
 }
 
 fn keys_only_lease(exchange: &mut Exchange<'_>) -> MatchResult {
-    let RequestKind::Call(_, request) = exchange.asked else {
+    let RequestKind::Call(_, request) = exchange.request_kind else {
         return MatchResult::No;
     };
 
     let before = exchange.kvorum.clone();
 
     match &mut exchange.kvorum {
-        Outcome::Answer(Answer::Range(response)) => {
+        Outcome::Response(RpcResponse::Range(response)) => {
             let request = pb::RangeRequest::decode(request.clone()).expect("kvorum has decoded it");
             clear_range_leases(&request, response);
         }
-        Outcome::Answer(Answer::Txn(response)) => {
+        Outcome::Response(RpcResponse::Txn(response)) => {
             let request = pb::TxnRequest::decode(request.clone()).expect("kvorum has decoded it");
             clear_txn_leases(&request, response);
         }
@@ -338,26 +340,26 @@ fn clear_txn_leases(request: &pb::TxnRequest, response: &mut pb::TxnResponse) {
 }
 
 fn hash_at_compaction(exchange: &mut Exchange<'_>) -> MatchResult {
-    let RequestKind::Call(Rpc::HashKv, request) = exchange.asked else {
+    let RequestKind::Call(Rpc::HashKv, request) = exchange.request_kind else {
         return MatchResult::No;
     };
     let Ok(request) = pb::HashKvRequest::decode(request.clone()) else {
         return MatchResult::No;
     };
-    let Some(Answer::HashKv(theirs)) = exchange.etcd.answer() else {
+    let Some(RpcResponse::HashKv(theirs)) = exchange.etcd.response() else {
         return MatchResult::No;
     };
 
-    // A compaction at 0, which an empty history allows, leaves such a hash for revision 0 too.
+    // A compaction at revision 0, which an empty history allows, also caches a hash.
     let cached = request.revision >= 0
         && theirs.hash_revision == request.revision
         && theirs.compact_revision < request.revision;
     let ours_is_later = match &exchange.kvorum {
-        Outcome::Answer(Answer::HashKv(ours)) => {
+        Outcome::Response(RpcResponse::HashKv(ours)) => {
             let same = ours.hash_revision == request.revision;
             request.revision == 0 || same && ours.compact_revision == request.revision
         }
-        ours => ours.is_refused(OUT_OF_RANGE, COMPACTED),
+        ours => ours.is_rejected_with(OUT_OF_RANGE, COMPACTED),
     };
     if !(cached && ours_is_later) {
         return MatchResult::No;
@@ -367,54 +369,54 @@ fn hash_at_compaction(exchange: &mut Exchange<'_>) -> MatchResult {
     MatchResult::Yes
 }
 
-fn deleted_before(exchange: &mut Exchange<'_>) -> MatchResult {
-    let RequestKind::Call(Rpc::Txn, _) = exchange.asked else {
+fn ignored_value_of_deleted_key(exchange: &mut Exchange<'_>) -> MatchResult {
+    let RequestKind::Call(Rpc::Txn, _) = exchange.request_kind else {
         return MatchResult::No;
     };
 
     let deletes = exchange
         .kvorum
-        .answer()
-        .is_some_and(|answer| format!("{answer:?}").contains("DeleteRange"));
-    if !(deletes && exchange.etcd.is_gone()) {
+        .response()
+        .is_some_and(|response| format!("{response:?}").contains("DeleteRange"));
+    if !(deletes && exchange.etcd.is_disconnected()) {
         return MatchResult::No;
     }
 
     exchange.kvorum = exchange.etcd.clone();
-    MatchResult::Parted
+    MatchResult::Diverged
 }
 
-fn loose_groups(exchange: &mut Exchange<'_>) -> MatchResult {
-    let ours = matches!(&exchange.kvorum, Outcome::Refused { code: INTERNAL, text }
+fn mismatched_groups(exchange: &mut Exchange<'_>) -> MatchResult {
+    let ours = matches!(&exchange.kvorum, Outcome::Rejected { code: INTERNAL, text }
         if ["unexpected end group tag", "invalid tag value: 0"].iter().any(|end| text.ends_with(end)));
-    if !(ours && was_taken(&exchange.etcd)) {
+    if !(ours && was_decoded(&exchange.etcd)) {
         return MatchResult::No;
     }
     exchange.kvorum = exchange.etcd.clone();
-    MatchResult::Parted
+    MatchResult::Diverged
 }
 
-fn overlong(exchange: &mut Exchange<'_>) -> MatchResult {
+fn overlong_varint(exchange: &mut Exchange<'_>) -> MatchResult {
     let (RequestKind::Call(_, sent) | RequestKind::KeepAlive(sent) | RequestKind::Watch(sent)) =
-        exchange.asked
+        exchange.request_kind
     else {
         return MatchResult::No;
     };
 
-    // The words for a number that is too long are those for one that is cut off.
-    let ours = matches!(&exchange.kvorum, Outcome::Refused { code: INTERNAL, text }
+    // An overlong varint produces the same error text as a truncated one.
+    let ours = matches!(&exchange.kvorum, Outcome::Rejected { code: INTERNAL, text }
         if text.contains("invalid key value")
-            || text.ends_with("unexpected EOF") && holds_overlong(sent));
-    if !(ours && was_taken(&exchange.etcd)) {
+            || text.ends_with("unexpected EOF") && has_overlong_varint(sent));
+    if !(ours && was_decoded(&exchange.etcd)) {
         return MatchResult::No;
     }
 
     exchange.kvorum = exchange.etcd.clone();
-    MatchResult::Parted
+    MatchResult::Diverged
 }
 
-/// True if the tenth byte of a number holds more than the one bit that is left for it.
-fn holds_overlong(sent: &[u8]) -> bool {
+/// Returns `true` if the tenth byte of a varint has more than the one bit that fits into 64 bits.
+fn has_overlong_varint(sent: &[u8]) -> bool {
     sent.windows(10).any(|ten| {
         let last = ten[9];
         let more = &ten[..9];
@@ -422,19 +424,21 @@ fn holds_overlong(sent: &[u8]) -> bool {
     })
 }
 
-/// True if etcd took for a message what kvorum does not.
-fn was_taken(etcd: &Outcome) -> bool {
+/// Returns `true` if etcd decoded the message.
+fn was_decoded(etcd: &Outcome) -> bool {
     match etcd {
-        Outcome::Answer(_) => true,
-        Outcome::Refused { code, .. } => *code != INTERNAL,
-        // Nothing has come yet, or an answer on a stream.
-        Outcome::Odd(reply) => reply.broken.is_none() && reply.code.is_none(),
+        Outcome::Response(_) => true,
+        Outcome::Rejected { code, .. } => *code != INTERNAL,
+        // The stream is still open, with or without a response.
+        Outcome::Raw(reply) => reply.transport_error.is_none() && reply.code.is_none(),
     }
 }
 
-fn hash_of_renewed(exchange: &mut Exchange<'_>) -> MatchResult {
-    let (Outcome::Answer(Answer::HashKv(ours)), Outcome::Answer(Answer::HashKv(theirs))) =
-        (&mut exchange.kvorum, &exchange.etcd)
+fn hash_of_recreated(exchange: &mut Exchange<'_>) -> MatchResult {
+    let (
+        Outcome::Response(RpcResponse::HashKv(ours)),
+        Outcome::Response(RpcResponse::HashKv(theirs)),
+    ) = (&mut exchange.kvorum, &exchange.etcd)
     else {
         return MatchResult::No;
     };
@@ -448,13 +452,13 @@ fn hash_of_renewed(exchange: &mut Exchange<'_>) -> MatchResult {
 
     let at = exchange.model.revision();
     let deleted = exchange.model.recorded(&all, at, at);
-    let renewed = exchange.model.current().iter().all(|kv| {
+    let recreated = exchange.model.current().iter().all(|kv| {
         let of_key = |event: &kvorum_proto::mvccpb::Event| {
             event.kv.as_ref().is_some_and(|other| other.key == kv.key)
         };
         deleted.iter().any(|recorded| of_key(&recorded.event))
     });
-    if !(renewed && ours.hash_revision == at && ours.compact_revision > 0) {
+    if !(recreated && ours.hash_revision == at && ours.compact_revision > 0) {
         return MatchResult::No;
     }
 

@@ -15,7 +15,7 @@ fn header<'a>(head: &'a Head, wanted: &str) -> Option<&'a Bytes> {
     found.map(|(_, value)| value)
 }
 
-/// True for the type itself, with a subtype or parameters or without.
+/// Returns `true` for `application/grpc`, with or without a subtype or parameters.
 fn is_grpc(head: &Head) -> bool {
     let kind = header(head, "content-type");
     let rest = kind.and_then(|value| value.strip_prefix(b"application/grpc"));
@@ -23,18 +23,18 @@ fn is_grpc(head: &Head) -> bool {
 }
 
 pub(crate) fn malformed_timeout(exchange: &mut Exchange<'_>) -> MatchResult {
-    const WORDS: &str = "malformed grpc-timeout: ";
+    const PREFIX: &str = "malformed grpc-timeout: ";
     match (&exchange.kvorum, &exchange.etcd) {
         (
-            Outcome::Refused {
+            Outcome::Rejected {
                 code: INTERNAL,
                 text: ours,
             },
-            Outcome::Odd(theirs),
+            Outcome::Raw(theirs),
         ) if theirs.code == Some(INTERNAL)
             && theirs.http_status == 400
-            && ours.starts_with(WORDS)
-            && theirs.text.starts_with(WORDS) =>
+            && ours.starts_with(PREFIX)
+            && theirs.text.starts_with(PREFIX) =>
         {
             exchange.kvorum = exchange.etcd.clone();
             MatchResult::Yes
@@ -44,13 +44,13 @@ pub(crate) fn malformed_timeout(exchange: &mut Exchange<'_>) -> MatchResult {
 }
 
 pub(crate) fn plain_http2(exchange: &mut Exchange<'_>) -> MatchResult {
-    let RequestKind::Odd(head) = exchange.asked else {
+    let RequestKind::Raw(head) = exchange.request_kind else {
         return MatchResult::No;
     };
 
-    let refused = matches!(&exchange.etcd, Outcome::Odd(reply) if reply.http_status == 415);
-    let page = matches!(&exchange.kvorum, Outcome::Odd(reply) if reply.http_status == 404);
-    if is_grpc(head) || !refused || !page {
+    let rejected = matches!(&exchange.etcd, Outcome::Raw(reply) if reply.http_status == 415);
+    let page = matches!(&exchange.kvorum, Outcome::Raw(reply) if reply.http_status == 404);
+    if is_grpc(head) || !rejected || !page {
         return MatchResult::No;
     }
 
@@ -59,7 +59,7 @@ pub(crate) fn plain_http2(exchange: &mut Exchange<'_>) -> MatchResult {
 }
 
 pub(crate) fn large_headers(exchange: &mut Exchange<'_>) -> MatchResult {
-    let RequestKind::Odd(head) = exchange.asked else {
+    let RequestKind::Raw(head) = exchange.request_kind else {
         return MatchResult::No;
     };
 
@@ -67,8 +67,8 @@ pub(crate) fn large_headers(exchange: &mut Exchange<'_>) -> MatchResult {
         .headers
         .iter()
         .any(|(_, value)| value.len() >= 64 * 1024);
-    let refused = matches!(&exchange.kvorum, Outcome::Odd(reply) if reply.http_status == 431);
-    if !(large && refused) {
+    let rejected = matches!(&exchange.kvorum, Outcome::Raw(reply) if reply.http_status == 431);
+    if !(large && rejected) {
         return MatchResult::No;
     }
 
@@ -77,13 +77,13 @@ pub(crate) fn large_headers(exchange: &mut Exchange<'_>) -> MatchResult {
 }
 
 pub(crate) fn gzip(exchange: &mut Exchange<'_>) -> MatchResult {
-    let RequestKind::Odd(head) = exchange.asked else {
+    let RequestKind::Raw(head) = exchange.request_kind else {
         return MatchResult::No;
     };
 
-    let asked = header(head, "grpc-encoding").is_some_and(|value| value == "gzip");
-    let compressed = matches!(&exchange.etcd, Outcome::Odd(reply) if reply.code == Some(0));
-    if !(asked && compressed && exchange.kvorum.answer().is_some()) {
+    let requested_gzip = header(head, "grpc-encoding").is_some_and(|value| value == "gzip");
+    let compressed = matches!(&exchange.etcd, Outcome::Raw(reply) if reply.code == Some(0));
+    if !(requested_gzip && compressed && exchange.kvorum.response().is_some()) {
         return MatchResult::No;
     }
 
@@ -92,11 +92,12 @@ pub(crate) fn gzip(exchange: &mut Exchange<'_>) -> MatchResult {
 }
 
 pub(crate) fn content_type(exchange: &mut Exchange<'_>) -> MatchResult {
-    let (RequestKind::Odd(head), Outcome::Odd(theirs)) = (exchange.asked, &exchange.etcd) else {
+    let (RequestKind::Raw(head), Outcome::Raw(theirs)) = (exchange.request_kind, &exchange.etcd)
+    else {
         return MatchResult::No;
     };
     let echoed = theirs.content_type.starts_with("application/grpc+") && theirs.code == Some(0);
-    if !(is_grpc(head) && echoed && exchange.kvorum.answer().is_some()) {
+    if !(is_grpc(head) && echoed && exchange.kvorum.response().is_some()) {
         return MatchResult::No;
     }
     exchange.kvorum = exchange.etcd.clone();

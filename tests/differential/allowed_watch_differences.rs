@@ -4,28 +4,31 @@ use kvorum_tests::harness::model::Model;
 
 use crate::watch_streams::WatchLog;
 
-/// Makes both logs equal where an entry applies, and names it.
+/// If its entry applies, makes both logs equal and returns the entry's name.
 pub(crate) type NormalizeFn = fn(&mut [WatchLog; 2], &Model) -> Option<&'static str>;
 
-pub(crate) const ENDED_WATCHER: &str = "cancel of a watcher that compaction ended";
+pub(crate) const COMPACTED_WATCHER: &str = "cancel of a compacted watcher";
 pub(crate) const SUPERSEDED: &str = "change superseded at the compact revision";
 
-/// Names with their reasons.
+/// Names and reasons of the entries.
 pub(crate) const LIST: &[(&str, &str)] = &[
     (
-        ENDED_WATCHER,
-        "etcd keeps a watcher that compaction ended until its client cancels it, and confirms the cancel; \
-         here it is gone at once, so there is nothing to confirm",
+        COMPACTED_WATCHER,
+        "etcd keeps a compacted watcher until its client cancels it, and confirms the cancellation; \
+         kvorum removes it immediately, so there is nothing to confirm",
     ),
     (
         SUPERSEDED,
-        "etcd's compaction drops a change of the compact revision itself that the same transaction superseded; \
-         here a watch from there sees every change",
+        "etcd's compaction drops a change at the compact revision that the same transaction superseded; \
+         in kvorum, a watch from that revision sees every change",
     ),
 ];
 
-/// etcd alone confirms that a watcher is gone which it had already ended.
-pub(crate) fn ended_watcher_is_gone(logs: &mut [WatchLog; 2], _: &Model) -> Option<&'static str> {
+/// Only etcd confirms the cancellation of a watcher that compaction has already canceled.
+pub(crate) fn compacted_watcher_canceled(
+    logs: &mut [WatchLog; 2],
+    _: &Model,
+) -> Option<&'static str> {
     let [kvorum, etcd] = logs;
     let confirmed = etcd.control.last()?;
     let only = kvorum.control.is_empty() && etcd.control.len() == 1;
@@ -33,10 +36,10 @@ pub(crate) fn ended_watcher_is_gone(logs: &mut [WatchLog; 2], _: &Model) -> Opti
         return None;
     }
     etcd.control.clear();
-    Some(ENDED_WATCHER)
+    Some(COMPACTED_WATCHER)
 }
 
-/// A progress request that was asked again may be answered more than once; each answer says the same.
+/// A repeated progress request may get several identical responses.
 pub(crate) fn progress_repeated(logs: &mut [WatchLog; 2], _: &Model) -> Option<&'static str> {
     for log in logs {
         log.control.dedup();
@@ -44,38 +47,38 @@ pub(crate) fn progress_repeated(logs: &mut [WatchLog; 2], _: &Model) -> Option<&
     None
 }
 
-/// Leaves out of kvorum's events those that the same transaction superseded at a compact revision.
+/// Removes from kvorum's events those that the same transaction superseded at the compact revision.
 pub(crate) fn superseded(logs: &mut [WatchLog; 2], model: &Model) -> Option<&'static str> {
     let compacted = model.compact_revision();
     let [kvorum, etcd] = logs;
-    let mut left_out = false;
+    let mut removed = false;
     for (id, events) in &mut kvorum.events {
         let Some(theirs) = etcd.events.get(id) else {
             continue;
         };
 
-        let mut mended = events.clone();
+        let mut filtered = events.clone();
         let later = events.clone();
-        let mut place = 0;
-        mended.retain(|event| {
-            place += 1;
-            let (Some(kv), rest) = (&event.kv, &later[place..]) else {
+        let mut index = 0;
+        filtered.retain(|event| {
+            index += 1;
+            let (Some(kv), rest) = (&event.kv, &later[index..]) else {
                 return true;
             };
 
-            let again = |other: &kvorum_proto::mvccpb::Event| {
+            let same_key_and_revision = |other: &kvorum_proto::mvccpb::Event| {
                 other.kv.as_ref().is_some_and(|other| {
                     other.key == kv.key && other.mod_revision == kv.mod_revision
                 })
             };
-            !(kv.mod_revision == compacted && rest.iter().any(again))
+            !(kv.mod_revision == compacted && rest.iter().any(same_key_and_revision))
         });
 
-        if mended.len() < events.len() && mended == *theirs {
-            *events = mended;
-            left_out = true;
+        if filtered.len() < events.len() && filtered == *theirs {
+            *events = filtered;
+            removed = true;
         }
     }
 
-    left_out.then_some(SUPERSEDED)
+    removed.then_some(SUPERSEDED)
 }

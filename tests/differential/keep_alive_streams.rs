@@ -1,4 +1,4 @@
-//! Stream of lease renewals on both servers.
+//! Lease keep-alive streams on both servers.
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
@@ -6,18 +6,18 @@ use prost::Message;
 use tokio::time::timeout;
 
 use crate::{
-    messages::{Answer, Outcome, Rpc},
+    messages::{Outcome, Rpc, RpcResponse},
     server_pair::{ServerPair, TestedServer},
     until::within_async,
-    wire::{Duplex, Head, PATIENCE, Reply, framed},
+    wire::{Duplex, Head, RESPONSE_TIMEOUT, Reply, framed},
 };
 
 const PATH: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-/// One stream on each side.
-pub(crate) struct Renewals([Duplex; 2]);
+/// One stream per server.
+pub(crate) struct KeepAlivePair([Duplex; 2]);
 
-impl Renewals {
+impl KeepAlivePair {
     pub(crate) async fn open(pair: &ServerPair) -> Self {
         let head = Head::grpc(PATH);
         Self([
@@ -26,11 +26,8 @@ impl Renewals {
         ])
     }
 
-    /// Sends one message and waits for one answer; a stream that ended is opened again.
-    ///
-    /// # Errors
-    /// A side said what no side may say.
-    pub(crate) async fn ask(
+    /// Sends one message and waits for one response from each server. Reopens the streams if either has ended.
+    pub(crate) async fn exchange(
         &mut self,
         pair: &ServerPair,
         request: &Bytes,
@@ -38,12 +35,12 @@ impl Renewals {
         let mut outcomes = Vec::new();
         for (duplex, side) in self.0.iter_mut().zip(pair.sides()) {
             duplex.send(request);
-            outcomes.push(answer(duplex, side).await?);
+            outcomes.push(next_outcome(duplex, side).await?);
         }
 
         if outcomes
             .iter()
-            .any(|outcome| !matches!(outcome, Outcome::Odd(reply) if reply.code.is_none()))
+            .any(|outcome| !matches!(outcome, Outcome::Raw(reply) if reply.code.is_none()))
         {
             *self = Self::open(pair).await;
         }
@@ -53,15 +50,12 @@ impl Renewals {
         Ok([kvorum, etcd])
     }
 
-    /// A client that says no more gets an orderly end.
-    ///
-    /// # Errors
-    /// The ends differ.
+    /// Half-closes both streams and checks that they end in the same way.
     pub(crate) async fn half_close(&mut self, pair: &ServerPair) -> Result<(), String> {
         let mut ends = Vec::new();
         for (duplex, side) in self.0.iter_mut().zip(pair.sides()) {
             duplex.half_close();
-            ends.push(answer(duplex, side).await?);
+            ends.push(next_outcome(duplex, side).await?);
         }
 
         *self = Self::open(pair).await;
@@ -69,22 +63,23 @@ impl Renewals {
             Ok(())
         } else {
             Err(format!(
-                "ends of renewals: kvorum {:?}, etcd {:?}",
+                "keep-alive streams ended differently: kvorum {:?}, etcd {:?}",
                 ends[0], ends[1]
             ))
         }
     }
 
-    /// Waits until the lease has ended on both sides.
-    ///
-    /// # Errors
-    /// It does not end.
-    pub(crate) async fn wait_gone(&self, pair: &ServerPair, lease: i64) -> Result<(), String> {
+    /// Waits until the lease has expired on both servers.
+    pub(crate) async fn wait_for_expiry(
+        &self,
+        pair: &ServerPair,
+        lease: i64,
+    ) -> Result<(), String> {
         for side in pair.sides() {
-            within_async(PATIENCE, async || {
-                if remaining(side, lease).await? {
+            within_async(RESPONSE_TIMEOUT, async || {
+                if lease_exists(side, lease).await? {
                     Err(format!(
-                        "lease {lease} of 1 s still lives ({})",
+                        "lease {lease} with a TTL of 1 s has not expired ({})",
                         side.version
                     ))
                 } else {
@@ -97,20 +92,20 @@ impl Renewals {
     }
 }
 
-/// A list of leases tells what is there; the time left tells what should be.
-async fn remaining(side: &TestedServer, lease: i64) -> Result<bool, String> {
+/// Uses the lease list, because `LeaseTimeToLive` does not show whether an expired lease has been revoked yet.
+async fn lease_exists(side: &TestedServer, lease: i64) -> Result<bool, String> {
     let head = Head::grpc(Rpc::LeaseLeases.path());
     let reply = side.connection.call(&head, framed(&[])).await;
     match Outcome::of(Rpc::LeaseLeases, reply) {
-        Outcome::Answer(Answer::LeaseLeases(reply)) => {
+        Outcome::Response(RpcResponse::LeaseLeases(reply)) => {
             Ok(reply.leases.iter().any(|status| status.id == lease))
         }
         other => Err(format!("leases: {other:?}")),
     }
 }
 
-/// The next message or the end, whichever comes.
-async fn answer(duplex: &Duplex, side: &TestedServer) -> Result<Outcome, String> {
+/// Waits for the next message or the end of the stream.
+async fn next_outcome(duplex: &Duplex, side: &TestedServer) -> Result<Outcome, String> {
     let next = async {
         loop {
             let (messages, end) = duplex.inbox.take();
@@ -120,27 +115,30 @@ async fn answer(duplex: &Duplex, side: &TestedServer) -> Result<Outcome, String>
             duplex.inbox.changed().await;
         }
     };
-    let Ok((messages, end)) = timeout(PATIENCE, next).await else {
-        return Err("no answer to a renewal".to_owned());
+    let Ok((messages, end)) = timeout(RESPONSE_TIMEOUT, next).await else {
+        return Err("no response to a keep-alive".to_owned());
     };
 
     match (messages.as_slice(), end) {
         ([message], None) => {
-            let mut answer = pb::LeaseKeepAliveResponse::decode(message.clone())
-                .map_err(|error| format!("no renewal: {error}"))?;
-            if answer.encoded_len() != message.len() {
-                return Err(format!("a field of its own: {message:?}"));
+            let mut response = pb::LeaseKeepAliveResponse::decode(message.clone())
+                .map_err(|error| format!("invalid keep-alive response: {error}"))?;
+            if response.encoded_len() != message.len() {
+                return Err(format!("unknown field: {message:?}"));
             }
 
-            let header = answer.header.as_mut().ok_or("no header")?;
+            let header = response.header.as_mut().ok_or("no header")?;
             if header.raft_term != side.term {
-                return Err(format!("term {} where {} is", header.raft_term, side.term));
+                return Err(format!(
+                    "got term {}, expected {}",
+                    header.raft_term, side.term
+                ));
             }
 
             header.raft_term = 1;
-            // Still open: told from an end by the missing code.
-            Ok(Outcome::Odd(Reply {
-                messages: vec![answer.encode_to_vec().into()],
+            // The missing status code marks the stream as still open.
+            Ok(Outcome::Raw(Reply {
+                messages: vec![response.encode_to_vec().into()],
                 ..Reply::default()
             }))
         }
@@ -149,13 +147,13 @@ async fn answer(duplex: &Duplex, side: &TestedServer) -> Result<Outcome, String>
             Some(Reply {
                 code: Some(code),
                 text,
-                broken: None,
+                transport_error: None,
                 ..
             }),
-        ) if code != 0 => Ok(Outcome::Refused { code, text }),
-        ([], Some(end)) => Ok(Outcome::Odd(end)),
+        ) if code != 0 => Ok(Outcome::Rejected { code, text }),
+        ([], Some(end)) => Ok(Outcome::Raw(end)),
         (messages, end) => Err(format!(
-            "{} renewals for one request, end {end:?}",
+            "{} responses for one request, end {end:?}",
             messages.len()
         )),
     }

@@ -1,17 +1,16 @@
-//! kvorum beside a real etcd: generated stories of requests, right and wrong, over real gRPC, and every answer of one
-//! compared with the other's field by field.
+//! Differential test against a real etcd: sends generated scenarios of valid and invalid requests to both servers over
+//! gRPC and compares the responses field by field.
 //!
-//! The reference is the etcd of `tests/etcd/go.mod`. What may differ stands in
-//! `allowed_differences.rs` and `allowed_watch_differences.rs`, each entry with its reason; what is not compared literally, in
-//! `normalize.rs`. Any other difference fails the run and is told as the shortest story that still shows it.
+//! Start at `suite.rs`. `scenario.rs` generates the steps and `runner.rs` executes them. The reference is the etcd
+//! version in `tests/etcd/go.mod`. Known differences are listed with their reasons in `allowed_*differences.rs`, and
+//! nondeterministic fields are handled in `normalize.rs`. Any other difference fails the run and is reported with a
+//! minimized scenario.
 //!
-//! `KVORUM_TEST_DIFF_REQUESTS` says how many requests each side gets, `KVORUM_TEST_DIFF_SEED` where to begin,
-//! `KVORUM_TEST_DIFF_PAIRS` how many pairs of servers run at a time. With `KVORUM_TEST_DIFF_HASH=1` the hashes of both
-//! stores are compared after every step, to find the step after which they differ.
-#![allow(
-    clippy::print_stdout,
-    reason = "what was compared is told in the test's output"
-)]
+//! - `KVORUM_TEST_DIFF_REQUESTS`: number of requests per server
+//! - `KVORUM_TEST_DIFF_SEED`: first seed
+//! - `KVORUM_TEST_DIFF_PAIRS`: number of server pairs that run concurrently
+//! - `KVORUM_TEST_DIFF_HASH=1`: compare the store hashes after every step, to find where they diverge
+#![allow(clippy::print_stdout, reason = "the report is the test's output")]
 
 mod allowed_differences;
 mod allowed_protocol_differences;
@@ -21,7 +20,6 @@ mod messages;
 mod minimize;
 mod mutated_requests;
 mod normalize;
-mod play_streams;
 mod protocol_errors;
 mod runner;
 mod scenario;
@@ -30,7 +28,8 @@ mod step;
 mod suite;
 mod unstable_sort;
 #[path = "../it/support/until.rs"]
-#[allow(dead_code, reason = "others need more of it")]
+#[allow(dead_code, reason = "shared with other test targets")]
 mod until;
+mod watch_steps;
 mod watch_streams;
 mod wire;

@@ -7,14 +7,14 @@ use prost::Message;
 use crate::wire::Reply;
 
 macro_rules! calls {
-    ($($name:ident $path:literal $request:ident $answer:ident;)*) => {
-        /// A call with one message each way.
+    ($($name:ident $path:literal $request:ident $response:ident;)*) => {
+        /// A unary RPC.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Rpc { $($name,)* }
 
         /// Response of a unary RPC.
         #[derive(Clone, Debug, PartialEq)]
-        pub(crate) enum Answer { $($name(pb::$answer),)* }
+        pub(crate) enum RpcResponse { $($name(pb::$response),)* }
 
         impl Rpc {
             pub(crate) const ALL: &[Self] = &[$(Self::$name,)*];
@@ -23,8 +23,8 @@ macro_rules! calls {
                 match self { $(Self::$name => concat!("/etcdserverpb.", $path),)* }
             }
 
-            /// The request in words; `None` if the bytes are none.
-            pub(crate) fn shown(self, request: &Bytes) -> Option<String> {
+            /// Formats the request, or returns `None` if it cannot be decoded.
+            pub(crate) fn describe(self, request: &Bytes) -> Option<String> {
                 match self {
                     $(Self::$name => {
                         let message = pb::$request::decode(request.clone()).ok()?;
@@ -36,8 +36,8 @@ macro_rules! calls {
                 }
             }
 
-            /// True for bytes as a client's library writes them.
-            pub(crate) fn is_plain(self, request: &Bytes) -> bool {
+            /// Returns `true` if the bytes are the canonical encoding of a request.
+            pub(crate) fn is_canonical(self, request: &Bytes) -> bool {
                 match self {
                     $(Self::$name => {
                         let message = pb::$request::decode(request.clone());
@@ -46,20 +46,20 @@ macro_rules! calls {
                 }
             }
 
-            fn answer(self, bytes: &Bytes) -> Option<Answer> {
+            fn decode_response(self, bytes: &Bytes) -> Option<RpcResponse> {
                 match self {
                     $(Self::$name => {
-                        let answer = pb::$answer::decode(bytes.clone()).ok()?;
-                        // A field that is unknown here would be lost: told by the length.
-                        (answer.encoded_len() == bytes.len()).then_some(Answer::$name(answer))
+                        let response = pb::$response::decode(bytes.clone()).ok()?;
+                        // Decoding drops unknown fields, so detect them by the length.
+                        (response.encoded_len() == bytes.len()).then_some(RpcResponse::$name(response))
                     })*
                 }
             }
         }
 
-        impl Answer {
+        impl RpcResponse {
             pub(crate) fn header(&mut self) -> Option<&mut pb::ResponseHeader> {
-                match self { $(Self::$name(answer) => answer.header.as_mut(),)* }
+                match self { $(Self::$name(response) => response.header.as_mut(),)* }
             }
         }
     };
@@ -86,45 +86,45 @@ calls! {
 /// Outcome of a call on one server.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
-    /// One message and code 0.
-    Answer(Answer),
-    /// No message and another code.
-    Refused { code: i32, text: String },
-    /// Anything else, as it came.
-    Odd(Reply),
+    /// One message and status OK.
+    Response(RpcResponse),
+    /// An error status and no message.
+    Rejected { code: i32, text: String },
+    /// Anything else, unparsed.
+    Raw(Reply),
 }
 
 impl Outcome {
     pub(crate) fn of(rpc: Rpc, reply: Reply) -> Self {
-        let proper = reply.http_status == 200
+        let well_formed = reply.http_status == 200
             && reply.content_type == "application/grpc"
-            && reply.broken.is_none();
+            && reply.transport_error.is_none();
         match (reply.code, reply.messages.as_slice()) {
-            (Some(0), [message]) if proper => rpc
-                .answer(message)
-                .map_or_else(|| Self::Odd(reply.clone()), Self::Answer),
-            (Some(code), []) if proper && code != 0 => Self::Refused {
+            (Some(0), [message]) if well_formed => rpc
+                .decode_response(message)
+                .map_or_else(|| Self::Raw(reply.clone()), Self::Response),
+            (Some(code), []) if well_formed && code != 0 => Self::Rejected {
                 code,
                 text: reply.text,
             },
-            _ => Self::Odd(reply),
+            _ => Self::Raw(reply),
         }
     }
 
-    pub(crate) fn answer(&self) -> Option<&Answer> {
+    pub(crate) fn response(&self) -> Option<&RpcResponse> {
         match self {
-            Self::Answer(answer) => Some(answer),
-            Self::Refused { .. } | Self::Odd(_) => None,
+            Self::Response(response) => Some(response),
+            Self::Rejected { .. } | Self::Raw(_) => None,
         }
     }
 
-    /// True if the call was refused in exactly these words.
-    pub(crate) fn is_refused(&self, wanted: i32, words: &str) -> bool {
-        matches!(self, Self::Refused { code, text } if *code == wanted && text == words)
+    /// Returns `true` if the call failed with exactly this code and message.
+    pub(crate) fn is_rejected_with(&self, expected_code: i32, expected_text: &str) -> bool {
+        matches!(self, Self::Rejected { code, text } if *code == expected_code && text == expected_text)
     }
 
-    /// True if the server is no more.
-    pub(crate) fn is_gone(&self) -> bool {
-        matches!(self, Self::Odd(reply) if reply.http_status == 0 && reply.broken.is_some())
+    /// Returns `true` if the connection broke without any response, as when the server crashes.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        matches!(self, Self::Raw(reply) if reply.http_status == 0 && reply.transport_error.is_some())
     }
 }

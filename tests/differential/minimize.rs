@@ -4,77 +4,80 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use crate::{
-    runner::{ScenarioRunner, StepOutcome, Unexplained},
+    runner::{Difference, ScenarioRunner, StepOutcome},
     step::Step,
     suite::Finding,
 };
 
-/// A short story is worth waiting for, but not for ever.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Time limit for minimization.
+const TIME_LIMIT: Duration = Duration::from_secs(120);
 
-/// Plays steps from the beginning; what they show, if anything.
-async fn shows(steps: &[Step], tight: bool) -> Option<(usize, Unexplained)> {
-    let mut play = ScenarioRunner::start(tight).await;
-    for (at, step) in steps.iter().enumerate() {
-        match play.step(step).await {
-            Ok(StepOutcome::Go) => {}
-            Ok(StepOutcome::Parted) => return None,
-            Err(what) => return Some((at, what)),
+/// Runs `steps` on fresh servers. Returns the index and description of the first difference.
+async fn reproduce(steps: &[Step], small_quota: bool) -> Option<(usize, Difference)> {
+    let mut runner = ScenarioRunner::start(small_quota).await;
+    for (index, step) in steps.iter().enumerate() {
+        match runner.step(step).await {
+            Ok(StepOutcome::Continue) => {}
+            Ok(StepOutcome::Diverged) => return None,
+            Err(difference) => return Some((index, difference)),
         }
     }
     None
 }
 
-/// Leaves steps out for as long as the rest shows a difference, and tells the result.
-pub(crate) async fn shortest(mut found: Finding) -> String {
-    let until = Instant::now() + PATIENCE;
-    let kind = found.steps.last().map(Step::kind).unwrap_or_default();
-    let mut piece = found.steps.len().div_ceil(2);
-    let mut again = shows(&found.steps, found.tight).await.is_some();
-    let repeatable = again;
+/// Removes steps for as long as the difference still reproduces, and returns a report.
+pub(crate) async fn minimize(mut finding: Finding) -> String {
+    let deadline = Instant::now() + TIME_LIMIT;
+    let kind = finding.steps.last().map(Step::kind).unwrap_or_default();
+    let mut chunk_len = finding.steps.len().div_ceil(2);
+    let mut should_continue = reproduce(&finding.steps, finding.small_quota)
+        .await
+        .is_some();
+    let reproducible = should_continue;
 
-    while again && piece > 0 && Instant::now() < until {
-        let mut at = 0;
-        while at < found.steps.len() && Instant::now() < until {
-            let end = (at + piece).min(found.steps.len());
-            let mut fewer = found.steps.clone();
-            fewer.drain(at..end);
-            match shows(&fewer, found.tight).await {
-                // Another difference on the way is another story.
-                Some((last, what)) if fewer[last].kind() == kind => {
+    while should_continue && chunk_len > 0 && Instant::now() < deadline {
+        let mut index = 0;
+        while index < finding.steps.len() && Instant::now() < deadline {
+            let end = (index + chunk_len).min(finding.steps.len());
+            let mut fewer = finding.steps.clone();
+            fewer.drain(index..end);
+            match reproduce(&fewer, finding.small_quota).await {
+                // Ignore a difference in another kind of step: it is probably unrelated.
+                Some((last, difference)) if fewer[last].kind() == kind => {
                     fewer.truncate(last + 1);
-                    (found.steps, found.what) = (fewer, what);
+                    finding.steps = fewer;
+                    finding.difference = difference;
                 }
-                _ => at = end,
+                _ => index = end,
             }
         }
 
-        again = piece > 1;
-        piece = piece.div_ceil(2).min(piece - 1);
+        should_continue = chunk_len > 1;
+        chunk_len = chunk_len.div_ceil(2).min(chunk_len - 1);
     }
 
-    told(&found, repeatable)
+    format_report(&finding, reproducible)
 }
 
-fn told(found: &Finding, repeatable: bool) -> String {
+fn format_report(finding: &Finding, reproducible: bool) -> String {
     const LAST: usize = 60;
 
-    let mut text = format!("seed {}", found.seed);
-    if found.tight {
-        text.push_str(", on a small store");
+    let mut text = format!("seed {}", finding.seed);
+    if finding.small_quota {
+        text.push_str(", with a small quota");
     }
 
-    if !repeatable {
-        text.push_str(" (not shown again when played a second time)");
+    if !reproducible {
+        text.push_str(" (not reproduced on a second run)");
     }
 
-    let skipped = found.steps.len().saturating_sub(LAST);
+    let skipped = finding.steps.len().saturating_sub(LAST);
     if skipped > 0 {
         let _infallible = write!(text, ", after {skipped} steps");
     }
 
-    for step in &found.steps[skipped..] {
+    for step in &finding.steps[skipped..] {
         let _infallible = write!(text, "\n  {step}");
     }
-    text + "\n" + &found.what
+    text + "\n" + &finding.difference
 }

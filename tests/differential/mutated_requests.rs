@@ -3,59 +3,59 @@
 use bytes::Bytes;
 use kvorum_tests::harness::generate::SeededRandom;
 
-/// Changes a message in one to three ways.
-pub(crate) fn mutate(dice: &mut SeededRandom, message: &[u8]) -> Bytes {
+/// Applies one to three mutations to a message.
+pub(crate) fn mutate(rng: &mut SeededRandom, message: &[u8]) -> Bytes {
     let mut bytes = message.to_vec();
-    for _ in 0..=dice.pick(&[0, 0, 0, 1, 2]) {
-        once(dice, &mut bytes);
+    for _ in 0..=rng.pick(&[0, 0, 0, 1, 2]) {
+        mutate_once(rng, &mut bytes);
     }
     bytes.into()
 }
 
-fn once(dice: &mut SeededRandom, bytes: &mut Vec<u8>) {
-    let at = dice.index(bytes.len() + 1);
-    match dice.below(10) {
+fn mutate_once(rng: &mut SeededRandom, bytes: &mut Vec<u8>) {
+    let at = rng.index(bytes.len() + 1);
+    match rng.below(10) {
         0 => bytes.truncate(at),
-        1 => flip(dice, bytes),
-        2 => drop(bytes.splice(at..at, noise(dice))),
+        1 => flip(rng, bytes),
+        2 => drop(bytes.splice(at..at, noise(rng))),
         3 => {
-            // A field twice, or a piece of one.
-            let end = at + dice.index(bytes.len() - at + 1);
+            // Duplicate a field or part of one.
+            let end = at + rng.index(bytes.len() - at + 1);
             let piece = bytes[at..end].to_vec();
             bytes.extend(piece);
         }
         4 => {
-            let end = at + dice.index((bytes.len() - at).min(4) + 1);
+            let end = at + rng.index((bytes.len() - at).min(4) + 1);
             bytes.drain(at..end);
         }
         5 => bytes.extend_from_within(..),
-        6 => bytes.extend(noise(dice)),
-        7 => bytes.extend(unknown_field(dice)),
+        6 => bytes.extend(noise(rng)),
+        7 => bytes.extend(unknown_field(rng)),
         8 => {
-            let field = unknown_field(dice);
+            let field = unknown_field(rng);
             bytes.splice(0..0, field);
         }
-        _ => bytes.extend(known_field(dice)),
+        _ => bytes.extend(known_field(rng)),
     }
 }
 
-fn flip(dice: &mut SeededRandom, bytes: &mut [u8]) {
+fn flip(rng: &mut SeededRandom, bytes: &mut [u8]) {
     if bytes.is_empty() {
         return;
     }
 
-    let at = dice.index(bytes.len());
-    bytes[at] = match dice.below(4) {
+    let at = rng.index(bytes.len());
+    bytes[at] = match rng.below(4) {
         0 => 0,
         1 => 0xff,
-        2 => bytes[at] ^ (1 << dice.below(8)),
-        _ => dice.any().to_le_bytes()[0],
+        2 => bytes[at] ^ (1 << rng.below(8)),
+        _ => rng.any().to_le_bytes()[0],
     };
 }
 
-fn noise(dice: &mut SeededRandom) -> Vec<u8> {
-    (0..dice.index(12))
-        .map(|_| dice.any().to_le_bytes()[0])
+fn noise(rng: &mut SeededRandom) -> Vec<u8> {
+    (0..rng.index(12))
+        .map(|_| rng.any().to_le_bytes()[0])
         .collect()
 }
 
@@ -67,18 +67,18 @@ fn varint(mut value: u64, out: &mut Vec<u8>) {
     out.push(value.to_le_bytes()[0]);
 }
 
-/// A field that no message has, of any wire type, groups included.
-fn unknown_field(dice: &mut SeededRandom) -> Vec<u8> {
-    let number = dice.pick(&[15, 99, 2_047, 536_870_911]);
+/// Returns a field with an unused number and any wire type, including groups.
+fn unknown_field(rng: &mut SeededRandom) -> Vec<u8> {
+    let number = rng.pick(&[15, 99, 2_047, 536_870_911]);
     let mut field = Vec::new();
-    match dice.below(6) {
+    match rng.below(6) {
         0 => {
             varint(number << 3, &mut field);
-            varint(dice.any(), &mut field);
+            varint(rng.any(), &mut field);
         }
         1 => {
             varint(number << 3 | 1, &mut field);
-            field.extend(dice.any().to_le_bytes());
+            field.extend(rng.any().to_le_bytes());
         }
         2 => {
             varint(number << 3 | 2, &mut field);
@@ -95,7 +95,7 @@ fn unknown_field(dice: &mut SeededRandom) -> Vec<u8> {
             varint(number << 3 | 4, &mut field);
         }
         _ => {
-            varint(number << 3 | dice.pick(&[4, 6, 7]), &mut field);
+            varint(number << 3 | rng.pick(&[4, 6, 7]), &mut field);
             field.extend([0, 0]);
         }
     }
@@ -103,20 +103,20 @@ fn unknown_field(dice: &mut SeededRandom) -> Vec<u8> {
     field
 }
 
-/// A low field number with any wire type and any content: often a field of the message, often not as it should be.
-fn known_field(dice: &mut SeededRandom) -> Vec<u8> {
-    let number = 1 + dice.below(14);
+/// Returns a field with a low number and random content. It often collides with a real field of another type.
+fn known_field(rng: &mut SeededRandom) -> Vec<u8> {
+    let number = 1 + rng.below(14);
     let mut field = Vec::new();
-    if dice.one_in(3) {
+    if rng.one_in(3) {
         varint(number << 3 | 2, &mut field);
-        let content = noise(dice);
+        let content = noise(rng);
         varint(content.len() as u64, &mut field);
         field.extend(content);
     } else {
         varint(number << 3, &mut field);
-        let any = dice.any();
+        let any = rng.any();
         varint(
-            dice.pick(&[0, 1, 2, 1 << 31, 1 << 63, u64::MAX, any]),
+            rng.pick(&[0, 1, 2, 1 << 31, 1 << 63, u64::MAX, any]),
             &mut field,
         );
     }

@@ -8,39 +8,38 @@ use prost::Message;
 
 use crate::{
     allowed_differences::RequestKind,
-    messages::{Answer, Rpc},
+    messages::{Rpc, RpcResponse},
     unstable_sort,
 };
 
-/// Allowed difference between two servers in the remaining TTL of a lease, seconds.
+/// Allowed difference between two servers in the remaining TTL of a lease.
 const CLOCK_SLACK_S: i64 = 3;
 
-/// Brings both answers into the form in which they must be equal. `terms` are the terms of both sides.
+/// Normalizes both responses so that they can be compared. `terms` holds the Raft term of each server.
 ///
-/// # Errors
-/// In words, what no server may say, whatever the clock or the disk.
+/// Fails if a response is invalid regardless of timing and storage.
 pub(crate) fn normalize(
-    asked: RequestKind<'_>,
-    kvorum: &mut Answer,
-    etcd: &mut Answer,
+    request_kind: RequestKind<'_>,
+    kvorum: &mut RpcResponse,
+    etcd: &mut RpcResponse,
     terms: [u64; 2],
 ) -> Result<(), String> {
-    for (answer, term) in [(&mut *kvorum, terms[0]), (&mut *etcd, terms[1])] {
-        // How often a member campaigned before it led is its own history; that it stays the same is not.
-        if let Some(header) = answer.header()
+    for (response, term) in [(&mut *kvorum, terms[0]), (&mut *etcd, terms[1])] {
+        // The term depends on how many elections a server needed, but it must not change during the scenario.
+        if let Some(header) = response.header()
             && header.raft_term != 0
         {
             if header.raft_term != term {
-                return Err(format!("term {} where {term} is", header.raft_term));
+                return Err(format!("got term {}, expected {term}", header.raft_term));
             }
             header.raft_term = 1;
         }
-        own(answer, term)?;
+        normalize_one(response, term)?;
     }
 
-    between(kvorum, etcd);
-    match asked {
-        RequestKind::Call(Rpc::LeaseGrant, request) => chosen_id(request, kvorum, etcd),
+    equalize_ttls(kvorum, etcd);
+    match request_kind {
+        RequestKind::Call(Rpc::LeaseGrant, request) => equalize_generated_id(request, kvorum, etcd),
         RequestKind::Call(rpc, request) => {
             unstable_sort::normalize_order(rpc, request, [kvorum, etcd])
         }
@@ -51,25 +50,25 @@ pub(crate) fn normalize(
 }
 
 /// Normalizes a response without looking at the other server's.
-fn own(answer: &mut Answer, term: u64) -> Result<(), String> {
-    match answer {
+fn normalize_one(response: &mut RpcResponse, term: u64) -> Result<(), String> {
+    match response {
         // etcd lists alarms, the keys of a lease and members in the order of a hash map.
-        Answer::Alarm(reply) => reply
+        RpcResponse::Alarm(reply) => reply
             .alarms
             .sort_unstable_by_key(|alarm| (alarm.alarm, alarm.member_id)),
-        Answer::LeaseTimeToLive(reply) => reply.keys.sort_unstable(),
-        // By expiry, so by the moment at which each server's clock saw each grant and renewal.
-        Answer::LeaseLeases(reply) => reply.leases.sort_unstable_by_key(|lease| lease.id),
-        Answer::MemberList(reply) => members(reply)?,
-        Answer::Status(reply) => status(reply, term)?,
-        // CRC of the whole file: says nothing between two implementations.
-        Answer::Hash(reply) => reply.hash = 0,
+        RpcResponse::LeaseTimeToLive(reply) => reply.keys.sort_unstable(),
+        // The order is by expiry, which depends on when each server processed each grant and renewal.
+        RpcResponse::LeaseLeases(reply) => reply.leases.sort_unstable_by_key(|lease| lease.id),
+        RpcResponse::MemberList(reply) => members(reply)?,
+        RpcResponse::Status(reply) => status(reply, term)?,
+        // A CRC of the whole backend is not comparable between implementations.
+        RpcResponse::Hash(reply) => reply.hash = 0,
         _ => {}
     }
     Ok(())
 }
 
-/// The client URL holds the port, which the test chose.
+/// Removes the port from client URLs, because it differs between the servers.
 fn members(reply: &mut pb::MemberListResponse) -> Result<(), String> {
     for member in &mut reply.members {
         for url in &mut member.client_ur_ls {
@@ -82,7 +81,7 @@ fn members(reply: &mut pb::MemberListResponse) -> Result<(), String> {
     Ok(())
 }
 
-/// Sizes are each store's own; indexes count entries that only the implementation knows of.
+/// Sizes depend on the storage engine, and indexes count implementation-specific entries.
 fn status(reply: &mut pb::StatusResponse, term: u64) -> Result<(), String> {
     let sizes = reply.db_size > 0 && reply.db_size_in_use > 0;
     if !sizes || reply.db_size_in_use > reply.db_size {
@@ -100,31 +99,34 @@ fn status(reply: &mut pb::StatusResponse, term: u64) -> Result<(), String> {
         ));
     }
 
-    (reply.db_size, reply.db_size_in_use) = (1, 1);
-    (reply.raft_index, reply.raft_applied_index) = (1, 1);
+    reply.db_size = 1;
+    reply.db_size_in_use = 1;
+    reply.raft_index = 1;
+    reply.raft_applied_index = 1;
     reply.raft_term = 1;
     reply.errors.sort_unstable();
     Ok(())
 }
 
-/// Equalizes remaining TTLs that differ no more than the clocks may.
-fn between(kvorum: &mut Answer, etcd: &mut Answer) {
-    if let (Answer::LeaseTimeToLive(one), Answer::LeaseTimeToLive(other)) = (kvorum, etcd)
-        && one.ttl >= 0
-        && other.ttl >= 0
-        && (one.ttl - other.ttl).abs() <= CLOCK_SLACK_S
+/// Equalizes remaining TTLs that differ by at most `CLOCK_SLACK_S`.
+fn equalize_ttls(kvorum: &mut RpcResponse, etcd: &mut RpcResponse) {
+    if let (RpcResponse::LeaseTimeToLive(ours), RpcResponse::LeaseTimeToLive(theirs)) =
+        (kvorum, etcd)
+        && ours.ttl >= 0
+        && theirs.ttl >= 0
+        && (ours.ttl - theirs.ttl).abs() <= CLOCK_SLACK_S
     {
-        one.ttl = other.ttl;
+        ours.ttl = theirs.ttl;
     }
 }
 
-/// Without an id in the request each server draws one: any positive number.
-fn chosen_id(request: &Bytes, kvorum: &mut Answer, etcd: &mut Answer) {
+/// If the request has no lease ID, each server generates its own, which may be any positive number.
+fn equalize_generated_id(request: &Bytes, kvorum: &mut RpcResponse, etcd: &mut RpcResponse) {
     let Ok(request) = pb::LeaseGrantRequest::decode(request.clone()) else {
         return;
     };
-    for answer in [kvorum, etcd] {
-        if let Answer::LeaseGrant(reply) = answer
+    for response in [kvorum, etcd] {
+        if let RpcResponse::LeaseGrant(reply) = response
             && request.id == 0
             && reply.id > 0
         {

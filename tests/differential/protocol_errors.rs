@@ -11,34 +11,34 @@ use crate::{
     wire::{Head, framed},
 };
 
-/// A request that changes nothing, whatever becomes of it.
-fn harmless(dice: &mut SeededRandom) -> (Rpc, Bytes) {
+/// Returns a read-only request, which is harmless whether or not it is executed.
+fn harmless(rng: &mut SeededRandom) -> (Rpc, Bytes) {
     let range = pb::RangeRequest {
         key: "a".into(),
         ..Default::default()
     };
-    dice.pick(&[
+    rng.pick(&[
         (Rpc::Range, range.encode_to_vec().into()),
         (Rpc::LeaseLeases, Bytes::new()),
         (Rpc::MemberList, Bytes::new()),
     ])
 }
 
-/// One odd request.
-pub(crate) fn odd(dice: &mut SeededRandom) -> Step {
-    let (rpc, message) = harmless(dice);
+/// Returns a request with an invalid path, header, method or frame.
+pub(crate) fn protocol_error(rng: &mut SeededRandom) -> Step {
+    let (rpc, message) = harmless(rng);
     let mut head = Head::grpc(rpc.path());
     let mut body = framed(&message);
-    match dice.below(12) {
-        0..3 => head.path = path(dice),
-        3..5 => broken_frame(dice, &mut body),
-        5 => head.headers.push(("grpc-timeout", timeout(dice))),
+    match rng.below(12) {
+        0..3 => head.path = path(rng),
+        3..5 => broken_frame(rng, &mut body),
+        5 => head.headers.push(("grpc-timeout", timeout(rng))),
         6 => head
             .headers
-            .push(("hasleader", text(dice, &["true", "false", "TRUE", "1", ""]))),
+            .push(("hasleader", text(rng, &["true", "false", "TRUE", "1", ""]))),
         7 => head.headers.push((
             "client-api-version",
-            dice.pick(&[
+            rng.pick(&[
                 Bytes::from_static(b"3.6.14"),
                 Bytes::new(),
                 Bytes::from_static(b"caf\xc3\xa9"),
@@ -46,8 +46,8 @@ pub(crate) fn odd(dice: &mut SeededRandom) -> Step {
             ]),
         )),
         8 => head.headers.push((
-            dice.pick(&["token", "authorization"]),
-            dice.pick(&[
+            rng.pick(&["token", "authorization"]),
+            rng.pick(&[
                 Bytes::new(),
                 Bytes::from_static(b"Bearer"),
                 Bytes::from_static(b"Bearer of.another"),
@@ -55,22 +55,22 @@ pub(crate) fn odd(dice: &mut SeededRandom) -> Step {
                 vec![b'x'; 100_000].into(),
             ]),
         )),
-        9 => head.headers[0].1 = content_type(dice),
+        9 => head.headers[0].1 = content_type(rng),
         10 => head.headers.push((
             "grpc-encoding",
-            text(dice, &["identity", "gzip", "none", ""]),
+            text(rng, &["identity", "gzip", "none", ""]),
         )),
-        _ => head.method = dice.pick(&["GET", "PUT", "OPTIONS"]),
+        _ => head.method = rng.pick(&["GET", "PUT", "OPTIONS"]),
     }
 
-    Step::Odd { head, body }
+    Step::Raw { head, body }
 }
 
-fn text(dice: &mut SeededRandom, texts: &[&'static str]) -> Bytes {
-    Bytes::from_static(dice.pick(texts).as_bytes())
+fn text(rng: &mut SeededRandom, texts: &[&'static str]) -> Bytes {
+    Bytes::from_static(rng.pick(texts).as_bytes())
 }
 
-fn path(dice: &mut SeededRandom) -> String {
+fn path(rng: &mut SeededRandom) -> String {
     let paths = [
         "/etcdserverpb.KV/Steal",
         "/etcdserverpb.KV/range",
@@ -83,12 +83,12 @@ fn path(dice: &mut SeededRandom) -> String {
         "//",
         "/etcdserverpb.KV/Ra%20nge",
     ];
-    dice.pick(&paths).to_owned()
+    rng.pick(&paths).to_owned()
 }
 
-fn timeout(dice: &mut SeededRandom) -> Bytes {
+fn timeout(rng: &mut SeededRandom) -> Bytes {
     text(
-        dice,
+        rng,
         &[
             "30S",
             "1H",
@@ -109,9 +109,9 @@ fn timeout(dice: &mut SeededRandom) -> Bytes {
     )
 }
 
-fn content_type(dice: &mut SeededRandom) -> Bytes {
+fn content_type(rng: &mut SeededRandom) -> Bytes {
     text(
-        dice,
+        rng,
         &[
             "application/grpc+proto",
             "application/grpc;charset=utf-8",
@@ -125,18 +125,18 @@ fn content_type(dice: &mut SeededRandom) -> Bytes {
     )
 }
 
-/// The five bytes before a message, and how many messages there are.
-fn broken_frame(dice: &mut SeededRandom, body: &mut Bytes) {
-    let whole = body.clone();
+/// Corrupts the five-byte message prefix or the number of messages.
+fn broken_frame(rng: &mut SeededRandom, body: &mut Bytes) {
+    let frame = body.clone();
     let with = |before: &[u8], after: &[u8]| Bytes::from([before, after].concat());
-    *body = match dice.below(8) {
+    *body = match rng.below(8) {
         0 => Bytes::new(),
-        1 => whole.slice(..dice.index(5)),
-        2 => whole.slice(..whole.len() - usize::from(whole.len() > 5)),
-        3 => with(&whole, &whole),
-        4 => with(&whole, b"\0"),
-        5 => with(&[1], &whole[1..]),
-        6 => with(&[dice.pick(&[2, 0x80, 0xff])], &whole[1..]),
-        _ => with(&[0, 0xff, 0xff, 0xff, 0xff], &whole[5..]),
+        1 => frame.slice(..rng.index(5)),
+        2 => frame.slice(..frame.len() - usize::from(frame.len() > 5)),
+        3 => with(&frame, &frame),
+        4 => with(&frame, b"\0"),
+        5 => with(&[1], &frame[1..]),
+        6 => with(&[rng.pick(&[2, 0x80, 0xff])], &frame[1..]),
+        _ => with(&[0, 0xff, 0xff, 0xff, 0xff], &frame[5..]),
     };
 }

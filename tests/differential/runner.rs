@@ -9,8 +9,8 @@ use prost::Message;
 
 use crate::{
     allowed_differences::{self, Exchange, LIST, MatchResult, RequestKind},
-    keep_alive_streams::Renewals,
-    messages::{Answer, Outcome, Rpc},
+    keep_alive_streams::KeepAlivePair,
+    messages::{Outcome, Rpc, RpcResponse},
     normalize,
     scenario::FIRST_MEMBER,
     server_pair::{MAX_TXN_OPS, MIN_LEASE_TTL_S, ServerPair},
@@ -19,8 +19,8 @@ use crate::{
     wire::{Head, Reply, framed},
 };
 
-/// Leases that are shorter could end in the middle of a story, on one side before the other.
-const LASTING_TTL_S: i64 = 120;
+/// A shorter lease could expire during a scenario, and earlier on one server than on the other.
+const LONG_TTL_S: i64 = 120;
 
 const RESOURCE_EXHAUSTED: i32 = 8;
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
@@ -37,27 +37,27 @@ pub(crate) struct RunStats {
     /// Number of calls by their outcome on etcd.
     pub(crate) outcomes: BTreeMap<String, u64>,
     pub(crate) events: u64,
-    pub(crate) listed: BTreeMap<&'static str, u64>,
+    pub(crate) allowed: BTreeMap<&'static str, u64>,
     /// Number of events that the model expected but neither server sent.
-    pub(crate) model_off: u64,
+    pub(crate) model_mismatches: u64,
 }
 
 impl RunStats {
     pub(crate) fn add(&mut self, other: &Self) {
         self.requests += other.requests;
         self.events += other.events;
-        self.model_off += other.model_off;
-        for (all, some) in [
+        self.model_mismatches += other.model_mismatches;
+        for (all, part) in [
             (&mut self.kinds, &other.kinds),
             (&mut self.outcomes, &other.outcomes),
         ] {
-            for (name, count) in some {
+            for (name, count) in part {
                 *all.entry(name.clone()).or_default() += count;
             }
         }
 
-        for (name, count) in &other.listed {
-            *self.listed.entry(name).or_default() += count;
+        for (name, count) in &other.allowed {
+            *self.allowed.entry(name).or_default() += count;
         }
     }
 }
@@ -65,26 +65,26 @@ impl RunStats {
 /// Result of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StepOutcome {
-    Go,
-    /// A listed difference has left the stores in different states.
-    Parted,
+    Continue,
+    /// An allowed difference has left the stores in different states.
+    Diverged,
 }
 
-/// A difference that no entry of the list explains.
-pub(crate) type Unexplained = String;
+/// Description of a difference that is not allowed.
+pub(crate) type Difference = String;
 
-/// A story being played.
+/// Executes one scenario.
 pub(crate) struct ScenarioRunner {
     pub(crate) pair: ServerPair,
     pub(crate) model: Model,
     pub(crate) streams: Vec<WatchPair>,
-    renewals: Renewals,
-    pub(crate) tally: RunStats,
+    keep_alives: KeepAlivePair,
+    pub(crate) stats: RunStats,
 }
 
 impl ScenarioRunner {
-    pub(crate) async fn start(tight: bool) -> Self {
-        let pair = ServerPair::start(tight).await;
+    pub(crate) async fn start(small_quota: bool) -> Self {
+        let pair = ServerPair::start(small_quota).await;
         let mut streams = Vec::new();
         for _ in 0..STREAMS {
             streams.push(WatchPair::open(&pair).await);
@@ -96,23 +96,20 @@ impl ScenarioRunner {
         };
 
         Self {
-            renewals: Renewals::open(&pair).await,
+            keep_alives: KeepAlivePair::open(&pair).await,
             pair,
             model: Model::new(limits),
             streams,
-            tally: RunStats::default(),
+            stats: RunStats::default(),
         }
     }
 
-    /// Plays one step.
-    ///
-    /// # Errors
-    /// The two sides differ, and the list does not say why.
-    pub(crate) async fn step(&mut self, step: &Step) -> Result<StepOutcome, Unexplained> {
-        *self.tally.kinds.entry(step.kind()).or_default() += 1;
-        if step.spells_out_nothing() {
-            self.listed(allowed_differences::NOT_ASKED);
-            return Ok(StepOutcome::Go);
+    /// Executes one step. Fails if the servers differ in a way that is not allowed.
+    pub(crate) async fn step(&mut self, step: &Step) -> Result<StepOutcome, Difference> {
+        *self.stats.kinds.entry(step.kind()).or_default() += 1;
+        if step.may_encode_empty_range_end() {
+            self.allowed(allowed_differences::NOT_SENT);
+            return Ok(StepOutcome::Continue);
         }
 
         match step {
@@ -123,60 +120,62 @@ impl ScenarioRunner {
             Step::HalfClose(stream) => {
                 self.settle(*stream).await?;
                 self.streams[*stream].half_close();
-                Ok(StepOutcome::Go)
+                Ok(StepOutcome::Continue)
             }
             Step::HalfCloseKeepAlive => {
-                self.tally.requests += 1;
-                self.renewals.half_close(&self.pair).await?;
-                Ok(StepOutcome::Go)
+                self.stats.requests += 1;
+                self.keep_alives.half_close(&self.pair).await?;
+                Ok(StepOutcome::Continue)
             }
             Step::Settle => self.settle_all().await,
             Step::Expire { lease, keys } => self.expire(*lease, keys).await,
-            Step::Odd { head, body } => self.odd(head, body).await,
+            Step::Raw { head, body } => self.raw_call(head, body).await,
         }
     }
 
-    async fn both(&mut self, head: &Head, body: Bytes) -> [Reply; 2] {
-        self.tally.requests += 1;
+    async fn call_both(&mut self, head: &Head, body: Bytes) -> [Reply; 2] {
+        self.stats.requests += 1;
         let [kvorum, etcd] = self.pair.sides().map(|side| &side.connection);
         let (kvorum, etcd) = tokio::join!(kvorum.call(head, body.clone()), etcd.call(head, body));
         [kvorum, etcd]
     }
 
-    async fn call(&mut self, rpc: Rpc, request: &Bytes) -> Result<StepOutcome, Unexplained> {
+    async fn call(&mut self, rpc: Rpc, request: &Bytes) -> Result<StepOutcome, Difference> {
         if rpc == Rpc::Compact {
             self.settle_all().await?;
             for stream in &self.streams {
-                stream.in_step().await;
+                stream.wait_until_synced().await;
             }
         }
 
-        let replies = self.both(&Head::grpc(rpc.path()), framed(request)).await;
+        let replies = self
+            .call_both(&Head::grpc(rpc.path()), framed(request))
+            .await;
         let [kvorum, etcd] = replies.map(|reply| Outcome::of(rpc, reply));
-        let kept = [kvorum.clone(), etcd.clone()];
-        let flow = self.compare(RequestKind::Call(rpc, request), kvorum, etcd)?;
-        if flow == StepOutcome::Go {
-            if kept[1].answer().is_some() {
-                self.tell(rpc, request);
+        let outcomes = [kvorum.clone(), etcd.clone()];
+        let step_outcome = self.compare(RequestKind::Call(rpc, request), kvorum, etcd)?;
+        if step_outcome == StepOutcome::Continue {
+            if outcomes[1].response().is_some() {
+                self.apply_to_model(rpc, request);
             }
 
-            if kept[1].is_refused(RESOURCE_EXHAUSTED, NO_SPACE) {
-                self.tell_full();
+            if outcomes[1].is_rejected_with(RESOURCE_EXHAUSTED, NO_SPACE) {
+                self.raise_nospace_in_model();
             }
 
             if rpc == Rpc::LeaseGrant {
-                self.end_short_lease(&kept).await?;
+                self.revoke_short_lease(&outcomes).await?;
             }
             if rpc == Rpc::Compact {
-                self.ended_by_compaction().await?;
+                self.cancel_all_compacted().await?;
             }
         }
 
-        Ok(flow)
+        Ok(step_outcome)
     }
 
     /// Applies a successful request to the model.
-    fn tell(&mut self, rpc: Rpc, request: &Bytes) {
+    fn apply_to_model(&mut self, rpc: Rpc, request: &Bytes) {
         fn read<M: Message + Default>(request: &Bytes) -> Option<M> {
             M::decode(request.clone()).ok()
         }
@@ -187,7 +186,7 @@ impl ScenarioRunner {
             Rpc::DeleteRange => read(request).map(|request| model.delete_range(&request).is_ok()),
             Rpc::Txn => read(request).map(|request| model.txn(&request).is_ok()),
             Rpc::Compact => read(request).map(|request| model.compact(&request).is_ok()),
-            // Under an id of the server's own it is ended at once.
+            // A lease with a generated ID is revoked immediately, so the model does not need it.
             Rpc::LeaseGrant => read(request)
                 .filter(|request: &pb::LeaseGrantRequest| request.id != 0)
                 .map(|request| model.lease_grant(&request).is_ok()),
@@ -199,12 +198,12 @@ impl ScenarioRunner {
             _ => None,
         };
         if agreed == Some(false) {
-            self.tally.model_off += 1;
+            self.stats.model_mismatches += 1;
         }
     }
 
-    /// A store that runs full says so with an alarm of its own.
-    fn tell_full(&mut self) {
+    /// Mirrors the NOSPACE alarm that a server raises when it exceeds its quota.
+    fn raise_nospace_in_model(&mut self) {
         self.model.alarm(&pb::AlarmRequest {
             action: pb::alarm_request::AlarmAction::Activate.into(),
             member_id: FIRST_MEMBER,
@@ -212,105 +211,105 @@ impl ScenarioRunner {
         });
     }
 
-    /// Applies rules and list; what is left must be equal.
+    /// Normalizes both outcomes and applies the allowed differences. The results must be equal.
     pub(crate) fn compare(
         &mut self,
-        asked: RequestKind<'_>,
+        request_kind: RequestKind<'_>,
         mut kvorum: Outcome,
         mut etcd: Outcome,
-    ) -> Result<StepOutcome, Unexplained> {
+    ) -> Result<StepOutcome, Difference> {
         let terms = self.pair.sides().map(|side| side.term);
-        if let (Outcome::Answer(kvorum), Outcome::Answer(etcd)) = (&mut kvorum, &mut etcd) {
-            normalize::normalize(asked, kvorum, etcd, terms)?;
+        if let (Outcome::Response(kvorum), Outcome::Response(etcd)) = (&mut kvorum, &mut etcd) {
+            normalize::normalize(request_kind, kvorum, etcd, terms)?;
         }
 
-        self.count_outcome(asked, &etcd);
+        self.count_outcome(request_kind, &etcd);
         let mut exchange = Exchange {
-            asked,
+            request_kind,
             kvorum,
             etcd,
             model: &self.model,
         };
 
-        let mut flow = StepOutcome::Go;
+        let mut step_outcome = StepOutcome::Continue;
         for entry in LIST {
             if exchange.kvorum == exchange.etcd {
                 break;
             }
 
-            let mended = (entry.mend)(&mut exchange);
-            if mended != MatchResult::No {
-                *self.tally.listed.entry(entry.name).or_default() += 1;
+            let result = (entry.apply)(&mut exchange);
+            if result != MatchResult::No {
+                *self.stats.allowed.entry(entry.name).or_default() += 1;
             }
 
-            if mended == MatchResult::Parted {
-                flow = StepOutcome::Parted;
+            if result == MatchResult::Diverged {
+                step_outcome = StepOutcome::Diverged;
             }
         }
 
         if exchange.kvorum == exchange.etcd {
-            Ok(flow)
+            Ok(step_outcome)
         } else {
-            Err(apart(&exchange.kvorum, &exchange.etcd))
+            Err(format_difference(&exchange.kvorum, &exchange.etcd))
         }
     }
 
-    pub(crate) fn listed(&mut self, name: &'static str) {
-        *self.tally.listed.entry(name).or_default() += 1;
+    pub(crate) fn allowed(&mut self, name: &'static str) {
+        *self.stats.allowed.entry(name).or_default() += 1;
     }
 
-    fn count_outcome(&mut self, asked: RequestKind<'_>, etcd: &Outcome) {
-        let what = match asked {
+    fn count_outcome(&mut self, request_kind: RequestKind<'_>, etcd: &Outcome) {
+        let rpc_name = match request_kind {
             RequestKind::Call(rpc, _) => format!("{rpc:?}"),
             RequestKind::KeepAlive(_) => "LeaseKeepAlive".to_owned(),
             RequestKind::Watch(_) => "Watch".to_owned(),
-            RequestKind::Odd(_) => "odd".to_owned(),
+            RequestKind::Raw(_) => "raw HTTP/2".to_owned(),
         };
 
-        let how = match etcd {
-            Outcome::Answer(_) => "answered".to_owned(),
-            Outcome::Refused { code, text } => {
+        let result = match etcd {
+            Outcome::Response(_) => "OK".to_owned(),
+            Outcome::Rejected { code, text } => {
                 format!(
                     "{code} {}",
                     text.split(": proto").next().unwrap_or_default()
                 )
             }
-            Outcome::Odd(reply) => format!("HTTP {}, code {:?}", reply.http_status, reply.code),
+            Outcome::Raw(reply) => format!("HTTP {}, code {:?}", reply.http_status, reply.code),
         };
 
         *self
-            .tally
+            .stats
             .outcomes
-            .entry(format!("{what}: {how}"))
+            .entry(format!("{rpc_name}: {result}"))
             .or_default() += 1;
     }
 
-    async fn odd(&mut self, head: &Head, body: &Bytes) -> Result<StepOutcome, Unexplained> {
-        let replies = self.both(head, body.clone()).await;
+    async fn raw_call(&mut self, head: &Head, body: &Bytes) -> Result<StepOutcome, Difference> {
+        let replies = self.call_both(head, body.clone()).await;
         let rpc = Rpc::ALL.iter().find(|rpc| rpc.path() == head.path);
         let [kvorum, etcd] = replies.map(|reply| match rpc {
             Some(rpc) => Outcome::of(*rpc, reply),
-            None => Outcome::Odd(reply),
+            None => Outcome::Raw(reply),
         });
-        self.compare(RequestKind::Odd(head), kvorum, etcd)
+        self.compare(RequestKind::Raw(head), kvorum, etcd)
     }
 
-    /// A lease that would end by itself is ended at once; so is one whose id each server chose for itself.
-    async fn end_short_lease(&mut self, granted: &[Outcome; 2]) -> Result<(), Unexplained> {
-        let lease = |outcome: &Outcome| match outcome.answer() {
-            Some(Answer::LeaseGrant(reply)) => Some((reply.id, reply.ttl)),
+    /// Immediately revokes a lease that would expire during the scenario, or whose ID differs between the servers.
+    async fn revoke_short_lease(&mut self, granted: &[Outcome; 2]) -> Result<(), Difference> {
+        let lease = |outcome: &Outcome| match outcome.response() {
+            Some(RpcResponse::LeaseGrant(reply)) => Some((reply.id, reply.ttl)),
             _ => None,
         };
         let (Some((kvorum, ttl)), Some((etcd, _))) = (lease(&granted[0]), lease(&granted[1]))
         else {
             return Ok(());
         };
-        if kvorum == etcd && ttl >= LASTING_TTL_S {
+        if kvorum == etcd && ttl >= LONG_TTL_S {
             return Ok(());
         }
 
         let head = Head::grpc(Rpc::LeaseRevoke.path());
-        self.tally.requests += 1;
+        self.stats.requests += 1;
         let mut outcomes = Vec::new();
         for (side, id) in self.pair.sides().into_iter().zip([kvorum, etcd]) {
             let request = framed(&pb::LeaseRevokeRequest { id }.encode_to_vec());
@@ -324,26 +323,26 @@ impl ScenarioRunner {
                 .lease_revoke(&pb::LeaseRevokeRequest { id: kvorum });
         }
 
-        let asked = RequestKind::Call(Rpc::LeaseRevoke, &Bytes::new());
+        let request_kind = RequestKind::Call(Rpc::LeaseRevoke, &Bytes::new());
         let etcd = outcomes.pop().expect("two sides");
         let kvorum = outcomes.pop().expect("two sides");
-        self.compare(asked, kvorum, etcd).map(|_| ())
+        self.compare(request_kind, kvorum, etcd).map(|_| ())
     }
 
-    async fn expire(&mut self, lease: i64, keys: &[Bytes]) -> Result<StepOutcome, Unexplained> {
+    async fn expire(&mut self, lease: i64, keys: &[Bytes]) -> Result<StepOutcome, Difference> {
         let grant = pb::LeaseGrantRequest { ttl: 1, id: lease };
         let replies = self
-            .both(
+            .call_both(
                 &Head::grpc(Rpc::LeaseGrant.path()),
                 framed(&grant.encode_to_vec()),
             )
             .await;
         let [kvorum, etcd] = replies.map(|reply| Outcome::of(Rpc::LeaseGrant, reply));
-        let granted = etcd.answer().is_some();
-        let asked = Bytes::from(grant.encode_to_vec());
-        self.compare(RequestKind::Call(Rpc::LeaseGrant, &asked), kvorum, etcd)?;
+        let granted = etcd.response().is_some();
+        let request = Bytes::from(grant.encode_to_vec());
+        self.compare(RequestKind::Call(Rpc::LeaseGrant, &request), kvorum, etcd)?;
         if !granted {
-            return Ok(StepOutcome::Go);
+            return Ok(StepOutcome::Continue);
         }
 
         let _ = self.model.lease_grant(&grant);
@@ -356,22 +355,25 @@ impl ScenarioRunner {
             Box::pin(self.call(Rpc::Put, &put.encode_to_vec().into())).await?;
         }
 
-        self.renewals.wait_gone(&self.pair, lease).await?;
+        self.keep_alives.wait_for_expiry(&self.pair, lease).await?;
         let _ = self
             .model
             .lease_revoke(&pb::LeaseRevokeRequest { id: lease });
         self.settle_all().await
     }
 
-    async fn keep_alive(&mut self, request: &Bytes) -> Result<StepOutcome, Unexplained> {
-        self.tally.requests += 1;
-        let [kvorum, etcd] = self.renewals.ask(&self.pair, request).await?;
+    async fn keep_alive(&mut self, request: &Bytes) -> Result<StepOutcome, Difference> {
+        self.stats.requests += 1;
+        let [kvorum, etcd] = self.keep_alives.exchange(&self.pair, request).await?;
         self.compare(RequestKind::KeepAlive(request), kvorum, etcd)
     }
 }
 
-/// Both sides, in words.
-pub(crate) fn apart(kvorum: &impl std::fmt::Debug, etcd: &impl std::fmt::Debug) -> String {
+/// Formats both values, starting shortly before their first difference.
+pub(crate) fn format_difference(
+    kvorum: &impl std::fmt::Debug,
+    etcd: &impl std::fmt::Debug,
+) -> String {
     const LENGTH: usize = 1_500;
 
     let kvorum = format!("{kvorum:?}");
@@ -390,7 +392,7 @@ pub(crate) fn apart(kvorum: &impl std::fmt::Debug, etcd: &impl std::fmt::Debug) 
     };
 
     format!(
-        "from byte {from} on\n  kvorum {}\n  etcd   {}",
+        "starting at byte {from}\n  kvorum {}\n  etcd   {}",
         cut(&kvorum),
         cut(&etcd)
     )

@@ -11,70 +11,70 @@ use prost::Message;
 use crate::{
     messages::Rpc,
     mutated_requests::mutate,
-    protocol_errors::odd,
-    server_pair::{MAX_TXN_OPS, TIGHT_QUOTA_BYTES},
+    protocol_errors::protocol_error,
+    server_pair::{MAX_TXN_OPS, SMALL_QUOTA_BYTES},
     step::Step,
 };
 
-/// The id that kvorum's and etcd's defaults give to the first member.
+/// ID of the first member with the default settings of both kvorum and etcd.
 pub(crate) const FIRST_MEMBER: u64 = 0x8e9e_05c5_2164_694d;
 
-/// The story of one seed.
+/// Generates the steps for one seed.
 pub(crate) struct Scenario {
     generator: Generator,
-    dice: SeededRandom,
-    habits: StepWeights,
+    rng: SeededRandom,
+    weights: StepWeights,
     next_lease: i64,
 }
 
-/// Of 1,000 steps.
+/// Frequencies per 1,000 steps.
 struct StepWeights {
     mutations: u64,
-    odd: u64,
+    protocol_errors: u64,
     expiries: u64,
     foreign_alarms: bool,
-    /// The store is small, and some requests are larger than it.
-    tight: bool,
+    /// The quota is small, and some requests exceed it.
+    small_quota: bool,
 }
 
 impl Scenario {
-    pub(crate) fn new(seed: u64, tight: bool) -> Self {
-        let mut dice = SeededRandom::new(!seed);
-        let habits = StepWeights {
-            mutations: dice.pick(&[0, 40, 120, 250]),
-            odd: dice.pick(&[0, 15, 40, 100]),
-            expiries: dice.pick(&[0, 0, 1, 2]),
-            // With another member's alarm up, kvorum does not raise its own: not asked where a store runs full.
-            foreign_alarms: dice.one_in(8) && !tight,
-            tight,
+    pub(crate) fn new(seed: u64, small_quota: bool) -> Self {
+        let mut rng = SeededRandom::new(!seed);
+        let weights = StepWeights {
+            mutations: rng.pick(&[0, 40, 120, 250]),
+            protocol_errors: rng.pick(&[0, 15, 40, 100]),
+            expiries: rng.pick(&[0, 0, 1, 2]),
+            // kvorum raises no alarm while another member's is active, so avoid that case if the quota can be exceeded.
+            foreign_alarms: rng.one_in(8) && !small_quota,
+            small_quota,
         };
 
         Self {
             generator: Generator::new(seed, MAX_TXN_OPS),
-            dice,
-            habits,
+            rng,
+            weights,
             next_lease: 1_000_000,
         }
     }
 
-    /// The next step for two servers that should be in the state of `model`.
+    /// Returns the next step for two servers whose expected state is `model`.
     pub(crate) fn next(&mut self, model: &Model, streams: &[WatchStream]) -> Step {
         if let Some(compaction) = self.generator.compaction(model) {
             return Step::of(compaction).expect("a compaction is a request");
         }
 
-        let roll = self.dice.below(1_000);
-        let habits = &self.habits;
-        let odd_until = habits.odd;
-        let expire_until = habits.odd + habits.expiries;
-        if roll < odd_until {
-            return odd(&mut self.dice);
+        let roll = self.rng.below(1_000);
+        let weights = &self.weights;
+        let protocol_error_until = weights.protocol_errors;
+        let expire_until = weights.protocol_errors + weights.expiries;
+        if roll < protocol_error_until {
+            return protocol_error(&mut self.rng);
         }
         if roll < expire_until {
             return self.expiry(model);
         }
-        if habits.tight && self.dice.one_in(25) {
-            return self.too_much();
+        if weights.small_quota && self.rng.one_in(25) {
+            return self.over_quota();
         }
 
         if roll >= 970 {
@@ -82,7 +82,7 @@ impl Scenario {
         }
 
         let step = self.operation(model, streams);
-        if roll < expire_until + self.habits.mutations {
+        if roll < expire_until + self.weights.mutations {
             self.mutated(step)
         } else {
             step
@@ -94,7 +94,7 @@ impl Scenario {
             let mut operation = self.generator.next(model, streams);
             if let Operation::Alarm(request) = &mut operation
                 && request.action != 2
-                && !(self.habits.foreign_alarms && self.dice.one_in(3))
+                && !(self.weights.foreign_alarms && self.rng.one_in(3))
             {
                 request.member_id = FIRST_MEMBER;
             }
@@ -106,47 +106,47 @@ impl Scenario {
     }
 
     fn mutated(&mut self, step: Step) -> Step {
-        let dice = &mut self.dice;
+        let rng = &mut self.rng;
         match step {
             Step::Call(rpc, bytes) => {
-                // Now and then to somebody else's door.
-                let rpc = if dice.one_in(12) {
-                    dice.pick(Rpc::ALL)
+                // Occasionally send the message to a different RPC.
+                let rpc = if rng.one_in(12) {
+                    rng.pick(Rpc::ALL)
                 } else {
                     rpc
                 };
-                Step::Call(rpc, mutate(dice, &bytes))
+                Step::Call(rpc, mutate(rng, &bytes))
             }
-            Step::KeepAlive(bytes) => Step::KeepAlive(mutate(dice, &bytes)),
-            Step::Watch(stream, bytes) => Step::Watch(stream, mutate(dice, &bytes)),
+            Step::KeepAlive(bytes) => Step::KeepAlive(mutate(rng, &bytes)),
+            Step::Watch(stream, bytes) => Step::Watch(stream, mutate(rng, &bytes)),
             other => other,
         }
     }
 
     fn rare(&mut self) -> Step {
         let call = |rpc, message: Vec<u8>| Step::Call(rpc, message.into());
-        match self.dice.below(12) {
+        match self.rng.below(12) {
             0..3 => call(Rpc::Status, Vec::new()),
             3..5 => call(
                 Rpc::MemberList,
                 pb::MemberListRequest {
-                    linearizable: self.dice.one_in(2),
+                    linearizable: self.rng.one_in(2),
                 }
                 .encode_to_vec(),
             ),
             5 => call(Rpc::Defragment, Vec::new()),
             6 => call(Rpc::Hash, Vec::new()),
-            7..9 => Step::HalfClose(self.dice.index(3)),
+            7..9 => Step::HalfClose(self.rng.index(3)),
             9 => Step::HalfCloseKeepAlive,
             10 => call(Rpc::Alarm, Vec::new()),
-            _ if !self.habits.tight => self.large(),
+            _ if !self.weights.small_quota => self.large(),
             _ => Step::Settle,
         }
     }
 
-    /// Around the largest request that is taken, and around the largest message.
+    /// Returns a put whose size is near the request size limit or the gRPC message size limit.
     fn large(&mut self) -> Step {
-        let size = self.dice.pick(&[
+        let size = self.rng.pick(&[
             100_000, 1_000_000, 1_572_800, 1_572_864, 1_700_000, 2_097_000, 2_097_140, 2_097_152,
             2_500_000,
         ]);
@@ -158,14 +158,14 @@ impl Scenario {
         Step::Call(Rpc::Put, put.encode_to_vec().into())
     }
 
-    /// More than a tight store takes, whatever is in it.
-    fn too_much(&mut self) -> Step {
+    /// Returns a write that exceeds the small quota by itself.
+    fn over_quota(&mut self) -> Step {
         let put = pb::PutRequest {
             key: "a".into(),
-            value: vec![b'x'; TIGHT_QUOTA_BYTES + 1_000].into(),
+            value: vec![b'x'; SMALL_QUOTA_BYTES + 1_000].into(),
             ..Default::default()
         };
-        if self.dice.one_in(2) {
+        if self.rng.one_in(2) {
             return Step::Call(Rpc::Put, put.encode_to_vec().into());
         }
 
@@ -181,7 +181,7 @@ impl Scenario {
     fn expiry(&mut self, model: &Model) -> Step {
         self.next_lease += 1;
         let mut keys: Vec<Bytes> = model.current().into_iter().map(|kv| kv.key).collect();
-        keys.truncate(self.dice.index(4));
+        keys.truncate(self.rng.index(4));
         Step::Expire {
             lease: self.next_lease,
             keys,
@@ -189,7 +189,7 @@ impl Scenario {
     }
 
     /// Reads the complete state at the end of a scenario.
-    pub(crate) fn last_look(model: &Model) -> Vec<Step> {
+    pub(crate) fn final_reads(model: &Model) -> Vec<Step> {
         let call = |rpc, message: Vec<u8>| Step::Call(rpc, message.into());
         let all = pb::RangeRequest {
             key: "\0".into(),

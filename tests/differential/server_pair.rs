@@ -1,4 +1,4 @@
-//! Pair of a kvorum and an etcd server, started with empty data, the same flags and the same ids.
+//! Pair of a kvorum and an etcd server, started with empty data, the same flags and the same IDs.
 
 use kvorum_proto::etcdserverpb::{StatusRequest, StatusResponse};
 use kvorum_tests::{
@@ -12,13 +12,13 @@ use crate::{
     wire::{Connection, Head, framed},
 };
 
-/// Limits that are small enough to be met by chance.
+/// Small enough for random transactions to reach it.
 pub(crate) const MAX_TXN_OPS: usize = 8;
-/// With the election timeout below, leases get at least this.
+/// Minimum lease TTL that results from the election timeout below.
 pub(crate) const MIN_LEASE_TTL_S: i64 = 1;
 
-/// The store of a pair that is meant to run full.
-pub(crate) const TIGHT_QUOTA_BYTES: usize = 1 << 20;
+/// Quota for scenarios that test NOSPACE.
+pub(crate) const SMALL_QUOTA_BYTES: usize = 1 << 20;
 
 /// One of the two servers.
 pub(crate) struct TestedServer {
@@ -49,7 +49,6 @@ impl TestedServer {
     }
 }
 
-/// Both.
 pub(crate) struct ServerPair {
     pub(crate) kvorum: TestedServer,
     pub(crate) etcd: TestedServer,
@@ -57,12 +56,12 @@ pub(crate) struct ServerPair {
 }
 
 impl ServerPair {
-    /// Starts both; `tight` gives them a small quota.
-    pub(crate) async fn start(tight: bool) -> Self {
+    /// Starts both servers, optionally with a small quota.
+    pub(crate) async fn start(small_quota: bool) -> Self {
         let dir = TestDir::new("differential");
         let mut shared = vec![format!("--max-txn-ops={MAX_TXN_OPS}")];
-        if tight {
-            shared.push(format!("--quota-backend-bytes={TIGHT_QUOTA_BYTES}"));
+        if small_quota {
+            shared.push(format!("--quota-backend-bytes={SMALL_QUOTA_BYTES}"));
             shared.push("--auto-compaction-retention=0".to_owned());
         }
 
@@ -73,7 +72,7 @@ impl ServerPair {
             options = options.flag(flag);
         }
 
-        // The ids of cluster and member come from the peer URL: with kvorum's own, both sides have the same.
+        // Cluster and member IDs are derived from the peer URL. With kvorum's default URL, both servers get the same.
         let mut flags = vec![
             "--unsafe-no-fsync",
             "--heartbeat-interval=10",
@@ -83,7 +82,7 @@ impl ServerPair {
         ];
         flags.extend(shared.iter().map(String::as_str));
 
-        let binary = reference::etcd().expect("the suite looked for it first");
+        let binary = reference::etcd().expect("the suite has checked that etcd exists");
         let etcd = TestedServer::new(start_etcd(&binary, &dir, &flags)).await;
         let kvorum = TestedServer::new(options.start()).await;
         Self {

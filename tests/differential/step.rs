@@ -1,4 +1,4 @@
-//! Step of a scenario: a request that both servers get, byte for byte the same.
+//! Steps of a scenario. Both servers receive exactly the same bytes.
 
 use std::fmt;
 
@@ -9,31 +9,30 @@ use prost::Message;
 
 use crate::{messages::Rpc, wire::Head};
 
-/// One step.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// A call with one message each way, well framed; the message may be anything.
+    /// A correctly framed unary call. The message may be invalid.
     Call(Rpc, Bytes),
-    /// A message on the stream of lease renewals.
+    /// A message on the lease keep-alive stream.
     KeepAlive(Bytes),
     /// A message on a watch stream.
     Watch(usize, Bytes),
-    /// A watch stream is dropped, and another one opened in its place.
+    /// A watch stream is closed and a new one is opened.
     Reconnect(usize),
-    /// The client says that it will send no more on that stream, and goes on listening.
+    /// The client half-closes a watch stream and keeps receiving.
     HalfClose(usize),
-    /// The client has no more leases to renew.
+    /// The client half-closes the keep-alive stream.
     HalfCloseKeepAlive,
-    /// All that is due on watch streams must have come.
+    /// Waits for all expected watch responses and compares them.
     Settle,
-    /// A lease with keys is granted, and its time passes.
+    /// Grants a lease, attaches keys and waits for it to expire.
     Expire { lease: i64, keys: Vec<Bytes> },
-    /// Anything over HTTP/2, compared as it comes back.
-    Odd { head: Head, body: Bytes },
+    /// An arbitrary HTTP/2 request.
+    Raw { head: Head, body: Bytes },
 }
 
 impl Step {
-    /// A step for an operation of the common generator; `None` for what is no request.
+    /// Converts an operation of the shared generator. Returns `None` if it is not a request.
     pub(crate) fn of(operation: Operation) -> Option<Self> {
         fn call(rpc: Rpc, request: &impl Message) -> Option<Step> {
             Some(Step::Call(rpc, request.encode_to_vec().into()))
@@ -58,14 +57,14 @@ impl Step {
             }
             Operation::Reconnect(stream) => Some(Self::Reconnect(stream)),
             Operation::Deliver(_) => Some(Self::Settle),
-            Operation::Pass(_) | Operation::Flush | Operation::Restart => None,
+            Operation::AdvanceTime(_) | Operation::Flush | Operation::Restart => None,
         }
     }
 
-    /// True if a field 2 may be spelled out as empty, which no client's library does.
-    pub(crate) fn spells_out_nothing(&self) -> bool {
+    /// Returns `true` if the message may contain an explicitly encoded empty field 2, which no client library produces.
+    pub(crate) fn may_encode_empty_range_end(&self) -> bool {
         let (bytes, plain) = match self {
-            Self::Call(rpc, bytes) => (bytes, rpc.is_plain(bytes)),
+            Self::Call(rpc, bytes) => (bytes, rpc.is_canonical(bytes)),
             Self::Watch(_, bytes) => {
                 let message = pb::WatchRequest::decode(bytes.clone());
                 let plain = message.is_ok_and(|message| message.encode_to_vec() == *bytes);
@@ -79,8 +78,8 @@ impl Step {
     /// Returns the kind of the request for the statistics.
     pub(crate) fn kind(&self) -> String {
         match self {
-            Self::Call(rpc, bytes) if rpc.shown(bytes).is_some() => format!("{rpc:?}"),
-            Self::Call(rpc, _) => format!("{rpc:?}, no message"),
+            Self::Call(rpc, bytes) if rpc.describe(bytes).is_some() => format!("{rpc:?}"),
+            Self::Call(rpc, _) => format!("{rpc:?}, undecodable"),
             Self::KeepAlive(_) => "LeaseKeepAlive".to_owned(),
             Self::Watch(..) => "Watch".to_owned(),
             Self::Reconnect(_) | Self::HalfClose(_) | Self::HalfCloseKeepAlive => {
@@ -88,17 +87,17 @@ impl Step {
             }
             Self::Settle => "watch streams compared".to_owned(),
             Self::Expire { .. } => "lease expired".to_owned(),
-            Self::Odd { .. } => "odd header, path or body".to_owned(),
+            Self::Raw { .. } => "invalid header, path or body".to_owned(),
         }
     }
 }
 
-/// Bytes as a reader can copy them into a test; long ones by their beginning.
+/// Formats bytes as a Rust literal that can be pasted into a test. Long values are truncated.
 fn literal(bytes: &Bytes) -> String {
-    const SHOWN: usize = 400;
-    let shown = &bytes[..bytes.len().min(SHOWN)];
-    let more = bytes.len() - shown.len();
-    let text = format!("b\"{}\"", shown.escape_ascii());
+    const MAX_BYTES: usize = 400;
+    let prefix = &bytes[..bytes.len().min(MAX_BYTES)];
+    let more = bytes.len() - prefix.len();
+    let text = format!("b\"{}\"", prefix.escape_ascii());
     if more == 0 {
         text
     } else {
@@ -106,7 +105,7 @@ fn literal(bytes: &Bytes) -> String {
     }
 }
 
-fn shown(message: Option<String>, bytes: &Bytes) -> String {
+fn text_or_bytes(message: Option<String>, bytes: &Bytes) -> String {
     match message {
         Some(text) if text.len() < 2_000 => text,
         _ => format!("the bytes {}", literal(bytes)),
@@ -116,23 +115,25 @@ fn shown(message: Option<String>, bytes: &Bytes) -> String {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Call(rpc, bytes) => write!(f, "{rpc:?} {}", shown(rpc.shown(bytes), bytes)),
+            Self::Call(rpc, bytes) => {
+                write!(f, "{rpc:?} {}", text_or_bytes(rpc.describe(bytes), bytes))
+            }
             Self::KeepAlive(bytes) => {
                 let request = pb::LeaseKeepAliveRequest::decode(bytes.clone()).ok();
                 let text = request.map(|request| format!("{request:?}"));
-                write!(f, "keep alive {}", shown(text, bytes))
+                write!(f, "keep alive {}", text_or_bytes(text, bytes))
             }
             Self::Watch(stream, bytes) => {
                 let request = pb::WatchRequest::decode(bytes.clone()).ok();
                 let text = request.map(|request| format!("{request:?}"));
-                write!(f, "stream {stream}: {}", shown(text, bytes))
+                write!(f, "stream {stream}: {}", text_or_bytes(text, bytes))
             }
             Self::Reconnect(stream) => write!(f, "stream {stream}: reconnect"),
             Self::HalfClose(stream) => write!(f, "stream {stream}: half-close"),
-            Self::HalfCloseKeepAlive => write!(f, "half-close the renewals"),
+            Self::HalfCloseKeepAlive => write!(f, "half-close the keep-alive stream"),
             Self::Settle => write!(f, "settle"),
             Self::Expire { lease, keys } => write!(f, "expire lease {lease} with {keys:?}"),
-            Self::Odd { head, body } => {
+            Self::Raw { head, body } => {
                 write!(f, "{} {}", head.method, head.path)?;
                 for (name, value) in &head.headers {
                     write!(f, ", {name}: {}", literal(value))?;

@@ -13,80 +13,88 @@ use crate::{
     allowed_differences, allowed_watch_differences,
     messages::Rpc,
     minimize,
-    runner::{RunStats, ScenarioRunner, StepOutcome, Unexplained},
+    runner::{Difference, RunStats, ScenarioRunner, StepOutcome},
     scenario::Scenario,
     step::Step,
 };
 
 /// Default number of requests.
-const USUAL_REQUESTS: u64 = 8_000;
+const DEFAULT_REQUESTS: u64 = 8_000;
 /// Number of steps in a scenario. After that both servers are started again without data.
-const STORY_STEPS: usize = 1_500;
-/// One in so many stories plays on small stores; it is short, so that only requests that are meant to fill them do.
-const TIGHT_EVERY: u64 = 8;
-const TIGHT_STEPS: usize = 300;
+const SCENARIO_STEPS: usize = 1_500;
+/// One in this many scenarios uses a small quota. These are short, so that only the intended requests exceed it.
+const SMALL_QUOTA_EVERY: u64 = 8;
+const SMALL_QUOTA_STEPS: usize = 300;
 
-/// More would only say the same.
-const FOUND_MAX: usize = 8;
+/// The run stops after this many findings, because more would be redundant.
+const MAX_FINDINGS: usize = 8;
 
-fn number(name: &str, usual: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
         Ok(text) => text
             .parse()
             .unwrap_or_else(|_| panic!("{name}={text} is not a number")),
-        Err(_) => usual,
+        Err(_) => default,
     }
 }
 
-/// A story that found something.
+/// A scenario that exposed a difference.
 pub(crate) struct Finding {
     pub(crate) seed: u64,
-    pub(crate) tight: bool,
+    pub(crate) small_quota: bool,
     pub(crate) steps: Vec<Step>,
-    pub(crate) what: Unexplained,
+    pub(crate) difference: Difference,
 }
 
-/// Plays one seed's story.
-async fn tell(seed: u64, tally: &mut RunStats) -> Result<(), Box<Finding>> {
-    let tight = seed % TIGHT_EVERY == TIGHT_EVERY - 1;
-    let mut play = ScenarioRunner::start(tight).await;
-    let mut story = Scenario::new(seed, tight);
+/// Runs the scenario of one seed.
+async fn run_scenario(seed: u64, stats: &mut RunStats) -> Result<(), Box<Finding>> {
+    let small_quota = seed % SMALL_QUOTA_EVERY == SMALL_QUOTA_EVERY - 1;
+    let mut runner = ScenarioRunner::start(small_quota).await;
+    let mut scenario = Scenario::new(seed, small_quota);
     let mut steps = Vec::new();
-    let outcome = run(&mut play, &mut story, tight, &mut steps).await;
-    tally.add(&play.tally);
+    let outcome = run(&mut runner, &mut scenario, small_quota, &mut steps).await;
+    stats.add(&runner.stats);
 
-    outcome.map_err(|what| {
+    outcome.map_err(|difference| {
         Box::new(Finding {
             seed,
-            tight,
+            small_quota,
             steps,
-            what,
+            difference,
         })
     })
 }
 
 async fn run(
-    play: &mut ScenarioRunner,
-    story: &mut Scenario,
-    tight: bool,
+    runner: &mut ScenarioRunner,
+    scenario: &mut Scenario,
+    small_quota: bool,
     steps: &mut Vec<Step>,
-) -> Result<(), Unexplained> {
-    let hash_each = number("KVORUM_TEST_DIFF_HASH", 0) != 0;
-    for _ in 0..if tight { TIGHT_STEPS } else { STORY_STEPS } {
-        let streams: Vec<_> = play.streams.iter().map(|one| one.model.clone()).collect();
-        let step = story.next(&play.model, &streams);
+) -> Result<(), Difference> {
+    let hash_each = env_number("KVORUM_TEST_DIFF_HASH", 0) != 0;
+    for _ in 0..if small_quota {
+        SMALL_QUOTA_STEPS
+    } else {
+        SCENARIO_STEPS
+    } {
+        let streams: Vec<_> = runner
+            .streams
+            .iter()
+            .map(|stream| stream.model.clone())
+            .collect();
+        let step = scenario.next(&runner.model, &streams);
         steps.push(step.clone());
-        if play.step(&step).await? == StepOutcome::Parted {
+        if runner.step(&step).await? == StepOutcome::Diverged {
             return Ok(());
         }
         if hash_each {
-            play.step(&Step::Call(Rpc::HashKv, Bytes::new())).await?;
+            runner.step(&Step::Call(Rpc::HashKv, Bytes::new())).await?;
         }
     }
 
-    for step in Scenario::last_look(&play.model) {
+    for step in Scenario::final_reads(&runner.model) {
         steps.push(step.clone());
-        play.step(&step).await?;
+        runner.step(&step).await?;
     }
 
     Ok(())
@@ -96,11 +104,11 @@ fn runtime() -> runtime::Runtime {
     runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .expect("a runtime can be made")
+        .expect("failed to create a runtime")
 }
 
-/// Plays stories from `seed` on until the requests are used up or enough is found.
-fn play_all(requests: u64, seed: u64, pairs: u64) -> (RunStats, Vec<Finding>) {
+/// Runs scenarios starting at `seed` until `requests` were sent or there are enough findings.
+fn run_all(requests: u64, seed: u64, pairs: u64) -> (RunStats, Vec<Finding>) {
     let next = AtomicU64::new(seed);
     let sent = AtomicU64::new(0);
     let all = Mutex::new((RunStats::default(), Vec::new()));
@@ -109,15 +117,15 @@ fn play_all(requests: u64, seed: u64, pairs: u64) -> (RunStats, Vec<Finding>) {
             scope.spawn(|| {
                 while sent.load(Ordering::Relaxed) < requests {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    let mut tally = RunStats::default();
-                    let told = runtime().block_on(tell(seed, &mut tally));
-                    sent.fetch_add(tally.requests, Ordering::Relaxed);
+                    let mut stats = RunStats::default();
+                    let result = runtime().block_on(run_scenario(seed, &mut stats));
+                    sent.fetch_add(stats.requests, Ordering::Relaxed);
 
                     let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
-                    all.0.add(&tally);
-                    if let Err(found) = told {
-                        all.1.push(*found);
-                        if all.1.len() >= FOUND_MAX {
+                    all.0.add(&stats);
+                    if let Err(finding) = result {
+                        all.1.push(*finding);
+                        if all.1.len() >= MAX_FINDINGS {
                             sent.store(requests, Ordering::Relaxed);
                         }
                     }
@@ -128,66 +136,70 @@ fn play_all(requests: u64, seed: u64, pairs: u64) -> (RunStats, Vec<Finding>) {
     all.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn report(tally: &RunStats) {
+fn report(stats: &RunStats) {
     println!(
         "{} requests to each side, {} watch events compared",
-        tally.requests, tally.events
+        stats.requests, stats.events
     );
-    for (kind, count) in &tally.kinds {
+    for (kind, count) in &stats.kinds {
         println!("  {count:>8}  {kind}");
     }
 
-    println!("answers:");
-    for (outcome, count) in &tally.outcomes {
+    println!("responses:");
+    for (outcome, count) in &stats.outcomes {
         println!("  {count:>8}  {outcome}");
     }
 
-    println!("listed differences:");
-    let of_streams = allowed_watch_differences::LIST.iter().copied();
-    let of_calls = allowed_differences::LIST
+    println!("allowed differences:");
+    let watch_entries = allowed_watch_differences::LIST.iter().copied();
+    let call_entries = allowed_differences::LIST
         .iter()
         .map(|entry| (entry.name, entry.reason));
-    for (name, reason) in of_calls.chain(of_streams) {
-        let count = tally.listed.get(name).copied().unwrap_or(0);
+    for (name, reason) in call_entries.chain(watch_entries) {
+        let count = stats.allowed.get(name).copied().unwrap_or(0);
         println!("  {count:>8}  {name}: {reason}");
     }
 
-    println!("the model expected otherwise {} times", tally.model_off);
+    println!("model mismatches: {}", stats.model_mismatches);
 }
 
-/// All that was found in a line each, then the first of it as short as it gets.
-fn tell_found(found: Vec<Finding>) {
-    for one in &found {
-        let step = one.steps.last().map(Step::to_string).unwrap_or_default();
+/// Prints all findings, then panics with the minimized first one.
+fn report_findings(findings: Vec<Finding>) {
+    for finding in &findings {
+        let step = finding
+            .steps
+            .last()
+            .map(Step::to_string)
+            .unwrap_or_default();
         println!(
             "seed {}, step {}: {step}\n{}",
-            one.seed,
-            one.steps.len(),
-            one.what
+            finding.seed,
+            finding.steps.len(),
+            finding.difference
         );
     }
-    if let Some(first) = found.into_iter().next() {
-        panic!("{}", runtime().block_on(minimize::shortest(first)));
+    if let Some(first) = findings.into_iter().next() {
+        panic!("{}", runtime().block_on(minimize::minimize(first)));
     }
 }
 
 #[test]
 #[ignore = "slow tier"]
-fn generated_requests_get_the_answers_that_etcd_gives() {
+fn responses_match_etcd() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
 
-    let requests = number("KVORUM_TEST_DIFF_REQUESTS", USUAL_REQUESTS);
-    let seed = number("KVORUM_TEST_DIFF_SEED", 1);
-    let pairs = number("KVORUM_TEST_DIFF_PAIRS", 4);
-    let (tally, found) = play_all(requests, seed, pairs);
-    println!("beside {}:", etcd.display());
-    report(&tally);
-    tell_found(found);
+    let requests = env_number("KVORUM_TEST_DIFF_REQUESTS", DEFAULT_REQUESTS);
+    let seed = env_number("KVORUM_TEST_DIFF_SEED", 1);
+    let pairs = env_number("KVORUM_TEST_DIFF_PAIRS", 4);
+    let (stats, findings) = run_all(requests, seed, pairs);
+    println!("compared with {}:", etcd.display());
+    report(&stats);
+    report_findings(findings);
 
     for rpc in Rpc::ALL {
         let name = format!("{rpc:?}");
-        assert!(tally.kinds.contains_key(&name), "{name} was never asked");
+        assert!(stats.kinds.contains_key(&name), "{name} was never called");
     }
 }

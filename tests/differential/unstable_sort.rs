@@ -1,27 +1,27 @@
 //! Order of equal elements in sorted ranges. It is not specified, as Go's sort is not stable.
 //!
-//! Up to twelve elements Go's sort is stable, and the order is compared as it is. In longer results, equal elements
-//! are first sorted by key. Of those that a limit cuts through, only the sort field is compared.
+//! Go's sort is stable for up to twelve elements, so such results are compared as they are. In longer results, ties
+//! are sorted by key first. For a group of ties that the limit cuts off, only the sort field is compared.
 
 use bytes::Bytes;
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use pb::{request_op::Request, response_op::Response};
 use prost::Message;
 
-use crate::messages::{Answer, Rpc};
+use crate::messages::{Rpc, RpcResponse};
 
 const STABLE_UP_TO: i64 = 12;
 
-/// Brings the ranges of both answers into one order.
-pub(crate) fn normalize_order(rpc: Rpc, request: &Bytes, answers: [&mut Answer; 2]) {
-    for answer in answers {
-        match (rpc, answer) {
-            (Rpc::Range, Answer::Range(reply)) => {
+/// Brings the ranges in both responses into a canonical order.
+pub(crate) fn normalize_order(rpc: Rpc, request: &Bytes, responses: [&mut RpcResponse; 2]) {
+    for response in responses {
+        match (rpc, response) {
+            (Rpc::Range, RpcResponse::Range(reply)) => {
                 if let Ok(request) = pb::RangeRequest::decode(request.clone()) {
                     range(&request, reply);
                 }
             }
-            (Rpc::Txn, Answer::Txn(reply)) => {
+            (Rpc::Txn, RpcResponse::Txn(reply)) => {
                 if let Ok(request) = pb::TxnRequest::decode(request.clone()) {
                     txn(&request, reply);
                 }
@@ -53,19 +53,19 @@ fn range(request: &pb::RangeRequest, reply: &mut pb::RangeResponse) {
         return;
     }
 
-    let by = |kv: &KeyValue| match request.sort_target {
+    let sort_number = |kv: &KeyValue| match request.sort_target {
         1 => kv.version,
         2 => kv.create_revision,
         3 => kv.mod_revision,
         _ => 0,
     };
 
-    // Values that are not told cannot be told apart either: all pairs count as equal then.
+    // With `keys_only`, values are empty, so all pairs count as ties.
     let value = |kv: &KeyValue| match request.sort_target {
         4 => kv.value.clone(),
         _ => Bytes::new(),
     };
-    let sorted_by = |kv: &KeyValue| (by(kv), value(kv));
+    let sorted_by = |kv: &KeyValue| (sort_number(kv), value(kv));
     let mut from = 0;
     while from < reply.kvs.len() {
         let first = sorted_by(&reply.kvs[from]);
@@ -73,12 +73,12 @@ fn range(request: &pb::RangeRequest, reply: &mut pb::RangeResponse) {
             .iter()
             .take_while(|kv| sorted_by(kv) == first);
         let to = from + group.count();
-        reply.kvs[from..to].sort_by(|one, other| one.key.cmp(&other.key));
+        reply.kvs[from..to].sort_by(|a, b| a.key.cmp(&b.key));
 
         if to == reply.kvs.len() && reply.more {
             for kv in &mut reply.kvs[from..] {
                 *kv = KeyValue {
-                    version: by(kv),
+                    version: sort_number(kv),
                     value: value(kv),
                     ..Default::default()
                 };

@@ -21,9 +21,9 @@ use crate::{
 const PATH: &str = "/etcdserverpb.Watch/Watch";
 
 /// Time after which an expected response of etcd counts as missing.
-const PATIENCE: Duration = Duration::from_secs(30);
+const ETCD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time by which a response of kvorum may be later than etcd's.
-const DUE_WITHIN: Duration = Duration::from_secs(3);
+const KVORUM_MAX_LAG: Duration = Duration::from_secs(3);
 
 /// Responses from one server since the last comparison.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,10 +40,10 @@ struct WatchSide {
     duplex: Duplex,
     log: WatchLog,
     term: u64,
-    /// Progress requests that were repeated and may still be answered.
+    /// Number of repeated progress requests that may still get a response.
     repeated: usize,
-    /// By watcher: the newest revision that came, and whether more of it may follow.
-    newest: BTreeMap<i64, (i64, bool)>,
+    /// For each watcher, the latest revision received and whether more fragments of it may follow.
+    latest: BTreeMap<i64, (i64, bool)>,
 }
 
 impl WatchSide {
@@ -53,36 +53,39 @@ impl WatchSide {
             log: WatchLog::default(),
             term: side.term,
             repeated: 0,
-            newest: BTreeMap::new(),
+            latest: BTreeMap::new(),
         }
     }
 
-    /// Takes in what has come.
+    /// Records all responses received so far.
     fn drain(&mut self) -> Result<(), String> {
         let (messages, end) = self.duplex.inbox.take();
         for message in messages {
             let response = pb::WatchResponse::decode(message.clone())
-                .map_err(|error| format!("no watch response: {error}"))?;
+                .map_err(|error| format!("invalid watch response: {error}"))?;
             if response.encoded_len() != message.len() {
-                return Err(format!("a field of its own: {message:?}"));
+                return Err(format!("unknown field: {message:?}"));
             }
-            self.note(response)?;
+            self.record(response)?;
         }
 
         self.log.end = end;
         Ok(())
     }
 
-    fn note(&mut self, mut response: pb::WatchResponse) -> Result<(), String> {
+    fn record(&mut self, mut response: pb::WatchResponse) -> Result<(), String> {
         let header = response.header.as_mut().ok_or("no header")?;
         if header.raft_term != self.term {
-            return Err(format!("term {} where {} is", header.raft_term, self.term));
+            return Err(format!(
+                "got term {}, expected {}",
+                header.raft_term, self.term
+            ));
         }
 
         header.raft_term = 1;
         if response.created || response.canceled || response.events.is_empty() {
             if response.created {
-                self.newest.remove(&response.watch_id);
+                self.latest.remove(&response.watch_id);
             }
             self.log.control.push(response);
             return Ok(());
@@ -95,28 +98,28 @@ impl WatchSide {
     }
 
     fn check_grouping(&mut self, response: &pb::WatchResponse) -> Result<(), String> {
-        let mains = response.events.iter().map(main_of);
-        let first = mains.clone().next();
-        let last = mains.max().unwrap_or(0);
+        let revisions = response.events.iter().map(revision_of);
+        let first = revisions.clone().next();
+        let last = revisions.max().unwrap_or(0);
         let at = response.header.as_ref().map_or(0, |header| header.revision);
         if at < last {
             return Err(format!("header at {at}, events up to {last}"));
         }
 
         let before = self
-            .newest
+            .latest
             .insert(response.watch_id, (last, response.fragment));
         match (before, first) {
-            (Some((newest, false)), Some(first)) if first <= newest => Err(format!(
-                "watcher {}: revision {first} after {newest}",
+            (Some((latest, false)), Some(first)) if first <= latest => Err(format!(
+                "watcher {}: revision {first} after {latest}",
                 response.watch_id
             )),
             _ => Ok(()),
         }
     }
 
-    /// Leaves out late answers to progress requests that were asked again.
-    fn forget_repeated(&mut self, due: usize) {
+    /// Discards late responses to repeated progress requests.
+    fn discard_repeated(&mut self, due: usize) {
         let is_progress = |response: &pb::WatchResponse| {
             response.watch_id == -1 && !response.created && !response.canceled
         };
@@ -130,18 +133,22 @@ impl WatchSide {
     }
 
     fn has(&self, control: usize, events: &BTreeMap<i64, usize>) -> bool {
-        let came = |id| self.log.events.get(id).map_or(0, Vec::len);
-        let all = events.iter().all(|(id, due)| came(id) >= *due);
+        let received = |id| self.log.events.get(id).map_or(0, Vec::len);
+        let all = events.iter().all(|(id, due)| received(id) >= *due);
         self.log.end.is_some() || (all && self.log.control.len() >= control)
     }
 
-    async fn wait(&mut self, until: Instant, done: impl Fn(&Self) -> bool) -> Result<bool, String> {
+    async fn wait(
+        &mut self,
+        deadline: Instant,
+        done: impl Fn(&Self) -> bool,
+    ) -> Result<bool, String> {
         loop {
             self.drain()?;
             if done(self) {
                 return Ok(true);
             }
-            if timeout_at(until, self.duplex.inbox.changed())
+            if timeout_at(deadline, self.duplex.inbox.changed())
                 .await
                 .is_err()
             {
@@ -151,26 +158,26 @@ impl WatchSide {
     }
 }
 
-fn main_of(event: &Event) -> i64 {
+fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-/// One stream, on both sides.
+/// A watch stream on each server.
 pub(crate) struct WatchPair {
-    halves: [WatchSide; 2],
-    /// As etcd has it: a watcher that compaction ended stays until its client cancels it.
+    sides: [WatchSide; 2],
+    /// Models etcd's behavior: a compacted watcher remains until its client cancels it.
     pub(crate) model: WatchStream,
     control_due: [usize; 2],
     events_due: BTreeMap<i64, usize>,
     pub(crate) half_closed: bool,
-    /// When the last watcher was created that starts in the past.
+    /// Creation time of the latest watcher that starts in the past.
     behind_since: Option<Instant>,
 }
 
 impl WatchPair {
     pub(crate) async fn open(pair: &ServerPair) -> Self {
         Self {
-            halves: [
+            sides: [
                 WatchSide::open(&pair.kvorum).await,
                 WatchSide::open(&pair.etcd).await,
             ],
@@ -184,24 +191,24 @@ impl WatchPair {
 
     /// Sends the same bytes on both sides.
     pub(crate) fn send(&mut self, bytes: &Bytes) {
-        for half in &mut self.halves {
-            half.duplex.send(bytes);
+        for watch_side in &mut self.sides {
+            watch_side.duplex.send(bytes);
         }
     }
 
     pub(crate) fn half_close(&mut self) {
         self.half_closed = true;
-        for half in &mut self.halves {
-            half.duplex.half_close();
+        for watch_side in &mut self.sides {
+            watch_side.duplex.half_close();
         }
     }
 
-    /// etcd brings a watcher that starts in the past in step with the others at its next round, of which no client
-    /// hears if there was nothing to tell. A compaction must not come before that.
-    pub(crate) async fn in_step(&self) {
-        const ROUND: Duration = Duration::from_millis(100);
+    /// Waits until etcd has synced the watchers that start in the past, which must happen before a compaction. etcd
+    /// does this periodically, and a client cannot observe it if there are no events.
+    pub(crate) async fn wait_until_synced(&self) {
+        const SYNC_INTERVAL: Duration = Duration::from_millis(100);
         if let Some(since) = self.behind_since {
-            sleep_until(since + 3 * ROUND).await;
+            sleep_until(since + 3 * SYNC_INTERVAL).await;
         }
     }
 
@@ -209,48 +216,44 @@ impl WatchPair {
         self.behind_since = Some(Instant::now());
     }
 
-    /// So many responses without events are to come now, on kvorum's side and on etcd's.
+    /// Adds to the number of expected responses without events, for kvorum and for etcd.
     pub(crate) fn expect(&mut self, responses: [usize; 2]) {
         self.control_due[0] += responses[0];
         self.control_due[1] += responses[1];
     }
 
-    /// Waits for etcd, then for kvorum, which has to be as fast on a busy machine, too. Returns `true` if both are done.
+    /// Waits for etcd and then briefly for kvorum, which must keep up even on a busy host. Returns `true` if both are
+    /// done.
     async fn wait(&mut self, done: impl Fn(usize, &WatchSide) -> bool) -> Result<bool, String> {
         let mut all = true;
-        for (side, limit) in [(1, PATIENCE), (0, DUE_WITHIN)] {
-            let until = Instant::now() + limit;
-            all &= self.halves[side]
-                .wait(until, |half| done(side, half))
+        for (side, limit) in [(1, ETCD_TIMEOUT), (0, KVORUM_MAX_LAG)] {
+            let deadline = Instant::now() + limit;
+            all &= self.sides[side]
+                .wait(deadline, |watch_side| done(side, watch_side))
                 .await?;
         }
         Ok(all)
     }
 
-    /// Waits for the answers to requests that are due, events aside.
-    ///
-    /// # Errors
-    /// A side said what no side may say.
-    pub(crate) async fn answered(&mut self) -> Result<(), String> {
+    /// Waits for the expected responses to requests, ignoring events.
+    pub(crate) async fn wait_for_responses(&mut self) -> Result<(), String> {
         let due = self.control_due;
         let none = BTreeMap::new();
-        self.wait(|side, half| half.has(due[side], &none)).await?;
+        self.wait(|side, watch_side| watch_side.has(due[side], &none))
+            .await?;
         Ok(())
     }
 
-    /// A progress request goes unanswered while a watcher is not in step, which no client can see: it is asked again,
-    /// on each side until it has answered.
-    ///
-    /// # Errors
-    /// A side said what no side may say.
+    /// Repeats a progress request until each server has responded. A server ignores it while a watcher is unsynced,
+    /// which the client cannot observe.
     pub(crate) async fn progress(&mut self, bytes: &Bytes) -> Result<(), String> {
-        for (half, due) in self.halves.iter_mut().zip(self.control_due) {
+        for (watch_side, due) in self.sides.iter_mut().zip(self.control_due) {
             for round in 0..30 {
-                half.repeated += usize::from(round > 0);
-                half.duplex.send(bytes);
-                let until = Instant::now() + Duration::from_millis(100);
-                if half
-                    .wait(until, |half| half.log.control.len() >= due)
+                watch_side.repeated += usize::from(round > 0);
+                watch_side.duplex.send(bytes);
+                let deadline = Instant::now() + Duration::from_millis(100);
+                if watch_side
+                    .wait(deadline, |watch_side| watch_side.log.control.len() >= due)
                     .await?
                 {
                     break;
@@ -260,10 +263,7 @@ impl WatchPair {
         Ok(())
     }
 
-    /// Waits for everything due and hands it over, kvorum's first; true if it all came.
-    ///
-    /// # Errors
-    /// A side said what no side may say.
+    /// Waits for all expected responses. Returns the logs of kvorum and etcd, and whether everything arrived.
     pub(crate) async fn collect(&mut self, model: &Model) -> Result<([WatchLog; 2], bool), String> {
         for (id, watcher) in &mut self.model.watchers {
             if !watcher.compacted {
@@ -277,16 +277,16 @@ impl WatchPair {
 
         let due = self.control_due;
         let events_due = std::mem::take(&mut self.events_due);
-        let came = self.wait(|side, half| half.has(due[side], &events_due));
-        let all = came
+        let received = self.wait(|side, watch_side| watch_side.has(due[side], &events_due));
+        let all = received
             .await
             .map_err(|error| format!("watch stream: {error}"))?;
-        for (half, due) in self.halves.iter_mut().zip(self.control_due) {
-            half.forget_repeated(due);
+        for (watch_side, due) in self.sides.iter_mut().zip(self.control_due) {
+            watch_side.discard_repeated(due);
         }
 
         self.control_due = [0; 2];
-        let [kvorum, etcd] = &mut self.halves;
+        let [kvorum, etcd] = &mut self.sides;
         let logs = [
             std::mem::take(&mut kvorum.log),
             std::mem::take(&mut etcd.log),
@@ -294,13 +294,11 @@ impl WatchPair {
         Ok((logs, all))
     }
 
-    /// Waits until both sides have ended the stream.
-    ///
-    /// # Errors
-    /// A side said what no side may say.
+    /// Waits until both servers have ended the stream.
     pub(crate) async fn ended(&mut self) -> Result<[Option<Reply>; 2], String> {
-        self.wait(|_, half| half.log.end.is_some()).await?;
-        let [kvorum, etcd] = &self.halves;
+        self.wait(|_, watch_side| watch_side.log.end.is_some())
+            .await?;
+        let [kvorum, etcd] = &self.sides;
         Ok([kvorum.log.end.clone(), etcd.log.end.clone()])
     }
 }

@@ -13,8 +13,8 @@ use tokio::{net::TcpStream, sync::Notify, time::timeout};
 
 const PREFIX_BYTES: usize = 5;
 
-/// Far above what any answer takes: who gets here has found a hang.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// Far longer than any response takes, so reaching it means that the server is stuck.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Method, path and headers of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// As every gRPC client has it.
+    /// Returns the standard head of a gRPC request.
     pub(crate) fn grpc(path: impl Into<String>) -> Self {
         Self {
             method: "POST",
@@ -41,14 +41,17 @@ impl Head {
         let uri = format!("http://{authority}{}", self.path);
         let mut builder = Request::builder().method(self.method).uri(uri);
         for (name, value) in &self.headers {
-            let value = HeaderValue::from_bytes(value).expect("the generator makes header values");
+            let value =
+                HeaderValue::from_bytes(value).expect("the generator produces valid header values");
             builder = builder.header(*name, value);
         }
-        builder.body(()).expect("the generator makes requests")
+        builder
+            .body(())
+            .expect("the generator produces valid requests")
     }
 }
 
-/// All that a call came to.
+/// Everything received for one call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) http_status: u16,
@@ -58,10 +61,10 @@ pub(crate) struct Reply {
     pub(crate) code: Option<i32>,
     pub(crate) text: String,
     /// Error, if the stream ended without trailers.
-    pub(crate) broken: Option<String>,
+    pub(crate) transport_error: Option<String>,
 }
 
-/// One message with its prefix.
+/// Prepends the gRPC length prefix to a message.
 pub(crate) fn framed(message: &[u8]) -> Bytes {
     let mut buffer = BytesMut::with_capacity(PREFIX_BYTES + message.len());
     buffer.put_u8(0);
@@ -70,7 +73,6 @@ pub(crate) fn framed(message: &[u8]) -> Bytes {
     buffer.freeze()
 }
 
-/// One connection.
 #[derive(Clone)]
 pub(crate) struct Connection {
     requests: SendRequest<Bytes>,
@@ -83,7 +85,7 @@ impl Connection {
         let socket = TcpStream::connect(&*authority)
             .await
             .expect("the server accepts connections");
-        socket.set_nodelay(true).expect("TCP has the option");
+        socket.set_nodelay(true).expect("failed to set TCP_NODELAY");
 
         let (requests, connection) = h2::client::Builder::new()
             .initial_window_size(1 << 24)
@@ -100,26 +102,26 @@ impl Connection {
         }
     }
 
-    /// Sends a whole request and waits for the whole answer.
+    /// Sends a complete request and waits for the complete response.
     pub(crate) async fn call(&self, head: &Head, body: Bytes) -> Reply {
         let all = async {
             let mut requests = self.requests.clone().ready().await?;
-            let (answer, mut sender) =
+            let (response_future, mut sender) =
                 requests.send_request(head.request(&self.authority), false)?;
-            // A server that refuses early resets the stream: its answer counts, not that nobody took the rest.
+            // A server that rejects the request early resets the stream. Only its response matters.
             let _ = sender.send_data(body, true);
             let mut reply = Reply::default();
-            read(answer.await?, &mut reply).await?;
+            read(response_future.await?, &mut reply).await?;
             Ok::<_, h2::Error>(reply)
         };
-        match timeout(PATIENCE, all).await {
+        match timeout(RESPONSE_TIMEOUT, all).await {
             Ok(Ok(reply)) => reply,
-            Ok(Err(error)) => broken(error.to_string()),
-            Err(_) => broken("no answer".to_owned()),
+            Ok(Err(error)) => transport_error(error.to_string()),
+            Err(_) => transport_error("no response".to_owned()),
         }
     }
 
-    /// Opens a stream in both directions.
+    /// Opens a bidirectional stream.
     pub(crate) async fn stream(&self, head: &Head) -> Duplex {
         let mut requests = self
             .requests
@@ -127,27 +129,27 @@ impl Connection {
             .ready()
             .await
             .expect("the connection is open");
-        let (answer, sender) = requests
+        let (response_future, sender) = requests
             .send_request(head.request(&self.authority), false)
             .expect("the connection is open");
         let inbox = Arc::new(Inbox::default());
-        let filling = Arc::clone(&inbox);
+        let task_inbox = Arc::clone(&inbox);
         tokio::spawn(async move {
-            let outcome = match answer.await {
-                Ok(response) => fill(response, &filling).await,
+            let outcome = match response_future.await {
+                Ok(response) => fill(response, &task_inbox).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = outcome {
-                filling.end(broken(error.to_string()));
+                task_inbox.end(transport_error(error.to_string()));
             }
         });
         Duplex { sender, inbox }
     }
 }
 
-fn broken(why: String) -> Reply {
+fn transport_error(error: String) -> Reply {
     Reply {
-        broken: Some(why),
+        transport_error: Some(error),
         ..Reply::default()
     }
 }
@@ -169,7 +171,7 @@ async fn read(response: Response<RecvStream>, reply: &mut Reply) -> Result<(), h
     }
 
     if !frames.0.is_empty() {
-        reply.broken = Some(format!("{} bytes are no message", frames.0.len()));
+        reply.transport_error = Some(format!("{} trailing bytes", frames.0.len()));
     }
     if let Some(trailers) = body.trailers().await? {
         take_status(&trailers, reply);
@@ -232,7 +234,7 @@ fn percent_decoded(text: &[u8]) -> String {
     String::from_utf8_lossy(&decoded).into_owned()
 }
 
-/// Cuts a body into messages.
+/// Splits a body into messages.
 #[derive(Default)]
 struct Frames(BytesMut);
 
@@ -270,31 +272,30 @@ impl Inbox {
         self.changed.notify_one();
     }
 
-    /// Takes the messages that are there, and the stream's end if it has come.
+    /// Takes the received messages, and the final status if the stream has ended.
     pub(crate) fn take(&self) -> (Vec<Bytes>, Option<Reply>) {
         let mut state = self.state.lock();
         (std::mem::take(&mut state.0), state.1.clone())
     }
 
-    /// Waits until something new may be there.
+    /// Waits for a new message or the end of the stream. May wake spuriously.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 }
 
-/// A stream in both directions.
+/// A bidirectional stream.
 pub(crate) struct Duplex {
     sender: SendStream<Bytes>,
     pub(crate) inbox: Arc<Inbox>,
 }
 
 impl Duplex {
-    /// Sends one message; a stream that the server has ended takes nothing any more.
+    /// Sends one message. It is dropped if the server has ended the stream.
     pub(crate) fn send(&mut self, message: &[u8]) {
         let _ = self.sender.send_data(framed(message), false);
     }
 
-    /// The client has nothing more to say.
     pub(crate) fn half_close(&mut self) {
         let _ = self.sender.send_data(Bytes::new(), true);
     }
@@ -311,7 +312,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_survive_any_cut() {
+    fn reassembles_messages_from_any_chunk_size() {
         let wire = [framed(b"one"), framed(b""), framed(b"three")].concat();
         for size in 1..=wire.len() {
             let mut frames = Frames::default();
@@ -325,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_decoded() {
+    fn decodes_percent_encoding() {
         assert_eq!(percent_decoded(b"50%25 of%0A%zz%"), "50% of\n%zz%");
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     allowed_differences::RequestKind,
     allowed_watch_differences as differences,
     messages::Outcome,
-    runner::{STREAMS, ScenarioRunner, StepOutcome, Unexplained, apart},
+    runner::{Difference, STREAMS, ScenarioRunner, StepOutcome, format_difference},
     watch_streams::WatchPair,
     wire::Reply,
 };
@@ -19,14 +19,14 @@ impl ScenarioRunner {
         &mut self,
         stream: usize,
         request: &Bytes,
-    ) -> Result<StepOutcome, Unexplained> {
+    ) -> Result<StepOutcome, Difference> {
         if self.streams[stream].half_closed {
             self.reconnect(stream).await?;
         }
 
-        self.tally.requests += 1;
+        self.stats.requests += 1;
         let union = match pb::WatchRequest::decode(request.clone()) {
-            Err(_) => return self.watch_broken(stream, request).await,
+            Err(_) => return self.watch_undecodable(stream, request).await,
             Ok(message) => message.request_union,
         };
         match union {
@@ -36,42 +36,39 @@ impl ScenarioRunner {
             }
             Some(RequestUnion::CancelRequest(cancel)) => {
                 self.settle(stream).await?;
-                let watching = &mut self.streams[stream];
-                watching.send(request);
-                let answered = watching
-                    .model
-                    .cancel(&self.model, cancel.watch_id)
-                    .is_some();
-                watching.expect([usize::from(answered); 2]);
+                let watch = &mut self.streams[stream];
+                watch.send(request);
+                let has_response = watch.model.cancel(&self.model, cancel.watch_id).is_some();
+                watch.expect([usize::from(has_response); 2]);
                 self.settle(stream).await?;
             }
             Some(RequestUnion::ProgressRequest(_)) => self.watch_progress(stream, request).await?,
         }
 
-        Ok(StepOutcome::Go)
+        Ok(StepOutcome::Continue)
     }
 
-    /// The stream ends, for what was sent is no message.
-    async fn watch_broken(
+    /// Sends an undecodable message, which must end the stream.
+    async fn watch_undecodable(
         &mut self,
         stream: usize,
         request: &Bytes,
-    ) -> Result<StepOutcome, Unexplained> {
+    ) -> Result<StepOutcome, Difference> {
         self.settle(stream).await?;
-        let watching = &mut self.streams[stream];
-        watching.send(request);
-        let [kvorum, etcd] = watching.ended().await?.map(|end| match end {
+        let watch = &mut self.streams[stream];
+        watch.send(request);
+        let [kvorum, etcd] = watch.ended().await?.map(|end| match end {
             Some(Reply {
                 code: Some(code),
                 text,
-                broken: None,
+                transport_error: None,
                 ..
-            }) if code != 0 => Outcome::Refused { code, text },
-            other => Outcome::Odd(other.unwrap_or_default()),
+            }) if code != 0 => Outcome::Rejected { code, text },
+            other => Outcome::Raw(other.unwrap_or_default()),
         });
         self.compare(RequestKind::Watch(request), kvorum, etcd)?;
         self.streams[stream] = WatchPair::open(&self.pair).await;
-        Ok(StepOutcome::Go)
+        Ok(StepOutcome::Continue)
     }
 
     async fn watch_create(
@@ -79,30 +76,30 @@ impl ScenarioRunner {
         stream: usize,
         request: &Bytes,
         create: &pb::WatchCreateRequest,
-    ) -> Result<StepOutcome, Unexplained> {
-        let watching = &mut self.streams[stream];
-        watching.send(request);
-        let answer = watching.model.create(&self.model, create);
-        watching.expect([1, 1]);
+    ) -> Result<StepOutcome, Difference> {
+        let watch = &mut self.streams[stream];
+        watch.send(request);
+        let response = watch.model.create(&self.model, create);
+        watch.expect([1, 1]);
         if create.start_revision > 0 && create.start_revision <= self.model.revision() {
-            watching.starts_behind();
+            watch.starts_behind();
         }
 
-        if answer.canceled {
-            watching.answered().await?;
+        if response.canceled {
+            watch.wait_for_responses().await?;
         } else {
-            self.end_behind_compaction(stream).await?;
+            self.cancel_compacted_on(stream).await?;
         }
 
-        Ok(StepOutcome::Go)
+        Ok(StepOutcome::Continue)
     }
 
-    /// Watchers that need what compaction took are ended. The client then cancels them, as etcd's own does.
-    async fn end_behind_compaction(&mut self, stream: usize) -> Result<(), Unexplained> {
-        let watching = &mut self.streams[stream];
-        let ended = watching.model.end_compacted(&self.model);
-        watching.expect([ended.len(); 2]);
-        watching.answered().await?;
+    /// Handles watchers that are behind the compact revision. The client cancels them afterward, as etcd's client does.
+    async fn cancel_compacted_on(&mut self, stream: usize) -> Result<(), Difference> {
+        let watch = &mut self.streams[stream];
+        let ended = watch.model.cancel_compacted(&self.model);
+        watch.expect([ended.len(); 2]);
+        watch.wait_for_responses().await?;
         if ended.is_empty() {
             return Ok(());
         }
@@ -116,55 +113,55 @@ impl ScenarioRunner {
                 })),
             };
 
-            let watching = &mut self.streams[stream];
-            watching.send(&cancel.encode_to_vec().into());
-            watching.model.cancel(&self.model, watch_id);
-            watching.expect([0, 1]);
-            self.tally.requests += 1;
-            self.settle_with(stream, differences::ended_watcher_is_gone)
+            let watch = &mut self.streams[stream];
+            watch.send(&cancel.encode_to_vec().into());
+            watch.model.cancel(&self.model, watch_id);
+            watch.expect([0, 1]);
+            self.stats.requests += 1;
+            self.settle_with(stream, differences::compacted_watcher_canceled)
                 .await?;
         }
 
         Ok(())
     }
 
-    pub(crate) async fn ended_by_compaction(&mut self) -> Result<(), Unexplained> {
+    pub(crate) async fn cancel_all_compacted(&mut self) -> Result<(), Difference> {
         for stream in 0..STREAMS {
-            self.end_behind_compaction(stream).await?;
+            self.cancel_compacted_on(stream).await?;
         }
         Ok(())
     }
 
-    async fn watch_progress(&mut self, stream: usize, request: &Bytes) -> Result<(), Unexplained> {
+    async fn watch_progress(&mut self, stream: usize, request: &Bytes) -> Result<(), Difference> {
         self.settle(stream).await?;
-        let watching = &mut self.streams[stream];
-        let due = watching.model.progress(&self.model).is_some();
+        let watch = &mut self.streams[stream];
+        let due = watch.model.progress(&self.model).is_some();
         if due {
-            watching.expect([1, 1]);
-            watching.progress(request).await?;
+            watch.expect([1, 1]);
+            watch.progress(request).await?;
             self.settle_with(stream, differences::progress_repeated)
                 .await
         } else {
-            watching.send(request);
+            watch.send(request);
             Ok(())
         }
     }
 
-    pub(crate) async fn reconnect(&mut self, stream: usize) -> Result<StepOutcome, Unexplained> {
+    pub(crate) async fn reconnect(&mut self, stream: usize) -> Result<StepOutcome, Difference> {
         self.settle(stream).await?;
         self.streams[stream] = WatchPair::open(&self.pair).await;
-        Ok(StepOutcome::Go)
+        Ok(StepOutcome::Continue)
     }
 
-    pub(crate) async fn settle_all(&mut self) -> Result<StepOutcome, Unexplained> {
+    pub(crate) async fn settle_all(&mut self) -> Result<StepOutcome, Difference> {
         for stream in 0..STREAMS {
             self.settle(stream).await?;
         }
-        Ok(StepOutcome::Go)
+        Ok(StepOutcome::Continue)
     }
 
     /// Waits for all expected responses on a stream and compares them between the servers.
-    pub(crate) async fn settle(&mut self, stream: usize) -> Result<(), Unexplained> {
+    pub(crate) async fn settle(&mut self, stream: usize) -> Result<(), Difference> {
         self.settle_with(stream, |_, _| None).await
     }
 
@@ -172,37 +169,37 @@ impl ScenarioRunner {
         &mut self,
         stream: usize,
         expected: differences::NormalizeFn,
-    ) -> Result<(), Unexplained> {
-        let (mut logs, all) = self.streams[stream].collect(&self.model).await?;
-        self.tally.events += logs[1]
+    ) -> Result<(), Difference> {
+        let (mut logs, complete) = self.streams[stream].collect(&self.model).await?;
+        self.stats.events += logs[1]
             .events
             .values()
             .map(|events| events.len() as u64)
             .sum::<u64>();
 
-        for mend in [expected, differences::superseded] {
+        for apply in [expected, differences::superseded] {
             if logs[0] != logs[1]
-                && let Some(name) = mend(&mut logs, &self.model)
+                && let Some(name) = apply(&mut logs, &self.model)
             {
-                self.listed(name);
+                self.allowed(name);
             }
         }
 
         if logs[0] != logs[1] {
             return Err(format!(
                 "watch stream {stream}, {}",
-                apart(&logs[0], &logs[1])
+                format_difference(&logs[0], &logs[1])
             ));
         }
         if logs[0].end.is_some() {
             return Err(format!(
-                "watch stream {stream} was ended: {:?}",
+                "watch stream {stream} ended unexpectedly: {:?}",
                 logs[0].end
             ));
         }
 
-        if !all {
-            self.tally.model_off += 1;
+        if !complete {
+            self.stats.model_mismatches += 1;
         }
         Ok(())
     }
