@@ -7,14 +7,14 @@ use serde_json::Value;
 /// Allowed dependencies of one crate.
 struct Rule {
     krate: &'static str,
-    /// Crates of the workspace that it may name, for any purpose.
+    /// Workspace crates that it may depend on, for any purpose.
     workspace: &'static [&'static str],
-    /// If given, the only external crates that it may name outside its tests.
+    /// If set, the only external crates that it may depend on outside its tests.
     only: Option<&'static [&'static str]>,
-    /// External crates that it must not name.
-    direct: &'static [&'static str],
-    /// External crates that must not be anywhere below it.
-    reach: &'static [&'static str],
+    /// External crates that it must not depend on directly.
+    deny_direct: &'static [&'static str],
+    /// External crates that it must not depend on, even transitively.
+    deny_transitive: &'static [&'static str],
 }
 
 const SERVER: &[&str] = &[
@@ -43,37 +43,37 @@ const ASYNC: &[&str] = &[
     "tokio",
     "tonic",
 ];
-const OBSERVERS: &[&str] = &["log", "metrics", "prometheus", "tracing"];
+const TELEMETRY: &[&str] = &["log", "metrics", "prometheus", "tracing"];
 
 const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-console-api",
         workspace: &[],
-        // utoipa is optional, and only the server turns it on.
+        // utoipa is optional, and only the server enables it.
         only: Some(&["serde", "utoipa"]),
-        direct: &[],
-        reach: &[],
+        deny_direct: &[],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-memcmp",
         workspace: &[],
         only: Some(&[]),
-        direct: &[],
-        reach: &[],
+        deny_direct: &[],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-proto",
         workspace: &[],
         only: Some(&["bytes", "prost", "prost-build", "protox"]),
-        direct: &[],
-        reach: ASYNC,
+        deny_direct: &[],
+        deny_transitive: ASYNC,
     },
     Rule {
         krate: "kvorum-core",
         workspace: &["kvorum-proto"],
         only: Some(&["bytes", "prost", "raft", "slog", "thiserror"]),
-        direct: OBSERVERS,
-        reach: &[
+        deny_direct: TELEMETRY,
+        deny_transitive: &[
             "async-std",
             "axum",
             "h2",
@@ -94,8 +94,8 @@ const RULES: &[Rule] = &[
         krate: "kvorum-storage",
         workspace: &["kvorum-core", "kvorum-proto"],
         only: None,
-        direct: &[],
-        reach: &[
+        deny_direct: &[],
+        deny_transitive: &[
             "async-std",
             "axum",
             "h2",
@@ -112,23 +112,23 @@ const RULES: &[Rule] = &[
         krate: "kvorum-etcd-files",
         workspace: &["kvorum-core", "kvorum-proto", "kvorum-storage"],
         only: None,
-        direct: &[],
-        reach: ASYNC,
+        deny_direct: &[],
+        deny_transitive: ASYNC,
     },
     Rule {
         krate: "kvorum-backup",
         workspace: &["kvorum-core", "kvorum-proto"],
         only: None,
-        direct: &["raft", "redb"],
-        // A second HTTP client or TLS library beside those of the server.
-        reach: &["aws-lc-rs", "openssl", "reqwest"],
+        deny_direct: &["raft", "redb"],
+        // No second HTTP client or TLS library in addition to the server's.
+        deny_transitive: &["aws-lc-rs", "openssl", "reqwest"],
     },
     Rule {
         krate: "kvorum-pki",
         workspace: &["kvorum-console-api"],
         only: None,
-        direct: &["raft", "redb"],
-        reach: &[],
+        deny_direct: &["raft", "redb"],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-member",
@@ -141,15 +141,15 @@ const RULES: &[Rule] = &[
             "kvorum-storage",
         ],
         only: None,
-        direct: &["axum"],
-        reach: &[],
+        deny_direct: &["axum"],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-v3rpc",
         workspace: &["kvorum-core", "kvorum-member", "kvorum-proto"],
         only: None,
-        direct: &["raft", "redb"],
-        reach: &[],
+        deny_direct: &["raft", "redb"],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-console",
@@ -161,36 +161,36 @@ const RULES: &[Rule] = &[
             "kvorum-proto",
         ],
         only: None,
-        direct: &["raft", "redb"],
-        reach: &[],
+        deny_direct: &["raft", "redb"],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-ctl",
         workspace: &["kvorum-pki", "kvorum-proto"],
         only: None,
-        direct: &["raft", "redb"],
-        reach: &[],
+        deny_direct: &["raft", "redb"],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum",
         workspace: SERVER,
         only: None,
-        direct: &["redb"],
-        reach: &[],
+        deny_direct: &["redb"],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-ui",
         workspace: &["kvorum-console-api"],
         only: None,
-        direct: &[],
-        reach: &["redb", "raft"],
+        deny_direct: &[],
+        deny_transitive: &["redb", "raft"],
     },
     Rule {
         krate: "kvorum-tests",
         workspace: SERVER,
         only: None,
-        direct: &[],
-        reach: &[],
+        deny_direct: &[],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-fuzz",
@@ -206,8 +206,8 @@ const RULES: &[Rule] = &[
             "kvorum-v3rpc",
         ],
         only: None,
-        direct: &[],
-        reach: &[],
+        deny_direct: &[],
+        deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-sim",
@@ -218,53 +218,53 @@ const RULES: &[Rule] = &[
             "kvorum-tests",
         ],
         only: None,
-        direct: &[],
-        reach: ASYNC,
+        deny_direct: &[],
+        deny_transitive: ASYNC,
     },
     Rule {
         krate: "workspace-hack",
         workspace: &["kvorum-console-api", "kvorum-core"],
         only: None,
-        direct: &[],
-        reach: &[],
+        deny_direct: &[],
+        deny_transitive: &[],
     },
     Rule {
         krate: "xtask",
         workspace: &[],
         only: None,
-        direct: &[],
-        reach: &[],
+        deny_direct: &[],
+        deny_transitive: &[],
     },
 ];
 
-/// One package and what it names, by purpose.
+/// A package and its direct dependencies.
 struct Package {
     name: String,
     member: bool,
-    /// Package ids, and what they are needed for.
+    /// Package ID and purpose of each dependency.
     edges: Vec<(String, Purpose)>,
 }
 
 /// The strongest reason for a dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
-    /// Linked into what is shipped.
+    /// Linked into the shipped binary.
     Product,
-    /// Runs on the builder's machine.
+    /// Runs on the build host.
     Build,
     /// For tests only.
     Tests,
 }
 
-/// Every arrow of the graph that the rules do not allow.
+/// Returns a finding for every dependency that the rules do not allow.
 pub(super) fn check(metadata: &Value) -> Result<Vec<String>, String> {
-    let packages = packages(metadata).ok_or("cargo metadata has an unknown shape")?;
+    let packages = packages(metadata).ok_or("cargo metadata has an unexpected format")?;
     let mut findings = Vec::new();
     for (id, package) in packages.iter().filter(|(_, package)| package.member) {
         match RULES.iter().find(|rule| rule.krate == package.name) {
             Some(rule) => check_one(rule, id, package, &packages, &mut findings),
             None => findings.push(format!(
-                "crate {}: no row in the table of dependency arrows; add one",
+                "crate {}: no entry in RULES; add one",
                 package.name
             )),
         }
@@ -281,39 +281,42 @@ fn check_one(
     findings: &mut Vec<String>,
 ) {
     for (target, purpose) in &package.edges {
-        let Some(named) = packages.get(target) else {
+        let Some(dependency) = packages.get(target) else {
             continue;
         };
 
-        let name = named.name.as_str();
-        let refused = if named.member {
+        let name = dependency.name.as_str();
+        let forbidden = if dependency.member {
             let is_test_support = *purpose == Purpose::Tests && TEST_SUPPORT.contains(&name);
             !is_test_support && !rule.workspace.contains(&name)
         } else {
             *purpose != Purpose::Tests
-                && (rule.direct.contains(&name)
+                && (rule.deny_direct.contains(&name)
                     || rule.only.is_some_and(|only| !only.contains(&name)))
         };
-        if refused {
+        if forbidden {
             findings.push(format!("crate {}: must not depend on {name}", rule.krate));
         }
     }
-    for name in below(id, packages) {
-        if rule.reach.contains(&name) {
+    for name in transitive_dependencies(id, packages) {
+        if rule.deny_transitive.contains(&name) {
             findings.push(format!(
-                "crate {}: {name} is somewhere below it",
+                "crate {}: transitively depends on {name}",
                 rule.krate
             ));
         }
     }
 }
 
-/// Names of all crates that are linked below `id`.
-fn below<'a>(id: &str, packages: &'a BTreeMap<String, Package>) -> BTreeSet<&'a str> {
+/// Returns the names of all crates that are transitively linked into `id`.
+fn transitive_dependencies<'a>(
+    id: &str,
+    packages: &'a BTreeMap<String, Package>,
+) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
-    let mut waiting = vec![id.to_owned()];
+    let mut pending = vec![id.to_owned()];
     let mut names = BTreeSet::new();
-    while let Some(id) = waiting.pop() {
+    while let Some(id) = pending.pop() {
         let Some(package) = packages.get(&id) else {
             continue;
         };
@@ -324,7 +327,7 @@ fn below<'a>(id: &str, packages: &'a BTreeMap<String, Package>) -> BTreeSet<&'a 
         {
             if seen.insert(target.clone()) {
                 names.extend(packages.get(target).map(|package| package.name.as_str()));
-                waiting.push(target.clone());
+                pending.push(target.clone());
             }
         }
     }
@@ -374,10 +377,12 @@ fn purpose(kinds: &[Value]) -> Purpose {
             .iter()
             .any(|kind| kind.get("kind").and_then(Value::as_str) == name)
     };
-    match (has(None), has(Some("build"))) {
-        (true, _) => Purpose::Product,
-        (false, true) => Purpose::Build,
-        (false, false) => Purpose::Tests,
+    if has(None) {
+        Purpose::Product
+    } else if has(Some("build")) {
+        Purpose::Build
+    } else {
+        Purpose::Tests
     }
 }
 
@@ -387,7 +392,7 @@ mod tests {
 
     use super::*;
 
-    /// A workspace of the crates `kvorum-*` and `kvorum`, with these edges; the third word is the purpose.
+    /// Checks a workspace with these `(from, to, kind)` edges. Crates named `kvorum*` are its members.
     fn findings(edges: &[(&str, &str, &str)]) -> Vec<String> {
         let names: BTreeSet<&str> = edges.iter().flat_map(|edge| [edge.0, edge.1]).collect();
         let packages: Vec<Value> = names
@@ -416,12 +421,12 @@ mod tests {
         check(&metadata).expect("valid metadata")
     }
 
-    fn kind(word: &str) -> Option<&str> {
-        (word != "normal").then_some(word)
+    fn kind(name: &str) -> Option<&str> {
+        (name != "normal").then_some(name)
     }
 
     #[test]
-    fn arrows_of_the_design_pass() {
+    fn accepts_designed_dependencies() {
         assert!(
             findings(&[
                 ("kvorum", "kvorum-v3rpc", "normal"),
@@ -437,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn an_arrow_upwards_is_found_even_for_tests() {
+    fn rejects_upward_dependency_of_any_kind() {
         for purpose in ["normal", "dev", "build"] {
             let findings = findings(&[("kvorum-core", "kvorum-storage", purpose)]);
             assert_eq!(
@@ -448,23 +453,26 @@ mod tests {
     }
 
     #[test]
-    fn nobody_depends_on_the_binary() {
+    fn rejects_dependency_on_binary() {
         let findings = findings(&[("kvorum-tests", "kvorum", "dev")]);
         assert_eq!(findings, ["crate kvorum-tests: must not depend on kvorum"]);
     }
 
     #[test]
-    fn a_runtime_below_core_is_found_through_others() {
+    fn rejects_transitive_runtime_in_core() {
         let findings = findings(&[
             ("kvorum-core", "raft", "normal"),
             ("raft", "innocent", "normal"),
             ("innocent", "tokio", "normal"),
         ]);
-        assert_eq!(findings, ["crate kvorum-core: tokio is somewhere below it"]);
+        assert_eq!(
+            findings,
+            ["crate kvorum-core: transitively depends on tokio"]
+        );
     }
 
     #[test]
-    fn what_only_builds_a_crate_is_not_below_another() {
+    fn build_dependencies_are_not_transitive() {
         let edges = [
             ("kvorum-core", "kvorum-proto", "normal"),
             ("kvorum-proto", "prost-build", "build"),
@@ -476,16 +484,16 @@ mod tests {
     }
 
     #[test]
-    fn tests_may_use_crates_the_product_must_not_name() {
+    fn dev_dependencies_are_unrestricted() {
         assert!(findings(&[("kvorum-core", "proptest", "dev")]).is_empty());
         let findings = findings(&[("kvorum-core", "rand", "normal")]);
         assert_eq!(findings, ["crate kvorum-core: must not depend on rand"]);
     }
 
     #[test]
-    fn a_crate_without_a_row_is_found() {
+    fn rejects_crate_without_rule() {
         let findings = findings(&[("kvorum-extra", "serde", "normal")]);
         assert_eq!(findings.len(), 1, "{findings:?}");
-        assert!(findings[0].contains("no row"));
+        assert!(findings[0].contains("no entry"));
     }
 }

@@ -22,7 +22,7 @@ fn every_package_builds_with_the_workspace_features() {
         .expect("a list");
     let packages = members
         .iter()
-        .map(|id| format!("--package={}", id.as_str().expect("an id")));
+        .map(|id| format!("--package={}", id.as_str().expect("an ID")));
     let like_cargo_run = "--edges=no-dev".to_owned();
 
     for selection in packages.chain([like_cargo_run]) {
@@ -30,12 +30,12 @@ fn every_package_builds_with_the_workspace_features() {
             let (name, _) = built
                 .rsplit_once(": ")
                 .expect("the format has this separator");
-            let wanted: Vec<_> = workspace
+            let expected: Vec<_> = workspace
                 .iter()
                 .filter(|line| line.starts_with(name))
                 .collect();
             panic!(
-                "{selection} builds {built:?}, the workspace {wanted:?}: \
+                "{selection} builds {built:?}, but the workspace builds {expected:?}: \
                  add the missing features to packaging/workspace-hack/Cargo.toml"
             );
         }
@@ -43,7 +43,7 @@ fn every_package_builds_with_the_workspace_features() {
 }
 
 #[test]
-fn the_packaged_binary_has_no_mutants() {
+fn packaged_binary_has_no_mutants() {
     let packaged = crates(&["--package=kvorum", "--edges=no-dev"]);
     let core = packaged
         .iter()

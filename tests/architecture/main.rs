@@ -1,4 +1,5 @@
-//! Rules for the structure of the workspace that neither clippy nor cargo-deny can check.
+//! Structural rules of the workspace that neither clippy nor cargo-deny can check: dependencies between crates
+//! (`dependencies.rs`), cargo features (`features.rs`) and import cycles (`module_cycles.rs`).
 
 mod dependencies;
 mod features;
@@ -12,8 +13,9 @@ use kvorum_tests::process::repo_path;
 use serde_json::Value;
 
 #[test]
-fn crates_depend_only_on_what_the_architecture_allows() {
-    let findings = dependencies::check(&metadata()).expect("cargo metadata has the known shape");
+fn crate_dependencies_are_allowed() {
+    let findings =
+        dependencies::check(&metadata()).expect("cargo metadata has the expected format");
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 

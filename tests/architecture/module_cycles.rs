@@ -1,7 +1,7 @@
 //! Imports between the modules of a crate must not form a cycle.
 //!
 //! A module with code forms one unit with its submodules. A folder whose module only declares and re-exports others is
-//! a table of contents: each module in it is a unit of its own.
+//! a table of contents: each module in it is a separate unit.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,7 +9,7 @@ use proc_macro2::{TokenStream, TokenTree};
 use syn::spanned::Spanned as _;
 use syn::visit::{self, Visit};
 
-/// Limit of re-exports of re-exports.
+/// Maximum length of a chain of re-exports.
 const REEXPORTS_MAX: usize = 16;
 
 /// Absolute path of a module without `crate`; empty for the root.
@@ -82,14 +82,14 @@ fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
         }
     }
 
-    let arrows = modules.arrows();
+    let edges = modules.edges();
     let mut seen = BTreeSet::new();
     let mut findings = Vec::new();
-    for (from, to) in arrows.keys() {
+    for (from, to) in edges.keys() {
         if seen.contains(&(from, to)) {
             continue;
         }
-        let Some(back) = shortest_path(&arrows, to, from) else {
+        let Some(back) = shortest_path(&edges, to, from) else {
             continue;
         };
 
@@ -97,11 +97,11 @@ fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
         let mut uses = Vec::new();
         for pair in cycle.windows(2) {
             if let [a, b] = pair
-                && let Some(((from, to), place)) =
-                    arrows.get_key_value(&((*a).clone(), (*b).clone()))
+                && let Some(((from, to), location)) =
+                    edges.get_key_value(&((*a).clone(), (*b).clone()))
             {
                 seen.insert((from, to));
-                uses.push(place.as_str());
+                uses.push(location.as_str());
             }
         }
 
@@ -118,7 +118,7 @@ fn find_cycles(files: &[(&str, &str)]) -> Vec<String> {
 
 /// Returns the modules of a shortest path, ends included.
 fn shortest_path<'a>(
-    arrows: &'a BTreeMap<(String, String), String>,
+    edges: &'a BTreeMap<(String, String), String>,
     from: &'a String,
     to: &String,
 ) -> Option<Vec<&'a String>> {
@@ -138,7 +138,7 @@ fn shortest_path<'a>(
             path.reverse();
             return Some(path);
         }
-        for (_, next) in arrows.keys().filter(|(start, _)| start == at) {
+        for (_, next) in edges.keys().filter(|(start, _)| start == at) {
             if next != from && !before.contains_key(next) {
                 before.insert(next, at);
                 queue.push_back(next);
@@ -179,9 +179,9 @@ impl Modules {
             .map(|end| path[..end].join("::"))
     }
 
-    /// Returns the imports between units, each with the first place where it occurs.
-    fn arrows(&self) -> BTreeMap<(String, String), String> {
-        let mut arrows = BTreeMap::new();
+    /// Returns the imports between units, each with the first location where it occurs.
+    fn edges(&self) -> BTreeMap<(String, String), String> {
+        let mut edges = BTreeMap::new();
         for (path, module) in &self.all {
             let Some(from) = self.unit(path).filter(|_| !self.is_for_tests(path)) else {
                 continue;
@@ -191,18 +191,18 @@ impl Modules {
                     continue;
                 };
                 if let Some(to) = self.unit(&to).filter(|to| *to != from) {
-                    let place = format!(
+                    let location = format!(
                         "{}:{} uses {}",
                         module.file,
                         used.line,
                         used.segments.join("::")
                     );
-                    arrows.entry((from.clone(), to)).or_insert(place);
+                    edges.entry((from.clone(), to)).or_insert(location);
                 }
             }
         }
 
-        arrows
+        edges
     }
 
     /// Returns the module that defines what `segments` names in the module `at`; `None` for other crates.
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_tree_passes() {
+    fn accepts_acyclic_modules() {
         let found = cycles(&[
             ("lib", "mod a; mod b; mod c; pub use a::A;"),
             (
@@ -437,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cycle_is_found_with_an_import_for_each_arrow() {
+    fn reports_cycle_with_each_import() {
         let found = cycles(&[
             ("lib", "mod a; mod b; mod c;"),
             ("a", "\nuse crate::b::B; pub struct A;"),
@@ -446,7 +446,7 @@ mod tests {
             ("c/part", "fn f() { println!(\"{}\", crate::a::name()) }"),
         ]);
         let [cycle] = &found[..] else {
-            panic!("one cycle: {found:?}");
+            panic!("expected one cycle: {found:?}");
         };
 
         for part in [
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn reexports_do_not_hide_a_cycle_or_make_one() {
+    fn resolves_reexports() {
         let below = ("c", "pub struct C;");
         let found = cycles(&[
             ("lib", "mod a; mod b; mod c; pub use a::A;"),
@@ -483,7 +483,7 @@ mod tests {
     }
 
     #[test]
-    fn modules_in_a_folder_without_code_are_checked_one_by_one() {
+    fn checks_submodules_of_folder_without_code() {
         let folder = ("a", "mod low; mod high; pub use low::Low;");
         let other = ("b", "use crate::a::Low; pub struct B;");
         let high = ("a/high", "use crate::b::B; pub struct High;");
@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_product_is_checked() {
+    fn checks_only_product_crates() {
         let file = |name: &str, text: &str| (name.to_owned(), text.to_owned());
         for (name, findings) in [("ui", 1), ("server/core", 1), ("tests/sim", 0)] {
             let cyclic = [

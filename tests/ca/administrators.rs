@@ -1,4 +1,4 @@
-//! Calls of the CA service with each kind of client.
+//! Access to the CA service for each kind of client.
 
 use kvorum_proto::{
     METHODS, Method,
@@ -32,9 +32,9 @@ fn with(key: &'static str, value: &str) -> MetadataMap {
 
 /// Calls an RPC with an empty message, which changes nothing. Returns the error text if the access rule rejects the
 /// client.
-async fn ask(rpc: &Rpc, method: &Method, metadata: &MetadataMap) -> Result<(), String> {
-    let answer: Result<Raw, Status> = rpc.first(method, Raw::default(), metadata.clone()).await;
-    match answer {
+async fn try_call(rpc: &Rpc, method: &Method, metadata: &MetadataMap) -> Result<(), String> {
+    let result: Result<Raw, Status> = rpc.first(method, Raw::default(), metadata.clone()).await;
+    match result {
         Err(status) if status.message().starts_with("kvorum: only administrators") => {
             assert_eq!(status.code(), Code::PermissionDenied);
             Err(status.message().to_owned())
@@ -47,72 +47,74 @@ async fn ask(rpc: &Rpc, method: &Method, metadata: &MetadataMap) -> Result<(), S
     }
 }
 
-/// All calls as one caller: none passes, and the text says this.
-async fn all_refused(rpc: &Rpc, metadata: &MetadataMap, part: &str) {
-    let mut asked = 0;
+/// Asserts that every call is denied with an error that contains `part`.
+async fn assert_all_denied(rpc: &Rpc, metadata: &MetadataMap, part: &str) {
+    let mut count = 0;
     for method in calls() {
-        let text = ask(rpc, method, metadata).await.expect_err(method.name);
+        let text = try_call(rpc, method, metadata)
+            .await
+            .expect_err(method.name);
         assert!(text.contains(part), "{}: {text}", method.name);
         assert!(text.contains("--cert"), "{text}");
-        asked += 1;
+        count += 1;
     }
-    assert_eq!(asked, 10);
+    assert_eq!(count, 10);
 }
 
-async fn all_pass(rpc: &Rpc, metadata: &MetadataMap) {
+async fn assert_all_allowed(rpc: &Rpc, metadata: &MetadataMap) {
     for method in calls().filter(|method| method.name != "RotateCa") {
-        let asked = ask(rpc, method, metadata).await;
-        asked.unwrap_or_else(|text| panic!("{}: {text}", method.name));
+        let result = try_call(rpc, method, metadata).await;
+        result.unwrap_or_else(|text| panic!("{}: {text}", method.name));
     }
 }
 
 #[tokio::test]
-async fn nobody_without_an_administrators_certificate_asks_about_trust() {
+async fn trust_service_requires_admin_certificate() {
     let cluster = Cluster::start().await;
-    let nobody = cluster.rpc(None).await;
-    let none = MetadataMap::new();
-    all_refused(&nobody, &none, "no client certificate").await;
+    let anonymous = cluster.rpc(None).await;
+    let no_metadata = MetadataMap::new();
+    assert_all_denied(&anonymous, &no_metadata, "no client certificate").await;
 
-    // While authentication is off, tokens say nothing.
+    // Tokens are ignored while authentication is disabled.
     let token = with("token", "root");
-    all_refused(&nobody, &token, "no client certificate").await;
+    assert_all_denied(&anonymous, &token, "no client certificate").await;
     let client = cluster.client("root").await;
     let client = cluster.rpc(Some(&client)).await;
-    all_refused(
+    assert_all_denied(
         &client,
-        &none,
+        &no_metadata,
         "\"root\" is not an administrator certificate",
     )
     .await;
 
-    let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
-    all_pass(&admin, &none).await;
+    assert_all_allowed(&admin, &no_metadata).await;
     let relayed = with("grpcgateway-accept", "*/*");
-    all_refused(&admin, &relayed, "through a gateway").await;
+    assert_all_denied(&admin, &relayed, "through a gateway").await;
 }
 
-/// `role` for the user; the user's password is its name.
+/// Adds a user with `role`. The password equals the user name.
 pub(crate) async fn add_user(rpc: &Rpc, name: &str, role: &str) {
     let user = name.to_owned();
     let role = role.to_owned();
-    let none = MetadataMap::new();
+    let no_metadata = MetadataMap::new();
     let add = pb::AuthUserAddRequest {
         name: user.clone(),
         password: user.clone(),
         ..Default::default()
     };
-    rpc.with(&none, add).await.expect("a new user");
+    rpc.with(&no_metadata, add).await.expect("a new user");
 
     if role != "root" {
         let name = role.clone();
-        rpc.with(&none, pb::AuthRoleAddRequest { name })
+        rpc.with(&no_metadata, pb::AuthRoleAddRequest { name })
             .await
             .expect("a new role");
     }
 
     let grant = pb::AuthUserGrantRoleRequest { user, role };
-    rpc.with(&none, grant).await.expect("granted");
+    rpc.with(&no_metadata, grant).await.expect("granted");
 }
 
 async fn log_in(rpc: &Rpc, name: &str) -> MetadataMap {
@@ -120,51 +122,51 @@ async fn log_in(rpc: &Rpc, name: &str) -> MetadataMap {
         name: name.to_owned(),
         password: name.to_owned(),
     };
-    let answer = rpc.with(&MetadataMap::new(), request).await;
-    with("token", &answer.expect("the password is right").token)
+    let result = rpc.with(&MetadataMap::new(), request).await;
+    with("token", &result.expect("the password is correct").token)
 }
 
 #[tokio::test]
-async fn with_users_the_role_root_is_as_good_and_a_token_decides() {
+async fn root_role_is_admin_and_token_overrides_certificate() {
     let cluster = Cluster::start().await;
-    let nobody = cluster.rpc(None).await;
-    let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
+    let anonymous = cluster.rpc(None).await;
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
     add_user(&admin, "root", "root").await;
     add_user(&admin, "ann", "reader").await;
 
-    let none = MetadataMap::new();
+    let no_metadata = MetadataMap::new();
     let enable = pb::AuthEnableRequest {};
-    admin.with(&none, enable).await.expect("root exists");
-    all_refused(&nobody, &none, "or log in as a user").await;
+    admin.with(&no_metadata, enable).await.expect("root exists");
+    assert_all_denied(&anonymous, &no_metadata, "or log in as a user").await;
 
-    let root = log_in(&nobody, "root").await;
-    let ann = log_in(&nobody, "ann").await;
-    all_pass(&nobody, &root).await;
-    all_refused(&nobody, &ann, "\"ann\" has neither the root role").await;
+    let root = log_in(&anonymous, "root").await;
+    let ann = log_in(&anonymous, "ann").await;
+    assert_all_allowed(&anonymous, &root).await;
+    assert_all_denied(&anonymous, &ann, "\"ann\" has neither the root role").await;
 
-    // There is no user of this name, and none is needed.
-    all_pass(&admin, &none).await;
+    // An administrator certificate does not need a matching user.
+    assert_all_allowed(&admin, &no_metadata).await;
 
-    // Whoever forwards others' calls does not lend them its own rights.
-    all_refused(&admin, &ann, "\"ann\" has neither the root role").await;
+    // A token takes precedence, so a proxy does not lend its own privileges to forwarded calls.
+    assert_all_denied(&admin, &ann, "\"ann\" has neither the root role").await;
     let bad = with("token", "aaaaaaaaaaaaaaaa.1");
     for method in calls() {
-        let answer: Result<Raw, _> = admin.first(method, Raw::default(), bad.clone()).await;
-        let refused = answer.expect_err("a bad token");
-        assert_eq!(refused.message(), "etcdserver: invalid auth token");
+        let result: Result<Raw, _> = admin.first(method, Raw::default(), bad.clone()).await;
+        let error = result.expect_err("a bad token");
+        assert_eq!(error.message(), "etcdserver: invalid auth token");
     }
 
-    // A user by certificate, who has the role root.
+    // A client certificate of a user with the root role.
     let client = cluster.client("root").await;
     let client = cluster.rpc(Some(&client)).await;
-    all_pass(&client, &none).await;
+    assert_all_allowed(&client, &no_metadata).await;
 }
 
-/// The role root administers the trust, so whoever could hand it out while authentication is off would take over the
-/// authority.
+/// The root role administers the CA, so anyone who could grant it while authentication is disabled could take over the
+/// CA.
 #[tokio::test]
-async fn while_authentication_is_off_only_administrators_make_users_and_roles() {
+async fn auth_management_requires_admin_while_auth_is_disabled() {
     const OPEN: [&str; 6] = [
         "AuthStatus",
         "Authenticate",
@@ -175,40 +177,40 @@ async fn while_authentication_is_off_only_administrators_make_users_and_roles() 
     ];
 
     let cluster = Cluster::start().await;
-    let none = MetadataMap::new();
-    let nobody = cluster.rpc(None).await;
+    let no_metadata = MetadataMap::new();
+    let anonymous = cluster.rpc(None).await;
     let client = cluster.client("mallory").await;
     let client = cluster.rpc(Some(&client)).await;
     let changes = METHODS
         .iter()
         .filter(|method| method.service == "etcdserverpb.Auth" && !OPEN.contains(&method.name));
-    let mut asked = 0;
+    let mut count = 0;
 
     for method in changes {
-        for (caller, part) in [(&nobody, "no certificate"), (&client, "\"mallory\" is not")] {
-            let answer: Result<Raw, Status> =
-                caller.first(method, Raw::default(), none.clone()).await;
-            let refused = answer.expect_err(method.name);
-            assert_eq!(refused.code(), Code::PermissionDenied, "{}", method.name);
-            assert!(
-                refused.message().contains(part),
-                "{}: {refused}",
-                method.name
-            );
+        for (caller, part) in [
+            (&anonymous, "no certificate"),
+            (&client, "\"mallory\" is not"),
+        ] {
+            let result: Result<Raw, Status> = caller
+                .first(method, Raw::default(), no_metadata.clone())
+                .await;
+            let error = result.expect_err(method.name);
+            assert_eq!(error.code(), Code::PermissionDenied, "{}", method.name);
+            assert!(error.message().contains(part), "{}: {error}", method.name);
         }
-        asked += 1;
+        count += 1;
     }
 
-    assert_eq!(asked, 11);
-    // Keys are open to everybody until authentication is on, as they are with etcd.
+    assert_eq!(count, 11);
+    // As in etcd, keys are accessible to all clients until authentication is enabled.
     let get = pb::RangeRequest {
         key: "a".into(),
         ..Default::default()
     };
     client
-        .with(&none, get)
+        .with(&no_metadata, get)
         .await
-        .expect("authentication is off");
+        .expect("authentication is disabled");
 }
 
 fn events(cluster: &Cluster) -> Vec<AuditEvent> {
@@ -216,8 +218,8 @@ fn events(cluster: &Cluster) -> Vec<AuditEvent> {
     console.events(u64::MAX).cloned().collect()
 }
 
-/// Changes the user `ann` and the role `reader` in all ways, and deletes them.
-async fn change_user_and_role(admin: &Rpc, none: &MetadataMap) {
+/// Applies every kind of change to the user `ann` and the role `reader`, then deletes both.
+async fn change_user_and_role(admin: &Rpc, no_metadata: &MetadataMap) {
     let user = || "ann".to_owned();
     let role = || "reader".to_owned();
     let change = pb::AuthUserChangePasswordRequest {
@@ -225,10 +227,13 @@ async fn change_user_and_role(admin: &Rpc, none: &MetadataMap) {
         password: "hush-again".into(),
         ..Default::default()
     };
-    admin.with(none, change).await.expect("a new password");
+    admin
+        .with(no_metadata, change)
+        .await
+        .expect("a new password");
 
     let add = pb::AuthRoleAddRequest { name: role() };
-    admin.with(none, add).await.expect("a new role");
+    admin.with(no_metadata, add).await.expect("a new role");
     let grant = pb::AuthRoleGrantPermissionRequest {
         name: role(),
         perm: Some(Permission {
@@ -236,38 +241,53 @@ async fn change_user_and_role(admin: &Rpc, none: &MetadataMap) {
             ..Default::default()
         }),
     };
-    admin.with(none, grant).await.expect("a permission");
+    admin.with(no_metadata, grant).await.expect("a permission");
 
     let grant = pb::AuthUserGrantRoleRequest {
         user: user(),
         role: role(),
     };
-    admin.with(none, grant).await.expect("the role is there");
+    admin
+        .with(no_metadata, grant)
+        .await
+        .expect("the role exists");
 
     let revoke = pb::AuthUserRevokeRoleRequest {
         name: user(),
         role: role(),
     };
-    admin.with(none, revoke).await.expect("it was granted");
+    admin
+        .with(no_metadata, revoke)
+        .await
+        .expect("it was granted");
 
     let revoke = pb::AuthRoleRevokePermissionRequest {
         role: role(),
         key: "hush/".into(),
         ..Default::default()
     };
-    admin.with(none, revoke).await.expect("it was given");
+    admin
+        .with(no_metadata, revoke)
+        .await
+        .expect("it was granted");
 
     let delete = pb::AuthRoleDeleteRequest { role: role() };
-    admin.with(none, delete).await.expect("the role is there");
+    admin
+        .with(no_metadata, delete)
+        .await
+        .expect("the role exists");
     let delete = pb::AuthUserDeleteRequest { name: user() };
-    admin.with(none, delete).await.expect("the user is there");
+    admin
+        .with(no_metadata, delete)
+        .await
+        .expect("the user exists");
 }
 
 #[tokio::test]
-async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
+async fn audits_ca_and_auth_changes_without_secrets() {
     let cluster = Cluster::start().await;
-    let none = MetadataMap::new();
-    let boss = cluster.badge(CertificateKind::Admin, "boss", 0).await;
+    let no_metadata = MetadataMap::new();
+    let boss = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&boss)).await;
     let client = cluster.client("mallory").await;
     let client = cluster.rpc(Some(&client)).await;
@@ -275,28 +295,28 @@ async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
     let revoke = || RevokeCertificateRequest {
         subject: Some(Subject::User("eve".into())),
     };
-    let refused: Result<RevokeCertificateResponse, _> =
-        client.call_with(path, revoke(), none.clone()).await;
-    refused.expect_err("no administrator");
+    let error: Result<RevokeCertificateResponse, _> =
+        client.call_with(path, revoke(), no_metadata.clone()).await;
+    error.expect_err("not an administrator");
 
     let done: Result<RevokeCertificateResponse, _> =
-        admin.call_with(path, revoke(), none.clone()).await;
+        admin.call_with(path, revoke(), no_metadata.clone()).await;
     done.expect("an administrator");
     let unknown = TokenRevokeRequest { id: "1".repeat(16) };
-    let refused: Result<TokenRevokeResponse, _> = admin
-        .call_with("/kvorumpb.Trust/TokenRevoke", unknown, none.clone())
+    let error: Result<TokenRevokeResponse, _> = admin
+        .call_with("/kvorumpb.Trust/TokenRevoke", unknown, no_metadata.clone())
         .await;
-    refused.expect_err("there is no such token");
+    error.expect_err("there is no such token");
 
     let add = pb::AuthUserAddRequest {
         name: "ann".into(),
         password: "hush-hush".into(),
         ..Default::default()
     };
-    admin.with(&none, add).await.expect("a new user");
-    change_user_and_role(&admin, &none).await;
+    admin.with(&no_metadata, add).await.expect("a new user");
+    change_user_and_role(&admin, &no_metadata).await;
 
-    let told: Vec<_> = events(&cluster)
+    let audit_log: Vec<_> = events(&cluster)
         .into_iter()
         .map(|e| (e.who, e.from, e.what, e.result, e.detail))
         .collect();
@@ -307,7 +327,7 @@ async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
     };
 
     assert_eq!(
-        told,
+        audit_log,
         [
             line("user deleted", "ann"),
             line("role deleted", "reader"),
@@ -325,64 +345,66 @@ async fn changes_of_trust_and_of_users_are_written_down_without_secrets() {
 
 /// Wrong passwords slow down further attempts from the same address only.
 #[tokio::test]
-async fn wrong_passwords_from_one_place_are_limited() {
+async fn rate_limits_wrong_passwords_per_address() {
     let cluster = Cluster::start().await;
-    let none = MetadataMap::new();
-    let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
+    let no_metadata = MetadataMap::new();
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
     add_user(&admin, "root", "root").await;
 
     let enable = pb::AuthEnableRequest {};
-    admin.with(&none, enable).await.expect("root exists");
-    let nobody = cluster.rpc(None).await;
+    admin.with(&no_metadata, enable).await.expect("root exists");
+    let anonymous = cluster.rpc(None).await;
     let request = |password: &str| pb::AuthenticateRequest {
         name: "root".into(),
         password: password.into(),
     };
-    let mut wrong = 0;
+    let mut failures = 0;
 
-    let refused = loop {
-        let refused = nobody.with(&none, request("guess")).await;
-        let refused = refused.expect_err("a guess");
-        if refused.code() != Code::InvalidArgument {
-            break refused;
+    let error = loop {
+        let error = anonymous.with(&no_metadata, request("guess")).await;
+        let error = error.expect_err("a guess");
+        if error.code() != Code::InvalidArgument {
+            break error;
         }
-        wrong += 1;
+        failures += 1;
     };
-    assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
-    assert_eq!(refused.message(), "etcdserver: too many requests");
+    assert_eq!(error.code(), Code::ResourceExhausted, "{error}");
+    assert_eq!(error.message(), "etcdserver: too many requests");
 
-    // Some come back while bcrypt computes.
-    assert!((20..60).contains(&wrong), "{wrong}");
-    let elsewhere = Some("192.0.2.1".parse().expect("an address"));
+    // The limit refills while bcrypt runs, so the exact count varies.
+    assert!((20..60).contains(&failures), "{failures}");
+    let other_address = Some("192.0.2.1".parse().expect("an address"));
     let password = String::from("root").into();
     let token = cluster
         .handle
-        .authenticate(elsewhere, "root", password)
+        .authenticate(other_address, "root", password)
         .await;
-    token.expect("another place");
+    token.expect("another address is not limited");
 }
 
 #[tokio::test]
-async fn root_is_not_revoked_as_a_whole() {
+async fn rejects_revoking_user_root() {
     let cluster = Cluster::start().await;
-    let admin = cluster.badge(CertificateKind::Admin, "root", 0).await;
+    let admin = cluster.issue(CertificateKind::Admin, "root", 0).await;
     let rpc = cluster.rpc(Some(&admin)).await;
     let revoke = async |subject| {
         let request = RevokeCertificateRequest {
             subject: Some(subject),
         };
         let path = "/kvorumpb.Trust/Revoke";
-        let answer: Result<RevokeCertificateResponse, _> =
+        let result: Result<RevokeCertificateResponse, _> =
             rpc.call_with(path, request, MetadataMap::new()).await;
-        answer.map(drop)
+        result.map(drop)
     };
-    let refused = revoke(Subject::User("root".into())).await;
-    let refused = refused.expect_err("no administrator could undo it");
-    assert_eq!(refused.code(), Code::InvalidArgument);
-    assert!(refused.message().contains("serial number"), "{refused}");
+    let error = revoke(Subject::User("root".into())).await;
+    let error = error.expect_err("no administrator could undo it");
+    assert_eq!(error.code(), Code::InvalidArgument);
+    assert!(error.message().contains("serial number"), "{error}");
 
-    // Whoever revokes the own certificate still hears that it was done.
+    // A client that revokes its own certificate still receives the response.
     let own = Subject::Serial(admin.serial.clone().into());
-    revoke(own).await.expect("the answer comes before the end");
+    revoke(own)
+        .await
+        .expect("the response precedes the disconnect");
 }

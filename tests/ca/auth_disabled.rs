@@ -12,12 +12,12 @@ use crate::{
     rpc::{Raw, Rpc},
 };
 
-/// Calls that wait for something pass when they wait. Whoever is refused hears so, however long that takes.
-const WAITS: Duration = Duration::from_millis(300);
+/// A call that blocks for this long counts as admitted. Calls that are expected to be denied have no time limit.
+const BLOCKING_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Written down a second time on purpose: the table of the server is what is tested.
+/// Deliberately duplicates the server's access table, which is under test.
 fn is_for_administrators(method: &Method) -> bool {
-    const LOOKS: [&str; 6] = [
+    const READ_ONLY: [&str; 6] = [
         "AuthStatus",
         "Authenticate",
         "UserGet",
@@ -27,30 +27,30 @@ fn is_for_administrators(method: &Method) -> bool {
     ];
     match method.service {
         "kvorumpb.Trust" => true,
-        "etcdserverpb.Auth" => !LOOKS.contains(&method.name),
+        "etcdserverpb.Auth" => !READ_ONLY.contains(&method.name),
         _ => false,
     }
 }
 
 /// Returns `true` if the access rule rejects the call. The message is empty, so admitted calls fail for other reasons.
-async fn is_refused(rpc: &Rpc, method: &Method) -> bool {
-    let asked = rpc.first(method, Raw::default(), MetadataMap::new());
-    let answer: Result<Raw, Status> = if is_for_administrators(method) {
-        asked.await
+async fn is_denied(rpc: &Rpc, method: &Method) -> bool {
+    let call = rpc.first(method, Raw::default(), MetadataMap::new());
+    let result: Result<Raw, Status> = if is_for_administrators(method) {
+        call.await
     } else {
-        match tokio::time::timeout(WAITS, asked).await {
-            Ok(answer) => answer,
+        match tokio::time::timeout(BLOCKING_TIMEOUT, call).await {
+            Ok(result) => result,
             Err(_) => return false,
         }
     };
-    match answer {
+    match result {
         Err(status) if status.message().starts_with("kvorum: only administrators") => {
             assert_eq!(status.code(), Code::PermissionDenied, "{}", method.path());
             true
         }
         Err(status) => {
-            let refused = status.message() == "etcdserver: permission denied";
-            assert!(!refused, "{}: {status}", method.path());
+            let denied = status.message() == "etcdserver: permission denied";
+            assert!(!denied, "{}: {status}", method.path());
             false
         }
         Ok(_) => false,
@@ -58,40 +58,43 @@ async fn is_refused(rpc: &Rpc, method: &Method) -> bool {
 }
 
 #[tokio::test]
-async fn while_authentication_is_off_only_what_is_the_authoritys_asks_who_calls() {
+async fn only_ca_and_auth_management_are_restricted() {
     let cluster = Cluster::start().await;
-    let nobody = cluster.rpc(None).await;
+    let anonymous = cluster.rpc(None).await;
     let client = cluster.client("app").await;
     let client = cluster.rpc(Some(&client)).await;
-    let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
 
     for method in METHODS {
         for (who, rpc, is_admin) in [
-            ("nobody", &nobody, false),
+            ("an anonymous client", &anonymous, false),
             ("a client", &client, false),
             ("an administrator", &admin, true),
         ] {
             let expected = is_for_administrators(method) && !is_admin;
-            if is_refused(rpc, method).await != expected {
+            if is_denied(rpc, method).await != expected {
                 let path = method.path();
-                wrong.push(format!("{path} as {who}: refused is not {expected}"));
+                mismatches.push(format!("{path} as {who}: expected denied = {expected}"));
             }
         }
     }
 
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    println!("authentication off: {} calls as 3 callers", METHODS.len());
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
+    println!(
+        "authentication disabled: {} calls as 3 callers",
+        METHODS.len()
+    );
 }
 
-/// As in etcd, it makes no difference to a client with a certificate that its watch is older than authentication.
+/// As in etcd, a watch created before authentication was enabled continues under the client certificate's user.
 #[tokio::test]
-async fn a_watch_goes_on_with_authentication_if_its_certificate_may_read() {
+async fn watch_survives_auth_enable_if_permitted() {
     let cluster = Cluster::start().await;
-    let admin = cluster.badge(CertificateKind::Admin, "root", 0).await;
+    let admin = cluster.issue(CertificateKind::Admin, "root", 0).await;
     let admin = cluster.rpc(Some(&admin)).await;
-    let none = MetadataMap::new();
+    let no_metadata = MetadataMap::new();
     for name in ["root", "app", "stranger"] {
         add_user(&admin, name, name).await;
     }
@@ -105,7 +108,10 @@ async fn a_watch_goes_on_with_authentication_if_its_certificate_may_read() {
         name: "app".into(),
         perm: Some(permission),
     };
-    admin.with(&none, grant).await.expect("the role exists");
+    admin
+        .with(&no_metadata, grant)
+        .await
+        .expect("the role exists");
 
     let mut watches = Vec::new();
     for name in ["app", "stranger"] {
@@ -121,12 +127,15 @@ async fn a_watch_goes_on_with_authentication_if_its_certificate_may_read() {
     }
 
     let enable = pb::AuthEnableRequest {};
-    admin.with(&none, enable).await.expect("root exists");
+    admin.with(&no_metadata, enable).await.expect("root exists");
     let put = pb::PutRequest {
         key: "k".into(),
         ..Default::default()
     };
-    admin.with(&none, put).await.expect("root may");
+    admin
+        .with(&no_metadata, put)
+        .await
+        .expect("root has permission");
 
     let mut first = Vec::new();
     for (_, watch) in &mut watches {

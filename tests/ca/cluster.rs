@@ -13,9 +13,7 @@ use kvorum_member::{
     ca::{CaChange, CaOptions, CertificateLifetimes, CertificateManager, create_ca},
 };
 use kvorum_pki::{KeyPair, csr, secret_files};
-use kvorum_proto::kvorumpb::{
-    CertificateIssueRequest, CertificateKind, revocation::Subject as Denied,
-};
+use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, revocation::Subject};
 use kvorum_v3rpc::{ClientServer, Listener, ListenerScope, ServerOptions};
 use rustls::{
     ClientConfig, RootCertStore,
@@ -28,20 +26,20 @@ use crate::rpc::Rpc;
 use crate::until::until_async;
 use kvorum_tests::until::PATIENCE;
 
-/// Waits until the member has its certificate of the cluster's authority.
-async fn wait_for_authority(handle: &MemberHandle) {
+/// Waits until the member has a certificate from the cluster CA.
+async fn wait_for_ca(handle: &MemberHandle) {
     let id = handle.identity().member_id;
     until_async(async || {
-        let has_begun = handle.ca_state().member_statuses.contains_key(&id);
-        has_begun.then_some(()).ok_or("no authority begins")
+        let is_ready = handle.ca_state().member_statuses.contains_key(&id);
+        is_ready.then_some(()).ok_or("the cluster CA is not ready")
     })
     .await;
 }
 
-/// Waits for something that ends.
-pub(crate) async fn ends<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let ended = tokio::time::timeout(PATIENCE, future).await;
-    ended.unwrap_or_else(|_| panic!("{what} goes on"))
+/// Waits for `future`, and panics if it does not complete in time.
+pub(crate) async fn expect_end<T>(what: &str, future: impl Future<Output = T>) -> T {
+    let result = tokio::time::timeout(PATIENCE, future).await;
+    result.unwrap_or_else(|_| panic!("{what} did not end"))
 }
 
 /// Certificate chain and key of a client.
@@ -51,20 +49,20 @@ pub(crate) struct ClientCredentials {
     pub(crate) serial: Vec<u8>,
 }
 
-/// A member; it ends with the test.
+/// A single-member cluster that stops when dropped.
 pub(crate) struct Cluster {
     pub(crate) address: SocketAddr,
-    /// Listeners that serve less than clients use.
-    pub(crate) others: [SocketAddr; 2],
+    /// Addresses of the HTTP and metrics listeners.
+    pub(crate) other_addresses: [SocketAddr; 2],
     pub(crate) handle: MemberHandle,
     pki_dir: PathBuf,
     directory: PathBuf,
-    front: Option<ClientServer>,
+    server: Option<ClientServer>,
     member: Option<Member>,
 }
 
 impl Cluster {
-    /// One that serves clients without certificates as well.
+    /// Starts a member that also accepts clients without a certificate.
     pub(crate) async fn start() -> Self {
         let mut name = [0; 8];
         getrandom::fill(&mut name).expect("random");
@@ -96,8 +94,8 @@ impl Cluster {
         };
         create_ca(&options, "a").expect("a CA");
 
-        let keeper = CertificateManager::open(options);
-        let keeper = keeper.expect("the files are in order");
+        let manager = CertificateManager::open(options);
+        let manager = manager.expect("the CA files are valid");
         let mut addresses = Vec::new();
         let listeners = [
             ListenerScope::Client,
@@ -109,43 +107,43 @@ impl Cluster {
             addresses.push(socket.local_addr().expect("bound"));
             Listener {
                 socket,
-                tls: Some(keeper.listeners.client.subscribe()),
+                tls: Some(manager.listeners.client.subscribe()),
                 allow_plain: false,
                 scope,
             }
         });
 
         let options = ServerOptions {
-            client_authenticator: Some(keeper.listeners.authenticator.clone()),
+            client_authenticator: Some(manager.listeners.authenticator.clone()),
             ..ServerOptions::default()
         };
-        keeper
+        manager
             .run(member.handle().expect("a handle"))
             .expect("a thread");
 
         let handles = (0..2).map(|_| member.handle().expect("a port")).collect();
-        let front = ClientServer::start(listeners.into(), handles, options).expect("threads");
+        let server = ClientServer::start(listeners.into(), handles, options).expect("threads");
         tokio::spawn(handle.run());
         member.ready().await;
-        wait_for_authority(&handle).await;
+        wait_for_ca(&handle).await;
 
         Self {
             address: addresses[0],
-            others: [addresses[1], addresses[2]],
+            other_addresses: [addresses[1], addresses[2]],
             handle,
             pki_dir,
             directory,
-            front: Some(front),
+            server: Some(server),
             member: Some(member),
         }
     }
 
-    /// A certificate that lives for so long; 0 for as long as usual.
-    pub(crate) async fn badge(
+    /// Issues a certificate with a lifetime of `ttl_s`; 0 means the default.
+    pub(crate) async fn issue(
         &self,
         kind: CertificateKind,
         user: &str,
-        life_s: i64,
+        ttl_s: i64,
     ) -> ClientCredentials {
         let key = KeyPair::generate().expect("a key");
         let csr = csr::create(&key).expect("a request");
@@ -153,7 +151,7 @@ impl Cluster {
             csr_der: csr.into(),
             kind: kind.into(),
             user: user.to_owned(),
-            ttl_s: life_s,
+            ttl_s,
             ..CertificateIssueRequest::default()
         };
         let issued = self.handle.issue_certificate("test", &request).await;
@@ -168,10 +166,10 @@ impl Cluster {
     }
 
     pub(crate) async fn client(&self, user: &str) -> ClientCredentials {
-        self.badge(CertificateKind::Client, user, 0).await
+        self.issue(CertificateKind::Client, user, 0).await
     }
 
-    /// The member's own.
+    /// Returns the member's own certificate and key.
     pub(crate) fn node(&self) -> ClientCredentials {
         let pem = std::fs::read(self.pki_dir.join(secret_files::MEMBER_PEM)).expect("readable");
         let chain = CertificateDer::pem_slice_iter(&pem).map(|c| c.expect("readable"));
@@ -184,7 +182,7 @@ impl Cluster {
 
     pub(crate) fn tls(
         &self,
-        badge: Option<&ClientCredentials>,
+        credentials: Option<&ClientCredentials>,
         protocol: &[u8],
     ) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
@@ -196,25 +194,27 @@ impl Cluster {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("the usual versions")
+            .expect("the default protocol versions")
             .with_root_certificates(roots);
-        let mut config = match badge {
+        let mut config = match credentials {
             None => config.with_no_client_auth(),
-            Some(badge) => config
-                .with_client_auth_cert(badge.chain.clone(), badge.key.clone_key())
+            Some(credentials) => config
+                .with_client_auth_cert(credentials.chain.clone(), credentials.key.clone_key())
                 .expect("a pair"),
         };
         config.alpn_protocols = vec![protocol.to_vec()];
         Arc::new(config)
     }
 
-    /// A connection that is known to be open.
-    pub(crate) async fn rpc(&self, badge: Option<&ClientCredentials>) -> Rpc {
-        let tls = self.tls(badge, b"h2");
-        Rpc::connect_tls(self.address, tls).await.expect("let in")
+    /// Opens a gRPC connection.
+    pub(crate) async fn rpc(&self, credentials: Option<&ClientCredentials>) -> Rpc {
+        let tls = self.tls(credentials, b"h2");
+        Rpc::connect_tls(self.address, tls)
+            .await
+            .expect("the client is accepted")
     }
 
-    /// A connection over which anything may be sent.
+    /// Opens a raw TLS connection to the client listener.
     pub(crate) async fn raw(
         &self,
         config: Arc<ClientConfig>,
@@ -231,30 +231,31 @@ impl Cluster {
         TlsConnector::from(config).connect(name, socket).await
     }
 
-    pub(crate) async fn deny(&self, subject: Denied) {
-        let denied = self.handle.change_ca("test", CaChange::Revoke(subject));
-        denied.await.expect("denied");
+    pub(crate) async fn revoke(&self, subject: Subject) {
+        let revoked = self.handle.change_ca("test", CaChange::Revoke(subject));
+        revoked.await.expect("revoked");
     }
 
-    pub(crate) async fn deny_badge(&self, badge: &ClientCredentials) {
-        self.deny(Denied::Serial(badge.serial.clone().into())).await;
+    pub(crate) async fn revoke_certificate(&self, credentials: &ClientCredentials) {
+        self.revoke(Subject::Serial(credentials.serial.clone().into()))
+            .await;
     }
 
-    pub(crate) async fn deny_user(&self, user: &str) {
-        self.deny(Denied::User(user.into())).await;
+    pub(crate) async fn revoke_user(&self, user: &str) {
+        self.revoke(Subject::User(user.into())).await;
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if let Some(front) = self.front.take() {
-            front.stop();
-            front.join();
+        if let Some(server) = self.server.take() {
+            server.stop();
+            server.join();
         }
         if let Some(member) = self.member.take() {
             member.stop();
         }
-        // What stays is in the system's directory for such things.
+        // Any leftovers are in the system's temporary directory.
         let _ = std::fs::remove_dir_all(&self.directory);
     }
 }

@@ -1,4 +1,4 @@
-//! `/debug/vars` shows the command line of a member, so only administrators and clients on the same machine may read
+//! `/debug/vars` shows the command line of a member, so only administrators and clients on the same host may read
 //! it.
 
 use std::net::SocketAddr;
@@ -8,35 +8,44 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::cluster::{ClientCredentials, Cluster};
 
-async fn ask(cluster: &Cluster, at: SocketAddr, badge: Option<&ClientCredentials>) -> String {
-    let tls = cluster.tls(badge, b"http/1.1");
-    let mut socket = Cluster::raw_at(at, tls).await.expect("let in");
+async fn get_debug_vars(
+    cluster: &Cluster,
+    address: SocketAddr,
+    credentials: Option<&ClientCredentials>,
+) -> String {
+    let tls = cluster.tls(credentials, b"http/1.1");
+    let mut socket = Cluster::raw_at(address, tls)
+        .await
+        .expect("the client is accepted");
     let request = b"GET /debug/vars HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     socket.write_all(request).await.expect("written");
-    let mut answer = Vec::new();
-    // How the end is told does not matter.
-    let _ = socket.read_to_end(&mut answer).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    // The connection may end with either EOF or a reset.
+    let _ = socket.read_to_end(&mut response).await;
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
-async fn the_command_line_is_for_administrators_and_for_a_metrics_listener_on_loopback() {
+async fn debug_vars_requires_admin_or_loopback_metrics_listener() {
     let cluster = Cluster::start().await;
     let client = cluster.client("root").await;
-    let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
-    let [http, metrics] = cluster.others;
-    for at in [cluster.address, http] {
-        for badge in [None, Some(&client)] {
-            let answer = ask(&cluster, at, badge).await;
-            assert!(answer.starts_with("HTTP/1.1 403"), "{answer}");
-            assert!(answer.contains("kvorum: only administrators"), "{answer}");
-            assert!(!answer.contains("cmdline"), "{answer}");
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
+    let [http, metrics] = cluster.other_addresses;
+    for address in [cluster.address, http] {
+        for credentials in [None, Some(&client)] {
+            let response = get_debug_vars(&cluster, address, credentials).await;
+            assert!(response.starts_with("HTTP/1.1 403"), "{response}");
+            assert!(
+                response.contains("kvorum: only administrators"),
+                "{response}"
+            );
+            assert!(!response.contains("cmdline"), "{response}");
         }
-        let answer = ask(&cluster, at, Some(&admin)).await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-        assert!(answer.contains("\"cmdline\": ["), "{answer}");
+        let response = get_debug_vars(&cluster, address, Some(&admin)).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        assert!(response.contains("\"cmdline\": ["), "{response}");
     }
 
-    let answer = ask(&cluster, metrics, None).await;
-    assert!(answer.contains("\"cmdline\": ["), "{answer}");
+    let response = get_debug_vars(&cluster, metrics, None).await;
+    assert!(response.contains("\"cmdline\": ["), "{response}");
 }

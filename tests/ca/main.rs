@@ -1,6 +1,7 @@
-//! Client listener of a member with a cluster CA: administrators, and connections whose certificate or user has been
-//! revoked. Everything runs in one process, so tests know when a change has been applied.
-#![allow(clippy::print_stdout, reason = "figures are told in the output")]
+//! Tests of the client listener of a member with a cluster CA: administrator access, and revocation of certificates and
+//! users. Everything runs in one process, so tests know when a change has been applied. Start at `cluster.rs`, the
+//! fixture.
+#![allow(clippy::print_stdout, reason = "tests print measurements")]
 
 mod administrators;
 mod auth_disabled;
@@ -8,10 +9,10 @@ mod cluster;
 mod debug_vars;
 mod revoked;
 #[path = "../it/support/rpc.rs"]
-#[allow(dead_code, reason = "others need more of it")]
+#[allow(dead_code, reason = "shared with other test targets")]
 mod rpc;
 mod sessions;
 mod tokens;
 #[path = "../it/support/until.rs"]
-#[allow(dead_code, reason = "others need more of it")]
+#[allow(dead_code, reason = "shared with other test targets")]
 mod until;

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use crate::{
-    cluster::{ClientCredentials, Cluster, ends},
+    cluster::{ClientCredentials, Cluster, expect_end},
     rpc::{Duplex, Rpc},
 };
 
@@ -24,16 +24,16 @@ fn put() -> pb::PutRequest {
     }
 }
 
-/// A stream with one watch on it.
-pub(crate) async fn watching(rpc: &Rpc, metadata: MetadataMap) -> Duplex<pb::WatchRequest> {
+/// Opens a stream with one watch.
+pub(crate) async fn open_watch(rpc: &Rpc, metadata: MetadataMap) -> Duplex<pb::WatchRequest> {
     let mut watch = rpc.open_with(metadata);
     let create = pb::WatchCreateRequest {
         key: "k".into(),
         ..Default::default()
     };
     watch.create(create).await;
-    let answer = watch.next().await.expect("watching");
-    assert!(answer.created && !answer.canceled, "{answer:?}");
+    let response = watch.next().await.expect("watching");
+    assert!(response.created && !response.canceled, "{response:?}");
     watch
 }
 
@@ -46,14 +46,14 @@ async fn lock(rpc: &Rpc) -> Result<LockResponse, Status> {
     rpc.call_with(path, request, MetadataMap::new()).await
 }
 
-/// Opens a watch by HTTP/1, or by a websocket; what comes back ends once the connection does.
-async fn by_gateway(
+/// Opens a watch over HTTP/1 or a WebSocket. The returned future completes when the connection closes.
+async fn open_gateway_watch(
     cluster: &Cluster,
-    badge: &ClientCredentials,
+    credentials: &ClientCredentials,
     websocket: bool,
 ) -> impl Future<Output = ()> {
-    let tls = cluster.tls(Some(badge), b"http/1.1");
-    let mut socket = cluster.raw(tls).await.expect("let in");
+    let tls = cluster.tls(Some(credentials), b"http/1.1");
+    let mut socket = cluster.raw(tls).await.expect("the client is accepted");
     let create = br#"{"create_request":{"key":"aw=="}}"#;
     let mut request = Vec::new();
     if websocket {
@@ -62,7 +62,7 @@ async fn by_gateway(
               Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n",
         );
         let length = u8::try_from(create.len()).expect("short");
-        // A text, masked with nothing.
+        // A text frame with an all-zero mask.
         request.extend_from_slice(&[0x81, 0x80 | length, 0, 0, 0, 0]);
         request.extend_from_slice(create);
     } else {
@@ -77,19 +77,19 @@ async fn by_gateway(
     }
 
     socket.write_all(&request).await.expect("written");
-    let mut heard = Vec::new();
-    while !String::from_utf8_lossy(&heard).contains("created") {
-        let count = socket.read_buf(&mut heard).await.expect("open");
-        assert!(count > 0, "{}", String::from_utf8_lossy(&heard));
+    let mut received = Vec::new();
+    while !String::from_utf8_lossy(&received).contains("created") {
+        let count = socket.read_buf(&mut received).await.expect("open");
+        assert!(count > 0, "{}", String::from_utf8_lossy(&received));
     }
 
     async move {
-        // An end or a reset, as it comes.
-        while matches!(socket.read_buf(&mut heard).await, Ok(1..)) {}
+        // Read until EOF or a reset.
+        while matches!(socket.read_buf(&mut received).await, Ok(1..)) {}
     }
 }
 
-/// Waits until so many clients hold the lock or wait for it.
+/// Waits until `clients` clients hold the lock or are waiting for it.
 async fn wait_for_queue(rpc: &Rpc, clients: i64) {
     let queue = pb::RangeRequest {
         key: "lock/".into(),
@@ -104,51 +104,63 @@ async fn wait_for_queue(rpc: &Rpc, clients: i64) {
     .await;
 }
 
-/// All that a connection can have open, under one certificate; then that, or its user, is revoked.
-async fn everything_ends(by_user: bool) {
+/// Opens every kind of stream with one certificate, revokes the certificate or its user, and checks that all of them
+/// end.
+async fn assert_revocation_closes_streams(by_user: bool) {
     let cluster = Cluster::start().await;
-    let (ann, also_ann) = (cluster.client("ann").await, cluster.client("ann").await);
+    let ann = cluster.client("ann").await;
+    let also_ann = cluster.client("ann").await;
     let bob = cluster.client("bob").await;
     let ann_rpc = cluster.rpc(Some(&ann)).await;
     let bob_rpc = cluster.rpc(Some(&bob)).await;
     let also_rpc = cluster.rpc(Some(&also_ann)).await;
-    lock(&bob_rpc).await.expect("nobody else has it");
+    lock(&bob_rpc).await.expect("the lock is free");
 
     let lease = pb::LeaseGrantRequest { ttl: 600, id: 7 };
     bob_rpc.call(lease).await.expect("granted");
-    let mut watch = watching(&ann_rpc, MetadataMap::new()).await;
-    let mut stays = watching(&bob_rpc, MetadataMap::new()).await;
-    let mut alive = ann_rpc.open::<pb::LeaseKeepAliveRequest>();
-    alive.send(pb::LeaseKeepAliveRequest { id: 7 }).await;
-    alive.next().await.expect("renewed");
+    let mut watch = open_watch(&ann_rpc, MetadataMap::new()).await;
+    let mut bob_watch = open_watch(&bob_rpc, MetadataMap::new()).await;
+    let mut keep_alive = ann_rpc.open::<pb::LeaseKeepAliveRequest>();
+    keep_alive.send(pb::LeaseKeepAliveRequest { id: 7 }).await;
+    keep_alive.next().await.expect("renewed");
 
     let waiter = ann_rpc.clone();
     let waiter = tokio::spawn(async move { lock(&waiter).await });
-    let stream = by_gateway(&cluster, &ann, false).await;
-    let socket = by_gateway(&cluster, &ann, true).await;
+    let stream = open_gateway_watch(&cluster, &ann, false).await;
+    let socket = open_gateway_watch(&cluster, &ann, true).await;
     wait_for_queue(&bob_rpc, 2).await;
 
-    let begin = Instant::now();
+    let start = Instant::now();
     if by_user {
-        cluster.deny_user("ann").await
+        cluster.revoke_user("ann").await
     } else {
-        cluster.deny_badge(&ann).await
+        cluster.revoke_certificate(&ann).await
     }
 
-    bob_rpc.call(put()).await.expect("bob goes on");
-    let refused = |status: Status| {
+    bob_rpc.call(put()).await.expect("bob is unaffected");
+    let assert_revoked = |status: Status| {
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
         assert!(status.message().contains("was revoked"), "{status}");
     };
 
-    // The first that it hears of is the end, and not bob's change.
-    refused(ends("a watch", watch.next()).await.expect_err("no event"));
-    refused(ends("a renewal", alive.next()).await.expect_err("ended"));
-    let waited = ends("a wait for a lock", waiter).await.expect("no panic");
-    refused(waited.expect_err("not locked"));
-    ends("a stream of the gateway", stream).await;
-    ends("a websocket", socket).await;
-    ends("the connection", async {
+    // The watch must end without delivering bob's put.
+    assert_revoked(
+        expect_end("a watch", watch.next())
+            .await
+            .expect_err("no event"),
+    );
+    assert_revoked(
+        expect_end("a renewal", keep_alive.next())
+            .await
+            .expect_err("ended"),
+    );
+    let waited = expect_end("a wait for a lock", waiter)
+        .await
+        .expect("no panic");
+    assert_revoked(waited.expect_err("not locked"));
+    expect_end("a stream of the gateway", stream).await;
+    expect_end("a websocket", socket).await;
+    expect_end("the connection", async {
         while let Err(status) = ann_rpc.call(put()).await {
             if status.code() != Code::PermissionDenied {
                 return;
@@ -158,117 +170,121 @@ async fn everything_ends(by_user: bool) {
     })
     .await;
 
-    let took = begin.elapsed();
-    println!("by user {by_user}: all open streams ended after {took:?}");
+    let elapsed = start.elapsed();
+    println!("by user {by_user}: all open streams ended after {elapsed:?}");
 
     assert_eq!(also_rpc.call(put()).await.is_ok(), !by_user);
-    let event = stays.next().await.expect("bob's watch goes on");
+    let event = bob_watch.next().await.expect("bob's watch continues");
     assert!(!event.events.is_empty(), "{event:?}");
 
     wait_for_queue(&bob_rpc, 1).await;
-    comes_in_no_more(&cluster, &ann).await;
+    assert_rejected(&cluster, &ann).await;
 }
 
-/// A new connection is refused, at the latest with its first call.
-async fn comes_in_no_more(cluster: &Cluster, badge: &ClientCredentials) {
-    let tls = cluster.tls(Some(badge), b"h2");
+/// Asserts that a new connection is rejected, in the handshake or at its first call.
+async fn assert_rejected(cluster: &Cluster, credentials: &ClientCredentials) {
+    let tls = cluster.tls(Some(credentials), b"h2");
     if let Ok(rpc) = Rpc::connect_tls(cluster.address, tls).await {
-        rpc.call(put()).await.expect_err("not let in");
+        rpc.call(put()).await.expect_err("the client is rejected");
     }
 }
 
 #[tokio::test]
-async fn what_a_revoked_certificate_has_open_ends() {
-    everything_ends(false).await;
+async fn revoking_certificate_closes_streams() {
+    assert_revocation_closes_streams(false).await;
 }
 
 #[tokio::test]
-async fn what_a_revoked_user_has_open_ends() {
-    everything_ends(true).await;
+async fn revoking_user_closes_streams() {
+    assert_revocation_closes_streams(true).await;
 }
 
-/// One request on a connection that stays open; whether it was served.
+/// Sends one request on a keep-alive connection and returns whether it was served.
 async fn is_served(socket: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
     let request = b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n";
     if socket.write_all(request).await.is_err() {
         return false;
     }
 
-    let mut heard = Vec::new();
-    while !heard.ends_with(b"}") {
-        if !matches!(socket.read_buf(&mut heard).await, Ok(1..)) {
+    let mut received = Vec::new();
+    while !received.ends_with(b"}") {
+        if !matches!(socket.read_buf(&mut received).await, Ok(1..)) {
             return false;
         }
     }
 
-    heard.starts_with(b"HTTP/1.1 200")
+    received.starts_with(b"HTTP/1.1 200")
 }
 
-/// The list of what is revoked was asked on one listener only, once there was a second one.
+/// When etcd had a second listener, it checked the revocation list on only one of them.
 #[tokio::test]
-async fn ghsa_3wh4_j44w_pg92_each_listener_refuses_a_revoked_certificate() {
+async fn ghsa_3wh4_j44w_pg92_every_listener_rejects_revoked_certificate() {
     let cluster = Cluster::start().await;
     let ann = cluster.client("ann").await;
     let bob = cluster.client("bob").await;
-    let tls = |badge: &ClientCredentials| cluster.tls(Some(badge), b"http/1.1");
+    let tls = |credentials: &ClientCredentials| cluster.tls(Some(credentials), b"http/1.1");
     let ann_tls = tls(&ann);
     let bob_tls = tls(&bob);
-    let all = [cluster.address, cluster.others[0], cluster.others[1]];
+    let all = [
+        cluster.address,
+        cluster.other_addresses[0],
+        cluster.other_addresses[1],
+    ];
     let mut open = Vec::new();
 
     for address in all {
         let mut socket = Cluster::raw_at(address, ann_tls.clone())
             .await
-            .expect("let in");
+            .expect("the client is accepted");
         assert!(is_served(&mut socket).await, "{address}");
         open.push(socket);
     }
 
-    cluster.deny_badge(&ann).await;
+    cluster.revoke_certificate(&ann).await;
     for (address, mut socket) in all.into_iter().zip(open) {
-        let served = ends("a connection", is_served(&mut socket)).await;
+        let served = expect_end("a connection", is_served(&mut socket)).await;
         assert!(!served, "{address}: the open connection");
         if let Ok(mut socket) = Cluster::raw_at(address, ann_tls.clone()).await {
             assert!(!is_served(&mut socket).await, "{address}: a new connection");
         }
         let mut socket = Cluster::raw_at(address, bob_tls.clone())
             .await
-            .expect("let in");
-        assert!(is_served(&mut socket).await, "{address}: bob goes on");
+            .expect("the client is accepted");
+        assert!(is_served(&mut socket).await, "{address}: bob is unaffected");
     }
 }
 
-/// The answer to the revocation is the moment: what is sent after it is refused, on connections that are open.
+/// Once the revocation is acknowledged, later requests are rejected, even on open connections.
 #[tokio::test]
-async fn no_request_is_served_after_the_revocation_is_applied() {
+async fn revocation_takes_effect_immediately() {
     let cluster = Cluster::start().await;
     for round in 0..40 {
-        let badge = cluster.client("ann").await;
-        let rpc = cluster.rpc(Some(&badge)).await;
+        let credentials = cluster.client("ann").await;
+        let rpc = cluster.rpc(Some(&credentials)).await;
         rpc.call(put()).await.expect("served");
-        cluster.deny_badge(&badge).await;
+        cluster.revoke_certificate(&credentials).await;
         // Any error will do, as the connection may have ended by then.
-        let answer = rpc.call(put()).await;
-        assert!(answer.is_err(), "round {round}: {answer:?}");
+        let response = rpc.call(put()).await;
+        assert!(response.is_err(), "round {round}: {response:?}");
     }
 }
 
 #[tokio::test]
-async fn a_denial_that_is_taken_back_lets_in_again() {
+async fn unrevoke_restores_access() {
     use kvorum_member::ca::CaChange;
     use kvorum_proto::kvorumpb::revocation::Subject;
 
     let cluster = Cluster::start().await;
-    let badge = cluster.client("ann").await;
-    cluster.deny_user("ann").await;
-    comes_in_no_more(&cluster, &badge).await;
+    let credentials = cluster.client("ann").await;
+    cluster.revoke_user("ann").await;
+    assert_rejected(&cluster, &credentials).await;
 
     let allowed = CaChange::Unrevoke(Subject::User("ann".into()));
     let allowed = cluster.handle.change_ca("test", allowed).await;
     allowed.expect("allowed");
-    ends("the refusal", async {
+    expect_end("the revocation", async {
         loop {
-            let tls = cluster.tls(Some(&badge), b"h2");
+            let tls = cluster.tls(Some(&credentials), b"h2");
             if let Ok(rpc) = Rpc::connect_tls(cluster.address, tls).await
                 && rpc.call(put()).await.is_ok()
             {
@@ -281,21 +297,23 @@ async fn a_denial_that_is_taken_back_lets_in_again() {
 
 /// Expiry is checked while the connection is open.
 #[tokio::test]
-async fn what_a_certificate_has_open_ends_with_its_time() {
+async fn certificate_expiry_closes_streams() {
     let cluster = Cluster::start().await;
-    // Far more than a thread may stand still before it watches.
-    let badge = cluster.badge(CertificateKind::Client, "ann", 15).await;
-    let rpc = cluster.rpc(Some(&badge)).await;
-    let mut watch = watching(&rpc, MetadataMap::new()).await;
-    let ended = ends("a watch", watch.next()).await.expect_err("ended");
-    assert_eq!(ended.code(), Code::PermissionDenied);
-    assert!(ended.message().contains("expired"), "{ended}");
-    comes_in_no_more(&cluster, &badge).await;
+    // Long enough for the watch to start before the certificate expires, even on a busy host.
+    let credentials = cluster.issue(CertificateKind::Client, "ann", 15).await;
+    let rpc = cluster.rpc(Some(&credentials)).await;
+    let mut watch = open_watch(&rpc, MetadataMap::new()).await;
+    let status = expect_end("a watch", watch.next())
+        .await
+        .expect_err("ended");
+    assert_eq!(status.code(), Code::PermissionDenied);
+    assert!(status.message().contains("expired"), "{status}");
+    assert_rejected(&cluster, &credentials).await;
 }
 
-/// Also a machine that was removed has such a certificate, for a while.
+/// A removed member still has a valid certificate for a while, so it must not grant client access.
 #[tokio::test]
-async fn a_members_certificate_is_none_of_a_client() {
+async fn rejects_member_certificate_as_client() {
     let cluster = Cluster::start().await;
-    comes_in_no_more(&cluster, &cluster.node()).await;
+    assert_rejected(&cluster, &cluster.node()).await;
 }

@@ -1,4 +1,4 @@
-//! A revoked user is rejected with password and token.
+//! Revocation also applies to clients that authenticate with a password or token.
 
 use std::time::Instant;
 
@@ -9,8 +9,8 @@ use tonic::{
 };
 
 use crate::{
-    cluster::{Cluster, ends},
-    revoked::watching,
+    cluster::{Cluster, expect_end},
+    revoked::open_watch,
     rpc::Rpc,
 };
 
@@ -25,13 +25,13 @@ async fn log_in(rpc: &Rpc, name: &str) -> Result<MetadataMap, Status> {
     Ok(metadata)
 }
 
-/// `root`, and these users who may have all keys.
-async fn switch_on(cluster: &Cluster, users: &[&str]) {
-    let admin = cluster.badge(CertificateKind::Admin, "boss", 0).await;
+/// Enables authentication with the user `root` and the given users, who have access to all keys.
+async fn enable_auth(cluster: &Cluster, users: &[&str]) {
+    let admin = cluster.issue(CertificateKind::Admin, "boss", 0).await;
     let rpc = cluster.rpc(Some(&admin)).await;
-    let none = MetadataMap::new();
+    let no_metadata = MetadataMap::new();
     let role = |name: &str| pb::AuthRoleAddRequest { name: name.into() };
-    rpc.with(&none, role("all")).await.expect("a role");
+    rpc.with(&no_metadata, role("all")).await.expect("a role");
 
     let perm = authpb::Permission {
         perm_type: authpb::permission::Type::Readwrite.into(),
@@ -42,7 +42,7 @@ async fn switch_on(cluster: &Cluster, users: &[&str]) {
         name: "all".into(),
         perm: Some(perm),
     };
-    rpc.with(&none, grant).await.expect("a permission");
+    rpc.with(&no_metadata, grant).await.expect("a permission");
 
     for (user, role) in users
         .iter()
@@ -54,17 +54,17 @@ async fn switch_on(cluster: &Cluster, users: &[&str]) {
             password: user.into(),
             ..Default::default()
         };
-        rpc.with(&none, add).await.expect("a user");
+        rpc.with(&no_metadata, add).await.expect("a user");
 
         let grant = pb::AuthUserGrantRoleRequest {
             user: user.into(),
             role: role.into(),
         };
-        rpc.with(&none, grant).await.expect("granted");
+        rpc.with(&no_metadata, grant).await.expect("granted");
     }
 
     let enable = pb::AuthEnableRequest {};
-    rpc.with(&none, enable).await.expect("root exists");
+    rpc.with(&no_metadata, enable).await.expect("root exists");
 }
 
 fn get() -> pb::RangeRequest {
@@ -75,72 +75,62 @@ fn get() -> pb::RangeRequest {
 }
 
 #[tokio::test]
-async fn a_revoked_user_is_refused_by_token_and_password_while_others_go_on() {
+async fn revoked_user_is_rejected_by_token_and_password() {
     let cluster = Cluster::start().await;
     let rpc = cluster.rpc(None).await;
-    switch_on(&cluster, &["ann", "bob"]).await;
+    enable_auth(&cluster, &["ann", "bob"]).await;
     let ann = log_in(&rpc, "ann").await;
     let bob = log_in(&rpc, "bob").await;
     let ann = ann.expect("known");
     let bob = bob.expect("known");
-    let mut ends_soon = watching(&rpc, ann.clone()).await;
-    let mut stays = watching(&rpc, bob.clone()).await;
-    rpc.with(&ann, get()).await.expect("she may");
+    let mut ann_watch = open_watch(&rpc, ann.clone()).await;
+    let mut bob_watch = open_watch(&rpc, bob.clone()).await;
+    rpc.with(&ann, get()).await.expect("ann has permission");
 
-    let begin = Instant::now();
-    cluster.deny_user("ann").await;
-    let refused = rpc.with(&ann, get()).await.expect_err("revoked");
-    assert_eq!(refused.code(), Code::PermissionDenied);
-    assert!(
-        refused.message().contains("this user was revoked"),
-        "{refused}"
-    );
+    let start = Instant::now();
+    cluster.revoke_user("ann").await;
+    let error = rpc.with(&ann, get()).await.expect_err("revoked");
+    assert_eq!(error.code(), Code::PermissionDenied);
+    assert!(error.message().contains("this user was revoked"), "{error}");
 
-    let refused = ends("a watch", ends_soon.next()).await;
-    let refused = refused.expect_err("ended");
-    assert_eq!(refused.code(), Code::PermissionDenied);
-    assert!(
-        refused.message().contains("this user was revoked"),
-        "{refused}"
-    );
+    let error = expect_end("a watch", ann_watch.next()).await;
+    let error = error.expect_err("ended");
+    assert_eq!(error.code(), Code::PermissionDenied);
+    assert!(error.message().contains("this user was revoked"), "{error}");
 
-    println!("a watch by token ended after {:?}", begin.elapsed());
-    let refused = log_in(&rpc, "ann").await.expect_err("revoked");
-    assert!(
-        refused.message().contains("this user was revoked"),
-        "{refused}"
-    );
+    println!("a watch by token ended after {:?}", start.elapsed());
+    let error = log_in(&rpc, "ann").await.expect_err("revoked");
+    assert!(error.message().contains("this user was revoked"), "{error}");
 
-    // A wrong password tells a stranger nothing.
+    // With a wrong password, the error must not reveal that the user is revoked.
     let wrong = pb::AuthenticateRequest {
         name: "ann".into(),
         password: "wrong".into(),
     };
-    let refused = rpc.with(&MetadataMap::new(), wrong).await;
-    let refused = refused.expect_err("wrong");
-    assert!(
-        refused.message().contains("authentication failed"),
-        "{refused}"
-    );
+    let error = rpc.with(&MetadataMap::new(), wrong).await;
+    let error = error.expect_err("wrong");
+    assert!(error.message().contains("authentication failed"), "{error}");
 
     let put = pb::PutRequest {
         key: "k".into(),
         ..Default::default()
     };
-    rpc.with(&bob, put).await.expect("he may");
-    let event = stays.next().await.expect("his watch goes on");
+    rpc.with(&bob, put).await.expect("bob has permission");
+    let event = bob_watch.next().await.expect("bob's watch continues");
     assert_eq!(event.events.len(), 1);
 }
 
 #[tokio::test]
-async fn a_token_is_no_way_round_a_revoked_certificate() {
+async fn token_does_not_bypass_revoked_certificate() {
     let cluster = Cluster::start().await;
-    let badge = cluster.client("ann").await;
-    let rpc = cluster.rpc(Some(&badge)).await;
-    switch_on(&cluster, &["bob"]).await;
+    let credentials = cluster.client("ann").await;
+    let rpc = cluster.rpc(Some(&credentials)).await;
+    enable_auth(&cluster, &["bob"]).await;
     let bob = log_in(&rpc, "bob").await.expect("known");
-    let mut watch = watching(&rpc, bob.clone()).await;
-    cluster.deny_badge(&badge).await;
+    let mut watch = open_watch(&rpc, bob.clone()).await;
+    cluster.revoke_certificate(&credentials).await;
     rpc.with(&bob, get()).await.expect_err("revoked");
-    ends("a watch", watch.next()).await.expect_err("ended");
+    expect_end("a watch", watch.next())
+        .await
+        .expect_err("ended");
 }
