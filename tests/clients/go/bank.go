@@ -35,7 +35,7 @@ var bankChecks = []check{
 			go func() {
 				var err error
 				for n := 0; n < transfers && err == nil; n++ {
-					// Neighbours meet on an account; the amounts differ, so that a lost update changes the sum.
+					// Tellers contend for accounts. The amounts differ, so that a lost update changes the sum.
 					err = transfer(c, account(teller+n), account(teller+n*3+1), 1+(teller+n)%7)
 				}
 				done <- err
@@ -45,8 +45,8 @@ var bankChecks = []check{
 			ok(<-done)
 		}
 		after := must(c.Get(ctx, account(0))).Header.Revision
-		equal("something moved", after > before, true)
-		// The sum is the same at every revision, so no transfer was ever half done.
+		equal("revision advanced", after > before, true)
+		// The sum is the same at every revision, so no transfer was ever partially applied.
 		for revision := before; revision <= after; revision++ {
 			state := must(c.Get(ctx, "bank/", clientv3.WithPrefix(), clientv3.WithRev(revision)))
 			sum := 0
@@ -55,7 +55,7 @@ var bankChecks = []check{
 			}
 			equal(fmt.Sprintf("sum at revision %d", revision), sum, accounts*firstBalance)
 		}
-		// Every transfer between two accounts counts once in the versions of both.
+		// Every transfer increments the versions of both accounts exactly once.
 		versions := 0
 		for _, kv := range must(c.Get(ctx, "bank/", clientv3.WithPrefix())).Kvs {
 			versions += int(kv.Version) - 1

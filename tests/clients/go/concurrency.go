@@ -12,7 +12,7 @@ var concurrencyChecks = []check{
 		first, second := must(concurrency.NewSession(c)), must(concurrency.NewSession(c))
 		mine, yours := concurrency.NewMutex(first, "lock/m"), concurrency.NewMutex(second, "lock/m")
 		ok(mine.Lock(ctx))
-		refused(yours.TryLock(ctx), concurrency.ErrLocked)
+		wantErr(yours.TryLock(ctx), concurrency.ErrLocked)
 		owned := make(chan error)
 		go func() { owned <- yours.Lock(ctx) }()
 		ok(mine.Unlock(ctx))
@@ -21,7 +21,7 @@ var concurrencyChecks = []check{
 		ok(first.Close())
 		ok(second.Close())
 	}},
-	{"concurrency: a session that ends frees its lock", func(ctx context.Context, c *clientv3.Client) {
+	{"concurrency: closing a session releases its lock", func(ctx context.Context, c *clientv3.Client) {
 		first, second := must(concurrency.NewSession(c)), must(concurrency.NewSession(c))
 		ok(concurrency.NewMutex(first, "lock/s").Lock(ctx))
 		ok(first.Close())
@@ -32,7 +32,7 @@ var concurrencyChecks = []check{
 		first, second := must(concurrency.NewSession(c)), must(concurrency.NewSession(c))
 		one, two := concurrency.NewElection(first, "elect"), concurrency.NewElection(second, "elect")
 		_, err := one.Leader(ctx)
-		refused(err, concurrency.ErrElectionNoLeader)
+		wantErr(err, concurrency.ErrElectionNoLeader)
 		ok(one.Campaign(ctx, "one"))
 		observed := two.Observe(ctx)
 		equal("leader", string((<-observed).Kvs[0].Value), "one")

@@ -20,22 +20,22 @@ import (
 
 const (
 	contenders = 50
-	// Their sessions end while they wait for their turn.
+	// Contenders whose sessions expire while they are waiting.
 	expiringWaiters = 4
-	// Turns of every other contender.
+	// Minimum number of turns for each regular contender.
 	steadyTurns = 2
 )
 
-// Of each kind of holders that lose their turn: those whose keep-alive stops, and processes that are stopped and
-// continued when another has the turn. Every one costs the contest as long as a lease lasts.
+// Number of holders that lose the lock in each way: by stopping their keep-alive, and by being paused until another
+// contender holds it. Each one delays the test by a lease TTL.
 var losers = numberFromEnv("KVORUM_TEST_LOCK_LOSERS", 1)
 
-// The shortest that a server grants is longer; it says which.
+// The server may raise this to its minimum TTL.
 const shortTTL = 1
 
 var contestChecks = []check{
-	{"fencing: the history's checker notices", func(context.Context, *clientv3.Client) {
-		ok(checkHistoryNotices())
+	{"fencing: the history checker detects violations", func(context.Context, *clientv3.Client) {
+		ok(testCheckHistory())
 	}},
 	{"fencing: 50 contenders on one mutex and one election", func(ctx context.Context, c *clientv3.Client) {
 		failed := make(chan error)
@@ -52,16 +52,16 @@ var contestChecks = []check{
 type contest struct {
 	kind, prefix, resource, endpoint string
 	client                           *clientv3.Client
-	// The store's when the contest began.
+	// Store revision at the start of the contest.
 	revision int64
 	outside  *gate
-	// Holders that have yet to lose their turn; the steady ones go on so that somebody follows them.
+	// Holders that have yet to lose the lock. Regular contenders continue until then, so that each has a successor.
 	losing atomic.Int32
-	// Opened when every contender stands in the queue and the expiring ones have left it.
+	// Closed when every contender has joined the queue.
 	queued chan struct{}
 }
 
-// What became of a contender, or why it is wrong.
+// outcome is the result of one contender.
 type outcome struct {
 	name string
 	err  error
@@ -87,7 +87,7 @@ func runContest(ctx context.Context, c *clientv3.Client, kind string) error {
 		return err
 	}
 	outcomes := t.start(ctx)
-	// The opener and everyone else; then without those whose sessions end.
+	// First wait for the opener and all contenders to join, then for the expiring ones to leave.
 	if err := t.waitForArrivals(ctx, 1+contenders); err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func runContest(ctx context.Context, c *clientv3.Client, kind string) error {
 			return fmt.Errorf("%s, %s: %w", kind, done.name, done.err)
 		}
 	}
-	return t.checkAfterwards(ctx)
+	return t.verify(ctx)
 }
 
 func (t *contest) start(ctx context.Context) <-chan outcome {
@@ -126,13 +126,13 @@ func (t *contest) start(ctx context.Context) <-chan outcome {
 	return outcomes
 }
 
-// Waits until that many have ever stood in the queue; on a slow machine one of them may have gone again.
+// waitForArrivals waits until want contenders have been seen in the queue. On a slow host, some may have left again.
 func (t *contest) waitForArrivals(ctx context.Context, want int) error {
 	seen := map[string]bool{}
 	for len(seen) < want {
 		waiting, err := t.client.Get(ctx, t.prefix+"/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
 		if err != nil {
-			return fmt.Errorf("%d of %d have come: %w", len(seen), want, err)
+			return fmt.Errorf("%d of %d contenders have arrived: %w", len(seen), want, err)
 		}
 		for _, kv := range waiting.Kvs {
 			seen[string(kv.Key)] = true
@@ -142,21 +142,21 @@ func (t *contest) waitForArrivals(ctx context.Context, want int) error {
 	return nil
 }
 
-// Waits until at most that many stand in the queue.
-func (t *contest) waitForQueue(ctx context.Context, most int64) error {
+// waitForQueue waits until at most limit contenders are in the queue.
+func (t *contest) waitForQueue(ctx context.Context, limit int64) error {
 	for {
 		waiting, err := t.client.Get(ctx, t.prefix+"/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		if err != nil {
-			return fmt.Errorf("waiting for a queue of %d: %w", most, err)
+			return fmt.Errorf("waiting for a queue of %d: %w", limit, err)
 		}
-		if waiting.Count <= most {
+		if waiting.Count <= limit {
 			return nil
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// Each contender has a connection of its own, as programs have.
+// session opens a separate connection for each contender, as separate applications would.
 func (t *contest) session(ctx context.Context, ttl int) (*clientv3.Client, *concurrency.Session, error) {
 	client, err := connect(ctx, t.endpoint)
 	if err != nil {
@@ -171,7 +171,7 @@ func (t *contest) session(ctx context.Context, ttl int) (*clientv3.Client, *conc
 
 func value(token int64, name string) string { return fmt.Sprintf("%d %s", token, name) }
 
-// Never loses its session, so everything it does during its turn is accepted.
+// takeTurns never loses its session, so all writes during its turn must be accepted.
 func (t *contest) takeTurns(ctx context.Context, name string) error {
 	client, session, err := t.session(ctx, 60)
 	if err != nil {
@@ -188,7 +188,7 @@ func (t *contest) takeTurns(ctx context.Context, name string) error {
 				return err
 			}
 			if !t.outside.admits(mine.token()) {
-				return fmt.Errorf("the gate refuses token %d during its turn", mine.token())
+				return fmt.Errorf("the gate rejects token %d during its turn", mine.token())
 			}
 		}
 		if err := mine.end(ctx); err != nil {
@@ -198,7 +198,8 @@ func (t *contest) takeTurns(ctx context.Context, name string) error {
 	return session.Close()
 }
 
-// Its session ends in the queue. A mutex tells it; an election lets it believe that it leads. Both refuse its write.
+// expireWaiting lets its session expire in the queue. A mutex reports that, while an election lets it believe that it
+// is the leader. In both cases, its write must be rejected.
 func (t *contest) expireWaiting(ctx context.Context, name string) error {
 	client, session, err := t.session(ctx, shortTTL)
 	if err != nil {
@@ -218,12 +219,12 @@ func (t *contest) expireWaiting(ctx context.Context, name string) error {
 		return err
 	}
 	if err := mine.put(ctx, t.resource, value(mine.token(), name)); !errors.Is(err, errLockLost) {
-		return fmt.Errorf("a write after the session's end: got %v", err)
+		return fmt.Errorf("write after session expiry: got %v", err)
 	}
 	return nil
 }
 
-// Begins a turn in which the first write is accepted, however slow the machine: a session may end before it.
+// hold acquires the lock and writes once. It retries if the session expires first, as it may on a slow host.
 func (t *contest) hold(ctx context.Context, name string) (*clientv3.Client, *concurrency.Session, turn, error) {
 	for {
 		client, session, err := t.session(ctx, shortTTL)
@@ -244,7 +245,7 @@ func (t *contest) hold(ctx context.Context, name string) (*clientv3.Client, *con
 	}
 }
 
-// Stops its keep-alive during its turn and writes again when another has had one.
+// lapse stops its keep-alive during its turn, and writes again after another contender has acquired the lock.
 func (t *contest) lapse(ctx context.Context, name string) error {
 	client, session, mine, err := t.hold(ctx, name)
 	if err != nil {
@@ -261,7 +262,7 @@ func (t *contest) lapse(ctx context.Context, name string) error {
 	if t.outside.admits(mine.token()) {
 		return fmt.Errorf("the gate admits the stale token %d", mine.token())
 	}
-	// Leaving late must not end the turn of whoever has it now; the history would show.
+	// A late release must not end the current holder's turn. The history check would detect that.
 	if err := mine.end(ctx); err != nil {
 		return err
 	}
@@ -269,7 +270,7 @@ func (t *contest) lapse(ctx context.Context, name string) error {
 	return nil
 }
 
-// The same with a whole process that stops without knowing, as under a paused machine.
+// freeze is like lapse, but pauses a whole child process, as when a virtual machine is suspended.
 func (t *contest) freeze(ctx context.Context, name string) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -288,18 +289,18 @@ func (t *contest) freeze(ctx context.Context, name string) error {
 	if err := child.Start(); err != nil {
 		return err
 	}
-	told := t.thaw(ctx, child.Process, input, bufio.NewReader(output))
-	if told != nil {
-		// Also ends one that is stopped.
+	err = t.thaw(ctx, child.Process, input, bufio.NewReader(output))
+	if err != nil {
+		// SIGKILL also ends a stopped process.
 		child.Process.Kill()
 	}
-	return errors.Join(told, child.Wait())
+	return errors.Join(err, child.Wait())
 }
 
 func (t *contest) thaw(ctx context.Context, child *os.Process, input io.Writer, output *bufio.Reader) error {
 	var token int64
 	if _, err := fmt.Fscanf(output, "holds %d\n", &token); err != nil {
-		return fmt.Errorf("the process does not hold: %w", err)
+		return fmt.Errorf("the child did not acquire the lock: %w", err)
 	}
 	if err := child.Signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -313,12 +314,12 @@ func (t *contest) thaw(ctx context.Context, child *os.Process, input io.Writer, 
 	if _, err := fmt.Fprintln(input, "write"); err != nil {
 		return err
 	}
-	told, err := output.ReadString('\n')
+	result, err := output.ReadString('\n')
 	if err != nil {
 		return err
 	}
-	if told = strings.TrimSpace(told); told != "refused, session ended" {
-		return fmt.Errorf("the process that was stopped says %q", told)
+	if result = strings.TrimSpace(result); result != "rejected, session expired" {
+		return fmt.Errorf("unexpected result from the resumed child: %q", result)
 	}
 	if t.outside.admits(token) {
 		return fmt.Errorf("the gate admits the stale token %d", token)
@@ -327,7 +328,8 @@ func (t *contest) thaw(ctx context.Context, child *os.Process, input io.Writer, 
 	return nil
 }
 
-// The process that is stopped: holds, says so, writes when told to, and says what came of it.
+// holdAndWrite runs in the child process. It acquires the lock, prints its token, writes after reading a line from
+// stdin, and prints the result.
 func holdAndWrite(endpoint, kind, prefix, resource, name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), checkTimeout)
 	defer cancel()
@@ -347,16 +349,16 @@ func holdAndWrite(endpoint, kind, prefix, resource, name string) error {
 	select {
 	case <-session.Done():
 	case <-ctx.Done():
-		return errors.New("the session never learns that its lease has ended")
+		return errors.New("the session did not detect the expiry of its lease")
 	}
 	if err := mine.end(ctx); err != nil {
 		return err
 	}
-	fmt.Println("refused, session ended")
+	fmt.Println("rejected, session expired")
 	return nil
 }
 
-func (t *contest) checkAfterwards(ctx context.Context) error {
+func (t *contest) verify(ctx context.Context) error {
 	writes, err := acceptedWrites(ctx, t.client, t.resource, t.revision+1)
 	if err != nil {
 		return err
@@ -370,10 +372,10 @@ func (t *contest) checkAfterwards(ctx context.Context) error {
 	return t.waitForQueue(ctx, 0)
 }
 
-func numberFromEnv(name string, usual int) int {
+func numberFromEnv(name string, fallback int) int {
 	text, set := os.LookupEnv(name)
 	if !set {
-		return usual
+		return fallback
 	}
 	number, err := strconv.Atoi(text)
 	if err != nil {

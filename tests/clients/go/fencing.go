@@ -11,27 +11,27 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-var errLockLost = errors.New("the lock is lost: its lease has ended")
+var errLockLost = errors.New("the lock is lost: its lease has expired")
 
-// The manual shows this function as it stands here.
+// The manual contains a verbatim copy of this function.
 func putAsOwner(ctx context.Context, client *clientv3.Client, mutex *concurrency.Mutex, key, value string) error {
-	answer, err := client.Txn(ctx).
+	resp, err := client.Txn(ctx).
 		If(mutex.IsOwner()). // the lock's key still has the revision that our Lock created it with
 		Then(clientv3.OpPut(key, value)).
 		Commit()
-	if err == nil && !answer.Succeeded {
+	if err == nil && !resp.Succeeded {
 		err = errLockLost
 	}
 	return err
 }
 
-// A way to be alone: a mutex to lock, or an election to win.
+// turn abstracts over the two ways to get exclusive access: locking a mutex and winning an election.
 type turn interface {
 	// Waits until it is this contender's turn.
 	begin(ctx context.Context) error
-	// Writes if it is this contender's turn, or answers errLockLost.
+	// Writes if it is this contender's turn, or returns errLockLost.
 	put(ctx context.Context, key, value string) error
-	// A number that only grows from one holder to the next.
+	// Returns the fencing token, which increases from one holder to the next.
 	token() int64
 	end(ctx context.Context) error
 }
@@ -58,8 +58,8 @@ func (t electionTurn) token() int64                    { return t.election.Rev()
 func (t electionTurn) end(ctx context.Context) error   { return t.election.Resign(ctx) }
 func (t electionTurn) put(ctx context.Context, key, value string) error {
 	leads := clientv3.Compare(clientv3.CreateRevision(t.election.Key()), "=", t.election.Rev())
-	answer, err := t.client.Txn(ctx).If(leads).Then(clientv3.OpPut(key, value)).Commit()
-	if err == nil && !answer.Succeeded {
+	resp, err := t.client.Txn(ctx).If(leads).Then(clientv3.OpPut(key, value)).Commit()
+	if err == nil && !resp.Succeeded {
 		err = errLockLost
 	}
 	return err
@@ -72,7 +72,7 @@ func newTurn(kind string, client *clientv3.Client, session *concurrency.Session,
 	return electionTurn{client, concurrency.NewElection(session, prefix)}
 }
 
-// Stands for a resource outside the store: it remembers the highest token and refuses lower ones.
+// gate models an external resource that records the highest fencing token and rejects lower ones.
 type gate struct {
 	lock    sync.Mutex
 	changed *sync.Cond
@@ -96,7 +96,7 @@ func (g *gate) admits(token int64) bool {
 	return true
 }
 
-// Waits for a holder after the one with this token.
+// waitAbove waits until a holder with a higher token has been admitted.
 func (g *gate) waitAbove(ctx context.Context, token int64) error {
 	stop := context.AfterFunc(ctx, g.changed.Broadcast)
 	defer stop()
@@ -104,7 +104,7 @@ func (g *gate) waitAbove(ctx context.Context, token int64) error {
 	defer g.lock.Unlock()
 	for g.highest <= token {
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("nobody came after token %d: %w", token, err)
+			return fmt.Errorf("no holder after token %d: %w", token, err)
 		}
 		g.changed.Wait()
 	}
@@ -118,7 +118,7 @@ type accepted struct {
 	holder   string
 }
 
-// The server's own history of the key from a revision up to its last write.
+// acceptedWrites returns the server's history of key, from a revision up to its last write.
 func acceptedWrites(ctx context.Context, c *clientv3.Client, key string, from int64) ([]accepted, error) {
 	last, err := c.Get(ctx, key)
 	if err != nil || last.Count == 0 {
@@ -127,11 +127,11 @@ func acceptedWrites(ctx context.Context, c *clientv3.Client, key string, from in
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var writes []accepted
-	for answer := range c.Watch(ctx, key, clientv3.WithRev(from)) {
-		if err := answer.Err(); err != nil {
+	for resp := range c.Watch(ctx, key, clientv3.WithRev(from)) {
+		if err := resp.Err(); err != nil {
 			return nil, err
 		}
-		for _, event := range answer.Events {
+		for _, event := range resp.Events {
 			write := accepted{revision: event.Kv.ModRevision}
 			if _, err := fmt.Sscanf(string(event.Kv.Value), "%d %s", &write.token, &write.holder); err != nil {
 				return nil, fmt.Errorf("value %q: %w", event.Kv.Value, err)
@@ -145,7 +145,7 @@ func acceptedWrites(ctx context.Context, c *clientv3.Client, key string, from in
 	return nil, fmt.Errorf("the watch ended early: %w", ctx.Err())
 }
 
-// Holders follow each other with growing tokens, and none writes again once another has.
+// checkHistory verifies that tokens increase between holders, and that no holder writes after its successor.
 func checkHistory(writes []accepted) error {
 	for at, write := range writes[:max(len(writes), 1)-1] {
 		next := writes[at+1]
@@ -160,19 +160,19 @@ func checkHistory(writes []accepted) error {
 	return nil
 }
 
-// A checker that finds nothing would pass everything: it must notice each way of going wrong.
-func checkHistoryNotices() error {
+// testCheckHistory verifies that the checker detects each kind of violation.
+func testCheckHistory() error {
 	good := []accepted{{2, 1, "a"}, {3, 1, "a"}, {4, 3, "b"}, {6, 5, "a"}}
 	if err := checkHistory(good); err != nil {
-		return fmt.Errorf("a good history is refused: %w", err)
+		return fmt.Errorf("valid history rejected: %w", err)
 	}
 	for what, wrong := range map[string][]accepted{
 		"a stale write":      {{2, 1, "a"}, {3, 2, "b"}, {4, 1, "a"}},
-		"two with one token": {{2, 1, "a"}, {3, 1, "b"}},
-		"a falling token":    {{2, 2, "a"}, {3, 1, "b"}},
+		"a duplicate token":  {{2, 1, "a"}, {3, 1, "b"}},
+		"a decreasing token": {{2, 2, "a"}, {3, 1, "b"}},
 	} {
 		if checkHistory(wrong) == nil {
-			return fmt.Errorf("%s went unnoticed", what)
+			return fmt.Errorf("%s was not detected", what)
 		}
 	}
 	return nil

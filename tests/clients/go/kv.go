@@ -62,7 +62,7 @@ var kvChecks = []check{
 		equal("lease", kv.Lease, 0)
 		must(c.Revoke(ctx, lease.ID))
 	}},
-	{"kv: bytes of every kind", func(ctx context.Context, c *clientv3.Client) {
+	{"kv: binary keys and values", func(ctx context.Context, c *clientv3.Client) {
 		var bytes []byte
 		for value := range 256 {
 			bytes = append(bytes, byte(value))
@@ -73,26 +73,26 @@ var kvChecks = []check{
 	}},
 	{"kv: typed errors", func(ctx context.Context, c *clientv3.Client) {
 		_, err := c.Put(ctx, "", "v")
-		refused(err, rpctypes.ErrEmptyKey)
+		wantErr(err, rpctypes.ErrEmptyKey)
 		_, err = c.Put(ctx, "k", "v", clientv3.WithLease(12345))
-		refused(err, rpctypes.ErrLeaseNotFound)
+		wantErr(err, rpctypes.ErrLeaseNotFound)
 		_, err = c.Put(ctx, "kv/none", "", clientv3.WithIgnoreValue())
-		refused(err, rpctypes.ErrKeyNotFound)
+		wantErr(err, rpctypes.ErrKeyNotFound)
 		_, err = c.Get(ctx, "k", clientv3.WithRev(1<<40))
-		refused(err, rpctypes.ErrFutureRev)
+		wantErr(err, rpctypes.ErrFutureRev)
 		_, err = c.Put(ctx, "k", strings.Repeat("x", 1<<20+1<<19))
-		refused(err, rpctypes.ErrRequestTooLarge)
+		wantErr(err, rpctypes.ErrRequestTooLarge)
 	}},
 	{"kv: compaction", func(ctx context.Context, c *clientv3.Client) {
 		first := must(c.Put(ctx, "kv/compact", "1"))
 		second := must(c.Put(ctx, "kv/compact", "2"))
 		must(c.Compact(ctx, second.Header.Revision, clientv3.WithCompactPhysical()))
 		_, err := c.Get(ctx, "kv/compact", clientv3.WithRev(first.Header.Revision))
-		refused(err, rpctypes.ErrCompacted)
+		wantErr(err, rpctypes.ErrCompacted)
 		_, err = c.Compact(ctx, second.Header.Revision)
-		refused(err, rpctypes.ErrCompacted)
+		wantErr(err, rpctypes.ErrCompacted)
 		_, err = c.Compact(ctx, second.Header.Revision+100)
-		refused(err, rpctypes.ErrFutureRev)
+		wantErr(err, rpctypes.ErrFutureRev)
 		at := must(c.Get(ctx, "kv/compact", clientv3.WithRev(second.Header.Revision)))
 		equal("value", string(at.Kvs[0].Value), "2")
 	}},

@@ -22,7 +22,7 @@ var leaseChecks = []check{
 		revoked := must(c.Revoke(ctx, lease.ID))
 		equal("one revision", revoked.Header.Revision, before+1)
 		equal("keys left", must(c.Get(ctx, "lease/", clientv3.WithPrefix())).Count, 0)
-		equal("gone", must(c.TimeToLive(ctx, lease.ID)).TTL, -1)
+		equal("ttl after revoke", must(c.TimeToLive(ctx, lease.ID)).TTL, -1)
 	}},
 	{"lease: list", func(ctx context.Context, c *clientv3.Client) {
 		first, second := must(c.Grant(ctx, 100)), must(c.Grant(ctx, 50))
@@ -39,25 +39,25 @@ var leaseChecks = []check{
 		equal("ttl", must(c.KeepAliveOnce(ctx, lease.ID)).TTL, 30)
 		must(c.Revoke(ctx, lease.ID))
 		_, err := c.KeepAliveOnce(ctx, lease.ID)
-		refused(err, rpctypes.ErrLeaseNotFound)
+		wantErr(err, rpctypes.ErrLeaseNotFound)
 	}},
-	{"lease: a channel keeps it alive", func(ctx context.Context, c *clientv3.Client) {
+	{"lease: keep-alive channel", func(ctx context.Context, c *clientv3.Client) {
 		lease := must(c.Grant(ctx, 2))
 		must(c.Put(ctx, "lease/kept", "v", clientv3.WithLease(lease.ID)))
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		alive := must(c.KeepAlive(ctx, lease.ID))
-		// Six answers at a third of the TTL each are twice the lease's life.
+		// Six responses, a third of the TTL apart, span about twice the TTL.
 		for range 6 {
-			answer := <-alive
-			if answer == nil {
+			resp := <-alive
+			if resp == nil {
 				panic(failure{"the channel closed"})
 			}
-			equal("ttl", answer.TTL, 2)
+			equal("ttl", resp.TTL, 2)
 		}
 		equal("still there", must(c.Get(ctx, "lease/kept")).Count, 1)
 		must(c.Revoke(ctx, lease.ID))
-		for range alive { // Closes when the server says that the lease is gone.
+		for range alive { // Closes when the server reports that the lease does not exist.
 		}
 	}},
 	{"lease: expiry deletes the keys in one revision", func(ctx context.Context, c *clientv3.Client) {
@@ -68,16 +68,16 @@ var leaseChecks = []check{
 		}
 		granted := time.Now()
 		events := c.Watch(ctx, "lease/exp/", clientv3.WithPrefix(), clientv3.WithRev(revision+1))
-		answer := <-events
-		equal("events", len(answer.Events), 3)
+		resp := <-events
+		equal("events", len(resp.Events), 3)
 		for index, key := range []string{"lease/exp/a", "lease/exp/b", "lease/exp/c"} {
-			equal("deleted", answer.Events[index].Type, clientv3.EventTypeDelete)
-			equal("key", string(answer.Events[index].Kv.Key), key)
-			equal("revision", answer.Events[index].Kv.ModRevision, revision+1)
+			equal("deleted", resp.Events[index].Type, clientv3.EventTypeDelete)
+			equal("key", string(resp.Events[index].Kv.Key), key)
+			equal("revision", resp.Events[index].Kv.ModRevision, revision+1)
 		}
 		equal("not too early", time.Since(granted) > 900*time.Millisecond, true)
 	}},
-	{"lease: a put without it detaches the key", func(ctx context.Context, c *clientv3.Client) {
+	{"lease: a put without a lease detaches the key", func(ctx context.Context, c *clientv3.Client) {
 		lease := must(c.Grant(ctx, 100))
 		must(c.Put(ctx, "lease/moved", "v", clientv3.WithLease(lease.ID)))
 		must(c.Put(ctx, "lease/moved", "w"))
@@ -88,8 +88,8 @@ var leaseChecks = []check{
 	}},
 	{"lease: typed errors", func(ctx context.Context, c *clientv3.Client) {
 		_, err := c.Revoke(ctx, 4711)
-		refused(err, rpctypes.ErrLeaseNotFound)
+		wantErr(err, rpctypes.ErrLeaseNotFound)
 		_, err = c.Grant(ctx, 9_000_000_001)
-		refused(err, rpctypes.ErrLeaseTTLTooLarge)
+		wantErr(err, rpctypes.ErrLeaseTTLTooLarge)
 	}},
 }

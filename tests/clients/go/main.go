@@ -1,6 +1,6 @@
-// Command go-client runs etcd's official Go client against one server and checks every answer.
+// Command go-client runs etcd's official Go client against one server and checks every response.
 //
-// It prints "ok NAME" or "FAIL NAME: why" for each check and ends with 1 if one failed.
+// It prints "ok NAME" or "FAIL NAME: reason" for each check, and exits with code 1 if any failed.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// Far above what any check takes; one that gets here has found a hang.
+// Far longer than any check takes, so reaching it means that the check is stuck.
 const checkTimeout = 60 * time.Second
 
 type check struct {
@@ -26,8 +26,8 @@ type check struct {
 	run  func(ctx context.Context, c *clientv3.Client)
 }
 
-// A failed expectation unwinds to the check that made it.
-type failure struct{ why string }
+// A failed expectation panics with a failure, which runOne recovers.
+type failure struct{ reason string }
 
 func must[T any](value T, err error) T {
 	if err != nil {
@@ -49,7 +49,7 @@ func equal[T comparable](what string, got, want T) {
 }
 
 // Go clients compare typed errors, so the text and the code must both be etcd's.
-func refused(got, want error) {
+func wantErr(got, want error) {
 	if !errors.Is(got, want) {
 		panic(failure{fmt.Sprintf("got error %q, want %q", got, want)})
 	}
@@ -75,7 +75,7 @@ func main() {
 		only, os.Args = os.Args[2], os.Args[2:]
 	}
 	if len(os.Args) < 2 {
-		fmt.Fprintln(os.Stderr, "usage: go-client [only GROUP] HOST:PORT[,HOST:PORT...] [GROUP-TO-LEAVE-OUT...]")
+		fmt.Fprintln(os.Stderr, "usage: go-client [only GROUP] HOST:PORT[,HOST:PORT...] [EXCLUDED-GROUP...]")
 		os.Exit(2)
 	}
 	var checks []check
@@ -115,19 +115,19 @@ func runOne(check check, endpoint string) (err error) {
 	}
 	defer client.Close()
 	defer func() {
-		switch reason := recover().(type) {
+		switch recovered := recover().(type) {
 		case nil:
 		case failure:
-			err = errors.New(reason.why)
+			err = errors.New(recovered.reason)
 		default:
-			panic(reason)
+			panic(recovered)
 		}
 	}()
 	check.run(ctx, client)
 	return nil
 }
 
-// The files that a kube-apiserver takes as --etcd-cafile, --etcd-certfile and --etcd-keyfile, read as it reads them.
+// clientTLS loads the files in the same way as kube-apiserver's --etcd-cafile, --etcd-certfile and --etcd-keyfile.
 func clientTLS() (*tls.Config, error) {
 	files := transport.TLSInfo{
 		TrustedCAFile: os.Getenv("GO_CLIENT_CAFILE"),

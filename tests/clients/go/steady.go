@@ -16,13 +16,13 @@ import (
 
 const steadyWorkers = 8
 
-// runSteady writes, compares and reads as an application does that leaves all retries to the client, until its input
-// ends. It prints what failed, and how much did not.
+// runSteady runs puts, transactions and gets until stdin is closed, leaving all retries to the client library. It
+// prints each failure and the totals.
 func runSteady(endpoints string) error {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:   strings.Split(endpoints, ","),
 		DialTimeout: 10 * time.Second,
-		// As the documentation advises for members that come and go.
+		// Recommended by the documentation for clusters whose members restart.
 		DialKeepAliveTime:    2 * time.Second,
 		DialKeepAliveTimeout: 2 * time.Second,
 		Logger:               zap.NewNop(),
@@ -48,10 +48,10 @@ func runSteady(endpoints string) error {
 				case <-time.After(5 * time.Millisecond):
 				}
 				calls.Add(1)
-				begun := time.Now()
+				start := time.Now()
 				if err := steadyCall(client, worker, number); err != nil {
 					failed.Add(1)
-					fmt.Printf("FAIL worker %d, call %d after %v: %v\n", worker, number, time.Since(begun), err)
+					fmt.Printf("FAIL worker %d, call %d after %v: %v\n", worker, number, time.Since(start), err)
 				}
 			}
 		})
@@ -76,9 +76,9 @@ func steadyCall(client *clientv3.Client, worker, number int) error {
 			Commit()
 		return err
 	default:
-		answer, err := client.Get(ctx, key)
-		if err == nil && (len(answer.Kvs) != 1 || string(answer.Kvs[0].Value) != fmt.Sprint(number-1)) {
-			err = fmt.Errorf("read %v after writing %d", answer.Kvs, number-1)
+		resp, err := client.Get(ctx, key)
+		if err == nil && (len(resp.Kvs) != 1 || string(resp.Kvs[0].Value) != fmt.Sprint(number-1)) {
+			err = fmt.Errorf("read %v after writing %d", resp.Kvs, number-1)
 		}
 		return err
 	}

@@ -44,7 +44,7 @@ var txnChecks = []check{
 		inner := clientv3.OpTxn([]clientv3.Cmp{absent},
 			[]clientv3.Op{clientv3.OpPut("txn/nested/in", "then")},
 			[]clientv3.Op{clientv3.OpPut("txn/nested/in", "else")})
-		// The inner condition looks at the state before the whole transaction.
+		// The inner condition sees the state before the whole transaction.
 		done := must(c.Txn(ctx).Then(clientv3.OpPut("txn/nested", "x"), inner).Commit())
 		equal("inner", done.Responses[1].GetResponseTxn().Succeeded, true)
 		equal("value", string(must(c.Get(ctx, "txn/nested/in")).Kvs[0].Value), "then")
@@ -59,13 +59,13 @@ var txnChecks = []check{
 	}},
 	{"txn: typed errors", func(ctx context.Context, c *clientv3.Client) {
 		_, err := c.Txn(ctx).Then(clientv3.OpPut("txn/d", "1"), clientv3.OpPut("txn/d", "2")).Commit()
-		refused(err, rpctypes.ErrDuplicateKey)
+		wantErr(err, rpctypes.ErrDuplicateKey)
 		var many []clientv3.Op
 		for number := range 129 {
 			many = append(many, clientv3.OpPut(fmt.Sprintf("txn/many/%d", number), "v"))
 		}
 		_, err = c.Txn(ctx).Then(many...).Commit()
-		refused(err, rpctypes.ErrTooManyOps)
+		wantErr(err, rpctypes.ErrTooManyOps)
 		must(c.Txn(ctx).Then(many[:128]...).Commit())
 	}},
 }

@@ -9,24 +9,24 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// next returns the events of the next answer that has any.
+// next returns the events of the next response that has any.
 func next(events clientv3.WatchChan) []*clientv3.Event {
-	for answer := range events {
-		if err := answer.Err(); err != nil {
+	for resp := range events {
+		if err := resp.Err(); err != nil {
 			panic(failure{err.Error()})
 		}
-		if len(answer.Events) > 0 {
-			return answer.Events
+		if len(resp.Events) > 0 {
+			return resp.Events
 		}
 	}
 	panic(failure{"the watch ended"})
 }
 
-// created opens a watch and waits until the server has it.
+// created opens a watch and waits until the server confirms it.
 func created(ctx context.Context, c *clientv3.Client, key string, options ...clientv3.OpOption) clientv3.WatchChan {
 	events := c.Watch(ctx, key, append(options, clientv3.WithCreatedNotify())...)
-	answer := <-events
-	equal("created", answer.Created, true)
+	resp := <-events
+	equal("created", resp.Created, true)
 	return events
 }
 
@@ -87,7 +87,7 @@ var watchChecks = []check{
 		equal("first put", string(next(puts)[0].Kv.Value), "1")
 		equal("second put", string(next(puts)[0].Kv.Value), "2")
 	}},
-	{"watch: a transaction arrives whole", func(ctx context.Context, c *clientv3.Client) {
+	{"watch: a transaction arrives in one response", func(ctx context.Context, c *clientv3.Client) {
 		events := created(ctx, c, "watch/txn/", clientv3.WithPrefix())
 		var ops []clientv3.Op
 		for number := range 100 {
@@ -99,7 +99,7 @@ var watchChecks = []check{
 		equal("in the order of the operations", string(got[0].Kv.Key), "watch/txn/099")
 	}},
 	{"watch: fragments", func(ctx context.Context, c *clientv3.Client) {
-		// Ten values of 1 MB are more than one message of 2 MiB; the client puts the pieces together.
+		// Ten values of 1 MB exceed the 2 MiB message limit. The client reassembles the fragments.
 		first := must(c.Put(ctx, "watch/big/0", strings.Repeat("0", 1_000_000))).Header.Revision
 		for number := 1; number < 10; number++ {
 			must(c.Put(ctx, fmt.Sprintf("watch/big/%d", number), strings.Repeat(fmt.Sprint(number), 1_000_000)))
@@ -114,19 +114,19 @@ var watchChecks = []check{
 		}
 		must(c.Delete(ctx, "watch/big/", clientv3.WithPrefix()))
 	}},
-	{"watch: a compacted start is cancelled", func(ctx context.Context, c *clientv3.Client) {
+	{"watch: a compacted start is canceled", func(ctx context.Context, c *clientv3.Client) {
 		first := must(c.Put(ctx, "watch/compact", "1")).Header.Revision
 		must(c.Put(ctx, "watch/compact", "2"))
 		last := must(c.Put(ctx, "watch/compact", "3")).Header.Revision
 		must(c.Compact(ctx, last))
-		var answer clientv3.WatchResponse
-		// With several endpoints, the one that is asked may not have applied the compaction yet.
-		for attempt := 0; attempt < 100 && !answer.Canceled; attempt++ {
-			answer = <-c.Watch(ctx, "watch/compact", clientv3.WithRev(first))
+		var resp clientv3.WatchResponse
+		// With several endpoints, the selected one may not have applied the compaction yet.
+		for attempt := 0; attempt < 100 && !resp.Canceled; attempt++ {
+			resp = <-c.Watch(ctx, "watch/compact", clientv3.WithRev(first))
 		}
-		refused(answer.Err(), rpctypes.ErrCompacted)
-		equal("compact revision", answer.CompactRevision, last)
-		equal("canceled", answer.Canceled, true)
+		wantErr(resp.Err(), rpctypes.ErrCompacted)
+		equal("compact revision", resp.CompactRevision, last)
+		equal("canceled", resp.Canceled, true)
 	}},
 	{"watch: a future start waits", func(ctx context.Context, c *clientv3.Client) {
 		now := must(c.Put(ctx, "watch/future", "0")).Header.Revision
@@ -142,12 +142,12 @@ var watchChecks = []check{
 		next(events)
 		other := must(c.Put(ctx, "watch/other", "v"))
 		ok(c.RequestProgress(ctx))
-		answer := <-events
-		equal("progress", answer.IsProgressNotify(), true)
-		equal("revision", answer.Header.Revision >= put.Header.Revision, true)
-		equal("not beyond", answer.Header.Revision <= other.Header.Revision, true)
+		resp := <-events
+		equal("progress", resp.IsProgressNotify(), true)
+		equal("revision", resp.Header.Revision >= put.Header.Revision, true)
+		equal("not beyond", resp.Header.Revision <= other.Header.Revision, true)
 	}},
-	{"watch: many on one stream, cancelled one by one", func(ctx context.Context, c *clientv3.Client) {
+	{"watch: many on one stream, canceled one by one", func(ctx context.Context, c *clientv3.Client) {
 		const count = 100
 		var watches [count]clientv3.WatchChan
 		var cancels [count]context.CancelFunc

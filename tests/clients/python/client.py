@@ -1,6 +1,6 @@
-"""Runs a published Python client (aetcd) against one server and checks every answer.
+"""Runs a published Python client (aetcd) against one server and checks every response.
 
-Prints "ok NAME" or "FAIL NAME: why" for each check and ends with 1 if one failed.
+Prints "ok NAME" or "FAIL NAME: reason" for each check, and exits with code 1 if any failed.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ import traceback
 import aetcd
 
 CHECKS = []
-# Far above what any check takes; one that gets here has found a hang.
+# Far longer than any check takes, so reaching it means that the check is stuck.
 TIMEOUT_S = 60
 
 
@@ -71,7 +71,7 @@ async def kv_delete(c):
 
 
 @check
-async def kv_replace_only_what_is_there(c):
+async def kv_conditional_replace(c):
     await c.put(b"py/replace", b"old")
     equal(await c.replace(b"py/replace", b"other", b"new"), False)
     equal(await c.replace(b"py/replace", b"old", b"new"), True)
@@ -79,20 +79,20 @@ async def kv_replace_only_what_is_there(c):
 
 
 @check
-async def kv_bytes_of_every_kind(c):
+async def kv_binary_keys_and_values(c):
     every = bytes(range(256))
     await c.put(b"py/bytes" + every, every * 1000)
     equal((await c.get(b"py/bytes" + every)).value, every * 1000)
 
 
 @check
-async def kv_refusals(c):
+async def kv_invalid_requests(c):
     for request in [c.put(b"", b"v"), c.put(b"k", b"x" * 1_600_000)]:
         try:
             await request
         except aetcd.InvalidArgumentError:
             continue
-        raise AssertionError("must be refused")
+        raise AssertionError("expected an error")
 
 
 @check
@@ -171,7 +171,7 @@ async def watch_filters(c):
 
 
 @check
-async def watch_of_a_compacted_revision(c):
+async def watch_compacted_revision(c):
     first = (await c.put(b"py/compact", b"1")).header.revision
     await c.put(b"py/compact", b"2")
     last = (await c.put(b"py/compact", b"3")).header.revision
@@ -182,7 +182,7 @@ async def watch_of_a_compacted_revision(c):
     except aetcd.RevisionCompactedError as error:
         equal(error.compacted_revision, last)
         return
-    raise AssertionError("must be cancelled")
+    raise AssertionError("expected the watch to be canceled")
 
 
 @check
@@ -202,7 +202,7 @@ async def lease_grant_attach_revoke(c):
 
 
 @check
-async def lease_expiry_deletes_the_keys(c):
+async def lease_expiry_deletes_keys(c):
     lease = await c.lease(1)
     watch = await c.watch_prefix(b"py/expire/", kind=aetcd.EventKind.DELETE)
     await c.put(b"py/expire/b", b"v", lease=lease)
@@ -214,18 +214,18 @@ async def lease_expiry_deletes_the_keys(c):
 
 
 @check
-async def lease_with_a_chosen_id(c):
+async def lease_with_explicit_id(c):
     await c.lease(100, lease_id=4711)
     try:
         await c.lease(100, lease_id=4711)
     except (aetcd.DuplicateLeaseError, aetcd.PreconditionFailedError):
         await c.revoke_lease(4711)
         return
-    raise AssertionError("must be refused")
+    raise AssertionError("expected an error")
 
 
 @check
-async def a_lock(c):
+async def lock_is_exclusive(c):
     lock = c.lock(b"py/lock", ttl=30)
     equal(await lock.acquire(), True)
     equal(await c.lock(b"py/lock", ttl=30).acquire(timeout=0), False)
@@ -243,11 +243,11 @@ async def status_members_alarms(c):
     equal([alarm async for alarm in c.list_alarms()], [])
 
 
-async def run(host, port, left_out):
+async def run(host, port, excluded):
     failed = 0
     for function in CHECKS:
         name = function.__name__.replace("_", " ")
-        if name in left_out:
+        if name in excluded:
             continue
         try:
             async with aetcd.Client(host=host, port=port, timeout=30) as client:

@@ -1,6 +1,6 @@
 //! Runs the published Rust client (`etcd-client`) against one server and checks every response.
 //!
-//! Prints `ok NAME` or `FAIL NAME: reason` for each check. Exits with code 1 if one has failed.
+//! Prints `ok NAME` or `FAIL NAME: reason` for each check. Exits with code 1 if any failed.
 
 mod kv;
 mod lease;
@@ -11,7 +11,7 @@ use std::{error::Error, fmt::Debug, future::Future, pin::Pin, process::ExitCode,
 
 use etcd_client::{Client, DeleteOptions};
 
-/// Far above what any check takes; one that gets here has found a hang.
+/// Far longer than any check takes, so reaching it means that the check is stuck.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) type Outcome = Result<(), Box<dyn Error>>;
@@ -27,12 +27,16 @@ macro_rules! check {
 pub(crate) use check;
 
 pub(crate) fn equal<T: PartialEq + Debug>(got: T, want: T) -> Outcome {
-    if got == want { Ok(()) } else { Err(format!("got {got:?}, want {want:?}").into()) }
+    if got == want {
+        Ok(())
+    } else {
+        Err(format!("got {got:?}, want {want:?}").into())
+    }
 }
 
-/// The answer must be a refusal with exactly this text.
-pub(crate) fn refused<T: Debug>(answer: Result<T, etcd_client::Error>, text: &str) -> Outcome {
-    match answer {
+/// Checks that `result` is a gRPC error with exactly this message.
+pub(crate) fn expect_error<T: Debug>(result: Result<T, etcd_client::Error>, text: &str) -> Outcome {
+    match result {
         Err(etcd_client::Error::GRpcStatus(status)) => equal(status.message(), text),
         other => Err(format!("got {other:?}, want {text:?}").into()),
     }
@@ -44,18 +48,18 @@ async fn main() -> ExitCode {
         eprintln!("usage: rust-client HOST:PORT[,HOST:PORT...]");
         return ExitCode::from(2);
     };
-    if let Err(why) = clear(&endpoint).await {
-        println!("FAIL to delete what an earlier run left: {why}");
+    if let Err(error) = clear(&endpoint).await {
+        println!("FAIL to delete the keys of an earlier run: {error}");
         return ExitCode::from(1);
     }
 
     let mut failed = false;
     for (name, run) in [kv::CHECKS, txn::CHECKS, watch::CHECKS, lease::CHECKS].concat() {
-        match one(&endpoint, run).await {
+        match run_check(&endpoint, run).await {
             Ok(()) => println!("ok {name}"),
-            Err(why) => {
+            Err(error) => {
                 failed = true;
-                println!("FAIL {name}: {why}");
+                println!("FAIL {name}: {error}");
             }
         }
     }
@@ -63,7 +67,7 @@ async fn main() -> ExitCode {
     ExitCode::from(u8::from(failed))
 }
 
-/// The checks expect keys that do not exist; one server may be given to them twice.
+/// Deletes the keys of an earlier run against the same server, because the checks expect them not to exist.
 async fn clear(endpoint: &str) -> Outcome {
     let mut client = connect(endpoint).await?;
     let prefix = DeleteOptions::new().with_prefix();
@@ -75,7 +79,7 @@ async fn connect(endpoint: &str) -> Result<Client, etcd_client::Error> {
     Client::connect(endpoint.split(',').collect::<Vec<_>>(), None).await
 }
 
-async fn one(endpoint: &str, run: fn(&mut Client) -> Running<'_>) -> Outcome {
+async fn run_check(endpoint: &str, run: fn(&mut Client) -> Running<'_>) -> Outcome {
     let mut client = connect(endpoint).await?;
     tokio::time::timeout(TIMEOUT, run(&mut client)).await?
 }

@@ -2,13 +2,13 @@
 
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
 
-use crate::{Check, Outcome, check, equal, refused};
+use crate::{Check, Outcome, check, equal, expect_error};
 
 pub(crate) const CHECKS: &[Check] = &[
     check!("txn: both branches", both_branches),
     check!("txn: comparisons", comparisons),
-    check!("txn: nested, and what it sees", nested),
-    check!("txn: a key written twice", twice),
+    check!("txn: nested", nested),
+    check!("txn: duplicate key", duplicate_key),
 ];
 
 async fn both_branches(client: &mut Client) -> Outcome {
@@ -20,9 +20,9 @@ async fn both_branches(client: &mut Client) -> Outcome {
     };
     equal(client.txn(create()).await?.succeeded(), true)?;
 
-    let answer = client.txn(create()).await?;
-    equal(answer.succeeded(), false)?;
-    match answer.op_responses().first() {
+    let response = client.txn(create()).await?;
+    equal(response.succeeded(), false)?;
+    match response.op_responses().first() {
         Some(TxnOpResponse::Get(got)) => equal(got.kvs()[0].value(), b"1"),
         other => Err(format!("not a get: {other:?}").into()),
     }
@@ -37,13 +37,19 @@ async fn comparisons(client: &mut Client) -> Outcome {
         (Compare::value("rs/cmp", CompareOp::Less, "a"), false),
         (Compare::version("rs/cmp", CompareOp::Equal, 1), true),
         (Compare::lease("rs/cmp", CompareOp::Equal, 0), true),
-        (Compare::value("rs/cmp/none", CompareOp::NotEqual, "m"), false),
+        (
+            Compare::value("rs/cmp/none", CompareOp::NotEqual, "m"),
+            false,
+        ),
         (Compare::version("rs/cmp/none", CompareOp::Equal, 0), true),
-        (Compare::value("rs/cmp", CompareOp::Equal, "m").with_prefix(), true),
+        (
+            Compare::value("rs/cmp", CompareOp::Equal, "m").with_prefix(),
+            true,
+        ),
     ] {
-        let shown = format!("{compare:?}");
+        let description = format!("{compare:?}");
         let succeeded = client.txn(Txn::new().when([compare])).await?.succeeded();
-        equal((&shown, succeeded), (&shown, holds))?;
+        equal((&description, succeeded), (&description, holds))?;
     }
 
     Ok(())
@@ -60,19 +66,26 @@ async fn nested(client: &mut Client) -> Outcome {
         TxnOp::txn(inner),
         TxnOp::get("rs/nested/", Some(prefix)),
     ]);
-    let answer = client.txn(txn).await?;
-    match answer.op_responses().as_slice() {
-        [TxnOpResponse::Put(_), TxnOpResponse::Txn(inner), TxnOpResponse::Get(seen)] => {
+    let response = client.txn(txn).await?;
+    match response.op_responses().as_slice() {
+        [
+            TxnOpResponse::Put(_),
+            TxnOpResponse::Txn(inner),
+            TxnOpResponse::Get(seen),
+        ] => {
             equal(inner.succeeded(), true)?;
             let values: Vec<&[u8]> = seen.kvs().iter().map(|kv| kv.value()).collect();
             equal(values, vec![&b"1"[..], &b"then"[..]])?;
             equal(seen.kvs()[0].mod_revision(), seen.kvs()[1].mod_revision())
         }
-        other => Err(format!("other operations: {other:?}").into()),
+        other => Err(format!("unexpected responses: {other:?}").into()),
     }
 }
 
-async fn twice(client: &mut Client) -> Outcome {
+async fn duplicate_key(client: &mut Client) -> Outcome {
     let txn = Txn::new().and_then([TxnOp::put("rs/d", "1", None), TxnOp::put("rs/d", "2", None)]);
-    refused(client.txn(txn).await, "etcdserver: duplicate key given in txn request")
+    expect_error(
+        client.txn(txn).await,
+        "etcdserver: duplicate key given in txn request",
+    )
 }

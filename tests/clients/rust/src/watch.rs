@@ -8,28 +8,28 @@ pub(crate) const CHECKS: &[Check] = &[
     check!("watch: puts and deletes with previous values", changes),
     check!("watch: history", history),
     check!("watch: filters", filters),
-    check!("watch: a compacted start is cancelled", compacted),
+    check!("watch: a compacted start is canceled", compacted),
     check!("watch: progress and cancel", progress_and_cancel),
 ];
 
-/// The events of the next answers, until there are so many.
+/// Reads responses until at least `count` events have arrived.
 async fn events(stream: &mut WatchStream, count: usize) -> Result<Vec<Event>, String> {
     let mut events = Vec::new();
     while events.len() < count {
-        let answer = stream.message().await.map_err(|error| error.to_string())?;
-        let answer = answer.ok_or("the stream ended")?;
-        if answer.canceled() {
-            return Err(format!("canceled: {answer:?}"));
+        let response = stream.message().await.map_err(|error| error.to_string())?;
+        let response = response.ok_or("the stream ended")?;
+        if response.canceled() {
+            return Err(format!("canceled: {response:?}"));
         }
-        events.extend_from_slice(answer.events());
+        events.extend_from_slice(response.events());
     }
 
     Ok(events)
 }
 
 async fn created(stream: &mut WatchStream) -> Outcome {
-    let answer = stream.message().await?.ok_or("the stream ended")?;
-    equal((answer.created(), answer.canceled()), (true, false))
+    let response = stream.message().await?.ok_or("the stream ended")?;
+    equal((response.created(), response.canceled()), (true, false))
 }
 
 fn value(event: &Event) -> &[u8] {
@@ -46,9 +46,18 @@ async fn changes(client: &mut Client) -> Outcome {
 
     let events = events(&mut stream, 3).await?;
     let kinds: Vec<EventType> = events.iter().map(Event::event_type).collect();
-    equal(kinds, vec![EventType::Put, EventType::Put, EventType::Delete])?;
-    equal(events.iter().map(value).collect::<Vec<_>>(), vec![&b"1"[..], b"2", b""])?;
-    let before: Vec<_> = events.iter().map(|event| event.prev_kv().map(|kv| kv.value())).collect();
+    equal(
+        kinds,
+        vec![EventType::Put, EventType::Put, EventType::Delete],
+    )?;
+    equal(
+        events.iter().map(value).collect::<Vec<_>>(),
+        vec![&b"1"[..], b"2", b""],
+    )?;
+    let before: Vec<_> = events
+        .iter()
+        .map(|event| event.prev_kv().map(|kv| kv.value()))
+        .collect();
     equal(before, vec![None, Some(&b"1"[..]), Some(b"2")])
 }
 
@@ -75,7 +84,10 @@ async fn filters(client: &mut Client) -> Outcome {
     created(&mut stream).await?;
     client.put("rs/filter", "1", None).await?;
     client.delete("rs/filter", None).await?;
-    equal(events(&mut stream, 1).await?[0].event_type(), EventType::Delete)
+    equal(
+        events(&mut stream, 1).await?[0].event_type(),
+        EventType::Delete,
+    )
 }
 
 async fn compacted(client: &mut Client) -> Outcome {
@@ -84,14 +96,14 @@ async fn compacted(client: &mut Client) -> Outcome {
     let last = last.header().ok_or("no header")?.revision();
     client.compact(last, None).await?;
 
-    // With several endpoints, the one that is asked may not have applied the compaction yet.
+    // With several endpoints, the selected one may not have applied the compaction yet.
     for _ in 0..100 {
         let options = WatchOptions::new().with_start_revision(last - 1);
         let mut stream = client.watch("rs/compacted", Some(options)).await?;
         created(&mut stream).await?;
-        let answer = stream.message().await?.ok_or("the stream ended")?;
-        if answer.canceled() {
-            return equal(answer.compact_revision(), last);
+        let response = stream.message().await?.ok_or("the stream ended")?;
+        if response.canceled() {
+            return equal(response.compact_revision(), last);
         }
     }
 
@@ -99,17 +111,19 @@ async fn compacted(client: &mut Client) -> Outcome {
 }
 
 async fn progress_and_cancel(client: &mut Client) -> Outcome {
-    let mut stream = client.watch("rs/progress", Some(WatchOptions::new().with_watch_id(5))).await?;
+    let mut stream = client
+        .watch("rs/progress", Some(WatchOptions::new().with_watch_id(5)))
+        .await?;
     created(&mut stream).await?;
     let put = client.put("rs/progress", "1", None).await?;
     events(&mut stream, 1).await?;
     stream.request_progress().await?;
 
-    let answer = stream.message().await?.ok_or("the stream ended")?;
-    equal((answer.watch_id(), answer.events().len()), (-1, 0))?;
-    let reached = answer.header().ok_or("no header")?.revision();
+    let response = stream.message().await?.ok_or("the stream ended")?;
+    equal((response.watch_id(), response.events().len()), (-1, 0))?;
+    let reached = response.header().ok_or("no header")?.revision();
     equal(reached, put.header().ok_or("no header")?.revision())?;
     stream.cancel(5).await?;
-    let answer = stream.message().await?.ok_or("the stream ended")?;
-    equal((answer.watch_id(), answer.canceled()), (5, true))
+    let response = stream.message().await?.ok_or("the stream ended")?;
+    equal((response.watch_id(), response.canceled()), (5, true))
 }
