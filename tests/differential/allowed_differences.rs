@@ -133,7 +133,7 @@ pub(crate) const LIST: &[AllowedDifference] = &[
     },
     AllowedDifference {
         name: "mismatched groups",
-        reason: "etcd's decoder skips a group up to any end tag; kvorum requires the matching one, per the specification",
+        reason: "etcd's decoder skips a group up to any end tag; kvorum requires the matching one, as specified",
         apply: mismatched_groups,
     },
     AllowedDifference {
@@ -149,8 +149,8 @@ pub(crate) const LIST: &[AllowedDifference] = &[
     },
     AllowedDifference {
         name: "hash after all keys were deleted and recreated",
-        reason: "etcd overlooks keys that were deleted and recreated at the hashed revision; if there are no others, it \
-                 considers the store empty and hashes records that the compaction is about to remove",
+        reason: "etcd overlooks keys that were deleted and recreated at the hashed revision; if there are no others, \
+                 it considers the store empty and hashes records that the compaction is about to remove",
         apply: hash_of_recreated,
     },
 ];

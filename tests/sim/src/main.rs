@@ -191,7 +191,8 @@ fn run_all(options: Options) -> bool {
             }
             Ok(WorkerMessage::Abandoned(seed, location)) => {
                 println!(
-                    "seed {seed}: inconclusive: redb panicked twice on a file with flipped bits ({location})\n  reproduce: {}",
+                    "seed {seed}: inconclusive: redb panicked twice on a file with flipped bits ({location})\n  \
+                     reproduce: {}",
                     options.reproduce_command(seed)
                 );
                 totals.abandoned += 1;

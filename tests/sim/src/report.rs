@@ -114,7 +114,8 @@ impl fmt::Display for RunStats {
             f,
             "{} seeds, {} s of virtual time, {} events\n\
              calls: {} completed, {} rejected, {} unknown; {} watch events\n\
-             members: {} starts, {} power failures, {} cluster-wide, {} kills, {} pauses, {} changes requested, {} removed\n\
+             members: {} starts, {} power failures, {} cluster-wide, {} kills, {} pauses, \
+             {} changes requested, {} removed\n\
              network: {} messages, {} lost, {} partitions, {} rejected\n\
              disks: {} slow, {} stalled, {} sync errors, {} full, {} with flipped bits, {} corrupt members\n\
              raft: {} terms with a leader, {} entries applied, {} read back, {} snapshots sent, {} installed\n\

@@ -202,8 +202,8 @@ impl Simulation {
 
             let node = running.replica.node();
             format!(
-                "{id}: {node:?}, applied {}, {} and {} to write, installing {}, listed {}, pending {}, backpressure {}, \
-                 settled {}",
+                "{id}: {node:?}, applied {}, {} and {} to write, installing {}, listed {}, pending {}, \
+                 backpressure {}, settled {}",
                 running.replica.applied(),
                 running.log_queue.len(),
                 running.writing.len(),

@@ -135,7 +135,8 @@ impl LogOracle {
             if let Some(applied) = self.applied.get(index) {
                 if applied.term != logged.term || applied.data != logged.data {
                     return fail(format!(
-                        "state machine safety: member {member} applied entry {index} of term {}, but another member applied one of term {}",
+                        "state machine safety: member {member} applied entry {index} of term {}, \
+                         but another member applied one of term {}",
                         logged.term, applied.term
                     ));
                 }

@@ -35,13 +35,13 @@ impl Simulation {
         }
 
         match member.start(&self.config, boot, seed) {
-            Ok(on_started) => self.on_started(id, on_started, power_failed),
+            Ok(started) => self.on_started(id, started, power_failed),
             Err(error) => self.on_start_failed(id, error, power_failed),
         }
     }
 
-    fn on_started(&mut self, id: u64, on_started: Started, power_failed: bool) -> Checked {
-        let Started { running, recovered } = on_started;
+    fn on_started(&mut self, id: u64, started: Started, power_failed: bool) -> Checked {
+        let Started { running, recovered } = started;
         let applied = running.checked_applied;
         self.stats.starts += 1;
         self.trace_line(id, || {
