@@ -24,7 +24,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::rpc::Rpc;
 use crate::until::until_async;
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 
 /// Waits until the member has a certificate from the cluster CA.
 async fn wait_for_ca(handle: &MemberHandle) {
@@ -38,7 +38,7 @@ async fn wait_for_ca(handle: &MemberHandle) {
 
 /// Waits for `future`, and panics if it does not complete in time.
 pub(crate) async fn expect_end<T>(what: &str, future: impl Future<Output = T>) -> T {
-    let result = tokio::time::timeout(PATIENCE, future).await;
+    let result = tokio::time::timeout(WAIT_TIMEOUT, future).await;
     result.unwrap_or_else(|_| panic!("{what} did not end"))
 }
 

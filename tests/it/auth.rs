@@ -39,7 +39,7 @@ impl AuthTestServer {
         let port = free_port();
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let server = Server::spawn_on(command(dir.path(), port, flags), "kvorum", port);
-        assert!(server.wait_ready_or_end(), "{}", server.log());
+        assert!(server.wait_ready_or_exit(), "{}", server.log());
 
         Self {
             server,

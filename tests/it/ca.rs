@@ -107,7 +107,7 @@ impl MemberFlags {
         let mut command = self.command();
         command.args(flags);
         let server = Server::spawn_on(command, "kvorum", self.client_port);
-        assert!(server.wait_ready_or_end(), "{}", server.log());
+        assert!(server.wait_ready_or_exit(), "{}", server.log());
         Member {
             server,
             data_dir: self.data_dir.clone(),
@@ -129,7 +129,7 @@ impl MemberFlags {
             .args(settings);
 
         let server = Server::spawn_on(command, "kvorum", self.client_port);
-        assert!(server.wait_ready_or_end(), "{}", server.log());
+        assert!(server.wait_ready_or_exit(), "{}", server.log());
         Member {
             server,
             data_dir: self.data_dir.clone(),

@@ -399,7 +399,7 @@ fn rejects_data_dir_of_killed_import() {
 
     let mut options = ServerOptions::new(&dir);
     options.data_dir = data;
-    let (status, log) = options.start_refused();
+    let (status, log) = options.start_expecting_failure();
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("import into"), "{log}");
 }

@@ -9,7 +9,7 @@ use std::{
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{ServerOptions, TestDir};
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 
 use crate::support::compare::{get, put, range};
 use crate::support::rpc::Rpc;
@@ -25,7 +25,7 @@ fn rejects_locked_data_dir_with_owner_pid() {
     let dir = TestDir::new("two-processes");
     let options = ServerOptions::new(&dir);
     let first = options.start();
-    let (status, log) = options.start_refused();
+    let (status, log) = options.start_expecting_failure();
     assert!(!status.success(), "{log}");
     assert!(log.contains(&first.pid().to_string()), "{log}");
 }
@@ -120,7 +120,7 @@ async fn reports_log_corruption_with_file_and_offset() {
     bytes[*offset] ^= 1;
     fs::write(path, &bytes).expect("the log can be written");
 
-    let (status, log) = options.start_refused();
+    let (status, log) = options.start_expecting_failure();
     assert!(!status.success(), "{log}");
     let name = path
         .file_name()
@@ -148,7 +148,7 @@ async fn reports_log_corruption_with_file_and_offset() {
 fn existing_flag_requires_initialized_data_dir() {
     let dir = TestDir::new("no-member");
     let options = ServerOptions::new(&dir).flag("--existing");
-    let (status, log) = options.start_refused();
+    let (status, log) = options.start_expecting_failure();
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(log.contains("run `kvorum init`"), "{log}");
     assert!(!options.data_dir.exists());
@@ -168,7 +168,7 @@ fn notifies_systemd() {
     let dir = TestDir::new("systemd");
     let [path, config] = ["notify", "kvorum.toml"].map(|name| dir.path().join(name));
     let socket = UnixDatagram::bind(&path).expect("a short path");
-    let timeout = socket.set_read_timeout(Some(PATIENCE));
+    let timeout = socket.set_read_timeout(Some(WAIT_TIMEOUT));
     timeout.expect("the timeout is nonzero");
 
     // Waits for all of these notifications, in any order.
@@ -176,7 +176,10 @@ fn notifies_systemd() {
         let started = Instant::now();
         let mut seen = String::new();
         while !expected.iter().all(|expected| seen.contains(expected)) {
-            assert!(started.elapsed() < PATIENCE, "{expected:?} after {seen}");
+            assert!(
+                started.elapsed() < WAIT_TIMEOUT,
+                "{expected:?} after {seen}"
+            );
             let mut text = [0; 1024];
             let length = socket.recv(&mut text).expect("a message");
             seen.push_str(&String::from_utf8_lossy(&text[..length]));

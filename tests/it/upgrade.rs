@@ -171,7 +171,7 @@ async fn unknown_log_command_stops_member() {
     drop(log);
 
     for _ in 0..2 {
-        let (status, log) = options.start_refused();
+        let (status, log) = options.start_expecting_failure();
         assert_eq!(status.code(), Some(3), "{log}");
         assert!(
             log.contains(&format!("log entry {index} contains a command or field")),
@@ -213,7 +213,7 @@ fn rejects_newer_data_dir_without_changes() {
     };
     let before = content();
 
-    let (status, log) = options.start_refused();
+    let (status, log) = options.start_expecting_failure();
     assert_eq!(status.code(), Some(3), "{log}");
     assert!(
         log.contains(&format!("the cluster is at feature level {level}")),

@@ -236,7 +236,7 @@ impl ServerOptions {
     #[must_use]
     pub fn start_and_stop(&self) -> (ExitStatus, String) {
         let mut server = Server::spawn(self.command("serve"), "kvorum");
-        let status = if server.wait_ready_or_end() {
+        let status = if server.wait_ready_or_exit() {
             server.terminate()
         } else {
             server.wait_exit()
@@ -249,7 +249,7 @@ impl ServerOptions {
     /// # Panics
     /// If it is still running after a minute.
     #[must_use]
-    pub fn start_refused(&self) -> (ExitStatus, String) {
+    pub fn start_expecting_failure(&self) -> (ExitStatus, String) {
         let mut server = Server::spawn(self.command("serve"), "kvorum");
         let status = server.wait_exit();
         (status, server.log())
@@ -391,7 +391,7 @@ impl Server {
     /// # Panics
     /// After a minute. The message includes the log.
     #[must_use]
-    pub fn wait_ready_or_end(&self) -> bool {
+    pub fn wait_ready_or_exit(&self) -> bool {
         let mut state = self.log.lock();
         loop {
             let ready = state.lines.iter().any(|line| line.contains(READY));
@@ -537,7 +537,7 @@ impl Server {
 
     /// Returns `true` once the process has closed its log, which happens when it exits.
     #[must_use]
-    pub fn has_ended(&self) -> bool {
+    pub fn has_exited(&self) -> bool {
         self.log.lock().closed
     }
 

@@ -5,17 +5,17 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 /// Timeout for anything that must eventually happen. It is generous, so that tests pass on a busy host.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Default interval between polls.
-pub const PAUSE: Duration = Duration::from_millis(20);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Calls `poll` until it succeeds.
 ///
 /// # Panics
-/// With the last error, after [`PATIENCE`].
+/// With the last error, after [`WAIT_TIMEOUT`].
 #[track_caller]
 pub fn until<T, E: Debug>(poll: impl FnMut() -> Result<T, E>) -> T {
-    within(PATIENCE, PAUSE, poll).unwrap_or_else(|error| panic!("{error:?}"))
+    within(WAIT_TIMEOUT, POLL_INTERVAL, poll).unwrap_or_else(|error| panic!("{error:?}"))
 }
 
 /// Calls `poll` every `interval` until it succeeds. Returns the last error once `timeout` has elapsed.

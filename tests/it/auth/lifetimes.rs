@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use super::{AuthTestServer, ROOT, add_user, enable_auth, log_in, with_token};
@@ -98,7 +98,7 @@ async fn watch(rpc: &Rpc, metadata: MetadataMap) -> Duplex<pb::WatchRequest> {
 
 /// Asserts that the server cancels the watch, without any event on its keys.
 async fn assert_canceled(mut watch: Duplex<pb::WatchRequest>, reason: &str) {
-    let response = tokio::time::timeout(PATIENCE, watch.next());
+    let response = tokio::time::timeout(WAIT_TIMEOUT, watch.next());
     let response = response
         .await
         .expect("the watch is canceled")

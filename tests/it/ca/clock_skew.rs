@@ -28,7 +28,7 @@ fn with_known_authority(options: &MemberFlags, unix_s: i64) {
         .args(["--listen-console-url=none"]);
 
     let mut server = Server::spawn_on(command, "kvorum", options.client_port);
-    assert!(server.wait_ready_or_end(), "{}", server.log());
+    assert!(server.wait_ready_or_exit(), "{}", server.log());
     assert!(server.terminate().success());
 
     let known = KnownCa::created_at(unix_s);

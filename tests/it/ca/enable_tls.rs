@@ -83,7 +83,7 @@ impl MigratingMember {
 
     fn wait_ready(&self) {
         assert!(
-            self.member.server.wait_ready_or_end(),
+            self.member.server.wait_ready_or_exit(),
             "{}",
             self.member.server.log()
         );

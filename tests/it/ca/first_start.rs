@@ -147,7 +147,7 @@ fn token_create_requires_advertised_address() {
         .arg("--listen-console-url=none");
 
     let server = Server::spawn_on(command, "kvorum", options.client_port);
-    assert!(server.wait_ready_or_end(), "{}", server.log());
+    assert!(server.wait_ready_or_exit(), "{}", server.log());
     let rejected = super::run_cli(&options.data_dir, &["token", "create"]);
     assert_eq!(rejected.status.code(), Some(7));
 

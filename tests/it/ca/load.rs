@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -212,7 +212,7 @@ impl Worker {
                 FailureCause::Failed => return self.failed(index, &text),
             }
 
-            if first_started.elapsed() > PATIENCE {
+            if first_started.elapsed() > WAIT_TIMEOUT {
                 return self.failed(index, &format!("retries timed out: {text}"));
             }
 

@@ -33,7 +33,7 @@ fn start(network: &Network, dir: &TestDir, host: usize) -> Server {
         .args(settings(dir, host))
         .args(["--log-format", "json"]);
     let server = Server::spawn_on(command, "kvorum", 2379);
-    assert!(server.wait_ready_or_end(), "{}", server.log());
+    assert!(server.wait_ready_or_exit(), "{}", server.log());
     server
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::{TestDir, free_ports};
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -224,7 +224,7 @@ async fn removal_revokes_admin_certificate() {
     let removed = Instant::now();
     let mut ended = Vec::new();
     for (watch_task, rpc) in open {
-        let at = tokio::time::timeout(PATIENCE, watch_task).await;
+        let at = tokio::time::timeout(WAIT_TIMEOUT, watch_task).await;
         ended.push(at.expect("the watch ends").expect("no panic"));
         let call = rpc.call(get("k")).await.expect_err("an open connection");
         println!("on an open connection: {call}");

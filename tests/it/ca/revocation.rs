@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use kvorum_pki::Serial;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::until::{PATIENCE, until};
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::task::JoinHandle;
@@ -76,7 +76,7 @@ impl Http {
         let name = ServerName::from(at.ip());
         let connection = ClientConnection::new(config.clone(), name).expect("TLS");
         let socket = TcpStream::connect(at)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
         Ok(Self {
             stream: StreamOwned::new(connection, socket),
         })
@@ -226,7 +226,7 @@ async fn revocation_closes_all_connections() {
 
     let mut watched = Vec::new();
     for task in open.watches {
-        let ended = tokio::time::timeout(PATIENCE, task).await;
+        let ended = tokio::time::timeout(WAIT_TIMEOUT, task).await;
         watched.push(ended.expect("the watch ends").expect("no panic"));
     }
 
@@ -280,7 +280,7 @@ async fn revoking_serial_spares_other_certificates() {
     member.run_ok(&["cert", "revoke", &serial.to_string()]);
 
     let revoked = Instant::now();
-    let ended = tokio::time::timeout(PATIENCE, watched).await;
+    let ended = tokio::time::timeout(WAIT_TIMEOUT, watched).await;
     let ended = ended.expect("the watch ends").expect("no panic").ended;
     wait_until_rejected(address(&member), &stolen).await;
     println!(

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use kvorum_tests::process::{TestDir, kvorum_bin};
-use kvorum_tests::until::{PATIENCE, PAUSE, within};
+use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT, within};
 
 use super::{Member, MemberFlags, join, text, token_of};
 
@@ -136,7 +136,7 @@ fn join_hides_token_from_process_table() {
         .spawn()
         .expect("starts");
     let line = format!("/proc/{}/cmdline", child.id());
-    let hidden = within(PATIENCE, PAUSE, || {
+    let hidden = within(WAIT_TIMEOUT, POLL_INTERVAL, || {
         let args = fs::read(&line).unwrap_or_default();
         let hidden = contains(&args, "join\0-\0") && !contains(&args, &secret);
         hidden.then_some(()).ok_or(())

@@ -8,7 +8,7 @@ use std::{
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::skip::skip;
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 
 use super::load::{Load, LoadOptions};
 use super::members::Cluster;
@@ -93,7 +93,7 @@ async fn heals_after_lost_replacement_response() {
 /// Waits until a member is a voter again. Returns how often it was restarted.
 async fn wait_healed(cluster: &mut Cluster, index: MemberIndex) -> usize {
     let mut starts = 0;
-    let healed = within_async(PATIENCE, async || {
+    let healed = within_async(WAIT_TIMEOUT, async || {
         starts += supervise(cluster, index);
         let view = cluster.try_status(index).await;
         view.filter(|view| view.leader != 0 && !view.is_learner)
@@ -108,7 +108,7 @@ async fn wait_healed(cluster: &mut Cluster, index: MemberIndex) -> usize {
 
 /// Restarts a member that has exited, as systemd does.
 fn supervise(cluster: &mut Cluster, index: MemberIndex) -> usize {
-    if !cluster.server(index).has_ended() {
+    if !cluster.server(index).has_exited() {
         return 0;
     }
     cluster.kill(index);

@@ -6,7 +6,7 @@ use h2::client::SendRequest;
 use http::{Method, Request};
 use kvorum_proto::{etcdserverpb as pb, v3lockpb as lock};
 use kvorum_tests::process::{Server, ServerOptions, TestDir};
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use prost::bytes::Bytes;
 use tokio::{net::TcpSocket, sync::mpsc, task::JoinSet, time::timeout};
 use tonic::{Code, Status, metadata::MetadataMap};
@@ -110,7 +110,7 @@ async fn queues_then_rejects_excess_calls() {
     }
 
     for _ in 0..12 {
-        let rejected = timeout(PATIENCE, results_rx.recv())
+        let rejected = timeout(WAIT_TIMEOUT, results_rx.recv())
             .await
             .expect("no timeout");
         let rejected = rejected.expect("142 calls");
@@ -124,7 +124,7 @@ async fn queues_then_rejects_excess_calls() {
     let response = quiet.call(get("first", true)).await;
     assert_eq!(response.expect("other clients are unaffected").count, 0);
 
-    let failed = timeout(PATIENCE, results_rx.recv())
+    let failed = timeout(WAIT_TIMEOUT, results_rx.recv())
         .await
         .expect("no timeout");
     let failed = failed.expect("142 calls");
@@ -149,7 +149,7 @@ async fn check_gateway_limits(server: &Server) {
     }
 
     for _ in 0..12 {
-        let rejected = timeout(PATIENCE, results_rx.recv())
+        let rejected = timeout(WAIT_TIMEOUT, results_rx.recv())
             .await
             .expect("no timeout");
         let (status, text) = rejected.expect("142 calls");
@@ -163,7 +163,7 @@ async fn check_gateway_limits(server: &Server) {
         .await;
     assert_eq!(status, 200, "{text}");
 
-    let (status, text) = timeout(PATIENCE, results_rx.recv())
+    let (status, text) = timeout(WAIT_TIMEOUT, results_rx.recv())
         .await
         .expect("no timeout")
         .expect("142 calls");
@@ -228,7 +228,7 @@ async fn blocked_locks_do_not_prevent_unlock() {
         .await
         .expect("a call slot is free");
     unlock(&rpc, held).await;
-    timeout(PATIENCE, waiting.join_all())
+    timeout(WAIT_TIMEOUT, waiting.join_all())
         .await
         .expect("all waiters get the lock");
     assert_eq!(quiet.call(queue()).await.expect("served").count, 0);
@@ -287,7 +287,7 @@ async fn limits_streams_per_client() {
         .expect("unary calls are unaffected");
     streams.pop();
     let again = async { while watch(&rpc).await.is_err() {} };
-    timeout(PATIENCE, again)
+    timeout(WAIT_TIMEOUT, again)
         .await
         .expect("a stream slot is freed");
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -30,7 +30,7 @@ async fn move_leader_transfers_leadership() {
         let move_leader = |target_id| pb::MoveLeaderRequest { target_id };
         let transfer = async |index: MemberIndex, target_id| {
             let url = cluster.members[index].client_url();
-            members::call(&url, move_leader(target_id), PATIENCE).await
+            members::call(&url, move_leader(target_id), WAIT_TIMEOUT).await
         };
         assert_rejected(
             transfer(transferee, target_id).await,

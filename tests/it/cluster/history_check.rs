@@ -8,7 +8,7 @@ use kvorum_tests::harness::{
     linearizable::{self, CheckResult},
     watch_guarantees,
 };
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use tokio::time::timeout;
 
 use super::load::History;
@@ -191,7 +191,7 @@ pub(crate) async fn read_log(rpc: &Rpc) -> Result<Log, String> {
 
 /// Checks that all voters have the same hash at a common revision.
 pub(crate) async fn check_hashes_equal(cluster: &Cluster) -> Result<(), String> {
-    let hashes = within_async(PATIENCE, async || {
+    let hashes = within_async(WAIT_TIMEOUT, async || {
         let hashes = hashes(cluster).await?;
         // A compaction between two responses changes the hash.
         let same_compaction = hashes.windows(2).all(|pair| pair[0].2 == pair[1].2);

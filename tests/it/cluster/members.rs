@@ -10,7 +10,7 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::until::PATIENCE;
+use kvorum_tests::until::WAIT_TIMEOUT;
 use kvorum_tests::{
     process::{Server, TestDir, free_ports, kvorum_bin},
     reference,
@@ -225,7 +225,7 @@ impl Cluster {
     /// Waits until a spawned member is ready.
     pub(crate) fn wait_ready(&self, index: MemberIndex) {
         let server = self.server(index);
-        let ready = server.wait_ready_or_end();
+        let ready = server.wait_ready_or_exit();
         assert!(ready, "member {index} exited:\n{}", server.log());
     }
 
@@ -424,10 +424,10 @@ impl Cluster {
 
     /// Polls until `check` returns a value. On timeout, panics with the state of the cluster.
     pub(crate) async fn until<T>(&self, condition: &str, check: impl AsyncFn() -> Option<T>) -> T {
-        match within_async(PATIENCE, async || check().await.ok_or(())).await {
+        match within_async(WAIT_TIMEOUT, async || check().await.ok_or(())).await {
             Ok(found) => found,
             Err(()) => panic!(
-                "not within {PATIENCE:?}: {condition}; {}",
+                "not within {WAIT_TIMEOUT:?}: {condition}; {}",
                 self.describe().await
             ),
         }
@@ -483,7 +483,7 @@ impl Cluster {
     ) -> Q::Response {
         let url = self.members[through].client_url();
         let attempt = async || call(&url, request.clone(), Duration::from_secs(15)).await;
-        match within_async(PATIENCE, attempt).await {
+        match within_async(WAIT_TIMEOUT, attempt).await {
             Ok(response) => response,
             Err(status) => panic!("{request:?}: {status:?}; {}", self.describe().await),
         }

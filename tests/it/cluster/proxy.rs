@@ -298,7 +298,7 @@ fn random_duration(max: Duration, random: &mut Rng) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use kvorum_tests::until::PATIENCE;
+    use kvorum_tests::until::WAIT_TIMEOUT;
 
     use super::*;
 
@@ -339,11 +339,11 @@ mod tests {
     async fn cut_blocks_one_direction_until_healed() {
         let net = ProxyNetwork::new();
         let (mut near, mut far) = connect_through(&net).await;
-        assert!(delivers(&mut near, &mut far, "there", PATIENCE).await);
+        assert!(delivers(&mut near, &mut far, "there", WAIT_TIMEOUT).await);
 
         net.cut_one_way(0, 1);
         assert!(!delivers(&mut near, &mut far, "held", BLOCKED_AFTER).await);
-        assert!(delivers(&mut far, &mut near, "back", PATIENCE).await);
+        assert!(delivers(&mut far, &mut near, "back", WAIT_TIMEOUT).await);
 
         net.heal();
         let mut held = [0; 4];
@@ -364,7 +364,7 @@ mod tests {
         net.set(0, 1, delayed);
 
         let started = Instant::now();
-        assert!(delivers(&mut near, &mut far, "late", PATIENCE).await);
+        assert!(delivers(&mut near, &mut far, "late", WAIT_TIMEOUT).await);
         assert!(started.elapsed() >= delayed.delay);
 
         net.reset(1, 0);

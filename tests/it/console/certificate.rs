@@ -37,7 +37,7 @@ fn start(dir: &TestDir) -> Member {
         .args(["--listen-metrics-urls", "none"]);
 
     let server = Server::spawn_on(command, "kvorum", client);
-    assert!(server.wait_ready_or_end(), "{}", server.log());
+    assert!(server.wait_ready_or_exit(), "{}", server.log());
     Member {
         server,
         data_dir,

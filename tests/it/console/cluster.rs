@@ -74,7 +74,11 @@ fn start(dir: &TestDir, flags: [&str; 3]) -> Vec<Member> {
 
     let members: Vec<Member> = members.collect();
     for member in &members {
-        assert!(member.server.wait_ready_or_end(), "{}", member.server.log());
+        assert!(
+            member.server.wait_ready_or_exit(),
+            "{}",
+            member.server.log()
+        );
     }
 
     members

@@ -150,6 +150,7 @@ async fn unread_keep_alive_holds_no_call_permit() {
             .ok_or(renewed)
     })
     .await;
-    let served = tokio::time::timeout(kvorum_tests::until::PATIENCE, rpc.call(put("k", "v"))).await;
+    let served =
+        tokio::time::timeout(kvorum_tests::until::WAIT_TIMEOUT, rpc.call(put("k", "v"))).await;
     served.expect("a permit is free").expect("served");
 }

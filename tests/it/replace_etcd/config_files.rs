@@ -126,7 +126,7 @@ fn starts_with_installer_configs() {
 
         let program = link_as_etcd(&dir);
         let server = Server::spawn_on(command(&program, &text, dir.path()), "etcd", port(2379));
-        assert!(server.wait_ready_or_end(), "{text}{}", server.log());
+        assert!(server.wait_ready_or_exit(), "{text}{}", server.log());
 
         let log = server.log();
         // The container has variables of its own, too.

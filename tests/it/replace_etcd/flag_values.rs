@@ -48,7 +48,7 @@ fn start(program: &Path, flag: &str) -> Result<(), String> {
 
     let server = Server::spawn_on(command, "etcd", 0);
     server
-        .wait_ready_or_end()
+        .wait_ready_or_exit()
         .then_some(())
         .ok_or_else(|| server.log())
 }

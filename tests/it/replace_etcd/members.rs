@@ -45,7 +45,7 @@ fn start_three_with(etcd: &Path, dir: &TestDir, prepare: impl Fn(usize, &[&str])
         Server::spawn_on(command, "etcd", ports[n])
     });
     for member in &members {
-        assert!(member.wait_ready_or_end(), "{}", member.log());
+        assert!(member.wait_ready_or_exit(), "{}", member.log());
     }
 
     members

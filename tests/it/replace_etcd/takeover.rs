@@ -63,7 +63,7 @@ impl Cluster {
     /// third must follow them even if its log has further entries.
     async fn start(&self, program: &Path, acknowledged: &[(String, i64)]) -> [Server; 3] {
         let [first, second] = [0, 1].map(|member| self.spawn(program, member));
-        assert!(first.wait_ready_or_end(), "{}", first.log());
+        assert!(first.wait_ready_or_exit(), "{}", first.log());
         let rpc = Rpc::connect(&first.url())
             .await
             .expect("the server is ready");
@@ -77,7 +77,7 @@ impl Cluster {
 
         let members = [first, second, self.spawn(program, 2)];
         for member in &members {
-            assert!(member.wait_ready_or_end(), "{}", member.log());
+            assert!(member.wait_ready_or_exit(), "{}", member.log());
             let rpc = Rpc::connect(&member.url())
                 .await
                 .expect("the server is ready");
@@ -226,7 +226,7 @@ async fn converted_member_rejoins_without_rolling_back_others() {
         let canary = cluster.spawn(original, 2);
 
         for member in [&canary, &first, &second] {
-            assert!(member.wait_ready_or_end(), "{}", member.log());
+            assert!(member.wait_ready_or_exit(), "{}", member.log());
             let rpc = Rpc::connect(&member.url())
                 .await
                 .expect("the server is ready");

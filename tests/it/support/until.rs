@@ -4,11 +4,11 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-use kvorum_tests::until::{PATIENCE, PAUSE};
+use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT};
 
 /// Like [`kvorum_tests::until::until`].
 pub(crate) async fn until_async<T, E: Debug>(check: impl AsyncFnMut() -> Result<T, E>) -> T {
-    let last = within_async(PATIENCE, check).await;
+    let last = within_async(WAIT_TIMEOUT, check).await;
     last.unwrap_or_else(|error| panic!("{error:?}"))
 }
 
@@ -20,7 +20,7 @@ pub(crate) async fn within_async<T, E>(
     let started = Instant::now();
     loop {
         match check().await {
-            Err(_) if started.elapsed() < limit => tokio::time::sleep(PAUSE).await,
+            Err(_) if started.elapsed() < limit => tokio::time::sleep(POLL_INTERVAL).await,
             last => return last,
         }
     }

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 
 use kvorum_tests::process::{Server, TestDir, kvorum_bin};
 use kvorum_tests::skip::program_or_skip;
-use kvorum_tests::until::{PATIENCE, PAUSE, within};
+use kvorum_tests::until::{POLL_INTERVAL, WAIT_TIMEOUT, within};
 
 use crate::ca::{text, token_of};
 use crate::support::network::{Network, address};
@@ -178,7 +178,7 @@ impl Site {
     /// Waits for a condition. A failure shows the logs of all members.
     #[track_caller]
     pub(super) fn until<T>(&self, check: impl FnMut() -> Result<T, String>) -> T {
-        match within(PATIENCE, PAUSE * 5, check) {
+        match within(WAIT_TIMEOUT, POLL_INTERVAL * 5, check) {
             Ok(value) => value,
             Err(error) => panic!("{error}\n{}", self.logs()),
         }
