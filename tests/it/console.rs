@@ -335,7 +335,7 @@ fn admin_commands_print_login_link() {
         let message = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{output:?}");
         assert!(message.starts_with(&format!("{url}/setup#")), "{message}");
-        assert!(message.contains("\nworks once, until "), "{message}");
+        assert!(message.contains("\nsingle use, expires "), "{message}");
     }
 
     let no_member = run(&["admin", "login-link"], &dir.path().join("empty"));

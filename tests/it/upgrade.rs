@@ -78,7 +78,7 @@ async fn level_1_data_dir_keeps_level_until_finalized() {
     let level = SupportedLevels::THIS_BUILD.max;
     let status = until(|| {
         let status = text(&run_cli(&options.data_dir, &["status"]));
-        if status.contains(&format!("Feature level 1; rises to {level} in")) {
+        if status.contains(&format!("Feature level 1; will be raised to {level} in")) {
             Ok(status)
         } else {
             Err(status)

@@ -102,7 +102,7 @@ echo 'machines: survived a power cut, an upgrade, and the purge of one member'
 on a 'install -d -o kvorum /mnt/backups
     printf "backup-to = \"/mnt/backups\"\nbackup-member = \"a\"\n" >>/etc/kvorum/kvorum.toml
     systemctl restart kvorum
-    until kvorum status | grep "last proven restorable 2"; do sleep 0.2; done'
+    until kvorum status | grep "last verified 2"; do sleep 0.2; done'
 cut_power c
 on a 'systemctl stop kvorum; mv /var/lib/kvorum /var/lib/kvorum.old'
 on a 'kvorum restore --pki-dir /var/lib/kvorum.old/pki'

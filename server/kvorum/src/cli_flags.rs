@@ -1,70 +1,81 @@
-//! Command line flags of the settings.
+//! Command-line flags generated from the table of settings.
 
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
-use crate::config::{CONFIG, KEYS};
+use crate::config::{CONFIG, ConfigOption, Flags, OPTIONS};
 
-/// Flag that prints help with every setting.
+/// Flag that prints the help with all settings instead of only the common ones.
 pub(crate) const HELP_ALL: &str = "help-all";
 
-/// Settings that `--help` shows; `--help-all` shows every one.
-const COMMON: [&str; 10] = [
-    "config",
-    "data-dir",
-    "name",
-    "advertise",
-    "listen-client-urls",
-    "listen-peer-urls",
-    "listen-console-url",
-    "quota-backend-bytes",
-    "auto-compaction-retention",
-    "log-level",
-];
-
-/// Adds a flag for every setting.
-pub(crate) fn with_flags(command: Command) -> Command {
-    let args = [&CONFIG].into_iter().chain(KEYS).map(|key| {
-        let help = match key.default {
-            Some(default) => format!("{} [default: {default}]", key.help),
-            None => key.help.to_owned(),
-        };
-        let is_rare = !COMMON.contains(&key.name);
-        let arg = Arg::new(key.name)
-            .long(key.name)
-            .value_name(key.value)
-            .help(help)
-            .hide_short_help(is_rare)
-            .hide_long_help(is_rare);
-
-        if key.is_bool() {
-            // A switch without `=value` is true, as in etcd, whatever argument follows.
-            arg.num_args(0..=1)
-                .require_equals(true)
-                .default_missing_value("true")
-        } else {
-            arg.allow_hyphen_values(true)
-        }
-    });
-
-    let help_all = Arg::new(HELP_ALL)
-        .long(HELP_ALL)
-        .action(ArgAction::SetTrue)
-        .help("Print help with every setting");
-    command.args(args).arg(help_all)
+/// One flag per setting, for use with `#[command(flatten)]`.
+///
+/// The values remain strings, because `config` validates them together with those from the environment and the
+/// configuration file.
+#[derive(Debug)]
+pub(crate) struct SettingFlags {
+    pub(crate) flags: Flags,
 }
 
-/// Shows every setting in the help of a command and its subcommands.
+impl Args for SettingFlags {
+    fn augment_args(command: Command) -> Command {
+        let help_all = Arg::new(HELP_ALL)
+            .long(HELP_ALL)
+            .action(ArgAction::SetTrue)
+            .help("Print help with all settings");
+        command.args(options().map(to_arg)).arg(help_all)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for SettingFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let flags = options()
+            .filter_map(|option| {
+                Some((option.name, matches.get_one::<String>(option.name)?.clone()))
+            })
+            .collect();
+        Ok(Self { flags })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// Unhides all settings in the help of a command and its subcommands.
 pub(crate) fn show_all(command: Command) -> Command {
     command
         .mut_args(|arg| arg.hide_short_help(false).hide_long_help(false))
         .mut_subcommands(show_all)
 }
 
-/// Returns the given settings.
-pub(crate) fn flags(matches: &ArgMatches) -> Vec<(&'static str, String)> {
-    [&CONFIG]
-        .into_iter()
-        .chain(KEYS)
-        .filter_map(|key| Some((key.name, matches.get_one::<String>(key.name)?.clone())))
-        .collect()
+fn options() -> impl Iterator<Item = &'static ConfigOption> {
+    [&CONFIG].into_iter().chain(OPTIONS)
+}
+
+fn to_arg(option: &ConfigOption) -> Arg {
+    let help = match option.default.or(option.default_description) {
+        Some(default) => format!("{} [default: {default}]", option.help),
+        None => option.help.to_owned(),
+    };
+    let arg = Arg::new(option.name)
+        .long(option.name)
+        .value_name(option.value_name)
+        .help(help)
+        .help_heading(option.section)
+        .hide_short_help(!option.is_common)
+        .hide_long_help(!option.is_common);
+
+    if option.is_bool() {
+        // As in etcd, a boolean flag without `=value` means true and does not consume the next argument.
+        arg.num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+    } else {
+        arg.allow_hyphen_values(true)
+    }
 }

@@ -1,4 +1,7 @@
-//! Subcommands of the binary besides running a member: membership, certificates, snapshots, recovery, checks.
+//! Subcommands other than `serve`: membership, certificates, snapshots, recovery and diagnostics.
+//!
+//! Start reading at [`Command`]. Each module defines its arguments and a `run` method, which usually returns the text
+//! for standard output.
 
 mod admin;
 mod backup_key;
@@ -25,122 +28,142 @@ mod top;
 mod upgrade;
 mod verify;
 
-use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
-use clap::builder::{PathBufValueParser, TypedValueParser as _};
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use anyhow::{Context as _, Result};
+use clap::Subcommand;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 
-use crate::cli_flags;
-use crate::config::{self, Config};
+use crate::config::{self, Config, ConfigError, Flags};
+use crate::error_chain::error_chain;
 use crate::exit::ProcessExit;
 
-/// Function that executes a subcommand.
-pub(crate) type CommandFn = fn(&ArgMatches) -> ProcessExit;
-
-/// Returns all subcommands with their functions.
-pub(crate) fn all() -> Vec<(Command, CommandFn)> {
-    vec![
-        (init::command(), init::run as CommandFn),
-        (join::command(), join::run),
-        (token::command(), token::run),
-        (status::command(), status::run),
-        (top::command(), top::run),
-        (doctor::command(), doctor::run),
-        (member::command(), member::run),
-        (upgrade::command(), upgrade::run),
-        (admin::command(), admin::run),
-        (cert::command(), cert::run),
-        (ca::command(), ca::run),
-        (snapshot::command(), snapshot::run),
-        (backup_key::command(), backup_key::run),
-        (restore::command(), restore::run),
-        (import::command(), import::run),
-        (convert::command(), convert::run),
-        (recover::command(), recover::run),
-        (join::rejoin_command(), join::run_again),
-        (verify::command(), verify::run),
-    ]
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create a cluster and start the installed service as its first member
+    Init(init::InitArgs),
+    /// Join this host to a cluster with a token from `kvorum token create`
+    Join(join::JoinArgs),
+    /// Manage join tokens
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// Show cluster health, fault tolerance and member status
+    Status(status::StatusArgs),
+    /// Show live request rates, latency and resource usage per member
+    Top(top::TopArgs),
+    /// Diagnose problems with this host and its member
+    Doctor(doctor::DoctorArgs),
+    /// Manage cluster membership
+    #[command(subcommand)]
+    Member(member::MemberCommand),
+    /// Finalize a rolling upgrade
+    Upgrade(upgrade::UpgradeArgs),
+    /// Recover console access (run on a member's host as root or the service user)
+    #[command(subcommand)]
+    Admin(admin::AdminCommand),
+    /// Manage client and member certificates
+    #[command(subcommand)]
+    Cert(cert::CertCommand),
+    /// Manage the cluster CA
+    #[command(subcommand)]
+    Ca(ca::CaCommand),
+    /// Save, inspect and restore snapshots in etcd's file format
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
+    /// Generate a key pair for backup encryption
+    BackupKey(backup_key::BackupKeyArgs),
+    /// Restore a cluster from backups, optionally to a point in time
+    Restore(restore::RestoreArgs),
+    /// Import data from etcd, preserving revisions
+    Import(import::ImportArgs),
+    /// Convert the data directory of a stopped member for etcd 3.5 or later
+    ConvertToEtcd(convert::ConvertArgs),
+    /// Recover from permanent loss of quorum
+    Recover(recover::RecoverArgs),
+    /// Obtain a new certificate for the local member if its key is missing, lost or revoked
+    #[command(after_help = join::REJOIN_HELP)]
+    Rejoin(join::MemberArgs),
+    /// Check the files of a stopped member for corruption (read-only)
+    Verify(verify::VerifyArgs),
 }
 
-/// Writes to standard output. A reader that closes the pipe early is no error.
-fn print(text: &str) -> ProcessExit {
-    let _ = io::stdout().write_all(text.as_bytes());
-    ProcessExit::Stopped
-}
-
-/// Prints the outcome of a command.
-fn report(outcome: Result<String, String>) -> ProcessExit {
-    match outcome {
-        Ok(text) => print(&text),
-        Err(error) => failed(&error),
+impl Command {
+    pub(crate) fn run(self) -> ProcessExit {
+        match self {
+            Self::Init(args) => report(args.run()),
+            Self::Join(args) => report(args.run()),
+            Self::Token(command) => report(block_on(command.run())),
+            Self::Status(args) => exit_code(args.run()),
+            Self::Top(args) => exit_code(args.run()),
+            Self::Doctor(args) => exit_code(args.run()),
+            Self::Member(command) => report(block_on(command.run())),
+            Self::Upgrade(args) => report(block_on(args.run())),
+            Self::Admin(command) => report(command.run()),
+            Self::Cert(command) => report(command.run()),
+            Self::Ca(command) => report(command.run()),
+            Self::Snapshot(command) => report(command.run()),
+            Self::BackupKey(args) => report(args.run()),
+            Self::Restore(args) => report(args.run()),
+            Self::Import(args) => report(args.run()),
+            Self::ConvertToEtcd(args) => report(args.run()),
+            Self::Recover(args) => report(args.run()),
+            Self::Rejoin(args) => report(args.rejoin()),
+            Self::Verify(args) => args.run(),
+        }
     }
 }
 
-/// Reads the settings of a member from the flags, the environment and the configuration file. Prints what is wrong.
-fn read_settings(matches: &ArgMatches) -> Result<Config, ProcessExit> {
-    let read = config::read(cli_flags::flags(matches), std::env::vars_os());
-    read.map_err(|problems| {
-        for problem in &problems {
-            failed(problem);
+/// Error that exits with [`ProcessExit::InvalidConfig`] and is printed as one line per problem.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", config::describe(.0))]
+struct InvalidSettings(Vec<ConfigError>);
+
+/// Reads a member's settings from the flags, the environment and the configuration file.
+fn read_settings(flags: &Flags) -> Result<Config, InvalidSettings> {
+    config::read(flags.clone(), std::env::vars_os()).map_err(InvalidSettings)
+}
+
+/// Writes to standard output, ignoring errors such as a closed pipe.
+pub(crate) fn print(text: &str) -> ProcessExit {
+    let _ = io::stdout().write_all(text.as_bytes());
+    ProcessExit::Success
+}
+
+/// Prints a command's output or error and returns the exit code.
+fn report(result: Result<String>) -> ProcessExit {
+    exit_code(result.map(|output| print(&output)))
+}
+
+/// Prints the error, if any, and returns the exit code.
+pub(crate) fn exit_code(result: Result<ProcessExit>) -> ProcessExit {
+    result.unwrap_or_else(|error| {
+        if let Some(InvalidSettings(problems)) = error.downcast_ref() {
+            return report_invalid_settings(problems);
         }
-        ProcessExit::InvalidConfig
+
+        eprintln!("kvorum: {}", error_chain(&error));
+        ProcessExit::CommandFailed
     })
 }
 
-/// Runs a future to completion.
-///
-/// # Errors
-/// Returns an error if it fails or the system provides no runtime.
-fn wait_for<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
+pub(crate) fn report_invalid_settings(problems: &[ConfigError]) -> ProcessExit {
+    for problem in problems {
+        eprintln!("kvorum: {problem}");
+    }
+    ProcessExit::InvalidConfig
+}
+
+fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        .build();
-    runtime.map_err(|e| e.to_string())?.block_on(work)
+        .build()
+        .context("failed to start the async runtime")?
+        .block_on(future)
 }
 
-/// Prints the error and returns the exit code.
-fn failed(error: &dyn Display) -> ProcessExit {
-    eprintln!("kvorum: {error}");
-    ProcessExit::CommandFailed
-}
-
-fn path(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    Arg::new(name)
-        .long(name)
-        .value_name(value)
-        .help(help)
-        .value_parser(clap::value_parser!(PathBuf))
-}
-
-/// Returns the flag `--data-dir` of an existing member. Its value is the directory with kvorum's files, also if the
-/// member runs under the name etcd.
-fn member_dir(help: &'static str) -> Arg {
-    let resolve = |dir: PathBuf| crate::data_dir::etcd::member_data_dir(&dir);
-    path("data-dir", "DIR", help).value_parser(PathBufValueParser::new().map(resolve))
-}
-
-fn text(name: &'static str, value: &'static str, help: &'static str) -> Arg {
-    Arg::new(name).long(name).value_name(value).help(help)
-}
-
-/// Returns a flag without a value.
-fn switch(name: &'static str, help: &'static str) -> Arg {
-    let flag = Arg::new(name).long(name).help(help);
-    flag.action(ArgAction::SetTrue)
-}
-
-/// Returns a flag for a lifetime, which is read as seconds.
-fn lifetime(name: &'static str, help: &'static str) -> Arg {
-    let flag = text(name, "DURATION", help).allow_hyphen_values(true);
-    flag.value_parser(output::time::parse_lifetime)
-}
-
-fn path_of(matches: &ArgMatches, name: &str) -> PathBuf {
-    matches.get_one(name).cloned().unwrap_or_default()
-}
-
-fn text_of(matches: &ArgMatches, name: &str) -> String {
-    matches.get_one(name).cloned().unwrap_or_default()
+/// Parses `--data-dir` of an existing member into the directory that contains kvorum's files, which is a subdirectory
+/// in etcd's layout.
+fn member_dir_parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().map(|dir| crate::data_dir::etcd::member_data_dir(&dir))
 }

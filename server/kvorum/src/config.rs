@@ -1,5 +1,7 @@
-//! Configuration: merges flags, environment variables and the configuration file, then validates them. No side effects
-//! except for reading files.
+//! Configuration: merges flags, environment variables and the configuration file, and validates the result.
+//!
+//! Start reading at [`options`], which defines every setting. [`sources`] merges the raw values and [`settings`] parses
+//! them into a [`Config`]. [`etcd`] translates etcd's configuration.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -33,22 +35,27 @@ mod url;
 
 pub(crate) use backup::BackupConfig;
 pub(crate) use certificates::tls::{TlsFilePaths, check_leaf, names_in};
-pub(crate) use error::ConfigError;
+pub(crate) use error::{ConfigError, InvalidValue};
 pub(crate) use logging::{LogConfig, LogFormat};
-pub(crate) use options::{ADVERTISE, CONFIG, ConfigOption, DATA_DIR, DATA_DIR_DEFAULT, KEYS, NAME};
+pub(crate) use options::{
+    ADVERTISE, CONFIG, ConfigOption, DATA_DIR, DATA_DIR_DEFAULT, NAME, OPTIONS,
+};
 pub(crate) use saved_address::{
     SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
-pub(crate) use saved_name::first_name;
+pub(crate) use saved_name::default_name;
 pub(crate) use settings::{ClientAddress, Config, EtcdSettings};
 use sources::MergedConfig;
 pub(crate) use traces::TraceConfig;
 pub(crate) use units::days;
 pub(crate) use url::{ListenUrl, Scheme, UnixUrl};
 
+/// Names and raw values of the settings specified on the command line.
+pub(crate) type Flags = Vec<(&'static str, String)>;
+
 /// Reads and validates all sources. Reports all problems, not only the first.
 pub(crate) fn read(
-    flags: Vec<(&'static str, String)>,
+    flags: Flags,
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Config, Vec<ConfigError>> {
     let mut merged = sources::merge(flags, environment)?;
@@ -69,7 +76,7 @@ pub(crate) fn read(
     }
 }
 
-/// Adds what earlier starts have saved, and validates all settings.
+/// Adds the values saved by earlier starts, then validates all settings.
 fn complete(
     mut merged: MergedConfig,
     etcd: Option<parser::EtcdRules>,
@@ -79,7 +86,7 @@ fn complete(
     settings::check(parser::ConfigParser::new(merged, etcd))
 }
 
-/// Returns all problems, one per line.
+/// Formats errors, one per line.
 pub(crate) fn describe(problems: &[ConfigError]) -> String {
     let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
     lines.join("\n")

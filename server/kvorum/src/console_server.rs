@@ -1,4 +1,4 @@
-//! Console: its listener with the certificate, and the socket for local administration.
+//! Starts the web console's listener and the local admin socket.
 
 mod certificate;
 
@@ -22,19 +22,18 @@ use crate::listeners::{AdvertisedUrls, BoundSocket};
 pub(crate) use certificate::ConsoleCertificate;
 use certificate::PublicCertificate;
 
-/// Maximum number of open connections, counted apart from those of clients; more wait until one is closed.
+/// Maximum number of console connections, counted separately from client connections. Further ones wait.
 const CONNECTIONS_MAX: usize = 64;
-/// Time limit for the headers of a request, from the end of the previous one. Also limits idle connections.
+/// Timeout for a request's headers, measured from the end of the previous request. It also closes idle connections.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time that requests may take after the shutdown has started, as open connections of browsers must not delay it.
+/// Short, so that open browser connections do not delay shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Running console.
 pub(crate) struct ConsoleServer {
     stopping: watch::Sender<bool>,
-    served: Option<JoinHandle<()>>,
-    /// Member handle and console URL for the setup link of the first administrator.
-    inviting: Option<(MemberHandle, String)>,
+    task: Option<JoinHandle<()>>,
+    /// Member handle and console URL for the link that creates the first administrator.
+    setup_link: Option<(MemberHandle, String)>,
 }
 
 impl ConsoleServer {
@@ -44,18 +43,20 @@ impl ConsoleServer {
         member: &Member,
         settings: &Config,
         urls: &AdvertisedUrls,
-        shown: Option<ConsoleCertificate>,
+        certificate: Option<ConsoleCertificate>,
         program: ProgramAccess,
     ) -> Result<Self, ProcessExit> {
         let (stopping, stop) = watch::channel(false);
         let handle = member
             .spawn_handle()
-            .map_err(|error| system_error("a thread", &error))?;
-        let names = shown.as_ref().map(|shown| shown.names.clone());
+            .map_err(|error| system_error("start a thread", &error))?;
+        let names = certificate
+            .as_ref()
+            .map(|certificate| certificate.names.clone());
         let names = names.unwrap_or_default();
-        let url = invitation(settings, urls, &names);
+        let url = setup_link_url(settings, urls, &names);
 
-        let for_admins = AdminSocket {
+        let admin_socket = AdminSocket {
             handle: handle.clone(),
             program: program.clone(),
             cluster_name: settings.cluster.token.clone(),
@@ -65,74 +66,75 @@ impl ConsoleServer {
             handle.clone(),
             program.clone(),
         ));
-        listen_locally(&settings.data_dir, for_admins, stop.clone());
+        listen_locally(&settings.data_dir, admin_socket, stop.clone());
 
-        let inviting = url.map(|url| (handle.clone(), url));
+        let setup_link = url.map(|url| (handle.clone(), url));
         let Some(socket) = socket else {
             return Ok(Self {
                 stopping,
-                served: None,
-                inviting,
+                task: None,
+                setup_link,
             });
         };
 
-        let public = PublicCertificate::start(settings, shown.as_ref());
+        let public = PublicCertificate::start(settings, certificate.as_ref());
         let options = AdminOptions {
             cluster_name: settings.cluster.token.clone(),
             host_names: names,
             listen_addresses: addresses(settings),
             login: settings.console_login,
-            https: shown.is_some(),
+            https: certificate.is_some(),
             public: public.as_ref().map(|public| public.status.clone()),
             stopping: Some(stop.clone()),
         };
         let router = kvorum_console::router(handle.clone(), program, options);
-        let tls = shown.as_ref().map(|shown| shown.tls(public.as_ref()));
+        let tls = certificate
+            .as_ref()
+            .map(|certificate| certificate.tls(public.as_ref()));
         let listener = socket.with(tls.as_ref());
 
         let options = ServerOptions {
             connections_max: CONNECTIONS_MAX,
             header_timeout: HEADER_TIMEOUT,
             drain_timeout: DRAIN_TIMEOUT,
-            client_authenticator: shown.and_then(|shown| shown.trust),
+            client_authenticator: certificate.and_then(|certificate| certificate.trust),
             ..ServerOptions::default()
         };
-        let served = tokio::task::spawn_local(async move {
+        let task = tokio::task::spawn_local(async move {
             serve_router(listener, router, handle, options, stop).await;
             drop(public);
         });
 
         Ok(Self {
             stopping,
-            served: Some(served),
-            inviting,
+            task: Some(task),
+            setup_link,
         })
     }
 
-    /// Takes the member and the address for the first account's link; `None` without a login, or if taken before.
-    pub(crate) fn take_invitation(&mut self) -> Option<(MemberHandle, String)> {
-        self.inviting.take()
+    /// Takes the handle and URL for the setup link. Returns `None` if login is disabled or they were already taken.
+    pub(crate) fn take_setup_link(&mut self) -> Option<(MemberHandle, String)> {
+        self.setup_link.take()
     }
 
-    /// Stops the console.
     pub(crate) async fn stop(self) {
         self.stopping.send_replace(true);
-        if let Some(served) = self.served {
-            let _ = served.await;
+        if let Some(task) = self.task {
+            let _ = task.await;
         }
     }
 }
 
 /// Returns the console URL for setup links; `None` without a login.
-fn invitation(settings: &Config, urls: &AdvertisedUrls, names: &[String]) -> Option<String> {
+fn setup_link_url(settings: &Config, urls: &AdvertisedUrls, names: &[String]) -> Option<String> {
     if settings.console_login == Login::Off {
         return None;
     }
-    urls.console.as_ref().map(|url| reachable(url, names))
+    urls.console.as_ref().map(|url| browser_url(url, names))
 }
 
-/// Returns a URL that browsers can open, with a host name in place of "all addresses".
-fn reachable(url: &str, names: &[String]) -> String {
+/// Replaces a wildcard address in the URL with a host name that browsers can open.
+fn browser_url(url: &str, names: &[String]) -> String {
     let split = url.split_once("://").and_then(|(scheme, authority)| {
         let address: SocketAddr = authority.parse().ok()?;
         Some((scheme, address))
@@ -141,12 +143,12 @@ fn reachable(url: &str, names: &[String]) -> String {
         return url.to_owned();
     };
 
-    let is_of_others = |name: &&String| {
+    let is_remote = |name: &&String| {
         let ip = name.parse::<std::net::IpAddr>();
         let is_local = ip.is_ok_and(|ip| ip.is_loopback()) || *name == "localhost";
         !is_local && !name.starts_with('*')
     };
-    let host = names.iter().find(is_of_others);
+    let host = names.iter().find(is_remote);
     let host = host.map_or("localhost", String::as_str);
     let port = address.port();
     if host.contains(':') {
@@ -172,7 +174,7 @@ fn uses_tls(settings: &Config) -> bool {
         .is_some_and(|url| url.scheme == Scheme::Https)
 }
 
-/// Starts the socket for local administration. Its failure does not stop the member.
+/// Starts the admin socket. A failure is not fatal.
 fn listen_locally(data_dir: &Path, service: AdminSocket, stop: watch::Receiver<bool>) {
     match kvorum_console::admin_socket::listen(data_dir) {
         Ok(listener) => {
@@ -181,7 +183,7 @@ fn listen_locally(data_dir: &Path, service: AdminSocket, stop: watch::Receiver<b
         Err(error) => warn!(
             %error,
             data_dir = %data_dir.display(),
-            "no socket for `kvorum admin`: links for the console's accounts cannot be created on this machine"
+            "failed to open the admin socket; `kvorum admin` is unavailable"
         ),
     }
 }
@@ -191,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_lead_to_a_name_that_browsers_reach() {
+    fn browser_url_replaces_wildcard() {
         let names = ["127.0.0.1", "localhost", "*.wild.example", "node1.example"];
         let names = names.map(str::to_owned);
         for (url, names, expected) in [
@@ -208,7 +210,7 @@ mod tests {
                 "https://[fd00::1]:1",
             ),
         ] {
-            assert_eq!(reachable(url, names), expected);
+            assert_eq!(browser_url(url, names), expected);
         }
     }
 }

@@ -1,14 +1,14 @@
-//! Exit codes of the process.
+//! Process exit codes.
 
 use std::process::ExitCode;
 
 use tracing::error;
 
-/// Reason for the end of the process. The numbers are documented in `kvorum --help`.
+/// Exit status. The codes are documented in `kvorum --help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProcessExit {
-    /// Stopped on request.
-    Stopped = 0,
+    /// A command succeeded, or the member shut down on request.
+    Success = 0,
     /// The disk failed while the member was running.
     DiskFailed = 1,
     /// Invalid flag, environment variable or configuration file.
@@ -17,13 +17,13 @@ pub(crate) enum ProcessExit {
     DataDirError = 3,
     /// An address cannot be bound.
     BindFailed = 4,
-    /// The operating system provides no thread, runtime or signal handler.
+    /// Failed to create a thread, runtime or signal handler.
     SystemError = 5,
     /// The cluster has removed this member.
     Removed = 6,
-    /// A subcommand (snapshot, recover, verify, token, …) failed or found damage.
+    /// A subcommand (snapshot, recover, verify, token, …) failed or found corruption.
     CommandFailed = 7,
-    /// `doctor` found a problem, or a command under the name `etcdutl` failed.
+    /// `doctor` or `status` found a problem, or an `etcdutl` command failed.
     CheckFailed,
 }
 
@@ -43,7 +43,8 @@ impl From<ProcessExit> for ExitCode {
     }
 }
 
-pub(crate) fn system_error(what: &str, error: &dyn std::fmt::Display) -> ProcessExit {
-    error!(%error, "the system refuses {what}");
+/// Logs a fatal error in acquiring an OS resource. `action` completes the message "failed to …".
+pub(crate) fn system_error(action: &str, error: &dyn std::fmt::Display) -> ProcessExit {
+    error!(%error, "failed to {action}");
     ProcessExit::SystemError
 }

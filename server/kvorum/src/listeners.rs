@@ -1,5 +1,4 @@
-//! Sockets of all listeners, bound before anything is served, so that real ports are known and conflicts are reported
-//! at once.
+//! Binds all listeners before serving starts, so that the actual ports are known and conflicts are reported early.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -8,6 +7,7 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, Result};
 use kvorum_member::peer::PeerListener;
 use kvorum_member::stream_socket::from_unix_listener;
 use kvorum_v3rpc::{Listener, ListenerScope, ListenerTls};
@@ -18,17 +18,14 @@ use crate::config::{ClientAddress, Config, ListenUrl, Scheme, UnixUrl};
 
 /// Maximum number of connections waiting to be accepted; the kernel may reduce it.
 const BACKLOG: i32 = 4096;
-/// Time for the kernel to close the sockets of a process that was killed.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long to retry a bind while the kernel closes the sockets of a killed predecessor.
+const BIND_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Address that cannot be bound.
 #[derive(Debug)]
 pub(crate) struct BindError {
-    /// Setting with the address.
+    /// Setting that specified the address.
     pub(crate) key: &'static str,
-    /// Socket address.
     pub(crate) address: SocketAddr,
-    /// Error of the system.
     pub(crate) error: std::io::Error,
 }
 
@@ -37,11 +34,8 @@ pub(crate) struct BindError {
 pub(crate) struct Listeners {
     /// Sockets for clients and metrics.
     pub(crate) clients: Vec<BoundSocket>,
-    /// Socket of the console.
     pub(crate) console: Option<BoundSocket>,
-    /// Sockets for peers.
     pub(crate) peers: Vec<PeerListener>,
-    /// URLs of all listeners.
     pub(crate) urls: AdvertisedUrls,
 }
 
@@ -66,36 +60,32 @@ impl BoundSocket {
     }
 }
 
-/// URLs of a member, with real ports.
+/// A member's URLs, with the ports that were actually bound.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AdvertisedUrls {
-    /// Client URLs.
     pub(crate) clients: Vec<String>,
-    /// URLs of metrics and health checks.
     pub(crate) metrics: Vec<String>,
-    /// URL of the console.
     pub(crate) console: Option<String>,
-    /// Peer URLs.
     pub(crate) peers: Vec<String>,
 }
 
 impl AdvertisedUrls {
-    /// Returns the URLs of the settings, without binding sockets.
+    /// Returns the configured URLs without binding them.
     pub(crate) fn unbound(settings: &Config) -> Self {
-        let shown = |urls: &[ListenUrl]| urls.iter().map(ToString::to_string).collect();
+        let to_strings = |urls: &[ListenUrl]| urls.iter().map(ToString::to_string).collect();
         let clients = settings.listen.clients.iter();
         Self {
             clients: clients
                 .flat_map(|client| client_urls(*client, client.address))
                 .collect(),
-            metrics: shown(&settings.listen.metrics),
+            metrics: to_strings(&settings.listen.metrics),
             console: settings.listen.console.as_ref().map(ToString::to_string),
-            peers: shown(&settings.listen.peers),
+            peers: to_strings(&settings.listen.peers),
         }
     }
 }
 
-/// Binds all listeners of the settings.
+/// Binds all configured TCP listeners.
 pub(crate) fn bind(settings: &Config) -> Result<Listeners, BindError> {
     let mut clients = Vec::new();
     let mut urls = AdvertisedUrls::default();
@@ -142,13 +132,10 @@ pub(crate) fn bind(settings: &Config) -> Result<Listeners, BindError> {
 }
 
 impl Listeners {
-    /// Adds the Unix sockets of the settings.
-    ///
-    /// # Errors
-    /// Returns an error if a socket cannot be created, or another process listens on it.
-    pub(crate) fn bind_unix(&mut self, settings: &Config) -> Result<(), String> {
+    /// Binds the configured Unix sockets.
+    pub(crate) fn bind_unix(&mut self, settings: &Config) -> Result<()> {
         let listen = &settings.listen;
-        for (given, urls, scope) in [
+        for (configured, urls, scope) in [
             (
                 &listen.unix_clients,
                 &mut self.urls.clients,
@@ -160,7 +147,7 @@ impl Listeners {
                 ListenerScope::Metrics,
             ),
         ] {
-            for url in given {
+            for url in configured {
                 urls.push(url.to_string());
                 self.clients.push(BoundSocket {
                     socket: bind_unix(url)?,
@@ -183,18 +170,18 @@ impl Listeners {
     }
 }
 
-fn bind_unix(url: &UnixUrl) -> Result<TcpListener, String> {
-    let failed = |error| format!("failed to listen on {url}: {error}");
+fn bind_unix(url: &UnixUrl) -> Result<TcpListener> {
+    let context = || format!("failed to listen on {url}");
 
-    // A socket file outlives its process.
+    // Remove a stale socket file left by an earlier process.
     let is_socket = fs::symlink_metadata(&url.path).is_ok_and(|file| file.file_type().is_socket());
     if is_socket && UnixStream::connect(&url.path).is_err() {
-        fs::remove_file(&url.path).map_err(failed)?;
+        fs::remove_file(&url.path).with_context(context)?;
     }
 
     UnixListener::bind(&url.path)
         .map(from_unix_listener)
-        .map_err(failed)
+        .with_context(context)
 }
 
 fn client_urls(client: ClientAddress, address: SocketAddr) -> impl Iterator<Item = String> {
@@ -202,7 +189,7 @@ fn client_urls(client: ClientAddress, address: SocketAddr) -> impl Iterator<Item
     bound.urls().map(|url| url.to_string())
 }
 
-/// Binds the socket of a URL. Returns the URL with its real port, too.
+/// Binds a URL and returns it with the actual port.
 fn bind_url(
     key: &'static str,
     url: ListenUrl,
@@ -237,11 +224,13 @@ fn bind_one(
         Ok((socket, address))
     };
 
-    let begin = Instant::now();
+    let start = Instant::now();
     let bound = loop {
         match bound() {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && begin.elapsed() < PATIENCE => {
-                std::thread::sleep(PATIENCE / 100);
+            Err(error)
+                if error.kind() == ErrorKind::AddrInUse && start.elapsed() < BIND_RETRY_TIMEOUT =>
+            {
+                std::thread::sleep(BIND_RETRY_TIMEOUT / 100);
             }
             result => break result,
         }
@@ -253,7 +242,8 @@ fn bind_one(
     })
 }
 
-/// Binds all IPv6 and IPv4 addresses, as Go does for both `0.0.0.0` and `[::]`, whatever `net.ipv6.bindv6only` says, and also on a kernel without IPv6.
+/// Binds all IPv6 and IPv4 addresses regardless of `net.ipv6.bindv6only`, as Go does for both `0.0.0.0` and `[::]`.
+/// Falls back to IPv4 on a kernel without IPv6.
 fn bind_dual_stack(address: SocketAddr) -> std::io::Result<TcpListener> {
     let socket = match socket_with(
         AddressFamily::INET6,

@@ -1,5 +1,5 @@
-//! Log on standard error: JSON lines with etcd's field names (level, ts, caller, msg), or text. The newest lines stay in
-//! memory for the console.
+//! Logging to standard error, as JSON lines with etcd's field names (level, ts, caller, msg) or as text. Recent lines
+//! are also kept in memory for the console.
 
 mod recent_lines;
 mod writer;
@@ -26,60 +26,59 @@ pub(crate) use recent_lines::read as read_recent;
 use writer::LogWriter;
 pub(crate) use writer::flush;
 
-/// Filter of the running log, for a change of its level.
+/// Handle for changing the log level at runtime.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
 
-/// Returns the filter for a level. Libraries log only warnings, unless the level is the most verbose one.
+/// Returns the filter for a level. Libraries log only warnings and errors.
 fn filter(level: Level) -> Targets {
     let libraries = level.min(Level::WARN);
     Targets::new()
         .with_default(libraries)
-        // It warns of the answers to our own pings.
+        // h2 warns about the responses to our own pings.
         .with_target("h2", libraries.min(Level::ERROR))
         .with_target("kvorum", level)
 }
 
-/// Changes the level of the running log.
 pub(crate) fn set_level(level: Level) {
-    if let Some(running) = FILTER.get()
-        && let Err(error) = running.reload(filter(level))
+    if let Some(handle) = FILTER.get()
+        && let Err(error) = handle.reload(filter(level))
     {
-        tracing::warn!(%error, "the level of the log stays as it was");
+        tracing::warn!(%error, "failed to change the log level");
     }
 }
 
-/// Starts the log.
+/// Installs the global subscriber.
 pub(crate) fn start(logging: LogConfig) {
-    let (targets, running) = reload::Layer::new(filter(logging.level));
-    let lost: fn(u64) -> Vec<u8> = match logging.format {
-        LogFormat::Json => |count| lost_line(count, LogFormat::Json),
-        LogFormat::Text => |count| lost_line(count, LogFormat::Text),
+    let (targets, handle) = reload::Layer::new(filter(logging.level));
+    let dropped: fn(u64) -> Vec<u8> = match logging.format {
+        LogFormat::Json => |count| dropped_line(count, LogFormat::Json),
+        LogFormat::Text => |count| dropped_line(count, LogFormat::Text),
     };
-    let speaker = writer::start(lost).map_or(LogWriter::Direct, LogWriter::Queued);
+    let output = writer::start(dropped).map_or(LogWriter::Direct, LogWriter::Queued);
     let lines = tracing_subscriber::fmt::layer()
-        .with_writer(move || speaker)
+        .with_writer(move || output)
         .event_format(LogFormatter {
             format: logging.format,
             has_priorities: is_journal(),
         });
-    let started = tracing_subscriber::registry().with(targets).with(lines);
+    let subscriber = tracing_subscriber::registry().with(targets).with(lines);
 
-    // Fails only if a log exists already, which is then used.
-    if started.try_init().is_ok() {
-        let _ = FILTER.set(running);
+    // Fails only if a subscriber is already installed, which then stays in use.
+    if subscriber.try_init().is_ok() {
+        let _ = FILTER.set(handle);
     }
 }
 
-/// Returns `true` if systemd's journal reads standard error. (systemd.exec(5), JOURNAL_STREAM)
+/// Returns `true` if standard error is connected to the journal. See `JOURNAL_STREAM` in systemd.exec(5).
 fn is_journal() -> bool {
     let stream = std::env::var("JOURNAL_STREAM").unwrap_or_default();
-    let own = rustix::fs::fstat(std::io::stderr());
-    own.is_ok_and(|own| stream == format!("{}:{}", own.st_dev, own.st_ino))
+    let stderr = rustix::fs::fstat(std::io::stderr());
+    stderr.is_ok_and(|stderr| stream == format!("{}:{}", stderr.st_dev, stderr.st_ino))
 }
 
 struct LogFormatter {
     format: LogFormat,
-    /// Lines begin with their priority, which the journal removes and stores. (sd-daemon(3))
+    /// Prefix each line with its priority for the journal. See sd-daemon(3).
     has_priorities: bool,
 }
 
@@ -127,9 +126,9 @@ where
 }
 
 /// Returns the line that reports dropped lines.
-fn lost_line(count: u64, format: LogFormat) -> Vec<u8> {
+fn dropped_line(count: u64, format: LogFormat) -> Vec<u8> {
     let mut fields = Fields {
-        message: "lines of the log were dropped: its reader is too slow or was blocked".to_owned(),
+        message: "log lines were dropped because the reader is slow or blocked".to_owned(),
         ..Fields::default()
     };
     fields.rest.insert("lines".to_owned(), count.into());
@@ -185,7 +184,7 @@ impl LogRecord {
         writer.write_char('\n')
     }
 
-    /// Returns the line for the console. `target` is the module that has written it.
+    /// Returns the line for the console. `target` is the module that logged it.
     fn line(&self, target: &str) -> Result<LogLine, fmt::Error> {
         let mut text = String::new();
         self.fields.write_text(&mut Writer::new(&mut text))?;
@@ -310,8 +309,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timestamps_are_written_as_etcd_writes_them() {
-        for (seconds, want) in [
+    fn timestamps_match_etcd_format() {
+        for (seconds, expected) in [
             (0, "1970-01-01T00:00:00.000007Z"),
             (951_782_400, "2000-02-29T00:00:00.000007Z"),
             (1_709_164_799, "2024-02-28T23:59:59.000007Z"),
@@ -319,12 +318,12 @@ mod tests {
             (4_107_542_400, "2100-03-01T00:00:00.000007Z"),
         ] {
             let time = UNIX_EPOCH + Duration::from_secs(seconds) + Duration::from_micros(7);
-            assert_eq!(timestamp(time), want);
+            assert_eq!(timestamp(time), expected);
         }
     }
 
     #[test]
-    fn a_json_line_has_the_names_of_etcd_and_survives_any_text() {
+    fn json_uses_etcd_fields_and_escapes_text() {
         let mut fields = Fields {
             message: "say \"hi\"\n".to_owned(),
             ..Fields::default()
@@ -340,9 +339,9 @@ mod tests {
             caller: "a.rs:1".to_owned(),
             fields,
         };
-        let shown = record.line("kvorum_member::peer::hub").expect("a line");
-        assert_eq!(shown.part, "member");
-        assert_eq!(shown.text, "say \"hi\"\n count=3 urls=http://[::1]:1");
+        let recent = record.line("kvorum_member::peer::hub").expect("a line");
+        assert_eq!(recent.part, "member");
+        assert_eq!(recent.text, "say \"hi\"\n count=3 urls=http://[::1]:1");
 
         let mut line = String::new();
         record

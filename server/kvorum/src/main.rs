@@ -1,4 +1,7 @@
-//! kvorum: a key-value store with etcd's v3 API in one static binary.
+//! kvorum: a key-value store with etcd's v3 API in a single static binary.
+//!
+//! [`cli`] parses the command line, [`config`] validates the settings, and [`server`] runs a member. All other
+//! subcommands are in [`commands`]. Start reading at [`server::run`].
 
 mod backup;
 mod cli;
@@ -7,6 +10,7 @@ mod commands;
 mod config;
 mod console_server;
 mod data_dir;
+mod error_chain;
 mod exit;
 mod host;
 mod listeners;
@@ -21,10 +25,11 @@ mod welcome;
 
 use std::process::ExitCode;
 
-// Linked for the symbol that it exports.
+// Linked only for its `memcmp` symbol.
 use kvorum_memcmp as _;
 
-use cli::FirstStart;
+use cli::CliCommand;
+use error_chain::error_chain;
 use exit::ProcessExit;
 use reload::ReadSettings;
 
@@ -36,56 +41,51 @@ fn main() -> ExitCode {
         return exit.into();
     }
 
-    if let Some(parsed) = commands::etcd::parse(std::env::args_os()) {
-        let exit = parsed.map_or_else(
-            |done| done,
-            |flags| {
-                let read = || config::etcd::read(&flags, std::env::vars_os());
-                serve(&read, FirstStart::Founds)
-            },
-        );
-        return exit.into();
-    }
-
-    let exit = match cli::parse() {
-        cli::CliCommand::Start(flags, first_start) => {
-            let read = || config::read(flags.clone(), std::env::vars_os());
-            serve(&read, first_start)
-        }
-        cli::CliCommand::Version => cli::print_version(),
-        cli::CliCommand::Completions(shell) => cli::print_completions(shell),
-        cli::CliCommand::ManPages(dir) => cli::write_man_pages(&dir),
-        cli::CliCommand::Subcommand(tool, matches) => tool(&matches),
+    let exit = match commands::etcd::parse(std::env::args_os()) {
+        Some(Ok(flags)) => serve(&|| config::etcd::read(&flags, std::env::vars_os()), false),
+        Some(Err(exit)) => exit,
+        None => run(cli::parse()),
     };
     exit.into()
 }
 
-/// Runs a member until it stops.
-fn serve(read: ReadSettings<'_>, first_start: FirstStart) -> ProcessExit {
+fn run(command: CliCommand) -> ProcessExit {
+    match command {
+        CliCommand::Serve(args) => {
+            let read = || config::read(args.settings.flags.clone(), std::env::vars_os());
+            serve(&read, args.existing)
+        }
+        CliCommand::Other(command) => command.run(),
+        CliCommand::Version => commands::print(&cli::version()),
+        CliCommand::Completions { shell } => commands::print(&cli::completions(shell)),
+        CliCommand::Man { dir } => {
+            commands::exit_code(cli::write_man_pages(&dir).map(|()| ProcessExit::Success))
+        }
+    }
+}
+
+/// Runs a member until it stops. With `require_existing`, an uninitialized data directory is an error instead of the
+/// start of a new cluster.
+fn serve(read: ReadSettings<'_>, require_existing: bool) -> ProcessExit {
     let settings = match read() {
         Ok(settings) => settings,
-        Err(problems) => {
-            for problem in problems {
-                eprintln!("kvorum: {problem}");
-            }
-            return ProcessExit::InvalidConfig;
-        }
+        Err(problems) => return commands::report_invalid_settings(&problems),
     };
     logging::start(settings.logging);
     host::process::abort_on_panic();
 
-    let exit = match first_start {
-        FirstStart::Refused if !member_pki::is_prepared(&settings) => {
-            member_pki::report_unprepared(&settings)
-        }
-        _ => match data_dir::setup::prepare(&settings) {
-            Ok(()) => server::run(settings, read),
-            Err(error) => {
-                tracing::error!("{error}");
-                ProcessExit::DataDirError
-            }
-        },
+    let exit = if require_existing && !member_pki::is_initialized(&settings) {
+        member_pki::report_uninitialized(&settings)
+    } else if let Err(error) = data_dir::setup::prepare(&settings) {
+        tracing::error!(
+            error = error_chain(&error),
+            "failed to prepare the data directory"
+        );
+        ProcessExit::DataDirError
+    } else {
+        server::run(settings, read)
     };
+
     logging::flush();
     exit
 }

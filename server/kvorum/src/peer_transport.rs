@@ -1,4 +1,4 @@
-//! Start of the peer transport.
+//! Starts the peer transport.
 
 use std::io;
 
@@ -12,12 +12,11 @@ use crate::listeners::AdvertisedUrls;
 pub(crate) fn advertised(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
     match settings.peers.advertise.as_slice() {
         [] => urls.peers.clone(),
-        given => given.to_vec(),
+        urls => urls.to_vec(),
     }
 }
 
-/// Starts the transport with its listeners. Certificate files take precedence over the
-/// cluster CA.
+/// Starts the transport. Certificate files take precedence over the cluster CA.
 pub(crate) fn start(
     settings: &Config,
     urls: &AdvertisedUrls,
@@ -30,9 +29,9 @@ pub(crate) fn start(
             .peers
             .tls
             .clone()
-            .or(certificates.map(|own| own.listeners.peer.clone())),
+            .or(certificates.map(|manager| manager.listeners.peer.clone())),
         clock: certificates
-            .map(|own| own.clock().clone())
+            .map(|manager| manager.clock().clone())
             .unwrap_or_default(),
         allow_plain: settings.peers.allow_plain,
         advertise_urls: advertised(settings, urls),

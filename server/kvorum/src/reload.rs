@@ -1,5 +1,4 @@
-//! Reads the settings again, and uses new certificate files and another log level without a restart: at a SIGHUP, and
-//! when a certificate file has changed.
+//! Reloads certificate files and the log level without a restart, on SIGHUP or when a certificate file changes.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
@@ -18,17 +17,16 @@ use crate::console_server::ConsoleCertificate;
 use crate::host::systemd;
 use crate::logging;
 
-/// Reads the settings from the same sources as at the start.
+/// Reads the settings from the same sources as at startup.
 pub(crate) type ReadSettings<'a> = &'a dyn Fn() -> Result<Config, Vec<ConfigError>>;
 
-/// Settings of a running member, with what follows a reload.
+/// Effective settings of a running member, and the components that a reload updates.
 pub(crate) struct LiveSettings<'a> {
     read: ReadSettings<'a>,
-    /// Settings that the running member uses.
     current: Config,
-    /// TLS of client listeners with certificate files.
+    /// TLS configuration of the client listeners, if they use certificate files.
     clients: Option<ReloadableTls>,
-    /// TLS of a console with certificate files.
+    /// TLS configuration of the console, if it uses certificate files.
     console: Option<ReloadableTls>,
     reports: watch::Sender<Arc<[SettingReport]>>,
     /// Certificate files as last seen.
@@ -38,7 +36,6 @@ pub(crate) struct LiveSettings<'a> {
 }
 
 impl<'a> LiveSettings<'a> {
-    /// Begins with the settings of the start.
     pub(crate) fn new(settings: &Config, read: ReadSettings<'a>) -> Self {
         let files = settings.tls.as_ref();
         Self {
@@ -46,7 +43,7 @@ impl<'a> LiveSettings<'a> {
             current: settings.clone(),
             clients: files.map(|files| ReloadableTls::new(files.clone())),
             console: None,
-            reports: watch::Sender::new(settings.in_force().into()),
+            reports: watch::Sender::new(settings.effective().into()),
             files: certificate_files(settings),
             validity: required_certificate(settings),
         }
@@ -61,9 +58,9 @@ impl<'a> LiveSettings<'a> {
         Some(configs)
     }
 
-    /// Lets the console's certificate follow its files.
+    /// Includes the console's certificate in reloads, if it comes from files.
     pub(crate) fn add_console(&mut self, certificate: Option<&ConsoleCertificate>) {
-        self.console = certificate.and_then(ConsoleCertificate::of_operator);
+        self.console = certificate.and_then(ConsoleCertificate::reloadable);
     }
 
     /// Returns the validity of the certificate file, if clients cannot connect without it.
@@ -71,26 +68,26 @@ impl<'a> LiveSettings<'a> {
         self.validity
     }
 
-    /// Returns the settings in force.
+    /// Subscribes to the effective settings.
     pub(crate) fn reports(&self) -> watch::Receiver<Arc<[SettingReport]>> {
         self.reports.subscribe()
     }
 
-    /// Reads the settings again if a certificate file has changed, as programs that renew certificates signal nobody.
+    /// Reloads if a certificate file has changed. Tools that renew certificates usually send no signal.
     pub(crate) fn reload_changed_files(&mut self) {
         let files = certificate_files(&self.current);
         if files != self.files {
             self.files = files;
-            info!("a certificate file has changed");
+            info!("certificate file changed");
             self.reload();
         }
     }
 
-    /// Reads the settings again. If one of them cannot be used, nothing changes.
+    /// Reloads the settings. If any of them is invalid, nothing changes.
     pub(crate) fn reload(&mut self) {
         // systemd 253 and newer need the time as well.
         match NotifyState::monotonic_usec_now() {
-            Ok(begin) => systemd::notify(&[NotifyState::Reloading, begin]),
+            Ok(now) => systemd::notify(&[NotifyState::Reloading, now]),
             Err(_) => systemd::notify(&[NotifyState::Reloading]),
         }
 
@@ -98,7 +95,7 @@ impl<'a> LiveSettings<'a> {
             Ok(new) => self.apply(new),
             Err(problems) => {
                 for problem in problems {
-                    error!(%problem, "the settings cannot be used: those of before stay in force");
+                    error!(%problem, "failed to reload the configuration; keeping the previous one");
                 }
             }
         }
@@ -107,14 +104,14 @@ impl<'a> LiveSettings<'a> {
     }
 
     fn apply(&mut self, new: Config) {
-        let waiting = self.current.needs_restart(&new);
+        let pending = self.current.needs_restart(&new);
         if let (Some(clients), Some(files)) = (&self.clients, &new.tls) {
             clients.send_replace(files.clone());
             self.validity = required_certificate(&new);
             if let Some(console) = &self.console {
                 match ConsoleCertificate::config(&new, files) {
                     Ok(config) => drop(console.send_replace(config)),
-                    Err(error) => error!(%error, "the console keeps its old certificate"),
+                    Err(error) => error!(%error, "failed to reload the console certificate"),
                 }
             }
         }
@@ -124,13 +121,13 @@ impl<'a> LiveSettings<'a> {
         }
 
         logging::set_level(new.logging.level);
-        info!("loaded certificate files and log level again");
-        if !waiting.is_empty() {
-            warn!(settings = ?waiting, "these settings have changed, too: they take effect with the next restart");
+        info!("reloaded certificate files and log level");
+        if !pending.is_empty() {
+            warn!(settings = ?pending, "some changed settings require a restart");
         }
 
-        self.current.take_reloaded(&new);
-        self.reports.send_replace(self.current.in_force().into());
+        self.current.apply_reloaded(&new);
+        self.reports.send_replace(self.current.effective().into());
     }
 }
 
@@ -141,7 +138,7 @@ fn required_certificate(settings: &Config) -> Option<Validity> {
     Some(chain.validity)
 }
 
-/// Inode of a file with the time of its last change; `None` if the file cannot be read.
+/// Inode and ctime (seconds, nanoseconds) of a file; `None` if it is inaccessible.
 type FileVersion = Option<(u64, i64, i64)>;
 
 fn certificate_files(settings: &Config) -> Vec<FileVersion> {

@@ -1,4 +1,4 @@
-//! Life cycle of a member: bind, start, serve, drain, close.
+//! Member lifecycle: bind, start, serve, drain, close.
 
 use std::io;
 use std::pin::pin;
@@ -21,6 +21,7 @@ use tracing::{error, info, warn};
 use crate::backup::{self, BackupStatus, Backups, auto_restore};
 use crate::config::Config;
 use crate::console_server::{self, ConsoleServer};
+use crate::error_chain::error_chain;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::memory_limits::{self, MemoryLimits};
 use crate::host::{allocator, own_address, process, systemd};
@@ -30,16 +31,16 @@ use crate::reload::{LiveSettings, ReadSettings};
 use crate::traces::Traces;
 use crate::{logging, peer_transport, slow_start, welcome};
 
-/// Interval at which changed certificate files are noticed.
-const FILE_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval between checks for changed certificate files and a changed host address.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// etcd's text, for which scripts wait.
+/// etcd's log message, which scripts wait for.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// Exit code after a start or run that ended early; the reason has been logged.
+/// Exit status after an error that has already been logged.
 type EarlyExit = ProcessExit;
 
-/// Runs a member until it is asked to stop or its disk fails. `read` reads the settings again.
+/// Runs a member until it receives a shutdown signal or fails. `read` is used to reload the settings.
 pub(crate) fn run(settings: Config, read: ReadSettings<'_>) -> ProcessExit {
     let data_dir = settings.data_dir.display();
     info!(version = env!("CARGO_PKG_VERSION"), name = settings.name, %data_dir, "starting");
@@ -50,21 +51,21 @@ pub(crate) fn run(settings: Config, read: ReadSettings<'_>) -> ProcessExit {
     {
         info!(
             advertise = saved.value,
-            "no address is given: using the one of the last start"
+            "using the advertise address saved by the last start"
         );
     }
 
     for warning in &settings.warnings {
-        warn!("{warning}");
+        warn!(reason = warning, "configuration warning");
     }
     process::disable_core_dumps();
     process::raise_file_limit();
-    serve(settings, read).unwrap_or_else(|ended| ended)
+    serve(settings, read).unwrap_or_else(|exit| exit)
 }
 
 fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyExit> {
     auto_restore::prepare(&settings)?;
-    let runtime = runtime().map_err(|error| system_error("a runtime", &error))?;
+    let runtime = runtime().map_err(|error| system_error("start the async runtime", &error))?;
     let listeners = bind(&settings)?;
     own_address::check_advertised_name(&settings);
 
@@ -76,29 +77,31 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
     } = listeners;
     let certificates = open_certificate_manager(&settings, &urls)?;
     let peers = peer_transport::start(&settings, &urls, peers, certificates.as_ref())
-        .map_err(|error| system_error("a thread", &error))?;
+        .map_err(|error| system_error("start a thread", &error))?;
     let recovering = systemd::extend_start();
     let member = start_member(&settings, &urls, peers)?;
     drop(recovering);
     process::opened(&settings.data_dir);
     if let Some(etcd) = &settings.etcd {
         let written = etcd.dir.write_placeholders();
-        written.map_err(|error| system_error("etcd's directory layout", &error))?;
+        written
+            .map_err(|error| system_error("write etcd placeholder files", &error_chain(&error)))?;
     }
 
     let options = server_options(&settings, certificates.as_ref())?;
     let mut live = LiveSettings::new(&settings, read);
     let tls = live.client_tls(certificates.as_ref());
-    let shown = console_server::ConsoleCertificate::of(&settings, &urls, certificates.as_ref())?;
-    live.add_console(shown.as_ref());
+    let console_certificate =
+        console_server::ConsoleCertificate::new(&settings, &urls, certificates.as_ref())?;
+    live.add_console(console_certificate.as_ref());
 
     if let Some(certificates) = certificates {
         let handle = member
             .handle()
-            .map_err(|error| system_error("an I/O thread", &error))?;
+            .map_err(|error| system_error("start an I/O thread", &error))?;
         certificates
             .run(handle)
-            .map_err(|error| system_error("a thread", &error))?;
+            .map_err(|error| system_error("start a thread", &error))?;
     }
 
     let clients = clients
@@ -110,16 +113,23 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
     runtime.block_on(async {
         tokio::spawn(allocator::release_unused_memory());
         let traces = start_traces(&settings)?;
-        let refused = |error| system_error("signal handlers", &error);
-        let signals = Signals::register().map_err(refused)?;
-        let hangup = signal(SignalKind::hangup()).map_err(refused)?;
+        let signal_error = |error| system_error("register signal handlers", &error);
+        let signals = Signals::register().map_err(signal_error)?;
+        let hangup = signal(SignalKind::hangup()).map_err(signal_error)?;
         let (backups, reports) = start_backups(&member, &settings)?;
         let program = ProgramAccess {
             settings: live.reports(),
             read_log: logging::read_recent,
             backups: reports,
         };
-        let console = ConsoleServer::start(console, &member, &settings, &urls, shown, program)?;
+        let console = ConsoleServer::start(
+            console,
+            &member,
+            &settings,
+            &urls,
+            console_certificate,
+            program,
+        )?;
         report_to_systemd(&member)?;
         start_space_management(&member, &settings)?;
 
@@ -143,9 +153,9 @@ fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyE
 
 fn bind(settings: &Config) -> Result<Listeners, EarlyExit> {
     let bound = listeners::bind(settings);
-    let mut listeners = bound.map_err(|failed| own_address::report(settings, &failed))?;
+    let mut listeners = bound.map_err(|error| own_address::report(settings, &error))?;
     listeners.bind_unix(settings).map_err(|error| {
-        error!("{error}");
+        error!(error = error_chain(&error), "failed to bind listener");
         ProcessExit::BindFailed
     })?;
     Ok(listeners)
@@ -160,11 +170,12 @@ fn start_clients(
     urls: &AdvertisedUrls,
 ) -> Result<ClientServer, EarlyExit> {
     let handles: Result<Vec<_>, _> = (0..settings.io_threads).map(|_| member.handle()).collect();
-    let handles = handles.map_err(|error| system_error("an I/O thread", &error))?;
+    let handles = handles.map_err(|error| system_error("start an I/O thread", &error))?;
     if let Some((endpoints, handle)) = EndpointsFile::new(settings, urls).zip(handles.first()) {
         endpoints.create(handle);
     }
-    ClientServer::start(clients, handles, options).map_err(|error| system_error("a thread", &error))
+    ClientServer::start(clients, handles, options)
+        .map_err(|error| system_error("start a thread", &error))
 }
 
 fn start_traces(settings: &Config) -> Result<Option<Traces>, EarlyExit> {
@@ -172,17 +183,16 @@ fn start_traces(settings: &Config) -> Result<Option<Traces>, EarlyExit> {
     let started = started.map(|config| Traces::start(config, &settings.name));
     started
         .transpose()
-        .map_err(|error| system_error("traces", &error))
+        .map_err(|error| system_error("start the trace exporter", &error))
 }
 
-/// Returns the options of the client listeners.
 fn server_options(
     settings: &Config,
     certificates: Option<&CertificateManager>,
 ) -> Result<ServerOptions, EarlyExit> {
     Ok(ServerOptions {
         connections_max: process::connections_max()
-            .map_err(|error| system_error("more files", &error))?,
+            .map_err(|error| system_error("reserve file descriptors", &error))?,
         max_request_bytes: settings.limits.max_request_bytes,
         max_concurrent_streams: settings.limits.max_concurrent_streams,
         client_calls_max: settings.limits.max_client_calls,
@@ -190,7 +200,7 @@ fn server_options(
         access: settings.access.clone(),
         certificate_users: settings.certificate_users,
         client_authenticator: if settings.trust.clients {
-            certificates.map(|own| own.listeners.authenticator.clone())
+            certificates.map(|manager| manager.listeners.authenticator.clone())
         } else {
             None
         },
@@ -215,12 +225,12 @@ fn open_certificate_manager(
     settings: &Config,
     urls: &AdvertisedUrls,
 ) -> Result<Option<CertificateManager>, EarlyExit> {
-    let own = member_pki::open(settings, urls)?;
-    // Also with certificates of the operator, so that no outdated address remains.
+    let manager = member_pki::open(settings, urls)?;
+    // Also with operator-provided certificates, so that no stale address remains.
     member_pki::save_address(settings);
-    let opened = own.map(CertificateManager::open).transpose();
+    let opened = manager.map(CertificateManager::open).transpose();
     opened.map_err(|error| {
-        error!(%error, "the keys of this member cannot be used");
+        error!(%error, "failed to load this member's keys");
         ProcessExit::DataDirError
     })
 }
@@ -232,15 +242,15 @@ fn start_member(
 ) -> Result<Member, EarlyExit> {
     let advertised = match settings.advertise_client_urls.as_slice() {
         [] => urls.clients.clone(),
-        given => given.to_vec(),
+        urls => urls.to_vec(),
     };
     let memory_limit_bytes = memory_limits::limit_bytes();
-    let shares = MemoryLimits::of(memory_limit_bytes, settings.limits.large_request_bytes);
+    let budgets = MemoryLimits::new(memory_limit_bytes, settings.limits.large_request_bytes);
     info!(
         memory_limit_bytes,
-        value_cache_bytes = shares.value_cache_bytes,
-        large_request_bytes = shares.large_request_bytes,
-        "memory is shared out"
+        value_cache_bytes = budgets.value_cache_bytes,
+        large_request_bytes = budgets.large_request_bytes,
+        "memory budgets configured"
     );
 
     let defaults = MemberOptions::default();
@@ -264,18 +274,18 @@ fn start_member(
         heartbeat_interval: settings.timing.heartbeat_interval,
         election_timeout: settings.timing.election_timeout,
         watch_progress_interval: settings.timing.watch_progress_notify_interval,
-        value_cache_bytes: shares.value_cache_bytes,
-        unflushed_bytes_max: shares.unflushed_bytes_max,
-        large_request_bytes: shares.large_request_bytes,
+        value_cache_bytes: budgets.value_cache_bytes,
+        unflushed_bytes_max: budgets.unflushed_bytes_max,
+        large_request_bytes: budgets.large_request_bytes,
         auth: settings.auth.clone(),
         ..defaults
     };
 
     Member::start(options, peers).map_err(|error| match error {
         StartError::MemberReplaced => process::restart(),
-        StartError::System { .. } => system_error("the member", &error),
+        StartError::System { .. } => system_error("start the member", &error),
         StartError::Bootstrap(BootstrapError::InvalidConfig(reason)) => {
-            error!(reason, "these settings do not make a member");
+            error!(reason, "invalid bootstrap configuration");
             ProcessExit::InvalidConfig
         }
         StartError::Bootstrap(BootstrapError::Removed(reason)) => {
@@ -283,7 +293,7 @@ fn start_member(
             ProcessExit::Removed
         }
         StartError::Bootstrap(BootstrapError::AlreadyStarted(reason)) => {
-            error!(reason, "this member must not begin like this");
+            error!(reason, "member has already been bootstrapped");
             ProcessExit::DataDirError
         }
         error => {
@@ -291,17 +301,17 @@ fn start_member(
                 process::restart_for_restore(&error);
             }
             let data_dir = settings.data_dir.display();
-            error!(%data_dir, %error, "cannot open the data directory");
+            error!(%data_dir, %error, "failed to open the data directory");
             ProcessExit::DataDirError
         }
     })
 }
 
-/// Starts the tasks that keep the store below its quota. They end with the runtime.
+/// Starts the tasks that keep the store below its quota. They stop with the runtime.
 fn start_space_management(member: &Member, settings: &Config) -> Result<(), EarlyExit> {
     let handle = member
         .spawn_handle()
-        .map_err(|error| system_error("a thread", &error))?;
+        .map_err(|error| system_error("start a thread", &error))?;
     // etcd leaves the alarm to the administrator.
     if settings.etcd.is_none() {
         tokio::spawn(handle.clone().recover_from_nospace());
@@ -310,16 +320,16 @@ fn start_space_management(member: &Member, settings: &Config) -> Result<(), Earl
     Ok(())
 }
 
-/// Starts the reports to systemd. They end with the runtime.
+/// Starts the task that reports status to systemd.
 fn report_to_systemd(member: &Member) -> Result<(), EarlyExit> {
     let handle = member
         .spawn_handle()
-        .map_err(|error| system_error("a thread", &error))?;
+        .map_err(|error| system_error("start a thread", &error))?;
     tokio::spawn(systemd::report(handle));
     Ok(())
 }
 
-/// Starts the backups if they are configured. Returns them with their reports.
+/// Starts the backup service if it is configured, and returns it with a subscription to its status.
 fn start_backups(
     member: &Member,
     settings: &Config,
@@ -330,16 +340,16 @@ fn start_backups(
 
     let handle = member
         .handle()
-        .map_err(|error| system_error("a thread", &error))?;
+        .map_err(|error| system_error("start a thread", &error))?;
     let status = BackupStatus::new(&config, &handle);
     let reports = status.subscribe();
     let data_dir = settings.data_dir.clone();
     let backups = backup::start(handle, config, data_dir, status)
-        .map_err(|error| system_error("a thread", &error))?;
+        .map_err(|error| system_error("start a thread", &error))?;
     Ok((Some(backups), reports))
 }
 
-/// Returns the peer URLs of this member if only an administrator can put them into the member list.
+/// Returns this member's peer URLs, unless it updates the member list with them automatically.
 fn fixed_peer_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
     if urls.peers.is_empty() || settings.peers.is_announced {
         Vec::new()
@@ -361,15 +371,12 @@ fn announce(urls: &AdvertisedUrls) {
     systemd::notify(&[NotifyState::Ready]);
 }
 
-/// Logs why the member stopped by itself, and returns the exit code.
-fn ended(why: kvorum_member::ExitReason, settings: &Config) -> ProcessExit {
+/// Logs why the member stopped on its own and returns the exit code.
+fn report_exit(reason: kvorum_member::ExitReason, settings: &Config) -> ProcessExit {
     use kvorum_member::ExitReason;
-    match why {
+    match reason {
         ExitReason::DiskFailed(reason) => {
-            error!(
-                reason,
-                "the disk failed: nothing more is acknowledged, this member stops"
-            );
+            error!(reason, "disk failure; stopping");
             ProcessExit::DiskFailed
         }
         ExitReason::Removed => {
@@ -381,11 +388,11 @@ fn ended(why: kvorum_member::ExitReason, settings: &Config) -> ProcessExit {
             ProcessExit::Removed
         }
         ExitReason::DataDirMismatch(reason) => {
-            error!(reason, "the peers do not accept this data directory");
+            error!(reason, "peers rejected this data directory; stopping");
             ProcessExit::DataDirError
         }
         ExitReason::Unsupported(reason) => {
-            error!(%reason, "this version cannot continue in its cluster; stopping");
+            error!(%reason, "this version is incompatible with the cluster; stopping");
             ProcessExit::DataDirError
         }
         ExitReason::RebuildRequired(reason) => process::restart_for_rebuild(&reason),
@@ -399,37 +406,36 @@ struct RunningServer<'a> {
     console: ConsoleServer,
     backups: Option<Backups>,
     signals: Signals,
-    /// Signal that requests a reload.
+    /// SIGHUP, which triggers a reload.
     hangup: Signal,
     live: LiveSettings<'a>,
 }
 
-/// Event that ends a wait.
 enum ServerEvent {
     Ready,
     Signal(&'static str),
     Reload,
     Ended(kvorum_member::ExitReason),
-    /// The host has another address.
+    /// The host's address has changed.
     Moved,
     /// The member is still not ready.
     SlowStart,
 }
 
 impl RunningServer<'_> {
-    /// Announces the member, and starts what a running member does beside serving.
+    /// Announces readiness and starts the background tasks that need a ready member.
     fn on_ready(&mut self, urls: &AdvertisedUrls, settings: &Config) -> Result<(), EarlyExit> {
         let handle = self
             .member
             .spawn_handle()
-            .map_err(|error| system_error("a thread", &error))?;
+            .map_err(|error| system_error("start a thread", &error))?;
         if let Some(mut endpoints) = EndpointsFile::new(settings, urls) {
             endpoints.update(&handle);
             tokio::spawn(endpoints.keep_current(handle.clone()));
         }
 
         announce(urls);
-        // etcd's texts, for which scripts wait.
+        // etcd's log messages, which scripts wait for.
         for address in urls.clients.iter().filter(|_| settings.etcd.is_some()) {
             if address.starts_with("https:") || address.starts_with("unixs:") {
                 info!(address, "serving client traffic securely")
@@ -441,14 +447,14 @@ impl RunningServer<'_> {
             }
         }
 
-        let invitation = self.console.take_invitation();
+        let setup_link = self.console.take_setup_link();
         let settings = settings.clone();
         let urls = urls.clone();
         tokio::spawn(async move {
             handle.commit_own_address().await;
-            match invitation {
-                invitation if settings.logging.welcome => {
-                    welcome::print(&settings, &urls, &handle, invitation).await;
+            match setup_link {
+                setup_link if settings.logging.welcome => {
+                    welcome::print(&settings, &urls, &handle, setup_link).await;
                 }
                 Some((handle, url)) => admin_socket::log_setup_link(&handle, &url).await,
                 None => {}
@@ -464,13 +470,13 @@ impl RunningServer<'_> {
     ) -> Result<ProcessExit, EarlyExit> {
         let mut announced = false;
         let mut is_slow = false;
-        let mut files = tokio::time::interval(FILE_INTERVAL);
+        let mut files = tokio::time::interval(POLL_INTERVAL);
         let mut address = AddressMonitor::new(settings);
         let mut slow_start = pin!(tokio::time::sleep(slow_start::SLOW_START));
         let handle = self
             .member
             .spawn_handle()
-            .map_err(|error| system_error("a thread", &error))?;
+            .map_err(|error| system_error("start a thread", &error))?;
 
         let signal = loop {
             let event = tokio::select! {
@@ -488,7 +494,7 @@ impl RunningServer<'_> {
                     }
                     ServerEvent::Moved
                 }
-                why = self.member.wait_exit() => ServerEvent::Ended(why),
+                reason = self.member.wait_exit() => ServerEvent::Ended(reason),
                 () = &mut slow_start, if !announced && !is_slow => ServerEvent::SlowStart,
             };
 
@@ -501,12 +507,12 @@ impl RunningServer<'_> {
                     self.live.reload();
                     continue;
                 }
-                ServerEvent::Ended(why) => return Ok(ended(why, settings)),
+                ServerEvent::Ended(reason) => return Ok(report_exit(reason, settings)),
                 // Listeners, certificates and the published URLs all derive from the address.
                 ServerEvent::Moved => {
                     return Ok(match self.drain().await {
                         Drained::Completely => process::restart(),
-                        Drained::UntilSignal => ProcessExit::Stopped,
+                        Drained::UntilSignal => ProcessExit::Success,
                     });
                 }
                 ServerEvent::SlowStart => {
@@ -523,14 +529,14 @@ impl RunningServer<'_> {
         info!(signal, "stopping");
         systemd::notify(&[
             NotifyState::Stopping,
-            NotifyState::Status("answering open requests"),
+            NotifyState::Status("draining requests"),
         ]);
         self.drain().await;
         info!("stopped");
-        Ok(ProcessExit::Stopped)
+        Ok(ProcessExit::Success)
     }
 
-    /// Completes open requests, then closes the files. A second signal skips the requests.
+    /// Waits for in-flight requests, then closes the files. A second signal skips the wait.
     async fn drain(self) -> Drained {
         let Self {
             member,
@@ -549,7 +555,7 @@ impl RunningServer<'_> {
         tokio::select! {
             () = transfer_leadership(&member) => {}
             name = signals.next() => {
-                warn!(signal = name, "not waiting for another leader");
+                warn!(signal = name, "skipping leadership transfer");
                 outcome = Drained::UntilSignal;
             }
         }
@@ -566,7 +572,7 @@ impl RunningServer<'_> {
         tokio::select! {
             () = drained => {}
             name = signals.next() => {
-                warn!(signal = name, "not waiting for open requests");
+                warn!(signal = name, "aborting in-flight requests");
                 outcome = Drained::UntilSignal;
             }
         }
@@ -575,7 +581,7 @@ impl RunningServer<'_> {
     }
 }
 
-/// How far open requests were completed.
+/// Whether draining finished or was interrupted by a signal.
 enum Drained {
     Completely,
     UntilSignal,
@@ -589,16 +595,16 @@ async fn transfer_leadership(member: &Member) {
         return;
     };
 
-    let begin = std::time::Instant::now();
-    let led = handle.leader() == handle.identity().member_id.0;
-    let others = handle.members().len() > 1;
-    match (led && others, handle.transfer_before_stop().await) {
+    let start = std::time::Instant::now();
+    let is_leader = handle.leader() == handle.identity().member_id.0;
+    let has_peers = handle.members().len() > 1;
+    match (is_leader && has_peers, handle.transfer_before_stop().await) {
         (true, true) => info!(
-            took_ms = begin.elapsed().as_millis(),
+            took_ms = start.elapsed().as_millis(),
             leader = format!("{:x}", handle.leader()),
-            "handed the leadership over"
+            "transferred leadership"
         ),
-        (true, false) => warn!("nobody took the leadership over"),
+        (true, false) => warn!("failed to transfer leadership"),
         _ => {}
     }
 }

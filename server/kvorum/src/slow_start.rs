@@ -1,14 +1,14 @@
-//! Advice for the log of a member that waits for others at its start.
+//! Logs advice when a member is still waiting for its peers after startup.
 
 use std::time::Duration;
 
 use kvorum_member::MemberHandle;
 use tracing::warn;
 
-/// Time after which a member that is not ready says what it waits for.
+/// Time after which a member that is not ready logs what it is waiting for.
 pub(crate) const SLOW_START: Duration = Duration::from_secs(10);
 
-/// Logs why this member may be waiting. `own_urls` are its peer URLs, unless it announces them by itself.
+/// Logs the likely reason for the delay. `own_urls` is empty if the member updates its peer URLs automatically.
 pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
     let own = handle.identity().member_id.0;
     let members = handle.members();
@@ -18,23 +18,27 @@ pub(crate) fn report(handle: &MemberHandle, own_urls: &[String]) {
         let old = listed.join(",");
         let new = own_urls.join(",");
         warn!(
-            "not ready: the other members look for this one at {old}, and it is at {new}. Run this on one of them: kvorum \
-             member update {own:x} --peer-urls {new}"
+            listed = old,
+            actual = new,
+            advice =
+                format!("on another member, run: kvorum member update {own:x} --peer-urls {new}"),
+            "not ready: peer URLs differ from the member list"
         );
         return;
     }
 
-    let silent = handle.peers().into_iter().filter(|peer| !peer.is_connected);
-    let silent: Vec<String> = silent
+    let unreachable = handle.peers().into_iter().filter(|peer| !peer.is_connected);
+    let unreachable: Vec<String> = unreachable
         .map(|peer| match members.iter().find(|m| m.id == peer.id.0) {
             Some(member) if !member.name.is_empty() => member.name.clone(),
             _ => format!("{:x}", peer.id.0),
         })
         .collect();
     warn!(
-        no_answer_from = silent.join(","),
-        "not ready: a majority of the members must run and reach each other. If all of them have new \
-         addresses, run `kvorum member relocate NAME=HOST ...` on one"
+        unreachable = unreachable.join(","),
+        advice = "a majority of members must be running and connected. If all members have new addresses, run `kvorum \
+                  member relocate NAME=HOST ...` on one of them",
+        "not ready: waiting for quorum"
     );
 }
 
@@ -47,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_common_url_is_enough() {
+    fn not_moved_if_any_url_matches() {
         let urls = |text: &str| -> Vec<String> { text.split(' ').map(str::to_owned).collect() };
         assert!(has_moved(&urls("https://a:1"), &urls("https://b:1")));
         assert!(!has_moved(

@@ -1,4 +1,4 @@
-//! Next steps for somebody who has started a member.
+//! Getting-started instructions printed after an interactive start or `kvorum init`.
 
 use std::env;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -13,7 +13,6 @@ use crate::data_dir::files::PKI;
 use crate::listeners::AdvertisedUrls;
 use crate::member_pki::own_endpoints;
 
-/// Name of the program, as long as the shell finds it.
 const PROGRAM: &str = "kvorum";
 
 /// Prints the next steps when a member has been started on a terminal.
@@ -21,23 +20,22 @@ pub(crate) async fn print(
     settings: &Config,
     urls: &AdvertisedUrls,
     handle: &MemberHandle,
-    invitation: Option<(MemberHandle, String)>,
+    setup_link: Option<(MemberHandle, String)>,
 ) {
-    let link = match &invitation {
+    let link = match &setup_link {
         Some((handle, url)) => admin_socket::first_link(handle, url).await.ok().flatten(),
         None => None,
     };
-    // Standard error, beside the warnings: standard output may be somebody's pipe.
+    // Use standard error, like the log, because standard output may be piped elsewhere.
     eprintln!(
-        "\nkvorum {} runs as member {:?}. Ctrl-C stops it.\n{}",
+        "\nkvorum {} is running as member {:?}. Press Ctrl-C to stop.\n{}",
         env!("CARGO_PKG_VERSION"),
         handle.identity().name,
-        next_steps(settings, urls, invitation.is_some(), link.as_ref())
+        next_steps(settings, urls, setup_link.is_some(), link.as_ref())
     );
 }
 
-/// Returns the next steps: console, a first key, another machine. Each indented line can be pasted as it stands. `link`
-/// makes the first account of the console.
+/// Returns the next steps. Each indented line can be pasted as is. `link` creates the first console account.
 pub(crate) fn next_steps(
     settings: &Config,
     urls: &AdvertisedUrls,
@@ -56,13 +54,13 @@ pub(crate) fn next_steps(
     if let Some(console) = &urls.console {
         match link {
             Some(link) => step(
-                "Open the console. The link makes the first account, once, within 15 minutes:",
+                "Open the console and create the first account (single-use link, valid for 15 minutes):",
                 &link.url,
             ),
             None if has_login => {
                 step("Open the console:", console);
                 step(
-                    "Forgot the password? This prints a link:",
+                    "Reset a forgotten password:",
                     &format!("{program} admin login-link{data_dir}"),
                 );
             }
@@ -75,7 +73,7 @@ pub(crate) fn next_steps(
             .and_then(|saved| Some(saved.hosts.first()?.trim_matches(['[', ']'])));
         if let Some(tunnel) = tunnel(console, host) {
             step(
-                "No browser on this machine? Run this on one that has a browser, and open the link there:",
+                "If this host has no browser, run this on your workstation and open the link there:",
                 &tunnel,
             );
         }
@@ -83,18 +81,18 @@ pub(crate) fn next_steps(
 
     step("Write a key:", &etcdctl(settings, urls, "put hello world"));
     step(
-        "See how the cluster is:",
+        "Check the cluster status:",
         &format!("{program} status{data_dir}"),
     );
 
     if urls.peers.is_empty() {
         text.push_str(
-            "\nThis member serves this machine only. To add others, stop it and start it with --advertise and the address of \
-             this machine.\n",
+            "\nThis member is reachable only from this host. To add members, restart it with --advertise and this \
+             host's address.\n",
         )
     } else {
         step(
-            "Add a machine. This prints the line to run there:",
+            "Add a member (prints the command to run on the new host):",
             &format!("{program} token create{data_dir}"),
         )
     }
@@ -102,13 +100,13 @@ pub(crate) fn next_steps(
     text
 }
 
-/// Returns an etcdctl command with everything that it needs.
+/// Returns an etcdctl command line with the endpoint and TLS flags.
 fn etcdctl(settings: &Config, urls: &AdvertisedUrls, command: &str) -> String {
     let endpoints = own_endpoints(settings, urls).join(",");
     let pki = settings.data_dir.join(PKI);
     let file = |name: &str| shell_quote(&absolute(&pki.join(name)));
 
-    // A new member gets the administrator's files in its first second.
+    // A new member writes the admin certificate within its first second.
     let tls = if endpoints.starts_with("https://") && settings.tls_files.is_none() {
         format!(
             " --cacert={} --cert={} --key={}",
@@ -122,16 +120,15 @@ fn etcdctl(settings: &Config, urls: &AdvertisedUrls, command: &str) -> String {
     format!("ETCDCTL_API=3 etcdctl --endpoints={endpoints}{tls} {command}")
 }
 
-/// Returns the ssh command that forwards the console's port to the machine where it is run; `None` if other machines reach the
-/// console anyway.
+/// Returns the ssh command that forwards the console's port, or `None` if the console is reachable remotely.
 fn tunnel(console: &str, host: Option<&str>) -> Option<String> {
     let address: SocketAddr = console.split_once("://")?.1.parse().ok()?;
     if !address.ip().is_loopback() {
         return None;
     }
 
-    // The link must lead to the same address there.
-    let near = if address.ip() == Ipv4Addr::LOCALHOST {
+    // The link must work unchanged on the client side, so forward the same address.
+    let local_bind = if address.ip() == Ipv4Addr::LOCALHOST {
         address.port().to_string()
     } else {
         address.to_string()
@@ -139,14 +136,14 @@ fn tunnel(console: &str, host: Option<&str>) -> Option<String> {
 
     let user = env::var("USER").unwrap_or_else(|_| "root".to_owned());
     Some(format!(
-        "ssh -L {near}:{address} {}@{}",
+        "ssh -L {local_bind}:{address} {}@{}",
         shell_quote(&user),
-        shell_quote(&host.map_or_else(this_machine, str::to_owned))
+        shell_quote(&host.map_or_else(this_host, str::to_owned))
     ))
 }
 
-/// Returns the address at which this login reached the machine by ssh, or the machine's name.
-fn this_machine() -> String {
+/// Returns the server address of the current SSH session, or else the host name.
+fn this_host() -> String {
     let connection = env::var("SSH_CONNECTION").unwrap_or_default();
     let address = connection
         .split(' ')
@@ -163,7 +160,7 @@ fn this_machine() -> String {
     )
 }
 
-/// Returns how the shell finds this program: by its name if that leads here, else by its path.
+/// Returns the command for invoking this binary: `kvorum` if `PATH` resolves to it, and its full path otherwise.
 fn program() -> String {
     let Ok(own) = env::current_exe() else {
         return PROGRAM.to_owned();
@@ -191,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_console_on_loopback_needs_a_tunnel() {
+    fn loopback_console_needs_tunnel() {
         let command = tunnel("https://127.0.0.1:2382", None).expect("is on loopback");
         assert!(
             command.starts_with("ssh -L 2382:127.0.0.1:2382 "),

@@ -9,18 +9,18 @@ use std::process::{Child, Command, Output, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Temporary directory of one test, deleted on drop.
-struct Scratch(PathBuf);
+struct TempDir(PathBuf);
 
-impl Scratch {
+impl TempDir {
     fn new(name: &str) -> Self {
         let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
         let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("makes a scratch directory");
+        fs::create_dir_all(&path).expect("create temp dir");
         Self(path)
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -37,29 +37,29 @@ fn kvorum(arguments: &[&str]) -> Command {
     command
 }
 
-/// Returns the command for a member on free ports with its data in `scratch`.
-fn member(scratch: &Scratch, more: &[&str]) -> Command {
+/// Returns the command for a member on free ports with its data in `dir`.
+fn member(dir: &TempDir, extra: &[&str]) -> Command {
     let any = "http://127.0.0.1:0";
     let mut command = kvorum(&["--listen-metrics-urls", any, "--listen-console-url", any]);
     command.args(["--client-allow-plain=true", "--console-allow-plain=true"]);
-    if !more.contains(&"--listen-client-urls") {
+    if !extra.contains(&"--listen-client-urls") {
         command.args(["--listen-client-urls", any]);
     }
 
     command
         .arg("--data-dir")
-        .arg(scratch.0.join("member"))
-        .args(more);
+        .arg(dir.0.join("member"))
+        .args(extra);
     command
 }
 
-fn ended(mut command: Command) -> (Option<i32>, String) {
+fn run(mut command: Command) -> (Option<i32>, String) {
     let Output { status, stderr, .. } = command.output().expect("the binary starts");
     (status.code(), String::from_utf8_lossy(&stderr).into_owned())
 }
 
 /// Starts a member and waits until it logs that it serves requests.
-fn ready(mut command: Command) -> (Child, String) {
+fn start_ready(mut command: Command) -> (Child, String) {
     let mut child = command
         .stderr(Stdio::piped())
         .spawn()
@@ -72,14 +72,14 @@ fn ready(mut command: Command) -> (Child, String) {
 }
 
 #[test]
-fn bad_settings_end_with_2_and_a_line_that_helps() {
+fn invalid_settings_exit_with_2() {
     for (arguments, part) in [
         (vec!["--data-dri", "x"], "--data-dir"),
         (vec!["--name"], "a value is required for '--name"),
         (vec!["start"], "unrecognized subcommand 'start'"),
         (
             vec!["--max-txn-ops", "-1"],
-            "must be a whole number from 1 to 100000",
+            "must be an integer from 1 to 100000",
         ),
         (vec!["--config", "no/such"], "No such file"),
         (
@@ -87,49 +87,49 @@ fn bad_settings_end_with_2_and_a_line_that_helps() {
             "use 5s or more",
         ),
     ] {
-        let (code, said) = ended(kvorum(&arguments));
-        assert_eq!(code, Some(2), "{arguments:?}: {said}");
+        let (code, text) = run(kvorum(&arguments));
+        assert_eq!(code, Some(2), "{arguments:?}: {text}");
         assert!(
-            said.contains(part),
-            "{arguments:?}: {part:?} is not in {said}"
+            text.contains(part),
+            "{arguments:?}: {part:?} is not in {text}"
         );
     }
 
     let mut command = kvorum(&["--name", "a"]);
     command.env("KVORUM_NAME", "b").env("KVORUM_NMAE", "c");
-    let (code, said) = ended(command);
-    assert_eq!(code, Some(2), "{said}");
+    let (code, text) = run(command);
+    assert_eq!(code, Some(2), "{text}");
     assert!(
-        said.contains("flag --name says \"a\" and variable KVORUM_NAME says \"b\""),
-        "{said}"
+        text.contains("flag --name sets \"a\" but variable KVORUM_NAME sets \"b\""),
+        "{text}"
     );
 
     assert!(
-        said.contains("unknown variable KVORUM_NMAE; did you mean KVORUM_NAME?"),
-        "{said}"
+        text.contains("unknown variable KVORUM_NMAE; did you mean KVORUM_NAME?"),
+        "{text}"
     );
 }
 
 #[test]
-fn a_taken_address_ends_with_4_and_names_the_flag() {
-    let scratch = Scratch::new("taken");
+fn address_in_use_exits_with_4() {
+    let dir = TempDir::new("taken");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("is bound");
     let url = format!("http://{address}");
-    let (code, said) = ended(member(&scratch, &["--listen-client-urls", &url]));
-    assert_eq!(code, Some(4), "{said}");
+    let (code, text) = run(member(&dir, &["--listen-client-urls", &url]));
+    assert_eq!(code, Some(4), "{text}");
 
     assert!(
-        said.contains("--listen-client-urls") && said.contains(&format!("uses {address}")),
-        "{said}"
+        text.contains("--listen-client-urls") && text.contains(&format!("uses {address}")),
+        "{text}"
     );
 }
 
 #[test]
-fn a_member_says_where_it_is_and_ends_with_0_when_asked_to() {
-    let scratch = Scratch::new("life");
+fn logs_urls_and_exits_with_0_on_signal() {
+    let dir = TempDir::new("lifecycle");
     for signal in [Signal::TERM, Signal::INT] {
-        let (mut child, line) = ready(member(&scratch, &[]));
+        let (mut child, line) = start_ready(member(&dir, &[]));
         assert!(line.starts_with("{\"level\":\"info\",\"ts\":\"2"), "{line}");
         assert!(
             line.contains("\"client_urls\":[\"http://127.0.0.1:"),
@@ -145,19 +145,19 @@ fn a_member_says_where_it_is_and_ends_with_0_when_asked_to() {
         );
         assert!(!line.contains(":0\""), "{line}");
 
-        let (code, said) = ended(member(&scratch, &[]));
-        assert_eq!(code, Some(3), "{said}");
-        assert!(said.contains(&format!("pid {}", child.id())), "{said}");
+        let (code, text) = run(member(&dir, &[]));
+        assert_eq!(code, Some(3), "{text}");
+        assert!(text.contains(&format!("pid {}", child.id())), "{text}");
 
-        kill_process(Pid::from_child(&child), signal).expect("is ours");
-        assert_eq!(child.wait().expect("is ours").code(), Some(0));
+        kill_process(Pid::from_child(&child), signal).expect("owned by this test");
+        assert_eq!(child.wait().expect("owned by this test").code(), Some(0));
     }
 }
 
 #[test]
-fn a_member_leaves_no_core_dump() {
-    let scratch = Scratch::new("core");
-    let (mut child, _) = ready(member(&scratch, &[]));
+fn disables_core_dumps() {
+    let dir = TempDir::new("core");
+    let (mut child, _) = start_ready(member(&dir, &[]));
     let limits = fs::read_to_string(format!("/proc/{}/limits", child.id())).expect("it runs");
     let core = limits
         .lines()
@@ -165,34 +165,34 @@ fn a_member_leaves_no_core_dump() {
     let values: Vec<&str> = core.expect("is listed").split_whitespace().collect();
     assert_eq!(values[4..6], ["0", "0"], "{limits}");
 
-    kill_process(Pid::from_child(&child), Signal::TERM).expect("is ours");
-    assert_eq!(child.wait().expect("is ours").code(), Some(0));
+    kill_process(Pid::from_child(&child), Signal::TERM).expect("owned by this test");
+    assert_eq!(child.wait().expect("owned by this test").code(), Some(0));
 }
 
 #[test]
-fn doctor_tells_each_line_of_the_benchmark_and_ends_with_1_where_one_fails() {
-    let scratch = Scratch::new("doctor");
-    let data_dir = scratch.0.to_string_lossy().into_owned();
+fn doctor_exits_with_1_on_failed_check() {
+    let dir = TempDir::new("doctor");
+    let data_dir = dir.0.to_string_lossy().into_owned();
     let url = "http://127.0.0.1:0";
     let settings = ["--data-dir", &data_dir, "--listen-client-urls", url];
     let mut command = kvorum(&["doctor", "--cis", "--client-allow-plain", "true"]);
     let output = command.args(settings).output().expect("the binary starts");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert_eq!(output.status.code(), Some(1), "{said}");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(
-        said.starts_with("checked with the settings given to this command"),
-        "{said}"
+        text.starts_with("checked with the settings passed to this command"),
+        "{text}"
     );
-    assert_eq!(said.lines().count(), 13, "{said}");
-    assert!(said.contains("FAIL 2.1 "), "{said}");
-    assert!(said.contains("PASS 2.3 "), "{said}");
+    assert_eq!(text.lines().count(), 13, "{text}");
+    assert!(text.contains("FAIL 2.1 "), "{text}");
+    assert!(text.contains("PASS 2.3 "), "{text}");
 
-    let (code, said) = ended(kvorum(&["doctor", "--cis", "--max-txn-ops", "x"]));
-    assert_eq!(code, Some(2), "{said}");
+    let (code, text) = run(kvorum(&["doctor", "--cis", "--max-txn-ops", "x"]));
+    assert_eq!(code, Some(2), "{text}");
 }
 
 #[test]
-fn version_and_completions_are_printed() {
+fn prints_version_and_completions() {
     for (arguments, part) in [
         (
             vec!["version"],
@@ -202,10 +202,10 @@ fn version_and_completions_are_printed() {
         (vec!["--help"], "Exit codes:"),
     ] {
         let output = kvorum(&arguments).output().expect("the binary starts");
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(
-            output.status.success() && said.contains(part),
-            "{arguments:?}: {said}"
+            output.status.success() && text.contains(part),
+            "{arguments:?}: {text}"
         );
     }
 }

@@ -38,7 +38,7 @@ fn console_defaults_to_tls_and_login() {
 
     let link = member.run_ok(&["admin", "login-link"]);
     assert!(link.starts_with(&format!("{url}/setup#")), "{link}");
-    assert!(link.contains("works once, until "), "{link}");
+    assert!(link.contains("single use, expires "), "{link}");
 
     let no_member = super::run_cli(&dir.path().join("empty"), &["admin", "login-link"]);
     assert!(

@@ -226,7 +226,7 @@ async fn migrates_plaintext_cluster_to_tls_online() {
     assert!(nodes[0].member.server.terminate().success());
     let rejected = run_cli(&dir.path().join("nobody"), &["ca", "create"]);
     assert!(
-        text(&rejected).contains("holds no member"),
+        text(&rejected).contains("contains no member"),
         "{}",
         text(&rejected)
     );

@@ -125,7 +125,7 @@ fn interrupted_join_resumes_with_same_key() {
     fs::write(out.join("app.key"), "somebody's").expect("the test directory is writable");
 
     // This consumes the token, but the result cannot be saved.
-    assert_fails(&enroll(&token, &out), "exists already");
+    assert_fails(&enroll(&token, &out), "already exists");
     let kept = fs::read(out.join("app.key")).expect("the path exists");
     assert_eq!(kept, b"somebody's");
 
@@ -178,7 +178,7 @@ fn token_is_limited_to_its_role() {
 
     // The failed attempts did not consume either token.
     assert_success(&as_user("app"));
-    assert_fails(&as_user("app"), "exists already");
+    assert_fails(&as_user("app"), "already exists");
     assert_success(&join(member_token, &b));
     let nameless = member.run_cli(&["token", "create", "--role", "client"]);
     assert!(text(&nameless).contains("--name"), "{}", text(&nameless));

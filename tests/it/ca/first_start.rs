@@ -87,7 +87,7 @@ fn issues_and_renews_client_certificate() {
     }
 
     let again = member.run_cli(&["cert", "client", "app", "--out-dir", &out_dir]);
-    assert!(text(&again).contains("exists already"), "{}", text(&again));
+    assert!(text(&again).contains("already exists"), "{}", text(&again));
 
     // Renewal keeps the key unless `--new-key` is given, so a concurrent reader always sees a matching pair.
     let read = |path| fs::read(path).expect("the path exists");
@@ -128,7 +128,7 @@ fn ca_status_and_export() {
     let member = MemberFlags::new(&dir, "a").start();
     let status = member.run_ok(&["ca", "status"]);
     assert!(status.contains("trust domain "), "{status}");
-    assert!(status.contains("no rotation is under way"), "{status}");
+    assert!(status.contains("no rotation in progress"), "{status}");
     let exported = member.run_ok(&["ca", "export"]);
     let on_disk = fs::read_to_string(member.pki("ca.pem")).expect("the path exists");
     assert_eq!(exported.trim(), on_disk.trim());

@@ -28,7 +28,7 @@ fn revoking_unknown_certificate_requires_flag() {
     assert!(!member.run_ok(&["cert", "list"]).contains("nosuchuser"));
     member.run_ok(&["cert", "revoke", "--user", "nosuchuser", "--unlisted"]);
     let list = member.run_ok(&["cert", "list"]);
-    assert!(list.contains("user nosuchuser: nothing accepted"), "{list}");
+    assert!(list.contains("user nosuchuser: revoked at"), "{list}");
 }
 
 #[test]

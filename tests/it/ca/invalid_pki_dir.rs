@@ -240,7 +240,7 @@ fn join_requires_empty_data_dir() {
     let rejected = join(&token, &existing_member);
     assert_eq!(rejected.status.code(), Some(7), "{}", text(&rejected));
     for part in [
-        "holds a member already",
+        "already contains a member",
         "`kvorum rejoin`",
         "another --data-dir",
     ] {
@@ -269,7 +269,7 @@ fn join_requires_empty_data_dir() {
 
     let again = join(&token, &nonempty);
     assert!(
-        text(&again).contains("holds a member already"),
+        text(&again).contains("already contains a member"),
         "{}",
         text(&again)
     );

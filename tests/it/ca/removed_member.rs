@@ -168,12 +168,13 @@ fn assert_permanently_revoked(cluster: &TestCluster, serial: &str, id: &str) {
 async fn rotate_root_ignoring(cluster: &TestCluster, serial: &str) {
     cluster.members[0].run_ok(&["ca", "rotate", "--grace", "1h"]);
     // Wait until the members have renewed their own certificates.
-    let output = wait_for_ca_status(&cluster.members[0], "copy pki/admin.* of member").await;
+    let output =
+        wait_for_ca_status(&cluster.members[0], "redistribute pki/admin.* from member").await;
     assert!(output.contains("step 4 of 5"), "{output}");
     assert!(!output.contains(serial), "{output}");
     assert!(output.contains("--end-grace"), "{output}");
     cluster.members[1].run_ok(&["ca", "rotate", "--end-grace"]);
-    wait_for_ca_status(&cluster.members[0], "no rotation is under way").await;
+    wait_for_ca_status(&cluster.members[0], "no rotation in progress").await;
 }
 
 /// Adds the user named in admin certificates, which the console login requires.
@@ -314,10 +315,10 @@ async fn copied_admin_certificate_survives_rotation_while_used() {
     }
 
     let output = wait_for_ca_status(&member, "step 4 of 5").await;
-    assert!(output.contains("was used at"), "{output}");
+    assert!(output.contains("last used at"), "{output}");
 
     // The copy is idle from here on.
-    wait_for_ca_status(&member, "no rotation is under way").await;
+    wait_for_ca_status(&member, "no rotation in progress").await;
     println!(
         "a copy was used {calls} times for 20 s of a grace period of 100 s; the rotation ended after {:?}",
         started.elapsed()

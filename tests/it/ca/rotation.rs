@@ -29,7 +29,7 @@ fn stage(cluster: &TestCluster, running: usize) -> u32 {
         Some(stage) => stage,
         None => {
             // Treat a failed status query as stage 1.
-            u32::from(!output.contains("no rotation is under way"))
+            u32::from(!output.contains("no rotation in progress"))
         }
     }
 }

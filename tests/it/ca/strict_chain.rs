@@ -48,7 +48,7 @@ async fn openssl_verifies_chain_after_rotation() {
             let exported = member.run_ok(&["ca", "export"]);
             let is_done = member
                 .run_ok(&["ca", "status"])
-                .contains("no rotation is under way");
+                .contains("no rotation in progress");
             let is_new_root =
                 exported != before && exported.matches("BEGIN CERTIFICATE").count() == 1;
             std::fs::write(&roots, &exported).expect("written");

@@ -11,7 +11,7 @@ use super::{history_check, lock_cluster, seed};
 use crate::support::compare::ServerKind;
 
 /// Last log message of a member whose disk has failed.
-const DISK_FAILURE_LOG: &str = "the disk failed: nothing more is acknowledged, this member stops";
+const DISK_FAILURE_LOG: &str = "disk failure; stopping";
 const DISK_FAILED: i32 = 1;
 const BAD_DATA_DIR: i32 = 3;
 

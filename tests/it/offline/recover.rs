@@ -138,7 +138,7 @@ async fn force_single_requires_most_recent_log() {
         &["--known-last", lines[0].trim()],
     ));
     assert!(
-        printed.contains("11 entries of it not known to be committed"),
+        printed.contains("11 entries not known to be committed"),
         "{printed}"
     );
 

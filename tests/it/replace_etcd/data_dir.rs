@@ -99,7 +99,7 @@ async fn rejects_partial_restore_or_wipe() {
     .expect("copies");
 
     let log = fail_to_start(&kvorum, &dir.path().join("etcd"));
-    assert!(log.contains("data of both etcd and kvorum"), "{log}");
+    assert!(log.contains("both etcd and kvorum data"), "{log}");
 
     for name in ["snap", "wal"] {
         fs::remove_dir_all(member.join(name)).expect("exists");
@@ -158,7 +158,7 @@ async fn rejects_mix_of_restored_and_old_files() {
 
         let log = fail_to_start(&kvorum, &dir.path().join("etcd"));
         assert!(
-            log.contains("put the whole restored directory"),
+            log.contains("replace it with the complete restored"),
             "{replace}: {log}"
         );
     }
@@ -245,7 +245,7 @@ async fn migrates_legacy_takeover_unless_etcd_wrote() {
 
     fs::write(data.join("kvorum/taken-over"), "5 1 1\nfiles").expect("writes");
     let log = fail_to_start(&kvorum, &data);
-    assert!(log.contains("data of both etcd and kvorum"), "{log}");
+    assert!(log.contains("both etcd and kvorum data"), "{log}");
 
     fs::write(data.join("kvorum/taken-over"), "5 2 1\nfiles").expect("writes");
     assert_eq!(run_once(&kvorum, &dir, "").await, "new");

@@ -1,5 +1,4 @@
-//! `kvorum cert`: client certificates, whose keys are created on the machine that uses them, and the list of all
-//! certificates.
+//! `kvorum cert`: issues, renews, lists and revokes certificates. Private keys are generated locally and never sent.
 
 mod enroll;
 mod output_files;
@@ -9,7 +8,10 @@ mod revoke_check;
 mod status;
 mod usage_hint;
 
-use clap::{Arg, ArgMatches, Command};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use clap::{Args, Subcommand};
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, csr};
 use kvorum_proto::kvorumpb::{
     CaStatusRequest, CaStatusResponse, CertificateEntry, CertificateIssueRequest,
@@ -18,16 +20,16 @@ use kvorum_proto::kvorumpb::{
 };
 use rustls::pki_types::CertificateDer;
 
-use super::endpoint::{self, call, with_endpoint_flags};
+use super::block_on;
+use super::endpoint::{EndpointArgs, warn_if_stale};
 use super::member::client_urls;
-use super::{lifetime, path, report, switch, text, text_of, wait_for};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
-use crate::exit::ProcessExit;
+use crate::error_chain::error_chain;
 
-pub(super) use enroll::get as by_token;
+pub(super) use enroll::enroll;
 use output_files::{CreatedDirs, OutputFiles};
-pub(super) use output_files::{names_files, write_public};
+pub(super) use output_files::{check_file_name, write_public};
 use status::CertificateStatuses;
 pub(super) use usage_hint::operand;
 
@@ -35,221 +37,231 @@ const ISSUE: &str = "/kvorumpb.Trust/CertificateIssue";
 const LIST: &str = "/kvorumpb.Trust/CertificateList";
 const REVOKE: &str = "/kvorumpb.Trust/Revoke";
 const UNREVOKE: &str = "/kvorumpb.Trust/Unrevoke";
-/// Flag that permits the revocation of unlisted certificates.
-const UNLISTED: &str = "unlisted";
+const CLIENT_HELP: &str = "\
+The private key is generated locally and never leaves this host. The command prints the matching
+flags for etcdctl and kube-apiserver.";
 
-const MANAGED: &str = "managed";
-const NO_RENEWAL: &str = "no-renewal";
-const OWNER: &str = "owner";
+const RENEW_HELP: &str = "\
+A certificate authorizes its own renewal, up to 30 days after it expires. Only --admin and --ttl
+require an administrator. Files are replaced atomically, so clients that reload them need no restart.";
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    let name = || {
-        Arg::new("name")
-            .value_name("NAME")
-            .required(true)
-            .help("User of the certificate")
-    };
-
-    let client = Command::new("client")
-        .about("Create a certificate for a client, and print the flags of etcdctl and kube-apiserver for it")
-        .after_help("The private key is created here and never leaves this machine.")
-        .arg(name())
-        .arg(
-            text(
-                "token",
-                "TOKEN",
-                "Token of `kvorum token create --role client --name NAME`, in place of an administrator's certificate; \
-                 - to read it from standard input",
-            )
-            .conflicts_with_all(["admin", "ttl", MANAGED, NO_RENEWAL, OWNER]),
-        )
-        .arg(switch(MANAGED, "Let the member on this host renew the certificate in --out-dir, permanently").conflicts_with(NO_RENEWAL))
-        .arg(switch(NO_RENEWAL, "Do not let its holder renew the certificate: access ends when it expires"))
-        .arg(text(OWNER, "USER[:GROUP]", "Owner of the files, by name or number [default: the current user]"));
-
-    let renew = Command::new("renew")
-        .about("Renew a client certificate, or all in --out-dir that are due")
-        .after_help(
-            "The certificate itself authorizes its renewal, even up to 30 days after it has expired; an administrator is \
-             needed only for --admin and --ttl. The files are replaced atomically; clients that reload them need no restart.",
-        )
-        .arg(name().required(false).help("User of the certificate, which is renewed even if it is not due"))
-        .arg(switch(
-            "new-key",
-            "Replace the private key, too; for a moment the two files do not match",
-        ));
-
-    let serial = Arg::new("serial")
-        .value_name("SERIAL")
-        .help("Serial number of a certificate, as shown by `kvorum cert list`");
-    let user = text("user", "NAME", "All certificates of this user").conflicts_with("serial");
-    let revoke = |name: &'static str, about: &'static str| {
-        let command = Command::new(name).about(about);
-        with_endpoint_flags(command.arg(serial.clone()).arg(user.clone()))
-    };
-
-    Command::new("cert")
-        .about("Certificates for clients and members")
-        .subcommand_required(true)
-        .subcommand(with_endpoint_flags(made(client)))
-        .subcommand(with_endpoint_flags(made(renew)))
-        .subcommand(with_endpoint_flags(Command::new("list").about(
-            "List all certificates: serial, kind, user or member, state, expiry, issuer",
-        )))
-        .subcommand(
-            revoke(
-                "revoke",
-                "Revoke a certificate with its renewals, or all of a user, and close their connections",
-            )
-            .arg(switch(
-                UNLISTED,
-                "Also revoke what `kvorum cert list` does not show, as a user who has only a password",
-            )),
-        )
-        .subcommand(revoke("unrevoke", "Undo a revocation"))
+#[derive(Debug, Subcommand)]
+pub(crate) enum CertCommand {
+    /// Issue a client certificate
+    #[command(after_help = CLIENT_HELP)]
+    Client(ClientArgs),
+    /// Renew a client certificate, or all certificates in --out-dir that are due
+    #[command(after_help = RENEW_HELP)]
+    Renew(RenewArgs),
+    /// List certificates (serial, type, subject, status, expiry, issuer)
+    List(EndpointArgs),
+    /// Revoke a certificate and its renewals, or all of a user's, and close their connections
+    Revoke {
+        /// Allow a serial number or user that `kvorum cert list` does not show, such as a password-only user
+        #[arg(long)]
+        unlisted: bool,
+        #[command(flatten)]
+        args: RevokeArgs,
+    },
+    /// Undo a revocation
+    Unrevoke(RevokeArgs),
 }
 
-fn made(command: Command) -> Command {
-    command
-        .arg(path("out-dir", "DIR", "Directory for NAME.key, NAME.crt and ca.crt").default_value("."))
-        .arg(switch(
-            "admin",
-            "Let it administer the certificate authority: tokens, certificates, revocations, rotation",
-        ))
-        .arg(lifetime("ttl", "Lifetime; if not given, that of the replaced certificate, or the cluster's default"))
+#[derive(Debug, Args)]
+pub(crate) struct ClientArgs {
+    /// User name
+    name: String,
+    /// Authenticate with a token from `kvorum token create --role client --name NAME` instead of an admin certificate
+    /// (use - to read it from standard input)
+    #[arg(long, conflicts_with_all = ["admin", "ttl", "managed", "no_renewal", "owner"])]
+    token: Option<String>,
+    /// Have the local member renew the certificate in --out-dir automatically
+    #[arg(long, conflicts_with = "no_renewal")]
+    managed: bool,
+    /// Forbid self-renewal, so that access ends when the certificate expires
+    #[arg(long)]
+    no_renewal: bool,
+    /// Owner of the files, by name or ID [default: current user]
+    #[arg(long, value_name = "USER[:GROUP]")]
+    owner: Option<String>,
+    #[command(flatten)]
+    issue: IssueArgs,
 }
 
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    let done = match matches.subcommand() {
-        Some(("client", matches)) if matches.contains_id("token") => {
-            return super::join::run_for_client(matches);
+#[derive(Debug, Args)]
+pub(crate) struct RenewArgs {
+    /// User whose certificate to renew, even if it is not due
+    name: Option<String>,
+    /// Also generate a new private key; key and certificate briefly mismatch while they are replaced
+    #[arg(long)]
+    new_key: bool,
+    #[command(flatten)]
+    issue: IssueArgs,
+}
+
+#[derive(Debug, Args)]
+struct IssueArgs {
+    /// Output directory for NAME.key, NAME.crt and ca.crt
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    out_dir: PathBuf,
+    /// Grant CA administration rights (tokens, certificates, revocation, rotation)
+    #[arg(long)]
+    admin: bool,
+    /// Certificate lifetime [default: that of the replaced certificate, or the cluster default]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = time::parse_lifetime)]
+    ttl: Option<i64>,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RevokeArgs {
+    /// Certificate serial number, as shown by `kvorum cert list`
+    serial: Option<String>,
+    /// Select all certificates of this user
+    #[arg(long, value_name = "NAME", conflicts_with = "serial")]
+    user: Option<String>,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl CertCommand {
+    pub(super) fn run(self) -> Result<String> {
+        match self {
+            Self::Client(args) => match &args.token {
+                Some(token) => {
+                    let token = super::join::read_token(token)?;
+                    enroll(
+                        &token,
+                        &args.issue.out_dir,
+                        &args.name,
+                        &args.issue.cluster.explicit_urls(),
+                    )
+                }
+                None => block_on(create(&args)),
+            },
+            Self::Renew(args) => match &args.name {
+                Some(user) if renew::is_by_administrator(&args.issue, user) => {
+                    block_on(replace(&args, user))
+                }
+                _ => renew::run(&args),
+            },
+            Self::List(cluster) => block_on(list(&cluster)),
+            Self::Revoke { unlisted, args } => block_on(revoke(&args, unlisted)),
+            Self::Unrevoke(args) => block_on(unrevoke(&args)),
         }
-        Some(("client", matches)) => wait_for(create(matches)),
-        Some(("renew", matches)) if renew::is_by_administrator(matches) => {
-            wait_for(replace(matches))
-        }
-        Some(("renew", matches)) => renew::run(matches),
-        Some(("revoke", matches)) => wait_for(revoke(matches, REVOKE)),
-        Some(("unrevoke", matches)) => wait_for(revoke(matches, UNREVOKE)),
-        Some((_, matches)) => wait_for(list(matches)),
-        None => Err("use client, renew, list, revoke or unrevoke".to_owned()),
-    };
-    report(done)
+    }
 }
 
-/// Creates a key and its first certificate.
-async fn create(matches: &ArgMatches) -> Result<String, String> {
-    let user = text_of(matches, "name");
-    let out_dir = super::path_of(matches, "out-dir");
-    let owner = matches
-        .get_one::<String>(OWNER)
-        .map(|text| ownership::parse(text))
-        .transpose()?;
-    let _empty = CreatedDirs::before(&out_dir);
-    let output = OutputFiles::of(&out_dir, &user)?;
-    if output.is_taken() {
-        return Err(format!(
-            "{} exists already: `kvorum cert renew {}` replaces it, or give another --out-dir",
+/// Generates a key and obtains its first certificate.
+async fn create(args: &ClientArgs) -> Result<String> {
+    let user = &args.name;
+    let cluster = &args.issue.cluster;
+    let owner = args.owner.as_deref().map(ownership::parse).transpose()?;
+
+    let _cleanup = CreatedDirs::before(&args.issue.out_dir);
+    let output = OutputFiles::new(&args.issue.out_dir, user)?;
+    if output.key_exists() {
+        bail!(
+            "{} already exists; replace it with `kvorum cert renew {}`, or specify another --out-dir",
             output.key.display(),
-            operand(&user)
-        ));
+            operand(user)
+        );
     }
 
-    let is_managed = matches.get_flag(MANAGED);
     let mut request = CertificateIssueRequest {
         kind: CertificateKind::Client.into(),
-        no_renewal: matches.get_flag(NO_RENEWAL),
+        no_renewal: args.no_renewal,
         ..CertificateIssueRequest::default()
     };
-
-    if is_managed {
-        ownership::share_with_member(&output.dir, &endpoint::data_dir(matches))?;
+    if args.managed {
+        ownership::share_with_member(&output.dir, &cluster.data_dir())?;
         let dir = output
             .dir
             .to_str()
-            .ok_or("--out-dir: the path is not valid UTF-8")?;
+            .context("--out-dir: the path is not valid UTF-8")?;
         request.managed_dir = dir.to_owned();
     }
 
-    let bundle = issue(
-        matches,
-        &output,
-        KeyPair::generate().map_err(shown)?,
-        request,
-    )
-    .await?;
+    let bundle = issue(&args.issue, &output, KeyPair::generate()?, request).await?;
     if let Some(owner) = owner {
         ownership::set(&[&output.key, &output.cert], owner)?;
     }
 
-    let addresses = addresses(matches).await?;
-    let renewal = match (is_managed, matches.get_flag(NO_RENEWAL)) {
-        (true, _) => "\nThe member on this host renews the certificate until it is revoked or its key is deleted.\n".to_owned(),
-        (_, true) => String::new(),
-        _ => {
-            output.write_endpoints(&addresses)?;
-            renew::timer_hint(&output.dir)
-        }
+    let addresses = addresses(cluster).await?;
+    let renewal = if args.managed {
+        "\nThe local member renews the certificate until it is revoked or its key is deleted.\n"
+            .to_owned()
+    } else if args.no_renewal {
+        String::new()
+    } else {
+        output.write_endpoints(&addresses)?;
+        renew::timer_hint(&output.dir)
     };
-    Ok(usage_hint::usage_hint(&output, &user, &bundle, &addresses) + &renewal)
+    Ok(usage_hint::usage_hint(&output, user, &bundle, &addresses) + &renewal)
 }
 
-/// Replaces a certificate with the rights of an administrator.
-async fn replace(matches: &ArgMatches) -> Result<String, String> {
-    let user = text_of(matches, "name");
-    let out_dir = super::path_of(matches, "out-dir");
-    let _empty = CreatedDirs::before(&out_dir);
-    let output = OutputFiles::of(&out_dir, &user)?;
-    let key = renew::next_key(matches, &output)?;
+/// Replaces a certificate using administrator credentials.
+async fn replace(args: &RenewArgs, user: &str) -> Result<String> {
+    let _cleanup = CreatedDirs::before(&args.issue.out_dir);
+    let output = OutputFiles::new(&args.issue.out_dir, user)?;
+    let key = renew::next_key(args, &output)?;
 
     let request = CertificateIssueRequest {
-        // Keeps the kind in the cluster's list.
+        // Keep the kind of the replaced certificate.
         kind: CertificateKind::Unspecified.into(),
         replaces: output.serial().into(),
         ..CertificateIssueRequest::default()
     };
-    let bundle = issue(matches, &output, key, request).await.map_err(|error| {
-        let typed = operand(&user);
-        format!("{error}; does `kvorum cert list` show it? If not, `kvorum cert client {typed}` creates a new one")
+    let bundle = issue(&args.issue, &output, key, request).await.map_err(|error| {
+        anyhow!(
+            "{}\nIf `kvorum cert list` does not show the certificate, issue a new one with `kvorum cert client {}`",
+            error_chain(&error),
+            operand(user)
+        )
     })?;
 
-    let addresses = addresses(matches).await?;
-    Ok(usage_hint::usage_hint(&output, &user, &bundle, &addresses))
+    let addresses = addresses(&args.issue.cluster).await?;
+    Ok(usage_hint::usage_hint(&output, user, &bundle, &addresses))
 }
 
-/// Completes a request from the flags, sends it, and writes the files.
+/// Completes the request from the arguments, sends it and writes the files.
 async fn issue(
-    matches: &ArgMatches,
+    args: &IssueArgs,
     output: &OutputFiles,
     key: KeyPair,
     mut request: CertificateIssueRequest,
-) -> Result<KeyPairChain, String> {
-    request.csr_der = csr::create(&key).map_err(shown)?.into();
+) -> Result<KeyPairChain> {
+    request.csr_der = csr::create(&key)?.into();
     request.user.clone_from(&output.user);
-    request.ttl_s = matches.get_one("ttl").copied().unwrap_or_default();
-    if matches.get_flag("admin") {
+    request.ttl_s = args.ttl.unwrap_or_default();
+    if args.admin {
         request.set_kind(CertificateKind::Admin);
     }
 
-    let issued: CertificateIssueResponse = call(matches, ISSUE, &request).await?;
-    let chain = CertificateChain::new(certificates(issued.chain_der)).map_err(shown)?;
-    let bundle = KeyPairChain::new(key, chain).map_err(shown)?;
+    let issued: CertificateIssueResponse = args.cluster.call(ISSUE, &request).await?;
+    let chain = CertificateChain::new(certificates(issued.chain_der))?;
+    let bundle = KeyPairChain::new(key, chain)?;
     output.write(&bundle, &certificates(issued.bundle_der))?;
     Ok(bundle)
 }
 
-/// Returns the client URLs to print: those of the flags, or else of all members.
-async fn addresses(matches: &ArgMatches) -> Result<Vec<String>, String> {
-    let given = endpoint::addresses(matches)?;
-    if !text_of(matches, "endpoints").is_empty() {
-        return Ok(given);
+/// Returns the client URLs to print: those in `--endpoints`, or else those of all voters.
+async fn addresses(cluster: &EndpointArgs) -> Result<Vec<String>> {
+    let endpoints = cluster.resolve()?.into_iter();
+    let configured = endpoints.map(|endpoint| endpoint.address).collect();
+    if cluster.has_endpoints() {
+        return Ok(configured);
     }
-    // The certificate exists, so a failure here is no error.
-    let told = client_urls(matches).await.unwrap_or_default();
-    let known = if told.is_empty() { given } else { told };
-    Ok(usage_hint::from_elsewhere(known))
+
+    // The certificate has already been issued, so this lookup must not fail the command.
+    let advertised = client_urls(cluster).await.unwrap_or_default();
+    let urls = if advertised.is_empty() {
+        configured
+    } else {
+        advertised
+    };
+    Ok(usage_hint::prefer_remote(urls))
 }
 
 pub(super) fn certificates(der: Vec<impl Into<Vec<u8>>>) -> Vec<CertificateDer<'static>> {
@@ -258,25 +270,25 @@ pub(super) fn certificates(der: Vec<impl Into<Vec<u8>>>) -> Vec<CertificateDer<'
         .collect()
 }
 
-fn shown(error: impl std::fmt::Display) -> String {
-    error.to_string()
-}
+async fn list(cluster: &EndpointArgs) -> Result<String> {
+    let list: CertificateListResponse = cluster.call(LIST, &CertificateListRequest {}).await?;
+    let status: CaStatusResponse = cluster.call(super::ca::STATUS, &CaStatusRequest {}).await?;
+    warn_if_stale(list.is_stale);
 
-async fn list(matches: &ArgMatches) -> Result<String, String> {
-    let told: CertificateListResponse = call(matches, LIST, &CertificateListRequest {}).await?;
-    let status: CaStatusResponse = call(matches, super::ca::STATUS, &CaStatusRequest {}).await?;
-    endpoint::warn_if_stale(told.is_stale);
-    let states = CertificateStatuses::of(&told, status.stage(), time::now());
-    let all = told.certificates.iter();
-    let mut lines: String = all.map(|c| line(c, states.shown(c))).collect();
+    let statuses = CertificateStatuses::new(&list, status.stage(), time::now());
+    let mut lines: String = list
+        .certificates
+        .iter()
+        .map(|certificate| format_entry(certificate, statuses.describe(certificate)))
+        .collect();
 
-    for denial in &told.denied {
-        if let Some(revocation::Subject::User(user)) = &denial.subject {
+    for revocation in &list.denied {
+        if let Some(revocation::Subject::User(user)) = &revocation.subject {
             lines.push_str(&format!(
-                "user {}: nothing accepted since {}, by {}\n",
+                "user {}: revoked at {} by {}\n",
                 escape_for_terminal(user),
-                time::format_utc(denial.since_unix_s),
-                escape_for_terminal(&denial.denied_by)
+                time::format_utc(revocation.since_unix_s),
+                escape_for_terminal(&revocation.denied_by)
             ));
         }
     }
@@ -284,7 +296,7 @@ async fn list(matches: &ArgMatches) -> Result<String, String> {
     Ok(lines)
 }
 
-fn line(certificate: &CertificateEntry, state: &str) -> String {
+fn format_entry(certificate: &CertificateEntry, state: &str) -> String {
     let kind = match certificate.kind() {
         CertificateKind::Node => "member",
         CertificateKind::Client => "client",
@@ -300,33 +312,44 @@ fn line(certificate: &CertificateEntry, state: &str) -> String {
     )
 }
 
-async fn revoke(matches: &ArgMatches, call_path: &str) -> Result<String, String> {
-    use revoke_certificate_request::Subject;
-
-    let user = text_of(matches, "user");
-    let text = text_of(matches, "serial");
-    let (subject, what) = match (user.is_empty(), text.is_empty()) {
-        (true, true) => return Err("give a serial number, or a --user".into()),
-        (false, _) => (Subject::User(user.clone()), format!("user {user}")),
-        _ => {
-            let serial: Serial = text.parse().map_err(shown)?;
-            let what = format!("certificate {serial}");
-            (Subject::Serial(serial.as_bytes().to_vec().into()), what)
-        }
-    };
-    if call_path == REVOKE && !matches.get_flag(UNLISTED) {
-        let told: CertificateListResponse = call(matches, LIST, &CertificateListRequest {}).await?;
-        revoke_check::check(&subject, &told.certificates)?;
+async fn revoke(args: &RevokeArgs, allow_unlisted: bool) -> Result<String> {
+    let (subject, name) = revocation_subject(args)?;
+    if !allow_unlisted {
+        let list: CertificateListResponse =
+            args.cluster.call(LIST, &CertificateListRequest {}).await?;
+        revoke_check::check(&subject, &list.certificates)?;
     }
 
     let request = RevokeCertificateRequest {
         subject: Some(subject),
     };
-    let _: RevokeCertificateResponse = call(matches, call_path, &request).await?;
-    let outcome = if call_path == REVOKE {
-        "is revoked on all members"
-    } else {
-        "is accepted again"
+    let _: RevokeCertificateResponse = args.cluster.call(REVOKE, &request).await?;
+    Ok(format!("{name} is revoked on all members\n"))
+}
+
+async fn unrevoke(args: &RevokeArgs) -> Result<String> {
+    let (subject, name) = revocation_subject(args)?;
+    let request = RevokeCertificateRequest {
+        subject: Some(subject),
     };
-    Ok(format!("{what} {outcome}\n"))
+    let _: RevokeCertificateResponse = args.cluster.call(UNREVOKE, &request).await?;
+    Ok(format!("{name} is accepted again\n"))
+}
+
+/// Returns the selected user or certificate and its name for the output.
+fn revocation_subject(args: &RevokeArgs) -> Result<(revoke_certificate_request::Subject, String)> {
+    use revoke_certificate_request::Subject;
+
+    if let Some(user) = args.user.as_ref().filter(|user| !user.is_empty()) {
+        return Ok((Subject::User(user.clone()), format!("user {user}")));
+    }
+
+    let serial = args.serial.as_ref().filter(|serial| !serial.is_empty());
+    let serial: Serial = serial
+        .context("specify a serial number or --user")?
+        .parse()?;
+    Ok((
+        Subject::Serial(serial.as_bytes().to_vec().into()),
+        format!("certificate {serial}"),
+    ))
 }

@@ -1,4 +1,4 @@
-//! `kvorum ctl`: etcdctl's commands, with the certificates of the member on this machine.
+//! `kvorum ctl`: etcdctl's commands, using the local member's certificates by default.
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
@@ -7,10 +7,11 @@ use std::process::ExitCode;
 use clap::Command;
 
 use super::endpoint::find_endpoints;
+use crate::error_chain::error_chain;
 
-/// Name of the binary under which it has only these commands.
+/// When invoked under this name, the binary behaves as etcdctl.
 const ETCDCTL: &str = "etcdctl";
-/// Commands that need no `ctl`.
+/// Commands that are also available without the `ctl` prefix.
 const SHORTCUTS: [&str; 5] = ["get", "put", "del", "watch", "shadow"];
 
 /// Returns the command line definitions, for help and completions.
@@ -20,32 +21,34 @@ pub(crate) fn commands() -> Vec<Command> {
     shortcuts.into_iter().flatten().chain([all]).collect()
 }
 
-/// Runs the command if it is one of these. They have etcdctl's errors and exit codes, and so their own parser.
-pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Option<ExitCode> {
-    let words = ctl_words(words.collect())?;
-    Some(kvorum_ctl::run(words, find_endpoints))
+/// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
+pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    let args = ctl_args(args.collect())?;
+    Some(kvorum_ctl::run(args, |access| {
+        find_endpoints(access).map_err(|error| error_chain(&error))
+    }))
 }
 
-/// Returns the words for etcdctl's parser, the first of which is the name of the program.
-fn ctl_words(mut words: Vec<OsString>) -> Option<Vec<OsString>> {
-    let program = words
+/// Returns the arguments for etcdctl's parser, starting with the program name.
+fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
+    let program = args
         .first()
         .and_then(|program| Path::new(program).file_name());
     if program == Some(OsStr::new(ETCDCTL)) {
-        words[0] = ETCDCTL.into();
-        return Some(words);
+        args[0] = ETCDCTL.into();
+        return Some(args);
     }
 
-    let command = words.get(1)?.to_str()?;
+    let command = args.get(1)?.to_str()?;
     if command == "ctl" {
-        words.splice(..2, ["kvorum ctl".into()]);
+        args.splice(..2, ["kvorum ctl".into()]);
     } else if SHORTCUTS.contains(&command) {
-        words[0] = "kvorum".into();
+        args[0] = "kvorum".into();
     } else {
         return None;
     }
 
-    Some(words)
+    Some(args)
 }
 
 #[cfg(test)]
@@ -53,17 +56,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_own_commands_go_to_etcdctls_parser() {
-        for (words, expected) in [
+    fn dispatches_only_etcdctl_commands() {
+        for (args, expected) in [
             ("/usr/bin/etcdctl member list", Some("etcdctl|member|list")),
             ("./kvorum ctl get a", Some("kvorum ctl|get|a")),
             ("kvorum get a", Some("kvorum|get|a")),
             ("kvorum member list", None),
             ("kvorum", None),
         ] {
-            let found = ctl_words(words.split(' ').map(OsString::from).collect());
-            let found = found.map(|words| words.join(OsStr::new("|")));
-            assert_eq!(found, expected.map(OsString::from), "{words}");
+            let found = ctl_args(args.split(' ').map(OsString::from).collect());
+            let found = found.map(|args| args.join(OsStr::new("|")));
+            assert_eq!(found, expected.map(OsString::from), "{args}");
         }
     }
 }

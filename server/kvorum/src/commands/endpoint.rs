@@ -1,83 +1,123 @@
-//! Endpoints and certificates of a command: from its flags, or from the files of a member on this machine.
+//! Resolves the endpoints and certificates that a command uses, from its flags or the local member's files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{ArgMatches, Command};
+use anyhow::{Result, anyhow, bail};
+use clap::Args;
 use kvorum_ctl::{CallError, Endpoint, GivenAccess};
 use kvorum_pki::secret_files::{ADMIN_CRT, ADMIN_KEY, CA_PEM};
 use prost::Message;
 
-use super::{path, text, text_of};
+use super::member_dir_parser;
 use crate::config::DATA_DIR_DEFAULT;
 use crate::data_dir::etcd::member_data_dir;
 use crate::data_dir::files::PKI;
 use crate::member_pki::ENDPOINTS;
 
-const DIAL_TIME: Duration = Duration::from_secs(5);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const DATA_DIR_VARIABLE: &str = "KVORUM_DATA_DIR";
-const LOCAL: &str = "127.0.0.1:2379";
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
-/// Adds the flags.
-pub(super) fn with_endpoint_flags(command: Command) -> Command {
-    command
-        .arg(text(
-            "endpoints",
-            "URLS",
-            "Client URLs of running members; the first reachable one is used; those of the member in --data-dir if not \
-             given",
-        ))
-        .arg(super::member_dir(
-            "Data directory of a member on this machine, whose administrator certificate is used if none is given \
-             [default: $KVORUM_DATA_DIR or /var/lib/kvorum]",
-        ))
-        .arg(path("cacert", "FILE", "PEM root certificates for verifying the members"))
-        .arg(path("cert", "FILE", "PEM certificate chain of the client"))
-        .arg(path("key", "FILE", "PEM private key that belongs to it"))
+/// Selects the member that runs on this host.
+#[derive(Debug, Args)]
+pub(crate) struct LocalMember {
+    /// Data directory of the local member [default: $KVORUM_DATA_DIR or /var/lib/kvorum]
+    #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+    data_dir: Option<PathBuf>,
 }
 
-/// Returns the data directory of the member on this machine.
-pub(super) fn data_dir(matches: &ArgMatches) -> PathBuf {
-    data_dir_or_default(matches.get_one("data-dir"))
+impl LocalMember {
+    pub(super) fn data_dir(&self) -> PathBuf {
+        data_dir_or_default(self.data_dir.as_ref())
+    }
 }
 
-fn data_dir_or_default(given: Option<&PathBuf>) -> PathBuf {
+/// Connection flags of the commands that send requests to a cluster.
+#[derive(Debug, Args)]
+pub(crate) struct EndpointArgs {
+    /// Comma-separated client URLs; the first reachable one is used [default: those of the local member]
+    #[arg(long, value_name = "URLS")]
+    pub(super) endpoints: Option<String>,
+    /// Data directory of the local member, whose admin certificate is used unless one is specified [default:
+    /// $KVORUM_DATA_DIR or /var/lib/kvorum]
+    #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+    data_dir: Option<PathBuf>,
+    /// CA certificates for verifying the members (PEM)
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// Client certificate (PEM)
+    #[arg(long, value_name = "FILE")]
+    pub(super) cert: Option<PathBuf>,
+    /// Client private key (PEM)
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+}
+
+impl EndpointArgs {
+    pub(super) fn data_dir(&self) -> PathBuf {
+        data_dir_or_default(self.data_dir.as_ref())
+    }
+
+    pub(super) fn has_endpoints(&self) -> bool {
+        self.endpoints.as_ref().is_some_and(|urls| !urls.is_empty())
+    }
+
+    /// Returns the URLs in `--endpoints`.
+    pub(super) fn explicit_urls(&self) -> Vec<String> {
+        split_list(self.endpoints.as_deref().unwrap_or_default(), ',')
+    }
+
+    /// Returns all endpoints with their certificates.
+    pub(super) fn resolve(&self) -> Result<Vec<Endpoint>> {
+        find_endpoints(&GivenAccess {
+            endpoints: self.explicit_urls(),
+            data_dir: self.data_dir.clone(),
+            trusted_ca: self.cacert.clone(),
+            cert: self.cert.clone(),
+            key: self.key.clone(),
+        })
+    }
+
+    /// Sends a request to the first reachable member. A failed request is not retried on another member, because it may
+    /// have been applied.
+    pub(super) async fn call<R: Message + Default + 'static>(
+        &self,
+        path: &str,
+        request: &(impl Message + Clone + 'static),
+    ) -> Result<R> {
+        let mut errors = Vec::new();
+        for endpoint in self.resolve()? {
+            match kvorum_ctl::call(&endpoint, path, request.clone()).await {
+                Ok(response) => return Ok(response),
+                Err(CallError::Unreachable(error)) => errors.push(error.to_string()),
+                Err(CallError::Failed(error)) => return Err(anyhow!(error)),
+            }
+        }
+
+        if errors.is_empty() {
+            bail!("--endpoints: specify the URL of a running member");
+        }
+
+        let errors = errors.join("; ");
+        if self.has_endpoints() {
+            bail!(errors);
+        }
+        bail!(
+            "{errors}\nIs a member running on this host? Start it, or specify --endpoints. If its data directory is \
+             not {}, specify --data-dir",
+            self.data_dir().display()
+        )
+    }
+}
+
+fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
     let variable = || std::env::var_os(DATA_DIR_VARIABLE).filter(|dir| !dir.is_empty());
-    given
+    explicit
         .map(|dir| member_data_dir(dir))
         .or_else(|| variable().map(|dir| member_data_dir(Path::new(&dir))))
         .unwrap_or_else(|| PathBuf::from(DATA_DIR_DEFAULT))
-}
-
-/// Sends a request to the first reachable member. It is not repeated at another one, as it may have been executed.
-///
-/// # Errors
-/// Returns an error if no member is reachable or the request is rejected.
-pub(super) async fn call<A: Message + Default + 'static>(
-    matches: &ArgMatches,
-    path: &str,
-    request: &(impl Message + Clone + 'static),
-) -> Result<A, String> {
-    let mut unreachable = Vec::new();
-    for endpoint in endpoints(matches)? {
-        match kvorum_ctl::call(&endpoint, path, request.clone()).await {
-            Ok(answer) => return Ok(answer),
-            Err(CallError::Unreachable(e)) => unreachable.push(e),
-            Err(CallError::Failed(e)) => return Err(e),
-        }
-    }
-
-    if unreachable.is_empty() {
-        return Err("--endpoints: give the URL of a running member".into());
-    }
-
-    let unreachable = unreachable.join("; ");
-    if text_of(matches, "endpoints").is_empty() {
-        Err(format!("{unreachable}{}", nobody_here(&data_dir(matches))))
-    } else {
-        Err(unreachable)
-    }
 }
 
 /// Warns if a response shows the last known state of a member without a quorum.
@@ -87,87 +127,51 @@ pub(super) fn warn_if_stale(is_stale: bool) {
     }
 }
 
-/// Returns the advice for a command that was given no endpoints and found no member.
-fn nobody_here(data_dir: &Path) -> String {
-    format!(
-        "; is a member running here? Start it, or give a running one with --endpoints; its files were searched in {}: \
-         use --data-dir if they are elsewhere",
-        data_dir.display()
-    )
-}
-
-/// Returns the addresses of the endpoints, for commands to paste.
-///
-/// # Errors
-/// Returns an error if the files of the member on this machine are unreadable.
-pub(super) fn addresses(matches: &ArgMatches) -> Result<Vec<String>, String> {
-    let all = endpoints(matches)?;
-    Ok(all.into_iter().map(|endpoint| endpoint.address).collect())
-}
-
-/// Returns all endpoints with their certificates.
-///
-/// # Errors
-/// Returns an error if the files of the member on this machine are unreadable.
-pub(super) fn endpoints(matches: &ArgMatches) -> Result<Vec<Endpoint>, String> {
-    let file = |name: &str| matches.get_one::<PathBuf>(name).cloned();
-    find_endpoints(&GivenAccess {
-        endpoints: listed(&text_of(matches, "endpoints"), ','),
-        data_dir: file("data-dir"),
-        trusted_ca: file("cacert"),
-        cert: file("cert"),
-        key: file("key"),
-    })
-}
-
-/// Completes what the user has given, from the files of the member on this machine.
-///
-/// # Errors
-/// Returns an error if these files are unreadable.
-pub(super) fn find_endpoints(given: &GivenAccess) -> Result<Vec<Endpoint>, String> {
-    let has_files = [&given.trusted_ca, &given.cert, &given.key]
+/// Fills in the endpoints and certificates that the user did not specify from the local member's files.
+pub(super) fn find_endpoints(access: &GivenAccess) -> Result<Vec<Endpoint>> {
+    let has_files = [&access.trusted_ca, &access.cert, &access.key]
         .into_iter()
         .any(Option::is_some);
 
-    // As before TLS was the default, an address alone means plaintext, unless certificate files are given.
-    let is_plain = !given.endpoints.is_empty()
-        && !given
+    // For backward compatibility, an address without https:// means plaintext unless certificate files are specified.
+    let is_plain = !access.endpoints.is_empty()
+        && !access
             .endpoints
             .iter()
             .any(|url| url.starts_with("https://"))
-        && given.data_dir.is_none();
+        && access.data_dir.is_none();
 
-    let data_dir = data_dir_or_default(given.data_dir.as_ref());
+    let data_dir = data_dir_or_default(access.data_dir.as_ref());
     let local = if has_files || is_plain {
         None
     } else {
-        named_is_there(given.data_dir.as_deref())?;
-        LocalMemberFiles::of(&data_dir.join(PKI))?
+        check_exists(access.data_dir.as_deref())?;
+        LocalMemberFiles::read(&data_dir.join(PKI))?
     };
     let addresses = match &local {
-        _ if !given.endpoints.is_empty() => given.endpoints.clone(),
+        _ if !access.endpoints.is_empty() => access.endpoints.clone(),
         Some(local) => local.addresses.clone(),
-        None => vec![LOCAL.to_owned()],
+        None => vec![DEFAULT_ENDPOINT.to_owned()],
     };
 
     let [trusted_ca, cert, key] = match local {
         Some(local) => [local.trusted_ca, local.cert, local.key].map(Some),
-        None => [&given.trusted_ca, &given.cert, &given.key].map(Clone::clone),
+        None => [&access.trusted_ca, &access.cert, &access.key].map(Clone::clone),
     };
     let endpoint = |address| Endpoint {
         address,
         trusted_ca: trusted_ca.clone(),
         cert: cert.clone(),
         key: key.clone(),
-        dial_timeout: DIAL_TIME,
+        dial_timeout: DIAL_TIMEOUT,
         ..Endpoint::default()
     };
     let mut endpoints: Vec<_> = addresses.into_iter().map(endpoint).collect();
 
-    // The member's own address comes first. Its socket works whatever is wrong with certificates or clocks.
+    // The local member is listed first. Its Unix socket works even with invalid certificates or a wrong clock.
     if let Some(own) = endpoints
         .first_mut()
-        .filter(|_| !has_files && given.endpoints.is_empty())
+        .filter(|_| !has_files && access.endpoints.is_empty())
     {
         own.data_dir = Some(data_dir);
     }
@@ -175,21 +179,20 @@ pub(super) fn find_endpoints(given: &GivenAccess) -> Result<Vec<Endpoint>, Strin
     Ok(endpoints)
 }
 
-/// Checks that an explicitly given data directory exists, as a typing error would otherwise look like a member without
-/// certificates.
-fn named_is_there(named: Option<&Path>) -> Result<(), String> {
-    match named.filter(|dir| !dir.exists()) {
-        Some(dir) => Err(format!(
-            "--data-dir {}: there is no such directory: give that of a member on this machine, or --endpoints, \
+/// Checks that an explicit data directory exists. Otherwise a typo would look like a member without certificates.
+fn check_exists(explicit: Option<&Path>) -> Result<()> {
+    match explicit.filter(|dir| !dir.exists()) {
+        Some(dir) => bail!(
+            "--data-dir {}: no such directory; specify the data directory of a local member, or use --endpoints, \
              --cacert, --cert and --key",
             dir.display()
-        )),
+        ),
         None => Ok(()),
     }
 }
 
-/// Splits a list, without empty parts.
-pub(super) fn listed(text: &str, separator: char) -> Vec<String> {
+/// Splits a list, skipping empty items.
+pub(super) fn split_list(text: &str, separator: char) -> Vec<String> {
     let parts = text.split(separator).map(str::trim);
     parts
         .filter(|part| !part.is_empty())
@@ -197,7 +200,7 @@ pub(super) fn listed(text: &str, separator: char) -> Vec<String> {
         .collect()
 }
 
-/// Client files of a member on this machine.
+/// Admin credentials and client URLs of the local member.
 struct LocalMemberFiles {
     addresses: Vec<String>,
     trusted_ca: PathBuf,
@@ -206,26 +209,26 @@ struct LocalMemberFiles {
 }
 
 impl LocalMemberFiles {
-    /// Returns `None` if there is no member with such files.
-    fn of(dir: &Path) -> Result<Option<Self>, String> {
+    /// Returns `None` if `dir` has no admin key.
+    fn read(dir: &Path) -> Result<Option<Self>> {
         let key = dir.join(ADMIN_KEY);
         match fs::File::open(&key) {
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => {
-                return Err(format!(
-                    "{}: {error}: run this as the user of the member, or as root, or give --endpoints, --cacert, --cert \
-                     and --key",
+                bail!(
+                    "failed to read {}: {error}; run this command as root or as the member's user, or specify \
+                     --endpoints, --cacert, --cert and --key",
                     key.display()
-                ));
+                );
             }
         }
 
-        // Before its first start has completed, the member has the default addresses.
-        let told = fs::read_to_string(dir.join(ENDPOINTS)).unwrap_or_default();
-        let mut addresses = listed(&told, '\n');
+        // The file does not exist until the member's first start completes.
+        let saved = fs::read_to_string(dir.join(ENDPOINTS)).unwrap_or_default();
+        let mut addresses = split_list(&saved, '\n');
         if addresses.is_empty() {
-            addresses.push(format!("https://{LOCAL}"));
+            addresses.push(format!("https://{DEFAULT_ENDPOINT}"));
         }
 
         Ok(Some(Self {
@@ -241,46 +244,52 @@ impl LocalMemberFiles {
 mod tests {
     use super::*;
 
-    fn matches(words: &[&str]) -> ArgMatches {
-        let words = ["tool"].iter().chain(words);
-        with_endpoint_flags(Command::new("tool"))
-            .try_get_matches_from(words)
-            .expect("well formed")
+    fn resolve(args: &[&str]) -> Result<Vec<Endpoint>> {
+        #[derive(clap::Parser)]
+        struct Cli {
+            #[command(flatten)]
+            cluster: EndpointArgs,
+        }
+
+        let cli: Cli = clap::Parser::parse_from(["test"].iter().chain(args));
+        cli.cluster.resolve()
     }
 
     #[test]
-    fn the_files_of_a_member_here_are_shown_unless_others_are_named() {
+    fn defaults_to_local_member_files() {
         let dir = std::env::temp_dir().join(format!("kvorum-access-{}", std::process::id()));
         let pki = dir.join(PKI);
-        fs::create_dir_all(&pki).expect("makes a scratch directory");
+        fs::create_dir_all(&pki).expect("create temp dir");
         let data = dir.to_string_lossy().into_owned();
-        let shown = |words: &[&str]| {
-            let all = endpoints(&matches(words)).expect("readable");
-            let shown = |e: &Endpoint| format!("{} {}", e.address, e.key.is_some());
-            all.iter().map(shown).collect::<Vec<_>>()
+        let describe = |args: &[&str]| {
+            let all = resolve(args).expect("readable");
+            let describe = |e: &Endpoint| format!("{} {}", e.address, e.key.is_some());
+            all.iter().map(describe).collect::<Vec<_>>()
         };
-        assert_eq!(shown(&["--data-dir", &data]), ["127.0.0.1:2379 false"]);
+        assert_eq!(describe(&["--data-dir", &data]), ["127.0.0.1:2379 false"]);
 
-        fs::write(pki.join(ADMIN_KEY), "").expect("writes");
+        fs::write(pki.join(ADMIN_KEY), "").expect("write");
         assert_eq!(
-            shown(&["--data-dir", &data]),
+            describe(&["--data-dir", &data]),
             ["https://127.0.0.1:2379 true"]
         );
 
-        fs::write(pki.join(ENDPOINTS), "https://a:1\nhttps://b:1\n").expect("writes");
+        fs::write(pki.join(ENDPOINTS), "https://a:1\nhttps://b:1\n").expect("write");
         assert_eq!(
-            shown(&["--data-dir", &data]),
+            describe(&["--data-dir", &data]),
             ["https://a:1 true", "https://b:1 true"]
         );
 
-        let named = ["--data-dir", &data, "--endpoints", "c:1, d:1"];
-        assert_eq!(shown(&named), ["c:1 true", "d:1 true"]);
+        let explicit = ["--data-dir", &data, "--endpoints", "c:1, d:1"];
+        assert_eq!(describe(&explicit), ["c:1 true", "d:1 true"]);
         let files = ["--data-dir", &data, "--endpoints", "c:1", "--cacert", "x"];
-        assert_eq!(shown(&files), ["c:1 false"]);
-        assert_eq!(shown(&["--endpoints", "c:1"]), ["c:1 false"]);
+        assert_eq!(describe(&files), ["c:1 false"]);
+        assert_eq!(describe(&["--endpoints", "c:1"]), ["c:1 false"]);
 
         let _ = fs::remove_dir_all(&dir);
-        let error = endpoints(&matches(&["--data-dir", &data])).expect_err("is gone");
+        let error = resolve(&["--data-dir", &data])
+            .expect_err("missing directory")
+            .to_string();
         assert!(
             error.contains("no such directory") && error.contains("--endpoints"),
             "{error}"

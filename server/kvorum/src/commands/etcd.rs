@@ -1,31 +1,31 @@
-//! `kvorum etcd`: a member with the flags, variables, configuration file and defaults of etcd.
+//! `kvorum etcd`: runs a member with etcd's flags, environment variables, configuration file and defaults.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
 use kvorum_v3rpc::SERVER_VERSION;
 
-use super::{failed, print};
+use super::print;
 use crate::config::etcd::{self, Effect, EtcdCommand, EtcdFlag, EtcdFlags};
 use crate::exit::ProcessExit;
 
-/// Returns the settings of a member if the program is called as etcd. The error is the exit code of a command that is done,
-/// such as `--help`.
+/// Parses etcd's command line, or returns `None` unless invoked as etcd. `Err` holds the exit code if no member is to
+/// be started, as after `--help`.
 pub(crate) fn parse(
-    words: impl Iterator<Item = OsString>,
+    args: impl Iterator<Item = OsString>,
 ) -> Option<Result<EtcdFlags, ProcessExit>> {
-    Some(match etcd::parse(etcd::etcd_words(words)?) {
+    Some(match etcd::parse(etcd::etcd_args(args)?) {
         Ok(EtcdCommand::Start(flags)) => Ok(flags),
         Ok(EtcdCommand::Help) => Err(print(&help())),
         Ok(EtcdCommand::Version) => Err(print(&version())),
-        Err(reason) => {
-            failed(&reason);
+        Err(error) => {
+            eprintln!("kvorum: {error}");
             Err(ProcessExit::InvalidConfig)
         }
     })
 }
 
-/// Returns the version in the lines of `etcd --version`, the first of which programs read.
+/// Returns the version in the format of `etcd --version`. Tools parse the first line.
 fn version() -> String {
     format!(
         "etcd Version: {SERVER_VERSION}\nGit SHA: kvorum {}\nGo Version: none\nGo OS/Arch: linux/{}\n",
@@ -39,8 +39,8 @@ fn version() -> String {
 }
 
 fn help() -> String {
-    let mut text = "Usage: etcd [flags]\n\nRun a kvorum member in the place of an etcd. Each flag is also a variable \
-                    (ETCD_DATA_DIR) and a key of the file in --config-file.\n\nFlags:\n"
+    let mut text = "Usage: etcd [flags]\n\nRun a kvorum member as a drop-in replacement for etcd. Each flag can also \
+                    be set as an\nenvironment variable (ETCD_DATA_DIR) or in --config-file.\n\nFlags:\n"
         .to_owned();
     for flag in etcd::FLAGS {
         // Writing to a string cannot fail.
@@ -49,24 +49,24 @@ fn help() -> String {
             "  --{} '{}'\n    {}",
             flag.name,
             flag.default,
-            meaning(flag)
+            description(flag)
         );
     }
 
     text
 }
 
-/// Returns what a flag does here, in one line.
-fn meaning(flag: &EtcdFlag) -> String {
+/// Describes in one line what a flag does in kvorum.
+fn description(flag: &EtcdFlag) -> String {
     match flag.effect {
         Effect::Is(name) if name == flag.name => {
-            let option = crate::config::KEYS.iter().find(|key| key.name == name);
+            let option = crate::config::OPTIONS.iter().find(|key| key.name == name);
             option.map_or_else(String::new, |option| format!("{}.", option.help))
         }
-        Effect::Is(name) => format!("The setting {name}."),
-        Effect::Own(meaning) => format!("Here: {meaning}."),
+        Effect::Is(name) => format!("Sets {name}."),
+        Effect::Own(description) => format!("In kvorum: {description}."),
         Effect::NotNeeded(reason) => format!("Not needed: {reason}."),
         Effect::Ignored(reason) => format!("No effect: {reason}."),
-        Effect::Refused(reason) => format!("Refused: {reason}."),
+        Effect::Rejected(reason) => format!("Unsupported: {reason}."),
     }
 }

@@ -1,45 +1,119 @@
-//! The program under the name `etcdutl`: work on snapshots and database files of etcd.
+//! Entry point when invoked as `etcdutl`: offline operations on snapshots and database files.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgMatches, Command, value_parser};
+use anyhow::Result;
+use clap::{Args, CommandFactory as _, Parser, Subcommand, value_parser};
 use clap_complete::Shell;
 use kvorum_member::offline::{StoreHash, file_hash};
 use kvorum_v3rpc::SERVER_VERSION;
 
-use super::{path, path_of, print, report, snapshot, text, text_of};
-use crate::commands::output::snapshot_format::{Field, show_fields};
+use super::snapshot::{RestoreFlags, SaveArgs, StatusArgs};
+use super::{print, report};
+use crate::commands::output::snapshot_format::{Field, OutputFormat, show_fields};
 use crate::data_dir::etcd::EtcdDir;
 use crate::exit::ProcessExit;
 
 const NAME: &str = "etcdutl";
 
-/// Runs the program if it is called by this name.
-pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
-    let mut words = words.peekable();
-    let program = words
+/// Offline utility for etcd snapshots and database files
+#[derive(Debug, Parser)]
+#[command(name = NAME)]
+struct Etcdutl {
+    /// Output format
+    #[arg(
+        short,
+        long,
+        global = true,
+        value_name = "FORMAT",
+        default_value = "simple"
+    )]
+    write_out: OutputFormat,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Save, inspect and restore snapshots
+    #[command(subcommand)]
+    Snapshot(Box<SnapshotCommand>),
+    /// Generate a shell completion script
+    Completion {
+        /// Target shell
+        shell: Shell,
+    },
+    /// Print the hash of the key-value history
+    Hashkv {
+        /// Snapshot or database file
+        file: PathBuf,
+        /// Revision to hash [default: latest]
+        #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+        rev: Option<i64>,
+    },
+    /// No-op; kvorum does not need defragmentation
+    Defrag {
+        /// Data directory (ignored)
+        #[arg(long = "data-dir", value_name = "DIR")]
+        _data_dir: Option<PathBuf>,
+    },
+    /// Print the version
+    Version,
+}
+
+#[derive(Debug, Subcommand)]
+enum SnapshotCommand {
+    /// Save a snapshot of a running kvorum or etcd member
+    Save(SaveArgs),
+    /// Verify a snapshot file and print its summary
+    Status(StatusArgs),
+    /// Restore a snapshot into a new data directory
+    Restore(RestoreArgs),
+}
+
+#[derive(Debug, Args)]
+struct RestoreArgs {
+    /// Data directory [default: NAME.etcd]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Name of this member
+    #[arg(long, default_value = "default")]
+    name: String,
+    #[command(flatten)]
+    flags: RestoreFlags,
+    /// Directory for the WAL placeholder
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// Ignored
+    #[arg(long = "initial-memory-map-size", value_name = "BYTES")]
+    _initial_memory_map_size: Option<String>,
+}
+
+/// Runs the command if the binary was invoked as `etcdutl`.
+pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
+    let mut args = args.peekable();
+    let program = args
         .peek()
         .and_then(|program| Path::new(program).file_name());
     if program != Some(OsStr::new(NAME)) {
         return None;
     }
 
-    let matches = command().get_matches_from(words);
-    let exit = match matches.subcommand() {
-        Some(("snapshot", matches)) => match matches.subcommand() {
-            Some((snapshot::RESTORE, matches)) => report(restore_member(matches)),
-            _ => snapshot::run(matches),
-        },
-        Some(("completion", matches)) => print(&completion(matches)),
-        Some(("hashkv", matches)) => report(hash(matches)),
-        Some(("defrag", _)) => {
-            // Starts with etcdutl's text, for which scripts wait.
-            print(
-                "finished defragmenting directory: nothing to do, as free space is reclaimed automatically\n",
-            )
-        }
-        _ => print(&format!(
+    let cli = Etcdutl::parse_from(args);
+    let exit = match cli.command {
+        Command::Snapshot(command) => report(match *command {
+            SnapshotCommand::Save(args) => args.run(),
+            SnapshotCommand::Status(args) => args.run(),
+            SnapshotCommand::Restore(args) => restore(args),
+        }),
+        Command::Completion { shell } => print(&completion(shell)),
+        Command::Hashkv { file, rev } => report(hash(&file, rev, cli.write_out)),
+        // Scripts wait for etcdutl's "finished defragmenting directory".
+        Command::Defrag { .. } => print(
+            "finished defragmenting directory: nothing to do, as free space is reclaimed automatically\n",
+        ),
+        Command::Version => print(&format!(
             "etcdutl version: {SERVER_VERSION}\nAPI version: 3.6\n"
         )),
     };
@@ -51,62 +125,13 @@ pub(crate) fn run(words: impl Iterator<Item = OsString>) -> Option<ProcessExit> 
     })
 }
 
-fn command() -> Command {
-    let hash = Command::new("hashkv")
-        .about("Print the hash of all keys with their history")
-        .arg(snapshot::file())
-        .arg(
-            text("rev", "N", "Revision to hash [default: the newest]")
-                .value_parser(value_parser!(i64).range(1..)),
-        );
-
-    let defrag = Command::new("defrag")
-        .about("Does nothing, as kvorum needs no defragmentation")
-        .arg(path("data-dir", "DIR", "Data directory"));
-    let as_in_etcd = |restore: Command| {
-        restore
-            .mut_arg("data-dir", |dir| {
-                dir.required(false)
-                    .help("Data directory [default: NAME.etcd]")
-            })
-            .mut_arg("name", |name| {
-                name.default_value("default").help("Name of this member")
-            })
-            .arg(path(
-                "wal-dir",
-                "DIR",
-                "Directory for the placeholder of etcd's WAL",
-            ))
-            .arg(text("initial-memory-map-size", "BYTES", "Has no effect"))
-    };
-
-    let completion = Command::new("completion")
-        .about("Print a completion script")
-        .arg(
-            Arg::new("shell")
-                .required(true)
-                .value_parser(value_parser!(Shell)),
-        );
-
-    Command::new(NAME)
-        .about("Work on snapshots and database files of etcd")
-        .subcommand_required(true)
-        // etcd's tool takes it before and after the command.
-        .arg(snapshot::write_out().global(true))
-        .subcommand(snapshot::command().mut_subcommand(snapshot::RESTORE, as_in_etcd))
-        .subcommand(completion)
-        .subcommand(hash)
-        .subcommand(defrag)
-        .subcommand(Command::new("version").about("Print the version"))
-}
-
-/// Restores a snapshot in etcd's layout, so that scripts can move the directory `member`.
-fn restore_member(matches: &ArgMatches) -> Result<String, String> {
-    let name = text_of(matches, "name");
-    let root = matches.get_one::<PathBuf>("data-dir").cloned();
-    let root = root.unwrap_or_else(|| format!("{name}.etcd").into());
-    let dir = EtcdDir::new(&root, matches.get_one("wal-dir").cloned());
-    let options = snapshot::restore_options(matches, name, dir.data_dir())?;
+/// Restores a snapshot in etcd's layout, so that scripts can move the `member` directory.
+fn restore(args: RestoreArgs) -> Result<String> {
+    let root = args
+        .data_dir
+        .unwrap_or_else(|| format!("{}.etcd", args.name).into());
+    let dir = EtcdDir::new(&root, args.wal_dir);
+    let options = args.flags.into_options(args.name, dir.data_dir())?;
 
     let restored = dir.restore(&options)?;
     for note in &restored.notes {
@@ -123,25 +148,24 @@ fn restore_member(matches: &ArgMatches) -> Result<String, String> {
     Ok(String::new())
 }
 
-fn completion(matches: &ArgMatches) -> String {
-    let shell = matches.get_one("shell").copied().unwrap_or(Shell::Bash);
+fn completion(shell: Shell) -> String {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut command(), NAME, &mut script);
+    clap_complete::generate(shell, &mut Etcdutl::command(), NAME, &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
-fn hash(matches: &ArgMatches) -> Result<String, String> {
-    let hash = file_hash(&path_of(matches, "file"), matches.get_one("rev").copied());
+fn hash(file: &Path, revision: Option<i64>, format: OutputFormat) -> Result<String> {
     let StoreHash {
         hash,
         revision,
         compact_revision,
         ..
-    } = hash.map_err(|error| error.to_string())?;
+    } = file_hash(file, revision)?;
+
     let fields = [
         Field::new("hash", hash),
         Field::new("hashRevision", revision),
         Field::new("compactRevision", compact_revision),
     ];
-    Ok(show_fields(&fields, snapshot::format_of(matches)))
+    Ok(show_fields(&fields, format))
 }

@@ -1,91 +1,97 @@
-//! `kvorum import`: take over the data of an etcd.
+//! `kvorum import`: creates a cluster from etcd's data.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use clap::{Arg, ArgMatches, Command};
+use anyhow::{Result, anyhow, bail};
+use clap::Args;
 use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_member::offline::{
     RestoreOptions, RestoredMember, StoppedEtcd, check_empty, check_snapshot, restore,
 };
 
-use super::restore::first_start;
-use super::{path, text, wait_for};
+use super::block_on;
+use super::restore::create_first_member;
 use crate::backup::first_member;
+use crate::cli_flags::SettingFlags;
 use crate::commands::output::progress::Progress;
 use crate::config::Config;
 use crate::data_dir::etcd::EtcdDir;
 use crate::data_dir::files::SnapshotCopy;
 use crate::data_dir::owner;
-use crate::exit::ProcessExit;
-use crate::{cli_flags, member_pki};
+use crate::member_pki;
 
-const SOURCE: &str = "source";
-const WAL_DIR: &str = "wal-dir";
-const USER: &str = "user";
-/// Interval at which a silent etcd is asked whether it still runs, and time for its answer.
+/// Keep-alive interval and timeout of the connection to etcd.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    let command = Command::new("import")
-        .about("Take over the data of an etcd, with its revisions")
-        .after_help(
-            "The source is only read. Run this as root if kvorum is installed here: then the service starts with the \
-             data. Elsewhere, give the settings that the new member will run with. Other machines join it with \
-             `kvorum token create` here and `kvorum join` there.",
-        )
-        .arg(Arg::new(SOURCE).value_name("SOURCE").required(true).help(
-            "Data directory of a stopped etcd, a snapshot file, or the URL at which a running etcd serves clients",
-        ))
-        .arg(path(WAL_DIR, "DIR", "Directory of etcd's log, if it is not in the data directory"))
-        .arg(path("cacert", "FILE", "PEM root certificates for verifying a running etcd"))
-        .arg(path("cert", "FILE", "PEM certificate chain to show to it"))
-        .arg(path("key", "FILE", "PEM private key that belongs to it"))
-        .arg(
-            text(USER, "NAME", "User of a running etcd with authentication: root, with or without :password")
-                .env("ETCDCTL_USER")
-                .hide_env_values(true),
-        );
-    cli_flags::with_flags(command)
+const AFTER_HELP: &str = "\
+The source is not modified. Run as root on a host with the kvorum package to start the service with
+the imported data; otherwise, pass the settings that the new member will use. To add more members,
+run `kvorum token create` on this host and `kvorum join` on the others.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct ImportArgs {
+    /// Data directory of a stopped etcd, snapshot file, or client URL of a running etcd
+    source: String,
+    /// etcd's WAL directory, if it is outside the data directory
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// CA certificates for verifying a running etcd (PEM)
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// Client certificate (PEM)
+    #[arg(long, value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// Client private key (PEM)
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// User for etcd authentication, as root or root:PASSWORD
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "ETCDCTL_USER",
+        hide_env_values = true
+    )]
+    user: Option<String>,
+    #[command(flatten)]
+    settings: SettingFlags,
 }
 
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    first_start(matches, import)
+impl ImportArgs {
+    pub(super) fn run(self) -> Result<String> {
+        create_first_member(&self.settings.flags, |settings| import(&self, settings))
+    }
 }
 
-fn import(matches: &ArgMatches, settings: &Config) -> Result<String, String> {
+fn import(args: &ImportArgs, settings: &Config) -> Result<String> {
     owner::check(&settings.data_dir, "import ...")?;
-    // At once, and not after a large snapshot has arrived.
-    check_empty(&settings.data_dir).map_err(|error| error.to_string())?;
-    let begin = Instant::now();
+    // Fail before downloading a large snapshot.
+    check_empty(&settings.data_dir)?;
+
+    let start = Instant::now();
     let mut progress = Progress::new();
-    let source = matches
-        .get_one::<String>(SOURCE)
-        .cloned()
-        .unwrap_or_default();
-    let (restored, members) = if source.contains("://") {
-        progress.show("receiving a snapshot");
-        let snapshot = receive(matches, &source, &settings.data_dir)?;
+    let path = Path::new(&args.source);
+    let (restored, members) = if args.source.contains("://") {
+        progress.show("downloading a snapshot");
+        let snapshot = download_snapshot(args, &settings.data_dir)?;
         progress.show("importing the snapshot");
         (restore_file(&snapshot.path, settings)?, 1)
-    } else if Path::new(&source).is_dir() {
+    } else if path.is_dir() {
         progress.show("importing the data directory");
-        let dir = EtcdDir::new(Path::new(&source), matches.get_one(WAL_DIR).cloned());
-        restore_directory(&dir, settings)?
+        restore_directory(&EtcdDir::new(path, args.wal_dir.clone()), settings)?
     } else {
         progress.show("importing the file");
-        (restore_file(Path::new(&source), settings)?, 1)
+        (restore_file(path, settings)?, 1)
     };
     drop(progress);
     member_pki::save_address(settings);
 
-    let mut text = describe(&restored, settings, begin);
+    let mut text = describe(&restored, settings, start);
     if members > 1 {
         text.push_str(&format!(
-            "note: this was one of {members} members, and others may have newer data: import from the URL of the running \
-             cluster if you can\n"
+            "note: the source was one of {members} members, and others may have newer data; if possible, import from \
+             the running cluster's URL instead\n"
         ));
     }
 
@@ -93,73 +99,73 @@ fn import(matches: &ArgMatches, settings: &Config) -> Result<String, String> {
 }
 
 /// Creates the first member of a cluster from the data of a stopped etcd. Also returns the size of that etcd's cluster.
-fn restore_directory(dir: &EtcdDir, settings: &Config) -> Result<(RestoredMember, usize), String> {
-    let etcd =
-        StoppedEtcd::open(&dir.snap_dir(), &dir.wal_dir()).map_err(|error| error.to_string())?;
+fn restore_directory(dir: &EtcdDir, settings: &Config) -> Result<(RestoredMember, usize)> {
+    let etcd = StoppedEtcd::open(&dir.snap_dir(), &dir.wal_dir())?;
     let wal_dir = dir.wal_dir();
     if !etcd.has_wal() {
-        return Err(format!(
-            "{} has no WAL: give the directory with --wal-dir",
+        bail!(
+            "{} has no WAL; specify its directory with --wal-dir",
             wal_dir.display()
-        ));
+        );
     }
 
-    let missing = etcd
-        .unapplied_changes()
-        .map_err(|error| error.to_string())?;
-    if missing > 0 {
-        return Err(format!(
-            "etcd was not stopped cleanly, and its last changes ({missing}) are only in its log {}: start that etcd \
-             again, and stop it with SIGTERM",
+    let unapplied = etcd.unapplied_changes()?;
+    if unapplied > 0 {
+        bail!(
+            "etcd was not stopped cleanly, and its last changes ({unapplied}) are only in its WAL at {}; start etcd \
+             again, then stop it with SIGTERM",
             wal_dir.display()
-        ));
+        );
     }
 
     let options = RestoreOptions {
         file: etcd.database().to_owned(),
-        // A database file has no checksum at its end.
+        // Unlike a snapshot, a database file has no trailing checksum.
         skip_hash_check: true,
         ..first_member(settings)
     };
-    let restored = restore(&options).map_err(|error| error.to_string())?;
+    let restored = restore(&options)?;
     Ok((restored, etcd.members().len()))
 }
 
-fn restore_file(file: &Path, settings: &Config) -> Result<RestoredMember, String> {
+fn restore_file(file: &Path, settings: &Config) -> Result<RestoredMember> {
     let options = RestoreOptions {
         file: file.to_owned(),
         ..first_member(settings)
     };
-    restore(&options).map_err(|error| error.to_string())
+    Ok(restore(&options)?)
 }
 
-/// Saves a snapshot of a running etcd.
-fn receive(matches: &ArgMatches, url: &str, data_dir: &Path) -> Result<SnapshotCopy, String> {
-    let file = |name| matches.get_one::<PathBuf>(name).cloned();
+fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy> {
     let endpoint = Endpoint {
-        address: url.to_owned(),
-        trusted_ca: file("cacert"),
-        cert: file("cert"),
-        key: file("key"),
+        address: args.source.clone(),
+        trusted_ca: args.cacert.clone(),
+        cert: args.cert.clone(),
+        key: args.key.clone(),
         dial_timeout: Duration::from_secs(5),
         keep_alive: Some((PING_INTERVAL, PING_INTERVAL)),
         ..Endpoint::default()
     };
 
-    let user = matches.get_one::<String>(USER);
-    let snapshot = SnapshotCopy::new(data_dir)?;
+    let password = std::env::var("ETCDCTL_PASSWORD").ok();
+    let snapshot = SnapshotCopy::new(data_dir).map_err(|error| anyhow!(error))?;
     let check = |part: &Path| check_snapshot(part).map_err(|error| error.to_string());
-    wait_for(save_snapshot(
-        &endpoint,
-        user.map(String::as_str),
-        std::env::var("ETCDCTL_PASSWORD").ok().as_deref(),
-        &snapshot.path,
-        check,
-    ))?;
+    block_on(async {
+        save_snapshot(
+            &endpoint,
+            args.user.as_deref(),
+            password.as_deref(),
+            &snapshot.path,
+            check,
+        )
+        .await
+        .map_err(|error| anyhow!(error))
+    })?;
+
     Ok(snapshot)
 }
 
-fn describe(restored: &RestoredMember, settings: &Config, begin: Instant) -> String {
+fn describe(restored: &RestoredMember, settings: &Config, start: Instant) -> String {
     let notes = restored.notes.iter().map(|note| format!("note: {note}\n"));
     format!(
         "Imported revision {} into {}: {} changes, {} leases ({:.1} s)\n{}",
@@ -167,7 +173,7 @@ fn describe(restored: &RestoredMember, settings: &Config, begin: Instant) -> Str
         settings.data_dir.display(),
         restored.records,
         restored.leases,
-        begin.elapsed().as_secs_f64(),
+        start.elapsed().as_secs_f64(),
         notes.collect::<String>(),
     )
 }

@@ -1,65 +1,61 @@
-//! `kvorum init`: creates a cluster whose first member is the installed service of this machine.
+//! `kvorum init`: creates a cluster with this host's installed service as its first member.
 
-use clap::{ArgMatches, Command};
+use anyhow::{Result, bail};
+use clap::Args;
 use kvorum_console::admin_socket;
 use kvorum_pki::secret_files;
 
-use super::service::{self, Flags};
-use super::{report, text};
-use crate::config::{self, Config, SingleAddress};
+use super::service;
+use crate::config::{self, Config, Flags, SingleAddress};
 use crate::data_dir::files::{MEMBER, PKI};
 use crate::data_dir::owner;
-use crate::exit::ProcessExit;
 use crate::host::network::HostNetwork;
 use crate::host::own_address;
 use crate::listeners::AdvertisedUrls;
 use crate::{member_pki, welcome};
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    Command::new("init")
-        .about("Create a cluster on this machine: start the installed service as its first member")
-        .after_help(
-            "Run it as root, on the first machine only; the others join with `kvorum token create` and `kvorum join`. \
-             The settings are those in /etc/kvorum/kvorum.toml.",
-        )
-        .arg(text(
-            config::ADVERTISE,
-            "HOSTS",
-            "Addresses or names at which clients and other members reach this host [default: auto, which listens on \
-             all addresses and advertises that of the default route]",
-        ))
+const AFTER_HELP: &str = "\
+Run as root on the first host only. Add other hosts with `kvorum token create` and `kvorum join`.
+Settings are read from /etc/kvorum/kvorum.toml.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct InitArgs {
+    /// Addresses or DNS names to advertise to clients and peers [default: auto, which listens on all addresses and
+    /// advertises that of the default route]
+    #[arg(long, value_name = "HOSTS")]
+    advertise: Option<String>,
 }
 
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    let advertise = matches.get_one::<String>(config::ADVERTISE).cloned();
-    let flags = advertise.map(|host| (config::ADVERTISE, host));
-    report(init(flags.into_iter().collect()))
+impl InitArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let flag = self.advertise.map(|hosts| (config::ADVERTISE, hosts));
+        init(flag.into_iter().collect())
+    }
 }
 
-fn init(flags: Flags) -> Result<String, String> {
-    if !service::is_ours() {
-        return Err(
-            "this starts the installed service: run it as root on a machine where kvorum is installed and systemd runs. \
-             Elsewhere, `kvorum --data-dir DIR` creates a cluster with its first start"
-                .to_owned(),
+fn init(flags: Flags) -> Result<String> {
+    if !service::can_manage() {
+        bail!(
+            "this command starts the installed service and requires root, systemd and the kvorum package. Without \
+             them, `kvorum --data-dir DIR` creates a cluster on its first start"
         );
     }
 
     let settings = settings(flags)?;
     let data_dir = &settings.data_dir;
     if data_dir.join(MEMBER).exists() {
-        return Err(format!(
-            "{} holds a member already: `systemctl enable --now kvorum` starts it, and `kvorum status` shows its cluster",
+        bail!(
+            "{} already contains a member; start it with `systemctl enable --now kvorum` and check it with `kvorum \
+             status`",
             data_dir.display()
-        ));
+        );
     }
 
     service::prepare(&settings)?;
     owner::as_owner(data_dir, || {
-        // The service starts where this directory exists.
-        secret_files::create_dir(&data_dir.join(PKI)).map_err(|error| error.to_string())?;
+        // `serve --existing` treats this directory as the sign of an initialized member.
+        secret_files::create_dir(&data_dir.join(PKI))?;
         member_pki::save_address(&settings);
         Ok(())
     })?;
@@ -67,33 +63,29 @@ fn init(flags: Flags) -> Result<String, String> {
     let started = service::start(&settings, |_| true)?;
     let link = admin_socket::login_link(data_dir, None).ok();
     let urls = AdvertisedUrls::unbound(&settings);
-    let place = match &settings.advertise {
+    let addresses = match &settings.advertise {
         Some(address) => format!(
-            "Other machines reach it at {}, on ports 2379 and 2380. To change that, set advertise in \
+            "It advertises {} on ports 2379 and 2380. To change this, set advertise in \
              /etc/kvorum/kvorum.toml and run `systemctl restart kvorum`.",
             address.hosts.join(", ")
         ),
-        None => "Its addresses are those in /etc/kvorum/kvorum.toml.".to_owned(),
+        None => "Its addresses are configured in /etc/kvorum/kvorum.toml.".to_owned(),
     };
     Ok(format!(
-        "This machine is member {:?} of a new cluster. {place}\n{}",
+        "This host is member {:?} of a new cluster. {addresses}\n{}",
         started.overview.identity.member_name,
         welcome::next_steps(&settings, &urls, link.is_some(), link.as_ref())
     ))
 }
 
-/// Reads the settings of the service, with the address of this machine if they have none.
-///
-/// # Errors
-/// Returns an error with the remedy if settings are wrong or this machine has no address.
-pub(super) fn settings(mut flags: Flags) -> Result<Config, String> {
+/// Reads the service's settings. If they contain no address, this host's address is detected and added.
+pub(super) fn settings(mut flags: Flags) -> Result<Config> {
     let settings = service::settings(&flags)?;
     if flags.iter().any(|(name, _)| *name == config::ADVERTISE) {
         return match &settings.advertise {
             Some(_) => own_address::check_resolvable(&settings).map(|()| settings),
-            None => Err(
-                "--advertise: /etc/kvorum/kvorum.toml has URLs for this member: change them there"
-                    .to_owned(),
+            None => bail!(
+                "--advertise conflicts with the URLs in /etc/kvorum/kvorum.toml; change them there"
             ),
         };
     }
@@ -105,14 +97,17 @@ pub(super) fn settings(mut flags: Flags) -> Result<Config, String> {
     match HostNetwork::read().first_address() {
         Some(address) => {
             flags.push((config::ADVERTISE, SingleAddress::auto(address).to_string()));
-            let found = service::settings(&flags)?;
-            // With URLs for clients in the file, the address would not be remembered.
-            Ok(if found.advertise.is_some() { found } else { settings })
+            let detected = service::settings(&flags)?;
+            // If the file sets client URLs, the detected address would not be saved for later starts.
+            Ok(if detected.advertise.is_some() {
+                detected
+            } else {
+                settings
+            })
         }
-        None => Err(
-            "this machine has no address in a network that leads to others: add --advertise with the one at which they \
-             reach it, or with 127.0.0.1 for a cluster that serves this machine only"
-                .to_owned(),
+        None => bail!(
+            "failed to detect a routable address for this host; specify it with --advertise, or use --advertise \
+             127.0.0.1 for a local-only cluster"
         ),
     }
 }

@@ -1,8 +1,9 @@
-//! `kvorum member`: list and change the members of a running cluster.
+//! `kvorum member`: lists and changes the members of a running cluster.
 
-use clap::{Arg, ArgMatches, Command};
+use anyhow::{Context as _, Result, bail};
+use clap::{Args, Subcommand};
 use kvorum_console::admin_socket;
-use kvorum_pki::shell_quote as word;
+use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
@@ -14,243 +15,226 @@ use kvorum_proto::kvorumpb::{
 use prost::Message;
 
 use super::ca::STATUS as CA_STATUS;
-use super::endpoint::{call, data_dir, warn_if_stale, with_endpoint_flags};
-use super::{failed, print, switch, text, text_of, wait_for};
-use crate::exit::ProcessExit;
+use super::endpoint::{EndpointArgs, LocalMember, split_list, warn_if_stale};
 
 const CLUSTER: &str = "/etcdserverpb.Cluster/";
 const REPLACE: &str = "/kvorumpb.Membership/Replace";
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    Command::new("member")
-        .about("List, add, replace and remove the members of a cluster")
-        .subcommand_required(true)
-        .subcommand(with_endpoint_flags(
-            Command::new("list").about("List all members: id, state, name, peer URLs, client URLs, learner"),
-        ))
-        .subcommand(with_endpoint_flags(
-            Command::new("add")
-                .about("Add a member; start it afterwards with the printed settings")
-                .arg(Arg::new("name").value_name("NAME").required(true))
-                .arg(peer_urls())
-                .arg(switch("learner", "It does not vote until it is promoted")),
-        ))
-        .subcommand(with_endpoint_flags(
-            Command::new("replace")
-                .about("Replace a member whose files are lost by a new one, in one change")
-                .after_help(
-                    "The id of the lost member is never used again. The new one is a learner, and becomes a voter \
-                     automatically once it has caught up. It may have the address of the lost one.",
-                )
-                .arg(id())
-                .arg(text("name", "NAME", "Name of the new member").required(true))
-                .arg(peer_urls()),
-        ))
-        .subcommand(with_endpoint_flags(
-            Command::new("remove")
-                .about("Remove a member permanently")
-                .arg(id()),
-        ))
-        .subcommand(with_endpoint_flags(
-            Command::new("promote")
-                .about("Promote a learner that has caught up to voter")
-                .arg(id()),
-        ))
-        .subcommand(with_endpoint_flags(
-            Command::new("update")
-                .about("Change the peer URLs of a member")
-                .arg(id())
-                .arg(peer_urls()),
-        ))
-        .subcommand(
-            Command::new("relocate")
-                .about("Name the new addresses after all members have moved; needs no quorum")
-                .after_help(
-                    "Run it on the host of any one member while the members are running. It is not needed while at least \
-                     one member is at its old address, or if the members use DNS names.",
-                )
-                .arg(
-                    Arg::new("moves")
-                        .value_name("NAME=HOST")
-                        .required(true)
-                        .num_args(1..)
-                        .help("Name of a member and its new address, as in node2=10.1.0.2")
-                        .value_parser(parse_move),
-                )
-                .arg(super::member_dir( "Of the member that runs on this host [default: $KVORUM_DATA_DIR or /var/lib/kvorum]")),
-        )
+const REPLACE_HELP: &str = "\
+The old member's ID is never reused. The new member starts as a learner and is promoted
+automatically once it has caught up. It may reuse the old member's address.";
+
+const RELOCATE_HELP: &str = "\
+Run on the host of any one member while the members are running. Not needed if at least one member
+is still at its old address, or if the members use DNS names.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum MemberCommand {
+    /// List members (ID, status, name, peer URLs, client URLs, is learner)
+    List(EndpointArgs),
+    /// Add a member and print the settings to start it with
+    Add(AddArgs),
+    /// Atomically replace a member that has lost its data
+    #[command(after_help = REPLACE_HELP)]
+    Replace(ReplaceArgs),
+    /// Remove a member permanently
+    Remove(Target),
+    /// Promote a caught-up learner to a voter
+    Promote(Target),
+    /// Update a member's peer URLs
+    Update {
+        /// Comma-separated peer URLs of the member
+        #[arg(long, value_name = "URLS")]
+        peer_urls: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Set new addresses after all members have moved (works without quorum)
+    #[command(after_help = RELOCATE_HELP)]
+    Relocate {
+        /// Member name and its new address, such as node2=10.1.0.2
+        #[arg(value_name = "NAME=HOST", required = true, value_parser = parse_move)]
+        moves: Vec<(String, String)>,
+        #[command(flatten)]
+        member: LocalMember,
+    },
 }
 
-fn parse_move(text: &str) -> Result<(String, String), String> {
+#[derive(Debug, Args)]
+pub(crate) struct AddArgs {
+    /// Name of the new member
+    name: String,
+    /// Comma-separated peer URLs of the new member
+    #[arg(long, value_name = "URLS")]
+    peer_urls: String,
+    /// Add the member as a non-voting learner
+    #[arg(long)]
+    learner: bool,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ReplaceArgs {
+    /// Name of the new member
+    #[arg(long)]
+    name: String,
+    /// Comma-separated peer URLs of the new member
+    #[arg(long, value_name = "URLS")]
+    peer_urls: String,
+    #[command(flatten)]
+    old: Target,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    /// Member ID, as shown by `kvorum member list`
+    #[arg(value_parser = parse_id)]
+    id: u64,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+fn parse_move(text: &str) -> Result<(String, String)> {
     let (name, host) = text
         .rsplit_once('=')
-        .ok_or("expected NAME=HOST, as in node2=10.1.0.2")?;
+        .context("expected NAME=HOST, such as node2=10.1.0.2")?;
     Ok((name.to_owned(), host.to_owned()))
 }
 
-fn relocate(matches: &ArgMatches) -> Result<String, String> {
-    let moves = matches.get_many("moves").into_iter().flatten().cloned();
-    let members = admin_socket::relocate(&data_dir(matches), moves.collect());
-    let members = members.map_err(|error| error.to_string())?.into_iter();
-    let lines =
-        members.map(|(name, urls)| format!("member {name} has the peer URLs {}\n", urls.join(",")));
-    Ok(lines.collect())
+pub(super) fn parse_id(text: &str) -> Result<u64> {
+    u64::from_str_radix(text, 16).context("expected a hexadecimal member ID")
 }
 
-fn id() -> Arg {
-    Arg::new("id")
-        .value_name("ID")
-        .required(true)
-        .help("Member id, as shown by `kvorum member list`")
-        .value_parser(parse_id)
-}
-
-/// Parses a member id in its displayed form.
-pub(super) fn parse_id(text: &str) -> Result<u64, String> {
-    u64::from_str_radix(text, 16).map_err(|_| "a member id is hexadecimal".to_owned())
-}
-
-fn peer_urls() -> Arg {
-    text("peer-urls", "URLS", "Peer URLs of the member").required(true)
-}
-
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    let Some((name, matches)) = matches.subcommand() else {
-        return failed(&"use list, add, replace, remove, promote, update or relocate");
-    };
-
-    let done = match name {
-        "relocate" => relocate(matches),
-        _ => wait_for(carry_out(name, matches)),
-    };
-    match done {
-        Ok(told) => print(&told),
-        Err(e) => failed(&e),
-    }
-}
-
-async fn carry_out(name: &str, matches: &ArgMatches) -> Result<String, String> {
-    let id = matches.try_get_one::<u64>("id").ok().flatten().copied();
-    let id = id.unwrap_or_default();
-    match name {
-        "add" => add(matches).await,
-        "replace" => replace(matches, id).await,
-        "remove" => {
-            let request = MemberRemoveRequest { id };
-            let _: MemberRemoveResponse = ask(matches, "MemberRemove", &request).await?;
-            Ok(format!(
-                "member {id:x} is removed permanently and stops automatically\n"
-            ))
-        }
-        "promote" => {
-            let request = MemberPromoteRequest { id };
-            let _: MemberPromoteResponse = ask(matches, "MemberPromote", &request).await?;
-            Ok(format!("member {id:x} is a voter now\n"))
-        }
-        "update" => {
-            let request = MemberUpdateRequest {
-                id,
-                peer_ur_ls: urls(matches),
-            };
-            let _: MemberUpdateResponse = ask(matches, "MemberUpdate", &request).await?;
-            Ok(format!(
-                "member {id:x} has the peer URLs {}\n",
-                urls(matches).join(",")
-            ))
-        }
-        _ => {
-            let list = async |linearizable| {
-                ask::<MemberListResponse>(
-                    matches,
-                    "MemberList",
-                    &MemberListRequest { linearizable },
-                )
-                .await
-            };
-            let list = match list(true).await {
-                Ok(list) => list,
-                Err(_) => list(false).await.inspect(|_| warn_if_stale(true))?,
-            };
-            Ok(list.members.iter().map(line).collect())
+impl MemberCommand {
+    pub(super) async fn run(self) -> Result<String> {
+        match self {
+            Self::List(cluster) => list(&cluster).await,
+            Self::Add(args) => add(&args).await,
+            Self::Replace(args) => replace(&args).await,
+            Self::Remove(Target { id, cluster }) => {
+                let request = MemberRemoveRequest { id };
+                let _: MemberRemoveResponse = call(&cluster, "MemberRemove", &request).await?;
+                Ok(format!(
+                    "member {id:x} is removed permanently and stops automatically\n"
+                ))
+            }
+            Self::Promote(Target { id, cluster }) => {
+                let request = MemberPromoteRequest { id };
+                let _: MemberPromoteResponse = call(&cluster, "MemberPromote", &request).await?;
+                Ok(format!("member {id:x} is now a voter\n"))
+            }
+            Self::Update { peer_urls, target } => {
+                update(&target, split_list(&peer_urls, ',')).await
+            }
+            Self::Relocate { moves, member } => {
+                let members = admin_socket::relocate(&member.data_dir(), moves)?.into_iter();
+                Ok(members
+                    .map(|(name, urls)| {
+                        format!("member {name} now has peer URLs {}\n", urls.join(","))
+                    })
+                    .collect())
+            }
         }
     }
 }
 
-/// Returns the client URLs of all voters, as reported by the members.
-///
-/// # Errors
-/// Returns an error if no member responds.
-pub(super) async fn client_urls(matches: &ArgMatches) -> Result<Vec<String>, String> {
-    let request = MemberListRequest { linearizable: true };
-    let list: MemberListResponse = ask(matches, "MemberList", &request).await?;
-    let voters = list.members.into_iter().filter(|member| !member.is_learner);
+async fn list(cluster: &EndpointArgs) -> Result<String> {
+    // Without a quorum, fall back to the member's local view.
+    let members = match members(cluster, true).await {
+        Ok(members) => members,
+        Err(_) => members(cluster, false)
+            .await
+            .inspect(|_| warn_if_stale(true))?,
+    };
+    Ok(members.iter().map(format_member).collect())
+}
+
+async fn members(cluster: &EndpointArgs, linearizable: bool) -> Result<Vec<Member>> {
+    let request = MemberListRequest { linearizable };
+    let response: MemberListResponse = call(cluster, "MemberList", &request).await?;
+    Ok(response.members)
+}
+
+/// Returns the client URLs of all voters.
+pub(super) async fn client_urls(cluster: &EndpointArgs) -> Result<Vec<String>> {
+    let members = members(cluster, true).await?;
+    let voters = members.into_iter().filter(|member| !member.is_learner);
     Ok(voters.flat_map(|member| member.client_ur_ls).collect())
 }
 
-/// Rejects changes after which the new member could not start: it needs certificates, which `kvorum join` gets for it.
-async fn check_certificates(matches: &ArgMatches, instead: &str) -> Result<(), String> {
-    // A cluster without a CA, or an older member, answers with an error.
-    let status: Result<CaStatusResponse, _> = call(matches, CA_STATUS, &CaStatusRequest {}).await;
-    match status {
-        Ok(status) if !status.domain.is_empty() && !status.members.is_empty() => Err(format!(
-            "the members of this cluster have certificates of its own authority, and a new one gets its certificate when it \
-             joins: {instead}. Where members have certificates of yours (--peer-cert-file), use `etcdctl member add`"
-        )),
-        _ => Ok(()),
+/// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.
+async fn check_no_cluster_ca(cluster: &EndpointArgs, alternative: &str) -> Result<()> {
+    // A cluster without a CA, or an older member, responds with an error.
+    let status: Result<CaStatusResponse> = cluster.call(CA_STATUS, &CaStatusRequest {}).await;
+    if status.is_ok_and(|status| !status.domain.is_empty() && !status.members.is_empty()) {
+        bail!(
+            "this cluster uses its own CA, so a new member must join with a token to get its certificate: \
+             {alternative}. If the members use your own certificates (--peer-cert-file), use `etcdctl member add`"
+        );
     }
+    Ok(())
 }
 
-async fn add(matches: &ArgMatches) -> Result<String, String> {
-    let instead = "`kvorum token create` prints the line to run on the new machine";
-    check_certificates(matches, instead).await?;
+async fn add(args: &AddArgs) -> Result<String> {
+    let alternative = "`kvorum token create` prints the command to run on the new host";
+    check_no_cluster_ca(&args.cluster, alternative).await?;
+
     let request = MemberAddRequest {
-        peer_ur_ls: urls(matches),
-        is_learner: matches.get_flag("learner"),
+        peer_ur_ls: split_list(&args.peer_urls, ','),
+        is_learner: args.learner,
     };
-    let added: MemberAddResponse = ask(matches, "MemberAdd", &request).await?;
-    let id = added.member.map(|m| m.id).unwrap_or_default();
-    let how_to = how_to_start(&text_of(matches, "name"), id, &added.members);
-    Ok(format!("member {id:x} is added\n{how_to}"))
+    let response: MemberAddResponse = call(&args.cluster, "MemberAdd", &request).await?;
+
+    let id = response.member.map(|member| member.id).unwrap_or_default();
+    let instructions = start_instructions(&args.name, id, &response.members);
+    Ok(format!("member {id:x} is added\n{instructions}"))
 }
 
-async fn replace(matches: &ArgMatches, old: u64) -> Result<String, String> {
-    let instead = format!(
-        "run `kvorum member remove {old:x}`, then `kvorum token create`, which prints the line to run on the new machine"
+async fn replace(args: &ReplaceArgs) -> Result<String> {
+    let old = args.old.id;
+    let cluster = &args.old.cluster;
+    let alternative = format!(
+        "run `kvorum member remove {old:x}`, then `kvorum token create`, which prints the command to run on the new \
+         host"
     );
-    check_certificates(matches, &instead).await?;
+    check_no_cluster_ca(cluster, &alternative).await?;
 
     let request = ReplaceMemberRequest {
         old_member: old,
-        peer_urls: urls(matches),
+        peer_urls: split_list(&args.peer_urls, ','),
     };
-    let told: ReplaceMemberResponse = call(matches, REPLACE, &request).await?;
-    let id = told.member.map(|m| m.id).unwrap_or_default();
-    let how_to = how_to_start(&text_of(matches, "name"), id, &told.members);
+    let response: ReplaceMemberResponse = cluster.call(REPLACE, &request).await?;
 
+    let id = response.member.map(|member| member.id).unwrap_or_default();
+    let instructions = start_instructions(&args.name, id, &response.members);
     Ok(format!(
-        "member {id:x} replaces {old:x}; it becomes a voter automatically once it has caught up\n\
-         {how_to}"
+        "member {id:x} replaces {old:x}; it becomes a voter automatically once it has caught up\n{instructions}"
     ))
 }
 
-async fn ask<A: Message + Default + 'static>(
-    matches: &ArgMatches,
-    method: &str,
-    request: &(impl Message + Clone + 'static),
-) -> Result<A, String> {
-    call(matches, &format!("{CLUSTER}{method}"), request).await
+async fn update(target: &Target, peer_urls: Vec<String>) -> Result<String> {
+    let id = target.id;
+    let output = format!("member {id:x} now has peer URLs {}\n", peer_urls.join(","));
+    let request = MemberUpdateRequest {
+        id,
+        peer_ur_ls: peer_urls,
+    };
+    let _: MemberUpdateResponse = call(&target.cluster, "MemberUpdate", &request).await?;
+    Ok(output)
 }
 
-fn urls(matches: &ArgMatches) -> Vec<String> {
-    let urls = text_of(matches, "peer-urls");
-    let urls = urls.split(',').map(|url| url.trim().to_owned());
-    urls.filter(|url| !url.is_empty()).collect()
+/// Calls a method of etcd's `Cluster` service.
+async fn call<R: Message + Default + 'static>(
+    cluster: &EndpointArgs,
+    method: &str,
+    request: &(impl Message + Clone + 'static),
+) -> Result<R> {
+    cluster.call(&format!("{CLUSTER}{method}"), request).await
 }
 
 /// Formats a member like etcdctl.
-fn line(member: &Member) -> String {
+fn format_member(member: &Member) -> String {
     let state = if member.name.is_empty() {
         "unstarted"
     } else {
@@ -266,25 +250,30 @@ fn line(member: &Member) -> String {
     )
 }
 
-fn how_to_start(name: &str, id: u64, members: &[Member]) -> String {
-    let own = members.iter().find(|m| m.id == id);
-    let own_urls = own.map(|m| m.peer_ur_ls.join(",")).unwrap_or_default();
-    let name_of = |m: &Member| match (m.id == id, m.name.is_empty()) {
+fn start_instructions(name: &str, id: u64, members: &[Member]) -> String {
+    let own = members.iter().find(|member| member.id == id);
+    let own_urls = own
+        .map(|member| member.peer_ur_ls.join(","))
+        .unwrap_or_default();
+    let name_of = |member: &Member| match (member.id == id, member.name.is_empty()) {
         (true, _) => name.to_owned(),
         // The member has not started yet and is identified by its URLs, so any name works.
-        (_, true) => format!("{:x}", m.id),
-        _ => m.name.clone(),
+        (_, true) => format!("{:x}", member.id),
+        _ => member.name.clone(),
     };
-    let entries = members.iter().flat_map(|m| {
-        let name = name_of(m);
-        m.peer_ur_ls.iter().map(move |url| format!("{name}={url}"))
+    let entries = members.iter().flat_map(|member| {
+        let name = name_of(member);
+        member
+            .peer_ur_ls
+            .iter()
+            .map(move |url| format!("{name}={url}"))
     });
-    let cluster = word(&entries.collect::<Vec<_>>().join(","));
+    let cluster = shell_quote(&entries.collect::<Vec<_>>().join(","));
 
-    let name = word(name);
-    let own_urls = word(&own_urls);
+    let name = shell_quote(name);
+    let own_urls = shell_quote(&own_urls);
     format!(
-        "start it, with an empty data directory, with these settings in addition to its own:\n  --name {name}\n  \
+        "start it with an empty data directory and these additional settings:\n  --name {name}\n  \
          --initial-advertise-peer-urls {own_urls}\n  --initial-cluster {cluster}\n  --initial-cluster-state existing\n"
     )
 }
@@ -294,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_new_member_is_told_all_it_needs() {
+    fn prints_start_settings() {
         let member = |id, name: &str, url: &str| Member {
             id,
             name: name.into(),
@@ -306,21 +295,23 @@ mod tests {
             member(11, "", "https://b:2380"),
             member(12, "", "https://c:2380"),
         ];
-        let told = how_to_start("b", 11, &members);
+        let output = start_instructions("b", 11, &members);
 
         let expected = "--initial-cluster a=https://a:2380,b=https://b:2380,c=https://c:2380\n";
-        assert!(told.contains(expected), "{told}");
-        assert!(told.contains("--initial-advertise-peer-urls https://b:2380\n"));
+        assert!(output.contains(expected), "{output}");
+        assert!(output.contains("--initial-advertise-peer-urls https://b:2380\n"));
         assert_eq!(
-            line(&members[0]),
+            format_member(&members[0]),
             "a, started, a, https://a:2380, , false\n"
         );
     }
 
     #[test]
-    fn a_member_id_is_hexadecimal() {
-        let words = ["member", "remove", "xyz"];
-        let error = command().try_get_matches_from(words).expect_err("no id");
+    fn rejects_non_hex_id() {
+        let command = MemberCommand::augment_subcommands(clap::Command::new("member"));
+        let error = command
+            .try_get_matches_from(["member", "remove", "xyz"])
+            .expect_err("invalid ID");
         assert!(error.to_string().contains("hexadecimal"), "{error}");
     }
 }

@@ -1,119 +1,94 @@
-//! `kvorum recover`: inspect the survivors of a lost majority, and continue with one of them.
+//! `kvorum recover`: after permanent loss of quorum, inspects the surviving members and forms a new cluster from one.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use clap::{ArgAction, ArgMatches, Command};
+use anyhow::{Context as _, Result, anyhow, bail};
+use clap::{Args, Subcommand, value_parser};
 use kvorum_member::offline::{
-    ForceNewClusterOptions, ForcedCluster, LogPosition, OfflineError, force_new_cluster, inspect,
+    ForceNewClusterOptions, ForcedCluster, LogPosition, force_new_cluster, inspect,
 };
 
-use super::{failed, path_of, print, service, switch, text};
+use super::{member_dir_parser, service};
 use crate::config::DATA_DIR_DEFAULT;
 use crate::data_dir::owner;
-use crate::exit::ProcessExit;
 
-const INSPECT: &str = "inspect";
-/// Default increase of the revision: more writes than can be lost.
-const BUMP_REVISION: &str = "1000000000";
+const AFTER_HELP: &str = "\
+First run `kvorum recover inspect` on every member whose disk is still readable. Then run
+`kvorum recover --force-single` on the member with the most recent log (highest term, then highest
+index), passing the output of the others with --known-last.";
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    let data_dir = || super::member_dir("Data directory of a stopped member");
-    Command::new("recover")
-        .about("Continue after the permanent loss of a majority of the members")
-        .after_help(
-            "First run `kvorum recover inspect` on every member whose disk is still readable. Then, on the one with \
-             the most recent log (the greatest term, then the greatest index), run `kvorum recover --force-single` \
-             with the output of the others.",
-        )
-        .subcommand_negates_reqs(true)
-        .args_conflicts_with_subcommands(true)
-        .subcommand(
-            Command::new(INSPECT)
-                .about("Check the files of a member and show the end of its log")
-                .arg(data_dir().required(true)),
-        )
-        .arg(data_dir().required(true))
-        .arg(
-            switch(
-                "force-single",
-                "Make this member the only one of a new cluster with all its data",
-            )
-            .required(true),
-        )
-        .arg(
-            text(
-                "known-last",
-                "INDEX.TERM",
-                "End of another survivor's log: INDEX.TERM, the line printed by inspect, or its data directory",
-            )
-            .action(ArgAction::Append)
-            .num_args(1..),
-        )
-        .arg(
-            switch("sole-survivor", "No other member's disk is readable")
-                .conflicts_with("known-last"),
-        )
-        .arg(
-            text(
-                "bump-revision",
-                "N",
-                "Number added to the revision: more than the lost members can have written",
-            )
-            .value_parser(clap::value_parser!(i64).range(0..=i64::MAX))
-            .default_value(BUMP_REVISION),
-        )
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP, subcommand_negates_reqs = true, args_conflicts_with_subcommands = true)]
+pub(crate) struct RecoverArgs {
+    #[command(subcommand)]
+    command: Option<RecoverCommand>,
+    /// Data directory of the stopped member
+    #[arg(long, value_name = "DIR", required = true, value_parser = member_dir_parser())]
+    data_dir: Option<PathBuf>,
+    /// Form a new single-member cluster from this member's data
+    #[arg(long = "force-single", required = true)]
+    _force_single: bool,
+    /// Last log position of another survivor: INDEX.TERM, the output of `inspect`, or its data directory
+    #[arg(long, value_name = "INDEX.TERM", num_args = 1..)]
+    known_last: Vec<String>,
+    /// Confirm that no other member's disk is readable
+    #[arg(long, conflicts_with = "known_last")]
+    sole_survivor: bool,
+    /// Amount to add to the revision; must exceed the number of writes that may have been lost
+    #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
+    #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
+    bump_revision: i64,
 }
 
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    let done = match matches.subcommand() {
-        Some((INSPECT, matches)) => inspect(&path_of(matches, "data-dir"))
-            .map(|survivor| format!("{survivor}\n"))
-            .map_err(|e| e.to_string()),
-        _ => force(matches),
-    };
-    match done {
-        Ok(text) => print(&text),
-        Err(reason) => failed(&reason),
+#[derive(Debug, Subcommand)]
+enum RecoverCommand {
+    /// Verify a member's files and print its last log position
+    Inspect {
+        /// Data directory of the stopped member
+        #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+        data_dir: PathBuf,
+    },
+}
+
+impl RecoverArgs {
+    pub(super) fn run(self) -> Result<String> {
+        if let Some(RecoverCommand::Inspect { data_dir }) = &self.command {
+            return Ok(format!("{}\n", inspect(data_dir)?));
+        }
+
+        let data_dir = self.data_dir.context("--data-dir is required")?;
+        let known: Vec<SurvivorLog> = self
+            .known_last
+            .iter()
+            .map(|text| survivor(text))
+            .collect::<Result<_>>()?;
+        check_survivors(&known, &data_dir)?;
+
+        let options = ForceNewClusterOptions {
+            data_dir,
+            known_last: known.iter().map(|log| log.last).collect(),
+            sole_survivor: self.sole_survivor,
+            bump_revision: self.bump_revision,
+        };
+        owner::check(&options.data_dir, "recover --force-single ...")?;
+        let recovered = force_new_cluster(&options)?;
+        Ok(describe(&recovered, &options.data_dir, &known))
     }
 }
 
-fn force(matches: &ArgMatches) -> Result<String, String> {
-    let known = matches.get_many::<String>("known-last");
-    let known: Result<Vec<SurvivorLog>, String> = known
-        .unwrap_or_default()
-        .map(|text| survivor(text))
-        .collect();
-    let known = known?;
-    let data_dir = path_of(matches, "data-dir");
-    check_survivors(&known, &data_dir)?;
-
-    let options = ForceNewClusterOptions {
-        data_dir,
-        known_last: known.iter().map(|log| log.last).collect(),
-        sole_survivor: matches.get_flag("sole-survivor"),
-        bump_revision: matches.get_one("bump-revision").copied().unwrap_or(0),
-    };
-    owner::check(&options.data_dir, "recover --force-single ...")?;
-    let recovered = force_new_cluster(&options).map_err(|e: OfflineError| e.to_string())?;
-    Ok(told(&recovered, &options.data_dir, &known))
-}
-
-/// End of another survivor's log.
+/// Last log position of another survivor.
 #[derive(Debug, PartialEq, Eq)]
 struct SurvivorLog {
     last: LogPosition,
-    /// Ids of the cluster and the member in hexadecimal, unless only the position was given.
+    /// Cluster and member ID in hexadecimal, if known.
     ids: Option<(String, String)>,
 }
 
-/// Parses a log position: given directly, as a line of `inspect`, or as the data directory that contains the log.
-fn survivor(text: &str) -> Result<SurvivorLog, String> {
+/// Parses a value of `--known-last`: `INDEX.TERM`, the output of `inspect`, or a data directory.
+fn survivor(text: &str) -> Result<SurvivorLog> {
     let path = Path::new(text);
     if path.is_dir() {
-        let survivor =
-            inspect(&crate::data_dir::etcd::member_data_dir(path)).map_err(|e| e.to_string())?;
+        let survivor = inspect(&crate::data_dir::etcd::member_data_dir(path))?;
         return Ok(SurvivorLog {
             last: survivor.last,
             ids: Some((
@@ -129,43 +104,43 @@ fn survivor(text: &str) -> Result<SurvivorLog, String> {
     };
     let last = field("last=").unwrap_or(text).parse();
     Ok(SurvivorLog {
-        last: last.map_err(|e| format!("--known-last: {e}"))?,
+        last: last.map_err(|error| anyhow!("--known-last: {error}"))?,
         ids: field("cluster=")
             .zip(field("member="))
             .map(|(cluster, member)| (cluster.to_owned(), member.to_owned())),
     })
 }
 
-/// Rejects the log of this member itself, and of another cluster, such as one that was recovered from another survivor
-/// before.
-fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<(), String> {
+/// Rejects logs that belong to this member itself or to another cluster, such as one already recovered from another
+/// survivor.
+fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<()> {
     let mut others = known.iter().filter_map(|log| log.ids.as_ref()).peekable();
     if others.peek().is_none() {
         return Ok(());
     }
 
-    let own = inspect(data_dir).map_err(|e| e.to_string())?;
+    let own = inspect(data_dir)?;
     let own_cluster = format!("{:x}", own.cluster_id.0);
     let own_member = format!("{:x}", own.member_id.0);
     for (cluster, member) in others {
         if *cluster != own_cluster {
-            return Err(format!(
-                "--known-last: that member belongs to cluster {cluster}, and this one to {own_cluster}: if {cluster} was \
-                 recovered from that member already, move this directory aside and let this host join that cluster"
-            ));
+            bail!(
+                "--known-last: that member belongs to cluster {cluster}, but this one belongs to {own_cluster}. If \
+                 {cluster} was already recovered from that member, move this data directory aside and join that cluster"
+            );
         }
         if *member == own_member {
-            return Err(format!(
-                "--known-last: {member} is this member itself: give the logs of the others, or --sole-survivor if no \
-                 other disk is readable"
-            ));
+            bail!(
+                "--known-last: {member} is this member itself; specify the other members' logs, or --sole-survivor if \
+                 no other disk is readable"
+            );
         }
     }
 
     Ok(())
 }
 
-fn told(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> String {
+fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> String {
     let removed: Vec<String> = recovered
         .removed
         .iter()
@@ -198,16 +173,16 @@ fn told(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> St
     };
 
     format!(
-        "member {:x} is the only one of the new cluster {:x} now (before: {:x})\n\
-         kept: everything up to revision {}, {} entries of it not known to be committed before\n\
-         {unknown}next revision: {}; everything before is marked as compacted, so watches begin anew\n\
-         removed for good: {}\n\
-         next:\n\
+        "member {:x} is now the only member of the new cluster {:x} (previously {:x})\n\
+         kept: all data up to revision {}, including {} entries not known to be committed\n\
+         {unknown}next revision: {}; earlier revisions are marked as compacted, so watches must restart\n\
+         removed members: {}\n\
+         next steps:\n\
          1. start this member: {start}\n\
-         2. check its content with your clients, and save a snapshot\n\
-         3. for every other machine, run this here: kvorum token create --data-dir {dir}\n   \
-            then move the data directory there aside, and run the line that this prints; a cluster without certificates \
-            uses etcdctl member add instead\n",
+         2. verify the data with your clients, and save a snapshot\n\
+         3. for each other host, run here: kvorum token create --data-dir {dir}\n   \
+            then move that host's data directory aside and run the printed command there; in a cluster without \
+            certificates, use etcdctl member add instead\n",
         recovered.member_id.0,
         recovered.cluster_id.0,
         recovered.old_cluster_id.0,
@@ -223,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_are_taken_bare_and_out_of_a_printed_line() {
+    fn parses_position_and_inspect_output() {
         let expected = LogPosition {
             term: 7,
             index: 1042,

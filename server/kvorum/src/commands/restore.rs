@@ -1,153 +1,126 @@
-//! `kvorum restore`: make this machine the first member of a new cluster, with the data of any moment in the backups.
+//! `kvorum restore`: creates the first member of a new cluster from backups, at any point in time that they cover.
 
 use std::path::{Path, PathBuf};
 
-use clap::{Arg, ArgGroup, ArgMatches, Command};
+use anyhow::{Context as _, Result, anyhow};
+use clap::{Args, value_parser};
 use kvorum_backup::{DecryptionKeys, PrivateKey, RestorePoint, format_time, parse_time};
 use kvorum_member::offline::{RestoreOptions, check_empty};
 
-use super::{init, path, read_settings, report, service, text};
+use super::{init, read_settings, service};
 use crate::backup::{self, RestoredCluster, first_member};
-use crate::config::Config;
+use crate::cli_flags::SettingFlags;
+use crate::config::{Config, Flags};
 use crate::data_dir::owner;
-use crate::exit::ProcessExit;
-use crate::{cli_flags, member_pki};
+use crate::member_pki;
 
-const FROM: &str = "from";
-const TO: &str = "to";
-const TO_REVISION: &str = "to-revision";
-const BUMP: &str = "bump-revision";
-const PKI_DIR: &str = "pki-dir";
-const PRIVATE_KEY: &str = "private-key";
-/// Commands that add members.
-const JOIN: &str = "  kvorum token create     here\n  kvorum join TOKEN       on each other machine, with an empty \
-                    data directory\n";
+const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvorum join TOKEN       on each other host, \
+                                 with an empty data directory\n";
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    let command = Command::new("restore")
-        .about("Bring back a lost cluster, or its state at any moment, from its backups")
-        .after_help(
-            "Stop all members of the old cluster first. Run this on one machine: as root if kvorum is installed there, \
-             which starts the service; elsewhere with the settings that the member will run with. Then add the others: \
-             `kvorum token create` here, and `kvorum join` there.\n\n\
-             Keys, leases, users and roles are those of the moment. Certificates that were revoked later stay revoked.",
-        )
-        .arg(text(
-            FROM,
-            "PLACE",
-            "Directory or s3://BUCKET/PREFIX with the backups [default: the setting backup-to]",
-        ))
-        .arg(
-            text(
-                TO,
-                "TIME",
-                "Restore the state at this time, such as \"2026-12-01 14:05\", or with a Z at its end for UTC \
-                 [default: the newest]",
-            )
-            .value_parser(parse_time),
-        )
-        .arg(
-            text(TO_REVISION, "N", "Restore the state at this revision")
-                .value_parser(clap::value_parser!(i64).range(1..)),
-        )
-        .group(ArgGroup::new("moment").args([TO, TO_REVISION]))
-        .arg(path(
-            PRIVATE_KEY,
-            "FILE",
-            "File with the private key of encrypted backups, or with several",
-        ))
-        .arg(bump())
-        .arg(path(
-            PKI_DIR,
-            "DIR",
-            "The directory pki of any member of the old cluster: the new one keeps its certificate authority, so that \
-             client certificates stay valid",
+const AFTER_HELP: &str = "\
+Stop all members of the old cluster first, then run this command on one host. As root on a host with
+the kvorum package, it also starts the service; otherwise, pass the settings that the member will
+use. To add more members, run `kvorum token create` on this host and `kvorum join` on the others.
+
+Keys, leases, users and roles are restored as of the restore point. Certificates that were revoked
+later remain revoked.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct RestoreArgs {
+    /// Backup target: a directory or s3://BUCKET/PREFIX [default: value of backup-to]
+    #[arg(long, value_name = "TARGET")]
+    from: Option<String>,
+    /// Restore to this time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "to_revision")]
+    to: Option<i64>,
+    /// Restore to this revision
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+    to_revision: Option<i64>,
+    /// File with one or more private keys for encrypted backups
+    #[arg(long, value_name = "FILE")]
+    private_key: Option<PathBuf>,
+    /// Amount to add to the revision so that clients detect the restore; 0 preserves the revision and history
+    #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
+    #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
+    bump_revision: i64,
+    /// pki directory of any old member; reuses its CA so that client certificates remain valid
+    #[arg(long, value_name = "DIR")]
+    pki_dir: Option<PathBuf>,
+    #[command(flatten)]
+    settings: SettingFlags,
+}
+
+impl RestoreArgs {
+    pub(super) fn run(self) -> Result<String> {
+        create_first_member(&self.settings.flags, |settings| restore(&self, settings))
+    }
+}
+
+/// Calls `create` to write the data directory of a new cluster's first member. If the flags refer to the installed
+/// service, this also starts the service.
+pub(super) fn create_first_member(
+    flags: &Flags,
+    create: impl FnOnce(&Config) -> Result<String>,
+) -> Result<String> {
+    if service::can_manage() && service::is_targeted_by(flags) {
+        let output = service::start_with(&init::settings(flags.clone())?, create)?;
+        return Ok(format!(
+            "{output}The service is running. On any remaining members of the old cluster, run `systemctl disable --now \
+             kvorum`. To add more members:\n{JOIN_INSTRUCTIONS}"
         ));
-    cli_flags::with_flags(command)
-}
-
-fn bump() -> Arg {
-    text(
-        BUMP,
-        "N",
-        "Number added to the revision, so that clients notice the change; 0 keeps it, and the history",
-    )
-    .value_parser(clap::value_parser!(i64).range(0..=i64::MAX))
-    .default_value("1000000000")
-}
-
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    first_start(matches, restore)
-}
-
-/// Creates the first member of a cluster with `make`. On a machine with the service, root means the member of the
-/// service, which is started, too.
-pub(super) fn first_start(
-    matches: &ArgMatches,
-    make: fn(&ArgMatches, &Config) -> Result<String, String>,
-) -> ProcessExit {
-    let flags = cli_flags::flags(matches);
-    if service::is_ours() && service::is_meant(&flags) {
-        let started = init::settings(flags).and_then(|settings| {
-            let made = service::start_with(&settings, |settings| make(matches, settings))?;
-            Ok(format!(
-                "{made}The service runs. If other members of an old cluster still exist, run `systemctl disable --now kvorum` \
-                 there. To add other machines:\n{JOIN}"
-            ))
-        });
-        return report(started);
     }
 
-    match read_settings(matches) {
-        Ok(settings) => report(make(matches, &settings).map(|made| {
-            format!("{made}Start this member with the same settings, then add the others:\n{JOIN}")
-        })),
-        Err(exit) => exit,
-    }
+    let output = create(&read_settings(flags)?)?;
+    Ok(format!(
+        "{output}Start this member with the same settings, then add the others:\n{JOIN_INSTRUCTIONS}"
+    ))
 }
 
-fn restore(matches: &ArgMatches, settings: &Config) -> Result<String, String> {
-    let place = matches.get_one::<String>(FROM);
-    let place = place.or(settings.backup.as_ref().map(|backup| &backup.place));
-    let place = place.ok_or("give the directory or bucket with the backups: --from PLACE")?;
-    let point = match (matches.get_one(TO), matches.get_one(TO_REVISION)) {
-        (Some(unix_ms), _) => RestorePoint::Time(*unix_ms),
-        (None, Some(revision)) => RestorePoint::Revision(*revision),
+fn restore(args: &RestoreArgs, settings: &Config) -> Result<String> {
+    let target = args.from.as_ref();
+    let target = target.or(settings.backup.as_ref().map(|backup| &backup.place));
+    let target = target.context("specify the backup directory or bucket with --from")?;
+    let point = match (args.to, args.to_revision) {
+        (Some(unix_ms), _) => RestorePoint::Time(unix_ms),
+        (None, Some(revision)) => RestorePoint::Revision(revision),
         (None, None) => RestorePoint::Latest,
     };
 
-    let keys = DecryptionKeys::Private(match matches.get_one::<PathBuf>(PRIVATE_KEY) {
-        Some(file) => private_keys(file).map_err(|error| format!("{}: {error}", file.display()))?,
+    let keys = DecryptionKeys::Private(match &args.private_key {
+        Some(file) => {
+            private_keys(file).with_context(|| format!("failed to read {}", file.display()))?
+        }
         None => Vec::new(),
     });
     owner::check(&settings.data_dir, "restore ...")?;
 
-    // At once, and not after a large snapshot has arrived.
-    check_empty(&settings.data_dir).map_err(|error| error.to_string())?;
+    // Fail before downloading a large snapshot.
+    check_empty(&settings.data_dir)?;
     let options = RestoreOptions {
-        // Each restore makes another cluster, even from the same files, as its backups must not be mixed with others.
+        // Every restore gets a new cluster ID, even from the same files, so that backups of different clusters never
+        // mix.
         token: format!("restored at {:?}", std::time::SystemTime::now()),
-        bump_revision: matches.get_one(BUMP).copied().unwrap_or(0),
-        pki_dir: matches.get_one(PKI_DIR).cloned(),
+        bump_revision: args.bump_revision,
+        pki_dir: args.pki_dir.clone(),
         ..first_member(settings)
     };
-    let restored = backup::restore(place, point, &keys, options)?;
+    let restored =
+        backup::restore(target, point, &keys, options).map_err(|error| anyhow!(error))?;
     member_pki::save_address(settings);
     Ok(describe(&restored, point, &settings.data_dir))
 }
 
-fn private_keys(file: &Path) -> Result<Vec<PrivateKey>, String> {
-    let text = std::fs::read(file).map_err(|error| error.to_string())?;
-    PrivateKey::parse_file(&String::from_utf8_lossy(&text)).map_err(|error| error.to_string())
+fn private_keys(file: &Path) -> Result<Vec<PrivateKey>> {
+    let text = std::fs::read(file)?;
+    Ok(PrivateKey::parse_file(&String::from_utf8_lossy(&text))?)
 }
 
 fn describe(restored: &RestoredCluster, point: RestorePoint, data_dir: &Path) -> String {
-    let moment = match point {
-        RestorePoint::Time(unix_ms) => format!("the state of {}", format_time(unix_ms)),
+    let state = match point {
+        RestorePoint::Time(unix_ms) => format!("the state as of {}", format_time(unix_ms)),
         RestorePoint::Revision(revision) => format!("the state at revision {revision}"),
-        RestorePoint::Latest => "the newest state".to_owned(),
+        RestorePoint::Latest => "the latest state".to_owned(),
     };
     let RestoredCluster {
         folder,
@@ -157,22 +130,22 @@ fn describe(restored: &RestoredCluster, point: RestorePoint, data_dir: &Path) ->
     } = restored;
     let access = match member.revived_access.as_slice() {
         _ if !has_access_files => format!(
-            "warning: users, roles and revocations are those of {}; later changes to them are not in these backups\n",
+            "warning: users, roles and revocations are as of {}; later changes to them are not in these backups\n",
             format_time(snapshot.unix_ms)
         ),
         [] => String::new(),
         revived => format!(
-            "warning: this restore brings back access that was removed after that moment; review it before clients \
-             connect:\n  {}\n",
+            "warning: this restore reinstates access that was removed after the restore point; review it \
+             before clients connect:\n  {}\n",
             revived.join("\n  ")
         ),
     };
 
     let notes = member.notes.iter().map(|note| format!("note: {note}\n"));
     format!(
-        "Restored {moment} from {folder} into {}: {} changes, {} leases\n\
+        "Restored {state} from {folder} into {}: {} changes, {} leases\n\
          {access}{}\
-         It is revision {} of the new cluster {:x}.\n",
+         Now at revision {} in the new cluster {:x}.\n",
         data_dir.display(),
         member.records,
         member.leases,

@@ -1,4 +1,4 @@
-//! Service of this machine, as the packages install it: its settings, its files, and its start.
+//! The systemd service installed by the packages: reads its settings, prepares its data directory and starts it.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder};
@@ -8,12 +8,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_console::admin_socket::{self, StatusReport};
 use kvorum_member::offline::check_empty;
 use kvorum_pki::shell_quote;
 
 use crate::commands::output::progress::Progress;
-use crate::config::{self, CONFIG, Config, DATA_DIR};
+use crate::config::{self, CONFIG, Config, DATA_DIR, Flags};
 use crate::host::file_owner::{ids, user};
 use crate::host::own_address;
 use crate::listeners;
@@ -24,22 +25,17 @@ const UNIT_DIRS: [&str; 3] = [
     "/usr/lib/systemd/system",
     "/lib/systemd/system",
 ];
-/// Configuration file in the unit.
+/// Configuration file that the unit passes to kvorum.
 pub(super) const CONFIG_FILE: &str = "/etc/kvorum/kvorum.toml";
-/// User of the unit.
+/// User that the unit runs as.
 const USER: &str = "kvorum";
-/// Interval at which a starting service is looked at.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Flags with their values.
-pub(super) type Flags = Vec<(&'static str, String)>;
-
-/// Returns `true` if root runs this command on a machine with the service.
-pub(super) fn is_ours() -> bool {
+/// Returns `true` if the service is installed and this process runs as root.
+pub(super) fn can_manage() -> bool {
     rustix::process::geteuid().is_root() && is_installed()
 }
 
-/// Returns `true` on a machine with the service.
 pub(super) fn is_installed() -> bool {
     sd_notify::booted().unwrap_or_default()
         && UNIT_DIRS
@@ -47,30 +43,29 @@ pub(super) fn is_installed() -> bool {
             .any(|dir| Path::new(dir).join(UNIT).exists())
 }
 
-/// Returns `true` if the flags and variables of a command mean the member of the service, and not one of their own.
-pub(super) fn is_meant(flags: &Flags) -> bool {
-    let own = |key: &config::ConfigOption| std::env::var_os(key.variable()).is_some();
-    let has = |name, value| {
+/// Returns `true` if the flags and environment refer to the service's member rather than a separately configured one.
+pub(super) fn is_targeted_by(flags: &Flags) -> bool {
+    let is_in_env = |option: &config::ConfigOption| std::env::var_os(option.variable()).is_some();
+    let differs = |name, default| {
         flags
             .iter()
-            .any(|(key, given)| *key == name && given != value)
+            .any(|(flag, value)| *flag == name && value != default)
     };
-    !has(CONFIG.name, CONFIG_FILE)
-        && !has(DATA_DIR, config::DATA_DIR_DEFAULT)
-        && !own(&CONFIG)
-        && !config::KEYS.iter().any(own)
+
+    !differs(CONFIG.name, CONFIG_FILE)
+        && !differs(DATA_DIR, config::DATA_DIR_DEFAULT)
+        && !is_in_env(&CONFIG)
+        && !config::OPTIONS.iter().any(is_in_env)
 }
 
-/// Reads the settings that the service will have. It remembers an address and a name, and no other flags.
-///
-/// # Errors
-/// Returns an error with all problems of the settings.
-pub(super) fn settings(flags: &Flags) -> Result<Config, String> {
-    let kept = [CONFIG.name, DATA_DIR, config::NAME, config::ADVERTISE];
-    if let Some((name, _)) = flags.iter().find(|(name, _)| !kept.contains(name)) {
-        return Err(format!(
-            "--{name}: the service starts without flags: set {name} in {CONFIG_FILE}, and repeat this without --{name}"
-        ));
+/// Reads the settings that the service will run with. Only the address and name are saved for its later starts, so
+/// other flags are rejected.
+pub(super) fn settings(flags: &Flags) -> Result<Config> {
+    let allowed = [CONFIG.name, DATA_DIR, config::NAME, config::ADVERTISE];
+    if let Some((name, _)) = flags.iter().find(|(name, _)| !allowed.contains(name)) {
+        bail!(
+            "--{name}: the service does not take flags; set {name} in {CONFIG_FILE} and retry without --{name}"
+        );
     }
 
     let mut flags = flags.clone();
@@ -78,48 +73,44 @@ pub(super) fn settings(flags: &Flags) -> Result<Config, String> {
         flags.push((CONFIG.name, CONFIG_FILE.to_owned()));
     }
 
-    let none = std::iter::empty::<(OsString, OsString)>();
-    config::read(flags, none).map_err(|problems| config::describe(&problems))
+    let no_env = std::iter::empty::<(OsString, OsString)>();
+    config::read(flags, no_env).map_err(|problems| anyhow!(config::describe(&problems)))
 }
 
-/// Checks that the service can use its ports, and creates its data directory.
-///
-/// # Errors
-/// Returns an error with the remedy if something is in the way.
-pub(super) fn prepare(settings: &Config) -> Result<(), String> {
-    if show()?.is("active") {
-        return Err("the service runs already: `kvorum status` shows its cluster".to_owned());
+/// Checks that the service's ports are available and creates its data directory.
+pub(super) fn prepare(settings: &Config) -> Result<()> {
+    if unit_state()?.is("active") {
+        bail!("the service is already running; see `kvorum status`");
     }
-    // Ends a service that fails and starts again and again.
+
+    // Stop a service that is in a restart loop.
     systemctl(&["stop", UNIT])?;
     check_ports(settings)?;
     create_data_dir(&settings.data_dir)
 }
 
-/// Checks that no other program uses the addresses of a member that does not run.
-///
-/// # Errors
-/// Returns an error with the remedy if something is in the way.
-pub(super) fn check_ports(settings: &Config) -> Result<(), String> {
-    listeners::bind(settings).map(drop).map_err(|failed| {
-        let remedy = format!("set another {} in {CONFIG_FILE}", failed.key);
-        own_address::describe(&failed, &remedy)
+/// Checks that the listen addresses of a stopped member are available.
+pub(super) fn check_ports(settings: &Config) -> Result<()> {
+    listeners::bind(settings).map(drop).map_err(|error| {
+        let remedy = format!("change {} in {CONFIG_FILE}", error.key);
+        anyhow!(own_address::describe(&error, &remedy))
     })
 }
 
-/// Creates the data directory for the user of the service, or hands over an empty one.
-fn create_data_dir(dir: &Path) -> Result<(), String> {
-    let shown = dir.display();
-    let failed = |error| format!("{shown}: {error}");
-    let (uid, gid) = ids(USER).ok_or("there is no user kvorum: install the package again")?;
+/// Creates the data directory for the service user, or changes the owner of an empty one.
+fn create_data_dir(dir: &Path) -> Result<()> {
+    let path = dir.display();
+    let context = || format!("failed to create {path}");
+    let (uid, gid) = service_user()?;
+
     match dir.metadata() {
-        Ok(found) if found.uid() == uid => return Ok(()),
-        Ok(found) if check_empty(dir).is_err() => {
-            return Err(format!(
-                "{shown} belongs to user {}, and the service runs as user {USER}: chown -R {USER}: {}",
-                user(found.uid()),
+        Ok(metadata) if metadata.uid() == uid => return Ok(()),
+        Ok(metadata) if check_empty(dir).is_err() => {
+            bail!(
+                "{path} belongs to user {}, but the service runs as user {USER}; run chown -R {USER}: {}",
+                user(metadata.uid()),
                 shell_quote(&dir.to_string_lossy())
-            ));
+            );
         }
         Ok(_) => {}
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -128,102 +119,100 @@ fn create_data_dir(dir: &Path) -> Result<(), String> {
                 .recursive(true)
                 .mode(0o700)
                 .create(dir)
-                .map_err(failed)?;
+                .with_context(context)?;
         }
-        Err(error) => return Err(failed(error)),
+        Err(error) => return Err(error).with_context(context),
     }
 
-    chown(dir, Some(uid), Some(gid)).map_err(failed)
+    chown(dir, Some(uid), Some(gid)).with_context(context)
 }
 
-/// Creates the data of the first member of a cluster with `make`, then starts the service.
+fn service_user() -> Result<(u32, u32)> {
+    ids(USER).context("user kvorum does not exist; reinstall the package")
+}
+
+/// Calls `create` to write the first member's data, then starts the service.
 ///
-/// Root runs `make`, as backups, keys and an etcd's data may be readable for root only. No other user can write to the
-/// directory in that time.
-///
-/// # Errors
-/// Returns the error of `make`, or one with the remedy if something is in the way.
+/// `create` runs as root, because backups, keys and etcd's data may be readable only by root. The directory is owned by
+/// root meanwhile, so that no other user can write to it.
 pub(super) fn start_with(
     settings: &Config,
-    make: impl FnOnce(&Config) -> Result<String, String>,
-) -> Result<String, String> {
+    create: impl FnOnce(&Config) -> Result<String>,
+) -> Result<String> {
     let dir = &settings.data_dir;
     if check_empty(dir).is_err() {
         let free = |name: &String| !Path::new(name).exists();
         let mut names = (1..).map(|number| format!("{}.old{number}", dir.display()));
-        return Err(format!(
-            "{} has data, which nothing here deletes. To replace it, move it away:\n  systemctl stop kvorum\n  mv {} {}",
+        bail!(
+            "{} is not empty. To replace its data, move it first:\n  systemctl stop kvorum\n  mv {} {}",
             dir.display(),
             shell_quote(&dir.to_string_lossy()),
             shell_quote(&names.find(free).unwrap_or_default())
-        ));
+        );
     }
 
     prepare(settings)?;
-    let owner = ids(USER).ok_or("there is no user kvorum: install the package again")?;
-    let failed = |error| format!("{}: {error}", dir.display());
-    hand_over(dir, (0, 0)).map_err(failed)?;
+    let owner = service_user()?;
+    let context = || format!("failed to change the owner of {}", dir.display());
+    chown_recursive(dir, (0, 0)).with_context(context)?;
 
-    let made = make(settings);
-    hand_over(dir, owner).map_err(failed)?;
-    let made = made?;
+    let output = create(settings);
+    chown_recursive(dir, owner).with_context(context)?;
+    let output = output?;
     start(settings, |_| true)?;
-    Ok(made)
+    Ok(output)
 }
 
-/// Gives a directory to a user with everything in it, itself last.
-fn hand_over(path: &Path, (uid, gid): (u32, u32)) -> std::io::Result<()> {
+/// Changes the owner of a tree, children first.
+fn chown_recursive(path: &Path, (uid, gid): (u32, u32)) -> std::io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
         for entry in fs::read_dir(path)? {
-            hand_over(&entry?.path(), (uid, gid))?;
+            chown_recursive(&entry?.path(), (uid, gid))?;
         }
     }
     lchown(path, Some(uid), Some(gid))
 }
 
-/// Enables and starts the service, and waits until its member has reached a state. Shows what it waits for.
-///
-/// # Errors
-/// Returns an error with the last words of the service if it does not start.
+/// Enables and starts the service, and waits until `is_ready` holds, showing the unit's status as progress. If the
+/// service fails, the error includes its last logged error.
 pub(super) fn start(
     settings: &Config,
-    has_reached: impl Fn(&StatusReport) -> bool,
-) -> Result<StatusReport, String> {
+    is_ready: impl Fn(&StatusReport) -> bool,
+) -> Result<StatusReport> {
     systemctl(&["--quiet", "enable", UNIT])?;
     systemctl(&["--no-block", "start", UNIT])?;
     let mut progress = Progress::new();
     progress.show("starting the service");
     loop {
-        let unit = show()?;
+        let unit = unit_state()?;
         if unit.has_failed() {
             drop(progress);
-            let reason = last_error().unwrap_or_else(|| "it does not say why".to_owned());
-            return Err(format!(
-                "the service does not start: {reason}\nOnce this is repaired, run `systemctl start kvorum`"
-            ));
+            let reason = last_error().unwrap_or_else(|| "no error was logged".to_owned());
+            bail!(
+                "the service failed to start: {reason}\nAfter fixing this, run `systemctl start kvorum`"
+            );
         }
         if unit.is("active")
             && let Ok(report) = admin_socket::status(&settings.data_dir)
-            && has_reached(&report)
+            && is_ready(&report)
         {
             return Ok(report);
         }
 
         progress.show(&unit.status);
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Returns the last words of the service if it has failed; `None` without one.
+/// Describes the failure of the service, or returns `None` if it has not failed.
 pub(super) fn failure() -> Option<String> {
-    let has_failed = is_ours() && show().is_ok_and(|unit| unit.has_failed());
+    let has_failed = can_manage() && unit_state().is_ok_and(|unit| unit.has_failed());
     has_failed.then(|| {
         let reason = last_error().unwrap_or_else(|| "see `journalctl -u kvorum`".to_owned());
-        format!("the service kvorum has failed: {reason}")
+        format!("the kvorum service has failed: {reason}")
     })
 }
 
-/// State of the service.
 #[derive(Debug, Default)]
 struct UnitState {
     active: String,
@@ -241,7 +230,7 @@ impl UnitState {
     }
 }
 
-fn show() -> Result<UnitState, String> {
+fn unit_state() -> Result<UnitState> {
     let names = "--property=ActiveState,SubState,StatusText";
     let text = systemctl(&["show", names, UNIT])?;
     let mut state = UnitState::default();
@@ -256,34 +245,34 @@ fn show() -> Result<UnitState, String> {
     Ok(state)
 }
 
-pub(super) fn systemctl(words: &[&str]) -> Result<String, String> {
-    output(Command::new("systemctl").args(words))
+pub(super) fn systemctl(args: &[&str]) -> Result<String> {
+    output(Command::new("systemctl").args(args))
 }
 
-fn output(command: &mut Command) -> Result<String, String> {
+fn output(command: &mut Command) -> Result<String> {
     let program = command.get_program().to_string_lossy().into_owned();
-    let done = command
+    let result = command
         .output()
-        .map_err(|error| format!("{program}: {error}"))?;
-    if done.status.success() {
-        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+        .with_context(|| format!("failed to run {program}"))?;
+    if result.status.success() {
+        Ok(String::from_utf8_lossy(&result.stdout).into_owned())
     } else {
-        Err(format!(
+        bail!(
             "{program}: {}",
-            String::from_utf8_lossy(&done.stderr).trim()
-        ))
+            String::from_utf8_lossy(&result.stderr).trim()
+        )
     }
 }
 
 /// Returns the last error that the service has logged.
 fn last_error() -> Option<String> {
-    let own = format!("_SYSTEMD_UNIT={UNIT}");
-    let words = ["--output=cat", "--lines=50", "--no-pager", &own];
-    let log = output(Command::new("journalctl").args(words)).ok()?;
+    let filter = format!("_SYSTEMD_UNIT={UNIT}");
+    let args = ["--output=cat", "--lines=50", "--no-pager", &filter];
+    let log = output(Command::new("journalctl").args(args)).ok()?;
     log.lines().rev().find_map(error_in)
 }
 
-/// Returns the text of a log line if it is an error; other lines than the log's are errors.
+/// Extracts the message of an error-level log line. A line that is not JSON also counts as an error.
 fn error_in(line: &str) -> Option<String> {
     let Ok(fields) = serde_json::from_str::<serde_json::Value>(line) else {
         return Some(line.to_owned());
@@ -300,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_found_in_the_log() {
+    fn extracts_errors_from_log() {
         let line = r#"{"level":"error","ts":"T","caller":"a.rs:1","msg":"cannot start","error":"no space"}"#;
         assert_eq!(error_in(line).as_deref(), Some("cannot start: no space"));
         assert_eq!(error_in(r#"{"level":"info","msg":"starting"}"#), None);

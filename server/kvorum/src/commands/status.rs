@@ -1,46 +1,50 @@
-//! `kvorum status`: health of the cluster and its members, as the member on this machine sees them.
+//! `kvorum status`: cluster and member health as seen by the local member.
 
-use clap::{ArgMatches, Command};
+use anyhow::{Result, bail};
+use clap::Args;
 use kvorum_backup::format_time;
 use kvorum_console::admin_socket::{self, StatusReport};
 use kvorum_console_api::health::{Severity, member_label};
 use kvorum_console_api::{BackupReport, MemberRole, MemberStatus, Overview, format};
 
-use super::endpoint::data_dir;
-use super::{failed, print, service, switch};
+use super::endpoint::LocalMember;
+use super::{print, service};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::exit::ProcessExit;
 
-const JSON: &str = "json";
-
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    Command::new("status")
-        .about("Show how the cluster is: each member, and what may still fail")
-        .after_help("Ends with 0 if all is well, with 1 if something needs attention, with 7 if no member answers.")
-        .arg(super::member_dir(
-            "Of the member that runs on this machine [default: $KVORUM_DATA_DIR or /var/lib/kvorum]",
-        ))
-        .arg(switch(JSON, "Print everything as JSON"))
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Exit code: 0 if healthy, 1 if attention is needed, 7 if the local member is unreachable."
+)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    member: LocalMember,
+    /// Print the full status as JSON
+    #[arg(long)]
+    json: bool,
 }
 
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    let report = match admin_socket::status(&data_dir(matches)) {
-        Ok(report) => report,
-        Err(error) => return failed(&service::failure().unwrap_or_else(|| error.to_string())),
-    };
-    let text = if matches.get_flag(JSON) {
-        match serde_json::to_string_pretty(&report) {
-            Ok(text) => text + "\n",
-            Err(error) => return failed(&error),
+impl StatusArgs {
+    pub(super) fn run(self) -> Result<ProcessExit> {
+        let report = match admin_socket::status(&self.member.data_dir()) {
+            Ok(report) => report,
+            // A failed service explains more than the socket error does.
+            Err(error) => match service::failure() {
+                Some(failure) => bail!(failure),
+                None => return Err(error.into()),
+            },
+        };
+
+        if self.json {
+            print(&(serde_json::to_string_pretty(&report)? + "\n"));
+        } else {
+            print(&describe(&report));
         }
-    } else {
-        describe(&report)
-    };
-    match (print(&text), report.health.severity) {
-        (ProcessExit::Stopped, Severity::Warning | Severity::Critical) => ProcessExit::CheckFailed,
-        (exit, _) => exit,
+
+        Ok(match report.health.severity {
+            Severity::Good => ProcessExit::Success,
+            Severity::Warning | Severity::Critical => ProcessExit::CheckFailed,
+        })
     }
 }
 
@@ -104,8 +108,8 @@ fn describe_feature_level(overview: &Overview) -> String {
     let level = status.level;
     if let (Some(next), Some(remaining_ms)) = (status.next_level, status.remaining_ms) {
         return format!(
-            "Feature level {level}; rises to {next} in {}, or with `kvorum upgrade --finalize`. Rollback is possible \
-             until then.",
+            "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade --finalize`. Rollback \
+             is possible until then.",
             format::duration(remaining_ms)
         );
     }
@@ -123,31 +127,29 @@ fn describe_feature_level(overview: &Overview) -> String {
 }
 
 fn describe_backups(backups: &BackupReport) -> String {
-    let proven = backups.proven_unix_ms.and_then(|it| i64::try_from(it).ok());
-    let place = escape_for_terminal(&backups.place);
+    let verified = backups
+        .proven_unix_ms
+        .and_then(|unix_ms| i64::try_from(unix_ms).ok());
+    let target = escape_for_terminal(&backups.place);
     let problem = backups.problem.as_deref().map(escape_for_terminal);
     let problem = problem
-        .map(|it| format!("Last problem: {it}\n"))
+        .map(|problem| format!("Last error: {problem}\n"))
         .unwrap_or_default();
-    if backups.is_paused && proven.is_none() {
-        return format!("Backups in {place}: state unknown\n{problem}");
+    if backups.is_paused && verified.is_none() {
+        return format!("Backups in {target}: state unknown\n{problem}");
     }
 
-    let proven = proven.map_or_else(|| "never yet".to_owned(), format_time);
+    let verified = verified.map_or_else(|| "never".to_owned(), format_time);
     let archived = format::signed(backups.archived_revision);
-    let waiting = match backups.waiting_files {
+    let pending = match backups.waiting_files {
         0 => String::new(),
-        files => format!(
-            ", {} files with changes wait on the member",
-            format::count(files)
-        ),
+        files => format!(", {} change files pending upload", format::count(files)),
     };
     format!(
-        "Backups in {place}: last proven restorable {proven}, saved to revision {archived}{waiting}\n{problem}"
+        "Backups in {target}: last verified {verified}, archived up to revision {archived}{pending}\n{problem}"
     )
 }
 
-/// Returns the name of a member's role.
 pub(super) const fn role(member: &MemberStatus) -> &'static str {
     match member.role {
         MemberRole::Leader => "leader",
@@ -165,7 +167,7 @@ fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
             )
         }
         Some(since_ms) => format!(
-            "no answer for {}",
+            "unreachable for {}",
             format::duration(now_ms.saturating_sub(since_ms))
         ),
         None if member.is_self => "running, this member".to_owned(),
@@ -190,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_member_is_told_with_its_time() {
+    fn row_shows_unreachable_duration() {
         let member = MemberStatus {
             name: "b".into(),
             silent_since_unix_ms: Some(1000),
@@ -199,7 +201,7 @@ mod tests {
         };
         assert_eq!(
             row(&member, 13_000)[..4],
-            ["b", "follower", "no answer for 12 s", "-"]
+            ["b", "follower", "unreachable for 12 s", "-"]
         );
     }
 }

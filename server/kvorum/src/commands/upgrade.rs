@@ -1,42 +1,40 @@
-//! `kvorum upgrade`: completes a rolling upgrade.
+//! `kvorum upgrade`: finalizes a rolling upgrade.
 
-use clap::{ArgMatches, Command};
+use anyhow::{Result, anyhow};
+use clap::Args;
 use kvorum_proto::kvorumpb::{RaiseFeatureLevelRequest, RaiseFeatureLevelResponse};
 
-use super::endpoint::{call, with_endpoint_flags};
-use super::{report, switch, wait_for};
-use crate::exit::ProcessExit;
+use super::endpoint::EndpointArgs;
+use crate::error_chain::error_chain;
 
 const RAISE: &str = "/kvorumpb.Membership/RaiseFeatureLevel";
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    let finalize = switch(
-        "finalize",
-        "Raise the feature level now instead of 24 hours after the upgrade",
-    );
-    with_endpoint_flags(
-        Command::new("upgrade")
-            .about("Finalize an upgrade after all members run the new version")
-            .after_help("All members must be connected. Afterward they cannot return to the previous version.")
-            .arg(finalize.required(true)),
-    )
+#[derive(Debug, Args)]
+#[command(
+    after_help = "All members must run the new version and be connected. Afterward, they cannot be downgraded."
+)]
+pub(crate) struct UpgradeArgs {
+    /// Raise the feature level now instead of 24 hours after the upgrade
+    #[arg(long = "finalize", required = true)]
+    _finalize: bool,
+    #[command(flatten)]
+    cluster: EndpointArgs,
 }
 
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    report(wait_for(finalize(matches)))
-}
+impl UpgradeArgs {
+    pub(super) async fn run(self) -> Result<String> {
+        let response = self.cluster.call(RAISE, &RaiseFeatureLevelRequest {}).await;
+        let RaiseFeatureLevelResponse { previous_level, level, .. } = response.map_err(|error| {
+            anyhow!(
+                "failed to raise the feature level: {}\nAll members must be connected; `kvorum status` lists them.",
+                error_chain(&error)
+            )
+        })?;
 
-async fn finalize(matches: &ArgMatches) -> Result<String, String> {
-    let raised = call(matches, RAISE, &RaiseFeatureLevelRequest {}).await;
-    let RaiseFeatureLevelResponse { previous_level, level, .. } = raised.map_err(|error| {
-        format!("failed to raise the feature level: {error}\nAll members must be connected; `kvorum status` lists them.")
-    })?;
-
-    Ok(if level > previous_level {
-        format!("Raised the feature level from {previous_level} to {level}.\n")
-    } else {
-        format!("The feature level is already {level}, the highest that all members support.\n")
-    })
+        Ok(if level > previous_level {
+            format!("Raised the feature level from {previous_level} to {level}.\n")
+        } else {
+            format!("The feature level is already {level}, the highest that all members support.\n")
+        })
+    }
 }

@@ -1,36 +1,40 @@
-//! `kvorum verify`: checks the files of a stopped member for damage.
+//! `kvorum verify`: checks the files of a stopped member for corruption.
 
-use clap::{ArgMatches, Command};
+use std::path::PathBuf;
+
+use clap::Args;
 use kvorum_member::offline::verify;
 
-use super::{path_of, print};
+use super::{member_dir_parser, print};
 use crate::exit::ProcessExit;
 
-/// Returns the command line definition.
-pub(super) fn command() -> Command {
-    Command::new("verify")
-        .about("Check every file of a stopped member; nothing is changed")
-        .after_help(
-            "Exit code: 0 without damage, 7 if something is damaged (each finding is a line that begins with DAMAGED), \
-             3 if the directory cannot be read.",
-        )
-        .arg(super::member_dir( "Data directory of the member").required(true))
+const AFTER_HELP: &str = "\
+Exit code: 0 if the files are intact, 7 if corruption is found (one line per finding), 3 if the
+directory cannot be read.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct VerifyArgs {
+    /// Data directory of the member
+    #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+    data_dir: PathBuf,
 }
 
-/// Executes the command.
-pub(super) fn run(matches: &ArgMatches) -> ProcessExit {
-    match verify(&path_of(matches, "data-dir")) {
-        Ok(report) => {
-            print(&report.to_string());
-            if report.is_clean() {
-                ProcessExit::Stopped
-            } else {
-                ProcessExit::CommandFailed
+impl VerifyArgs {
+    pub(super) fn run(self) -> ProcessExit {
+        match verify(&self.data_dir) {
+            Ok(report) => {
+                print(&report.to_string());
+                if report.is_clean() {
+                    ProcessExit::Success
+                } else {
+                    ProcessExit::CommandFailed
+                }
             }
-        }
-        Err(error) => {
-            eprintln!("kvorum: {error}");
-            ProcessExit::DataDirError
+            Err(error) => {
+                eprintln!("kvorum: {error}");
+                ProcessExit::DataDirError
+            }
         }
     }
 }

@@ -1,10 +1,11 @@
-//! `--advertise`: the addresses of this host for clients and members, in place of URLs.
+//! `--advertise`: a shorthand that derives all client and peer URLs from this host's addresses.
 //!
 //! The value is a list of addresses and names, or `auto`. Before it is parsed, `auto` becomes `auto,ADDRESS` with the
 //! address that was chosen (see `saved_address`).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use super::error::InvalidValue;
 use super::options;
 use super::parser::{ConfigParser, split};
 use super::url::{self, ListenUrl, Scheme};
@@ -12,25 +13,25 @@ use super::url::{self, ListenUrl, Scheme};
 const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 
-/// Value of `advertise` that lets the member choose its address.
+/// Value that selects the address automatically.
 pub(super) const AUTO: &str = "auto";
 
-/// Value of `advertise`.
+/// Parsed value of `advertise`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AdvertiseAddress {
     /// Hosts as used in URLs: IPv6 addresses have brackets.
     pub(super) hosts: Vec<String>,
-    /// Addresses to which listeners are bound. Host names and `auto` are served on all addresses.
+    /// Listen addresses. Host names and `auto` use the wildcard address.
     bound: Vec<IpAddr>,
 }
 
 impl AdvertiseAddress {
-    /// Parses the setting; `None` if it is not given.
-    pub(super) fn read(reader: &mut ConfigParser) -> Option<Self> {
-        if !reader.is_set(options::ADVERTISE) {
+    /// Parses the setting; `None` if it is unset.
+    pub(super) fn read(parser: &mut ConfigParser) -> Option<Self> {
+        if !parser.is_set(options::ADVERTISE) {
             return None;
         }
-        reader.read(options::ADVERTISE, parse)
+        parser.read(options::ADVERTISE, parse)
     }
 
     /// Returns the client listeners: at these addresses and on loopback.
@@ -74,7 +75,7 @@ fn https(ip: IpAddr, port: u16) -> ListenUrl {
     }
 }
 
-fn parse(text: &str) -> Result<AdvertiseAddress, String> {
+fn parse(text: &str) -> Result<AdvertiseAddress, InvalidValue> {
     let mut items: Vec<&str> = split(text).collect();
     let is_auto = items.first() == Some(&AUTO);
     items.drain(..usize::from(is_auto));
@@ -85,22 +86,29 @@ fn parse(text: &str) -> Result<AdvertiseAddress, String> {
 
     let ips: Option<Vec<IpAddr>> = ips.into_iter().collect();
     match (is_auto, hosts.len()) {
-        (true, 0) => Err("failed to choose an address, as this host has none, or several and no default route: name one".into()),
+        (true, 0) => Err(
+            "failed to select an address: found none, or several and no default route; specify one"
+                .into(),
+        ),
         (false, 0) => Err("must not be empty".into()),
-        _ if hosts.iter().any(|host| host == AUTO) || (is_auto && (hosts.len() > 1 || ips.is_none())) => {
+        _ if hosts.iter().any(|host| host == AUTO)
+            || (is_auto && (hosts.len() > 1 || ips.is_none())) =>
+        {
             Err("use either auto or a list of addresses and names".into())
         }
         _ => Ok(AdvertiseAddress {
             hosts,
-            bound: ips.filter(|_| !is_auto).unwrap_or_else(|| vec![Ipv6Addr::UNSPECIFIED.into()]),
+            bound: ips
+                .filter(|_| !is_auto)
+                .unwrap_or_else(|| vec![Ipv6Addr::UNSPECIFIED.into()]),
         }),
     }
 }
 
 /// Returns a host as used in URLs, and its address unless it is a name.
-fn parse_host(text: &str) -> Result<(String, Option<IpAddr>), String> {
+fn parse_host(text: &str) -> Result<(String, Option<IpAddr>), InvalidValue> {
     if text.contains("://") || text.contains('/') {
-        return Err("must be an address or name, as in 10.0.0.1 or node1.example".into());
+        return Err("must be an address or name, such as 10.0.0.1 or node1.example".into());
     }
 
     let ip: Option<IpAddr> = text.trim_matches(['[', ']']).parse().ok();
@@ -108,12 +116,10 @@ fn parse_host(text: &str) -> Result<(String, Option<IpAddr>), String> {
         Some(IpAddr::V6(ip)) => format!("[{ip}]"),
         Some(IpAddr::V4(ip)) => ip.to_string(),
         None if text.contains('%') => {
-            return Err(
-                "has a zone (%), which means nothing on other machines: give an address without one, or a name".into(),
-            );
+            return Err("must not have an IPv6 zone (%), which is only valid on this host".into());
         }
         None if text.contains(':') => {
-            return Err("has a port: leave it out, or give the URLs one by one".into());
+            return Err("must not have a port; for other ports, set the URLs individually".into());
         }
         None => text.to_owned(),
     };
@@ -126,54 +132,51 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_bound_and_a_name_is_served_everywhere() {
-        let shown = |text: &str| {
-            let read = parse(text).expect("well formed");
-            let clients: Vec<_> = read.clients().iter().map(ToString::to_string).collect();
-            let peers: Vec<_> = read.peers().iter().map(ToString::to_string).collect();
+    fn derives_listen_and_advertise_urls() {
+        let urls = |text: &str| {
+            let parsed = parse(text).expect("well formed");
+            let clients: Vec<_> = parsed.clients().iter().map(ToString::to_string).collect();
+            let peers: Vec<_> = parsed.peers().iter().map(ToString::to_string).collect();
             (
                 clients.join(" "),
                 peers.join(" "),
-                read.peer_urls().join(" "),
+                parsed.peer_urls().join(" "),
             )
         };
 
         let own = "https://10.0.0.1:2379 https://127.0.0.1:2379".to_owned();
         let peer = "https://10.0.0.1:2380".to_owned();
-        assert_eq!(shown("10.0.0.1"), (own, peer.clone(), peer));
+        assert_eq!(urls("10.0.0.1"), (own, peer.clone(), peer));
 
-        let everywhere = |port| format!("https://[::]:{port}");
+        let wildcard = |port| format!("https://[::]:{port}");
         let named = "https://n1.example:2380".to_owned();
+        assert_eq!(urls("n1.example"), (wildcard(2379), wildcard(2380), named));
         assert_eq!(
-            shown("n1.example"),
-            (everywhere(2379), everywhere(2380), named)
-        );
-        assert_eq!(
-            shown("auto,10.0.0.1"),
+            urls("auto,10.0.0.1"),
             (
-                everywhere(2379),
-                everywhere(2380),
+                wildcard(2379),
+                wildcard(2380),
                 "https://10.0.0.1:2380".into()
             )
         );
 
         let both = "https://10.0.0.1:2380 https://[fd00::1]:2380";
-        assert_eq!(shown("10.0.0.1, fd00::1").1, both);
-        assert_eq!(shown("10.0.0.1, fd00::1").2, both);
-        assert_eq!(shown("fd00::1").2, "https://[fd00::1]:2380");
+        assert_eq!(urls("10.0.0.1, fd00::1").1, both);
+        assert_eq!(urls("10.0.0.1, fd00::1").2, both);
+        assert_eq!(urls("fd00::1").2, "https://[fd00::1]:2380");
 
         for (bad, part) in [
             ("https://a", "address or name"),
             ("a,auto", "either auto"),
             ("auto,a", "either auto"),
-            ("auto", "failed to choose"),
-            ("a:1", "has a port"),
-            ("fe80::1%lo", "has a zone"),
+            ("auto", "failed to select"),
+            ("a:1", "must not have a port"),
+            ("fe80::1%lo", "IPv6 zone"),
             ("0.0.0.0", "cannot be advertised"),
-            ("a b", "no host name has"),
+            ("a b", "invalid character"),
         ] {
-            let refused = parse(bad).expect_err(bad);
-            assert!(refused.contains(part), "{bad:?}: {refused}");
+            let error = parse(bad).expect_err(bad).to_string();
+            assert!(error.contains(part), "{bad:?}: {error}");
         }
     }
 }

@@ -1,27 +1,26 @@
-//! Settings of the initial cluster and of membership changes.
+//! Bootstrap and membership settings.
 
 use kvorum_member::{ClusterState, InitialMember};
 
+use super::error::InvalidValue;
 use super::options;
 use super::parser::{ConfigParser, split};
 
 /// Maximum of `max-learners`.
 const LEARNERS_MAX: u64 = 64;
 
-/// Bootstrap of this member, and rules for membership changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterSettings {
-    /// Cluster token, from which ids are derived.
+    /// Cluster token, from which IDs are derived.
     pub(crate) token: String,
-    /// All members at the first start; empty for this one alone.
+    /// Initial members; empty for a single-member cluster.
     pub(crate) initial: Vec<InitialMember>,
     /// Bootstrap mode of a member with an empty data directory.
     pub(crate) state: ClusterState,
-    /// Rejects changes that could cost the quorum.
+    /// Reject membership changes that could cause loss of quorum.
     pub(crate) strict: bool,
-    /// Maximum number of learners.
     pub(crate) learners_max: usize,
-    /// As a learner, this member requests its promotion.
+    /// As a learner, request promotion automatically.
     pub(crate) auto_promote: bool,
 }
 
@@ -32,40 +31,38 @@ impl ClusterSettings {
     }
 }
 
-/// Parses the settings.
-pub(super) fn read(reader: &mut ConfigParser) -> Option<ClusterSettings> {
-    let token = reader.name(options::INITIAL_CLUSTER_TOKEN);
-    let parse_url = reader.advertised_url();
-    let initial = if reader.is_set(options::INITIAL_CLUSTER) {
-        reader.read(options::INITIAL_CLUSTER, |text| {
+pub(super) fn read(parser: &mut ConfigParser) -> Option<ClusterSettings> {
+    let token = parser.name(options::INITIAL_CLUSTER_TOKEN);
+    let parse_url = parser.advertised_url();
+    let initial = if parser.is_set(options::INITIAL_CLUSTER) {
+        parser.read(options::INITIAL_CLUSTER, |text| {
             initial_cluster(text, parse_url)
         })
     } else {
         Some(Vec::new())
     };
 
-    let state = reader.read(options::INITIAL_CLUSTER_STATE, |text| match text {
+    let state = parser.read(options::INITIAL_CLUSTER_STATE, |text| match text {
         "new" => Ok(ClusterState::New),
         "existing" => Ok(ClusterState::Existing),
-        _ => Err("use new or existing".to_owned()),
+        _ => Err("use new or existing".into()),
     });
-    let strict = reader.flag(options::STRICT_RECONFIG_CHECK);
-    let learners = reader.count(options::MAX_LEARNERS, 1, LEARNERS_MAX);
-    let auto_promote = reader.flag(options::AUTO_PROMOTE);
+    let strict = parser.flag(options::STRICT_RECONFIG_CHECK);
+    let learners = parser.count(options::MAX_LEARNERS, 1, LEARNERS_MAX);
+    let auto_promote = parser.flag(options::AUTO_PROMOTE);
     let initial = initial?;
     let state = state?;
     if state == ClusterState::Existing && initial.is_empty() {
-        reader.add_error(
+        parser.add_error(
             options::INITIAL_CLUSTER_STATE,
-            "a joining member needs the addresses of its peers: add --initial-cluster with all members, including this \
-             one",
+            "a joining member needs its peers' addresses; add --initial-cluster with all members, including this one",
         );
     }
 
-    if state == ClusterState::New && initial.iter().any(|m| m.name.is_empty()) {
-        reader.add_error(
+    if state == ClusterState::New && initial.iter().any(|member| member.name.is_empty()) {
+        parser.add_error(
             options::INITIAL_CLUSTER,
-            "a member without a name: write NAME=https://HOST:2380",
+            "missing member name; expected NAME=https://HOST:2380",
         );
     }
 
@@ -83,16 +80,16 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<ClusterSettings> {
 /// prints them for members that have not started yet.
 fn initial_cluster(
     text: &str,
-    parse_url: fn(&str) -> Result<String, String>,
-) -> Result<Vec<InitialMember>, String> {
+    parse_url: fn(&str) -> Result<String, InvalidValue>,
+) -> Result<Vec<InitialMember>, InvalidValue> {
     let mut members: Vec<InitialMember> = Vec::new();
     for part in split(text) {
         let (name, url) = part
             .split_once('=')
-            .ok_or_else(|| format!("{part:?} is no member: write NAME=https://HOST:2380"))?;
+            .ok_or_else(|| format!("invalid member {part:?}; expected NAME=https://HOST:2380"))?;
         let name = name.trim();
         let url = parse_url(url.trim())?;
-        match members.iter_mut().find(|m| m.name == name) {
+        match members.iter_mut().find(|member| member.name == name) {
             Some(known) => known.peer_urls.push(url),
             None => members.push(InitialMember {
                 name: name.to_owned(),
@@ -102,7 +99,7 @@ fn initial_cluster(
     }
 
     if members.is_empty() {
-        Err("must not be empty: leave it out for a cluster of one".to_owned())
+        Err("must not be empty; omit it for a single-member cluster".into())
     } else {
         Ok(members)
     }
@@ -113,18 +110,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_may_have_several_urls() {
+    fn parses_initial_cluster() {
         let read = initial_cluster(
             "a=http://x:1, b=http://y:1 ,a=http://x:2,",
             crate::config::url::advertise,
         )
         .expect("well formed");
-        let shown: Vec<_> = read
+        let urls: Vec<_> = read
             .iter()
-            .map(|m| (m.name.as_str(), m.peer_urls.join(" ")))
+            .map(|member| (member.name.as_str(), member.peer_urls.join(" ")))
             .collect();
         assert_eq!(
-            shown,
+            urls,
             [
                 ("a", "http://x:1 http://x:2".to_owned()),
                 ("b", "http://y:1".to_owned())
@@ -136,14 +133,15 @@ mod tests {
         assert_eq!(unnamed[1].name, "");
 
         for (bad, part) in [
-            ("", "leave it out"),
-            ("http://x:1", "is no member"),
-            ("a=x:1", "scheme is missing"),
-            ("a=http://x", "port is missing"),
+            ("", "omit it"),
+            ("http://x:1", "invalid member"),
+            ("a=x:1", "missing scheme"),
+            ("a=http://x", "missing port"),
         ] {
-            let refused =
-                initial_cluster(bad, crate::config::url::advertise).expect_err("must be refused");
-            assert!(refused.contains(part), "{bad:?}: {refused}");
+            let error = initial_cluster(bad, crate::config::url::advertise)
+                .expect_err("invalid value")
+                .to_string();
+            assert!(error.contains(part), "{bad:?}: {error}");
         }
     }
 }

@@ -1,25 +1,25 @@
-//! Settings of automatic compaction, in etcd's forms.
+//! Auto-compaction settings, in etcd's syntax.
 
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auto_compaction::Retention;
 
+use super::error::InvalidValue;
 use super::options;
 use super::parser::ConfigParser;
 use super::units;
 
-/// Shortest period: ten checks at intervals of ten milliseconds.
+/// Shortest period: ten checks, 10 ms apart.
 const PERIOD_MS_MIN: u64 = 100;
 /// Longest period: etcd counts nanoseconds in 63 bits.
 const PERIOD_MS_MAX: u64 = 9_223_372_036_854;
 
-/// Parses both settings.
-pub(super) fn read(reader: &mut ConfigParser) -> Option<CompactionPolicy> {
-    let by_period = reader.read(options::AUTO_COMPACTION_MODE, |text| match text {
+pub(super) fn read(parser: &mut ConfigParser) -> Option<CompactionPolicy> {
+    let by_period = parser.read(options::AUTO_COMPACTION_MODE, |text| match text {
         "periodic" => Ok(true),
         "revision" => Ok(false),
-        _ => Err("use periodic or revision".to_owned()),
+        _ => Err("use periodic or revision".into()),
     })?;
-    reader.read(options::AUTO_COMPACTION_RETENTION, |text| {
+    parser.read(options::AUTO_COMPACTION_RETENTION, |text| {
         let retention = match text {
             "auto" => return Ok(CompactionPolicy::BySize),
             _ if by_period => period(text)?,
@@ -29,14 +29,14 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<CompactionPolicy> {
     })
 }
 
-fn count(text: &str) -> Result<Option<Retention>, String> {
+fn count(text: &str) -> Result<Option<Retention>, InvalidValue> {
     let kept: Option<i64> = text.parse().ok().filter(|kept| *kept >= 0);
-    let kept = kept.ok_or("must be a whole number of revisions, or 0 to keep all")?;
+    let kept = kept.ok_or("must be a number of revisions, or 0 to keep all")?;
     Ok((kept > 0).then_some(Retention::Revisions(kept)))
 }
 
 /// Parses a period. A number without a unit means hours, as in etcd.
-fn period(text: &str) -> Result<Option<Retention>, String> {
+fn period(text: &str) -> Result<Option<Retention>, InvalidValue> {
     let bare = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let period_ms = if bare {
         let hours: Option<u64> = text.parse().ok();
@@ -48,8 +48,8 @@ fn period(text: &str) -> Result<Option<Retention>, String> {
     match period_ms {
         Some(0) => Ok(None),
         Some(PERIOD_MS_MIN..=PERIOD_MS_MAX) => Ok(period_ms.map(Retention::Period)),
-        Some(..PERIOD_MS_MIN) => Err(format!("must be 0 or at least {PERIOD_MS_MIN}ms")),
-        _ => Err("longer than can be counted".to_owned()),
+        Some(..PERIOD_MS_MIN) => Err(format!("must be 0 or at least {PERIOD_MS_MIN}ms").into()),
+        _ => Err("duration out of range".into()),
     }
 }
 
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn periods_are_read_in_etcds_forms() {
+    fn parses_periods() {
         let hours = |n: u64| Ok(Some(Retention::Period(n * 3_600_000)));
         assert_eq!(period("0"), Ok(None));
         assert_eq!(period("0s"), Ok(None));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_read_without_a_unit() {
+    fn parses_revision_counts() {
         assert_eq!(count("0"), Ok(None));
         assert_eq!(count("1000"), Ok(Some(Retention::Revisions(1000))));
         for bad in ["", "-1", "1h", "1e3"] {

@@ -1,51 +1,28 @@
-//! Settings in force, for the console: the value of each setting with its source.
+//! Effective settings for the console: each setting's value and source.
 
 use std::fmt::Display;
 
 use kvorum_console_api::SettingReport;
 
 use super::logging::LogFormat;
-use super::options::{self, ConfigOption, KEYS};
+use super::options::{self, ConfigOption, OPTIONS};
 use super::settings::{ClientAddress, Config};
 use super::sources::ConfigSource;
 use super::units;
 
-/// Settings that members need not agree on: names, addresses and files of their own, and what only their first start
-/// reads.
-const OWN: [&str; 18] = [
-    options::DATA_DIR,
-    options::NAME,
-    options::ADVERTISE,
-    options::LISTEN_CLIENT_URLS,
-    options::ADVERTISE_CLIENT_URLS,
-    options::LISTEN_METRICS_URLS,
-    options::LISTEN_CONSOLE_URL,
-    options::CONSOLE_ACME_NAMES,
-    options::CERT_FILE,
-    options::KEY_FILE,
-    options::LISTEN_PEER_URLS,
-    options::INITIAL_ADVERTISE_PEER_URLS,
-    options::PEER_CERT_FILE,
-    options::PEER_KEY_FILE,
-    options::PEER_CLIENT_CERT_FILE,
-    options::PEER_CLIENT_KEY_FILE,
-    options::INITIAL_CLUSTER,
-    options::INITIAL_CLUSTER_STATE,
-];
-
 impl Config {
-    /// Returns all settings as this process uses them. They contain no secrets: keys are given as files, of which only
-    /// the names are returned.
-    pub(crate) fn in_force(&self) -> Vec<SettingReport> {
-        KEYS.iter().map(|option| self.report(option)).collect()
+    /// Returns the effective value of every setting. No secrets are included: keys are configured as files, and only
+    /// the paths are returned.
+    pub(crate) fn effective(&self) -> Vec<SettingReport> {
+        OPTIONS.iter().map(|option| self.report(option)).collect()
     }
 
     fn report(&self, option: &ConfigOption) -> SettingReport {
         let given = self.given.get(option.name);
         let given = given.filter(|given| given.source != ConfigSource::Default);
-        let default = option.default.map(|text| comparable(option, text));
+        let default = option.default.map(|text| normalize(option, text));
         let value = match given {
-            Some(given) => Some(comparable(option, &given.value)),
+            Some(given) => Some(normalize(option, &given.value)),
             None => self.derived(option.name).or_else(|| default.clone()),
         };
 
@@ -62,11 +39,11 @@ impl Config {
             default,
             source,
             is_set: given.is_some(),
-            is_own: OWN.contains(&option.name),
+            is_own: option.is_per_member,
         }
     }
 
-    /// Returns the value of a setting that nobody has set, if it follows from other settings or from the machine.
+    /// Returns the value of an unset setting that is derived from other settings or from the host.
     fn derived(&self, name: &str) -> Option<String> {
         let clients = self.listen.clients.iter().copied();
         let value = match name {
@@ -94,18 +71,18 @@ fn list(items: impl IntoIterator<Item: Display>) -> String {
     items.join(",")
 }
 
-/// Returns a value as it is compared and shown: sizes in their largest unit, and URLs without a password.
-fn comparable(option: &ConfigOption, value: &str) -> String {
-    if option.value == "BYTES"
+/// Normalizes a value for display and comparison: sizes use their largest unit, and URL credentials are redacted.
+fn normalize(option: &ConfigOption, value: &str) -> String {
+    if option.value_name == "BYTES"
         && let Ok(bytes) = units::bytes(value)
     {
         return units::show_bytes(bytes);
     }
 
-    let hidden = value.split_once("://").and_then(|(scheme, rest)| {
+    let redacted = value.split_once("://").and_then(|(scheme, rest)| {
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let (_, host) = authority.rsplit_once('@')?;
         Some(format!("{scheme}://…@{host}{path}"))
     });
-    hidden.unwrap_or_else(|| value.to_owned())
+    redacted.unwrap_or_else(|| value.to_owned())
 }

@@ -1,32 +1,65 @@
-//! Configuration errors in one line: the setting, its source, the value, and the remedy.
+//! Configuration errors. Each is one line that names the setting, its value and source, and the remedy.
 
 use std::fmt;
 
-/// Maximum length of a quoted value, characters.
+/// Quoted values are truncated to this many characters.
 const VALUE_CHARS_MAX: usize = 64;
 
-/// Error in the configuration.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ConfigError(String);
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ConfigError {
+    #[error("{key}: {} ({origin}): {reason}", quote_value(.value))]
+    Value {
+        key: String,
+        value: String,
+        /// The flag, variable or file that set the value.
+        origin: String,
+        reason: String,
+    },
+    /// A problem that is not about a single value, such as a conflict or an unknown setting.
+    #[error("{0}")]
+    Other(String),
+}
 
 impl ConfigError {
-    /// Creates an error that is not about the value of one setting.
-    pub(crate) fn new(text: impl Into<String>) -> Self {
-        Self(text.into())
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        Self::Other(message.into())
     }
 
-    /// Creates an error for an invalid value.
-    pub(crate) fn of(key: &str, source: &impl fmt::Display, value: &str, reason: &str) -> Self {
-        Self(format!(
-            "{key}: {} ({source}): {reason}",
-            quote_value(value)
-        ))
+    pub(crate) fn invalid_value(
+        key: &str,
+        source: &impl fmt::Display,
+        value: &str,
+        reason: &str,
+    ) -> Self {
+        Self::Value {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            origin: source.to_string(),
+            reason: reason.to_owned(),
+        }
     }
 }
 
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+/// Why a value failed to parse. The caller adds the setting and its source to form a [`ConfigError`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct InvalidValue(String);
+
+impl InvalidValue {
+    pub(crate) fn new(reason: impl fmt::Display) -> Self {
+        Self(reason.to_string())
+    }
+}
+
+impl From<String> for InvalidValue {
+    fn from(reason: String) -> Self {
+        Self(reason)
+    }
+}
+
+impl From<&str> for InvalidValue {
+    fn from(reason: &str) -> Self {
+        Self::new(reason)
     }
 }
 

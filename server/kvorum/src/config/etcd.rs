@@ -1,5 +1,5 @@
-//! Settings of etcd: its flags, `ETCD_…` variables and YAML file, translated to those of this program. Defaults are
-//! etcd's, too. `KVORUM_…` variables add what etcd has no setting for, such as the console.
+//! Translates etcd's flags, `ETCD_…` variables, YAML file and defaults into kvorum's settings. `KVORUM_…` variables
+//! configure features that etcd lacks, such as the console. Start reading at [`read`].
 
 mod command_line;
 mod file;
@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-pub(crate) use command_line::{EtcdCommand, EtcdFlags, etcd_words, parse};
+pub(crate) use command_line::{EtcdCommand, EtcdFlags, etcd_args, parse};
 pub(crate) use flags::{Effect, EtcdFlag, FLAGS};
 
 use self::flags::ValueFormat;
-use super::error::{ConfigError, quote_value};
+use super::error::{ConfigError, InvalidValue, quote_value};
 use super::options;
 use super::parser::EtcdRules;
 use super::settings::{Config, EtcdSettings};
@@ -30,8 +30,8 @@ const VARIABLE_PREFIX: &str = "ETCD_";
 /// Variable that names the configuration file.
 const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
-/// Reads and validates the settings of an etcd. Reports all problems, not only the first. Creates the
-/// self-signed certificates that they ask for.
+/// Reads and validates an etcd configuration, reporting all errors. Creates self-signed certificates if `auto-tls` or
+/// `peer-auto-tls` requires them.
 pub(crate) fn read(
     flags: &EtcdFlags,
     environment: impl Iterator<Item = (OsString, OsString)>,
@@ -61,20 +61,20 @@ pub(crate) fn read(
     let Translation {
         collected,
         mut warnings,
-        own,
+        etcd_only,
         bootstrap_errors,
         ..
     } = translation;
     let mut merged = collected.finish()?;
-    let is_on = |name| own.get(name).is_some_and(|value| value == "true");
+    let is_on = |name| etcd_only.get(name).is_some_and(|value| value == "true");
 
-    let dir = use_etcd_layout(&mut merged, &own, &mut warnings);
+    let dir = use_etcd_layout(&mut merged, &etcd_only, &mut warnings);
     if !bootstrap_errors.is_empty() && !dir.has_member() {
         return Err(bootstrap_errors);
     }
 
     if let (Some(urls), Some(given)) = (
-        own.get("listen-client-http-urls"),
+        etcd_only.get("listen-client-http-urls"),
         merged.get_mut(options::LISTEN_CLIENT_URLS),
     ) {
         given.value = format!("{},{urls}", given.value);
@@ -88,14 +88,15 @@ pub(crate) fn read(
     };
     warnings.extend(plain_urls(&merged));
 
-    // An etcd starts with such keys.
+    // etcd accepts key files with loose permissions, so only warn.
     warnings.extend(
         key_file_mode::find_problems(&merged)
             .iter()
             .map(ToString::to_string),
     );
 
-    // Without this flag, etcd asks clients for certificates if it has a file of trusted CAs, but their names are no users.
+    // Without this flag, etcd still requires client certificates if a CA is configured, but does not map their common
+    // names to users.
     let certificate_users = merged
         .get(options::CLIENT_CERT_AUTH)
         .is_some_and(|given| given.value == "true");
@@ -113,7 +114,7 @@ pub(crate) fn read(
     })
 }
 
-/// Validates the settings. A member with data starts whatever the settings for its bootstrap are.
+/// Validates the settings. As in etcd, invalid bootstrap settings do not stop a member that already has data.
 fn complete(
     mut merged: MergedConfig,
     rules: EtcdRules,
@@ -129,16 +130,16 @@ fn complete(
     }
 }
 
-/// Points the data directory to kvorum's place in etcd's.
+/// Points `data-dir` to kvorum's subdirectory within etcd's data directory.
 fn use_etcd_layout(
     merged: &mut MergedConfig,
-    own: &OwnValues,
+    etcd_only: &EtcdOnlyValues,
     warnings: &mut Vec<String>,
 ) -> EtcdDir {
     let root = merged
         .get(options::DATA_DIR)
         .map(|given| given.value.clone());
-    let wal_dir = own.get("wal-dir");
+    let wal_dir = etcd_only.get("wal-dir");
     let dir = EtcdDir::new(
         Path::new(&root.unwrap_or_default()),
         wal_dir.map(PathBuf::from),
@@ -148,7 +149,8 @@ fn use_etcd_layout(
         given.value = dir.data_dir().display().to_string();
     }
     warnings.extend(wal_dir.map(|_| {
-        "wal-dir: the log is in the data directory: mount the faster disk there".to_owned()
+        "wal-dir: the Raft log is stored in the data directory; mount the faster disk there"
+            .to_owned()
     }));
     dir
 }
@@ -160,14 +162,20 @@ fn convert_retention(merged: &mut MergedConfig) -> Result<(), Vec<ConfigError>> 
     let key = options::AUTO_COMPACTION_RETENTION;
     if let Some(given) = merged.get_mut(key).filter(|given| given.value != "auto") {
         let converted = values::retention(&given.value, is_periodic);
-        given.value = converted
-            .map_err(|reason| [ConfigError::of(key, &given.source, &given.value, &reason)])?;
+        given.value = converted.map_err(|reason| {
+            [ConfigError::invalid_value(
+                key,
+                &given.source,
+                &given.value,
+                &reason.to_string(),
+            )]
+        })?;
     }
 
     Ok(())
 }
 
-/// Decides which certificate files are used. Returns `true` if those of members are self-signed.
+/// Selects the certificate files. Returns `true` if the peer certificates are self-signed.
 fn choose_certificates(
     merged: &mut MergedConfig,
     is_on: &dyn Fn(&'static str) -> bool,
@@ -178,12 +186,13 @@ fn choose_certificates(
         warnings.extend(side.remove_unused(merged));
         if is_on(side.auto_tls) && !side.has_files(merged) {
             side.use_self_signed(merged, dir, warnings)
-                .map_err(|error| vec![ConfigError::new(error)])
+                .map_err(|error| vec![error])
         } else {
             Ok(false)
         }
     };
-    let (_, peer_auto_tls) = (choose(&tls::CLIENTS)?, choose(&tls::PEERS)?);
+    choose(&tls::CLIENTS)?;
+    let peer_auto_tls = choose(&tls::PEERS)?;
 
     let is_secure = |key| {
         merged
@@ -201,7 +210,7 @@ fn choose_certificates(
         return Err(vec![ConfigError::new(text)]);
     }
 
-    // With certificate files, the file of trusted CAs decides.
+    // With certificate files, `trusted-ca-file` determines this instead.
     if !tls::CLIENTS.has_files(merged) {
         let value = "false".to_owned();
         let source = ConfigSource::EtcdDefault;
@@ -213,7 +222,7 @@ fn choose_certificates(
     Ok(peer_auto_tls)
 }
 
-/// Warns of client URLs that serve without TLS though there is a certificate, as etcd does.
+/// Warns, as etcd does, about plaintext client URLs when a certificate is configured.
 fn plain_urls(merged: &MergedConfig) -> Option<String> {
     merged.get(options::CERT_FILE)?;
     let urls = &merged.get(options::LISTEN_CLIENT_URLS)?.value;
@@ -221,23 +230,23 @@ fn plain_urls(merged: &MergedConfig) -> Option<String> {
         .split(',')
         .find(|url| url.trim().starts_with("http:"))?;
     Some(format!(
-        "{plain} serves without TLS and takes clients without certificates: to use cert-file there, write https://"
+        "{plain} serves without TLS and accepts clients without certificates; use https:// to enable cert-file"
     ))
 }
 
 /// Values of the flags that only etcd has, by name.
-type OwnValues = BTreeMap<&'static str, String>;
+type EtcdOnlyValues = BTreeMap<&'static str, String>;
 
 /// Values translated so far.
 #[derive(Default)]
 struct Translation {
     collected: Collected,
     warnings: Vec<String>,
-    own: OwnValues,
+    etcd_only: EtcdOnlyValues,
     /// Errors that matter only to a member without data.
     bootstrap_errors: Vec<ConfigError>,
     sends_traces: bool,
-    /// Address for traces, or nothing for the default.
+    /// Collector address; empty for the default.
     collector: String,
 }
 
@@ -268,13 +277,13 @@ impl Translation {
                 Some(flag) => self.add(flag, value, ConfigSource::Variable(name.to_owned())),
                 None => self
                     .warnings
-                    .push(format!("unknown variable {name}: it has no effect")),
+                    .push(format!("unknown variable {name} has no effect")),
             }
         }
     }
 
     fn add_file(&mut self, path: PathBuf) {
-        let text = std::fs::read_to_string(&path).map_err(|error| error.to_string());
+        let text = std::fs::read_to_string(&path).map_err(InvalidValue::new);
         let values = match text.and_then(|text| file::read(&text)) {
             Ok(values) => values,
             Err(reason) => {
@@ -288,14 +297,14 @@ impl Translation {
             match flags::find(&given.name) {
                 Some(flag) => self.add(flag, &given.value, source),
                 None => self.warnings.push(format!(
-                    "unknown setting {} ({source}): it has no effect",
+                    "unknown setting {} ({source}) has no effect",
                     quote_value(&given.name)
                 )),
             }
         }
     }
 
-    /// Adds a value. An empty one is that of a script without an opinion.
+    /// Adds a value. An empty value is treated as unset.
     fn add(&mut self, flag: &'static EtcdFlag, value: &str, source: ConfigSource) {
         if value.is_empty() {
             return;
@@ -305,7 +314,8 @@ impl Translation {
             Ok(Some(value)) => value,
             Ok(None) => return,
             Err(reason) => {
-                let error = ConfigError::of(flag.name, &source, value, &reason);
+                let error =
+                    ConfigError::invalid_value(flag.name, &source, value, &reason.to_string());
                 self.collected.problems.push(error);
                 return;
             }
@@ -320,15 +330,15 @@ impl Translation {
         };
 
         match flag.effect {
-            // A switch and an address are one setting here.
+            // etcd has a flag and an address for what is one setting in kvorum.
             Effect::Is(options::TRACES_TO) if flag.format == ValueFormat::Bool => {
                 self.sends_traces = value == "true";
             }
             Effect::Is(options::TRACES_TO) => self.collector = value,
             Effect::Is(name) => self.collected.add(name, RawValue { value, source }),
-            Effect::Own(_) => drop(self.own.insert(flag.name, value)),
+            Effect::Own(_) => drop(self.etcd_only.insert(flag.name, value)),
             _ if value == flag.default => {}
-            // That is the default, too, outside of a service.
+            // Equivalent to the default, except under systemd.
             _ if flag.name == "log-outputs" && value == "stderr" => {}
             Effect::NotNeeded(_) => {}
             Effect::Ignored(reason) => self.warnings.push(format!(
@@ -336,21 +346,21 @@ impl Translation {
                 flag.name,
                 quote_value(&value)
             )),
-            Effect::Refused(reason) => {
-                let error = ConfigError::of(flag.name, &source, &value, reason);
+            Effect::Rejected(reason) => {
+                let error = ConfigError::invalid_value(flag.name, &source, &value, reason);
                 self.bootstrap_errors.push(error);
             }
         }
     }
 
-    /// Replaces "all addresses" in advertised URLs. Many container files have that, and etcd accepts it: to a client, it
-    /// means its own machine.
+    /// Replaces wildcard addresses in advertised URLs with localhost. etcd accepts them and many container setups use
+    /// them; a client that dials one reaches its own host.
     fn with_localhost(&mut self, flag: &EtcdFlag, value: String, source: &ConfigSource) -> String {
         let replaced = value.replace("://0.0.0.0:", "://localhost:");
         let replaced = replaced.replace("://[::]:", "://localhost:");
         if replaced != value {
             self.warnings.push(format!(
-                "{}: {} ({source}) is no address that others can connect to: localhost is advertised",
+                "{}: {} ({source}) is a wildcard address; advertising localhost instead",
                 flag.name,
                 quote_value(&value)
             ));
@@ -360,7 +370,7 @@ impl Translation {
     }
 }
 
-/// Adds the defaults of etcd where they differ from those of this program.
+/// Adds etcd's defaults where they differ from kvorum's.
 fn add_defaults(collected: &mut Collected) {
     let is_set = |collected: &Collected, name| collected.get(name).is_some();
     let mut defaults = vec![

@@ -1,24 +1,24 @@
-//! HTTP access to the client listeners: permitted hosts and origins, and the JSON gateway.
+//! HTTP access to the client listeners: allowed hosts and origins, and the JSON gateway.
 
 use kvorum_v3rpc::Access;
 
+use super::error::InvalidValue;
 use super::options;
 use super::parser::{ConfigParser, split};
 
-/// Value that stands for all hosts or origins.
+/// Matches any host or origin.
 const ANY: &str = "*";
 
-/// Parses the three settings.
-pub(super) fn read(reader: &mut ConfigParser) -> Option<Access> {
-    let gateway = reader.flag(options::ENABLE_GRPC_GATEWAY);
-    let origins = reader.read(options::CORS, |text| split(text).map(origin).collect());
-    let hosts = reader.read(options::HOST_WHITELIST, |text| {
+pub(super) fn read(parser: &mut ConfigParser) -> Option<Access> {
+    let gateway = parser.flag(options::ENABLE_GRPC_GATEWAY);
+    let origins = parser.read(options::CORS, |text| split(text).map(origin).collect());
+    let hosts = parser.read(options::HOST_WHITELIST, |text| {
         Ok(split(text).map(str::to_owned).collect::<Vec<_>>())
     });
 
     // An invalid name matches no request.
     if let Some(reason) = hosts.iter().flatten().find_map(|name| host(name).err()) {
-        reader.tolerate(options::HOST_WHITELIST, &reason);
+        parser.tolerate(options::HOST_WHITELIST, &reason.to_string());
     }
 
     Some(Access {
@@ -28,8 +28,8 @@ pub(super) fn read(reader: &mut ConfigParser) -> Option<Access> {
     })
 }
 
-/// Normalizes an origin to the form that browsers send: scheme and host, and the port unless it is the default.
-fn origin(text: &str) -> Result<String, String> {
+/// Validates an origin in the form that browsers send: scheme, host and optional port.
+fn origin(text: &str) -> Result<String, InvalidValue> {
     if text == ANY {
         return Ok(ANY.to_owned());
     }
@@ -38,28 +38,30 @@ fn origin(text: &str) -> Result<String, String> {
         .strip_prefix("http://")
         .or_else(|| text.strip_prefix("https://"))
         .ok_or_else(|| {
-            format!("{text:?} is no origin: write `{ANY}`, or one such as https://app.example")
+            format!(
+                "invalid origin {text:?}: expected `{ANY}` or a URL such as https://app.example"
+            )
         })?;
     if host.is_empty() || host.contains(['/', '?', '#', '@']) || !is_printable(host) {
-        return Err(format!(
-            "{text:?} is no origin: use only a scheme, a host and a port"
-        ));
+        return Err(
+            format!("invalid origin {text:?}: use only a scheme, a host and a port").into(),
+        );
     }
 
     Ok(text.to_owned())
 }
 
-fn host(text: &str) -> Result<String, String> {
+fn host(text: &str) -> Result<String, InvalidValue> {
     if text.contains('/') || !is_printable(text) {
-        return Err(format!(
-            "{text:?} is no host name: write it as in a URL, without scheme and port"
-        ));
+        return Err(
+            format!("invalid host name {text:?}: specify it without scheme and port").into(),
+        );
     }
     if text
         .rsplit_once(':')
         .is_some_and(|(name, _)| !name.contains(':'))
     {
-        return Err(format!("{text:?} has a port: write the name alone"));
+        return Err(format!("{text:?} must not have a port").into());
     }
 
     Ok(text.to_owned())
@@ -74,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn origins_are_what_browsers_send() {
+    fn validates_origins() {
         for good in [
             "*",
             "http://a.example",
@@ -84,28 +86,28 @@ mod tests {
             assert_eq!(origin(good), Ok(good.to_owned()));
         }
         for (bad, part) in [
-            ("a.example", "is no origin: write `*`"),
-            ("ftp://a", "is no origin: write `*`"),
+            ("a.example", "expected `*`"),
+            ("ftp://a", "expected `*`"),
             ("https://", "use only a scheme"),
             ("https://a/", "use only a scheme"),
             ("https://u@a", "use only a scheme"),
         ] {
-            let text = origin(bad).expect_err(bad);
+            let text = origin(bad).expect_err(bad).to_string();
             assert!(text.contains(part), "{text}");
         }
     }
 
     #[test]
-    fn hosts_are_names_alone() {
+    fn validates_host_names() {
         for good in ["*", "localhost", "127.0.0.1", "::1"] {
             assert_eq!(host(good), Ok(good.to_owned()));
         }
         for (bad, part) in [
-            ("http://a", "is no host name"),
-            ("a b", "is no host name"),
-            ("localhost:2379", "has a port"),
+            ("http://a", "invalid host name"),
+            ("a b", "invalid host name"),
+            ("localhost:2379", "must not have a port"),
         ] {
-            let text = host(bad).expect_err(bad);
+            let text = host(bad).expect_err(bad).to_string();
             assert!(text.contains(part), "{text}");
         }
     }

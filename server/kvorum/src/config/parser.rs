@@ -1,9 +1,10 @@
-//! Parser for the merged settings, which collects their errors.
+//! Typed access to the merged settings. Errors are collected rather than returned, so that all of them can be reported
+//! together; a method returns `None` after recording one.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::error::ConfigError;
+use super::error::{ConfigError, InvalidValue};
 use super::options;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use super::units;
@@ -12,30 +13,27 @@ use super::url::{self, ListenUrl, UnixUrl};
 /// Value that turns a listener off.
 const NONE: &str = "none";
 
-/// Merged settings with the errors found so far.
 #[derive(Debug)]
 pub(crate) struct ConfigParser {
     merged: MergedConfig,
-    /// Errors found so far.
     pub(crate) problems: Vec<ConfigError>,
-    /// Problems that do not prevent the start.
+    /// Problems that do not prevent startup.
     pub(crate) warnings: Vec<String>,
-    /// Set for the settings of an etcd.
+    /// Set in etcd mode.
     pub(crate) etcd: Option<EtcdRules>,
 }
 
-/// Under the name etcd, whatever etcd starts with is accepted: numbers are limited with a warning, and certificates may
-/// lack a CA.
+/// Relaxed validation for etcd mode, in which any configuration that etcd accepts must work: out-of-range numbers are
+/// clamped with a warning, and certificates may lack a CA.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct EtcdRules {
-    /// The peer certificate is self-signed, and so are those of the other members.
+    /// All peer certificates are self-signed.
     pub(crate) peer_auto_tls: bool,
-    /// Connecting members are verified, with the host's CAs if there is no file.
+    /// Verify connecting peers, against the system roots if no CA file is set.
     pub(crate) peer_client_cert_auth: bool,
 }
 
 impl ConfigParser {
-    /// Creates a parser for the merged settings.
     pub(crate) fn new(merged: MergedConfig, etcd: Option<EtcdRules>) -> Self {
         Self {
             merged,
@@ -45,7 +43,6 @@ impl ConfigParser {
         }
     }
 
-    /// Returns the merged settings.
     pub(crate) const fn merged(&self) -> &MergedConfig {
         &self.merged
     }
@@ -61,18 +58,16 @@ impl ConfigParser {
         given.is_some_and(|given| matches!(given.source, ConfigSource::Saved(_)))
     }
 
-    /// Adds an error for the value of a setting.
     pub(crate) fn add_error(&mut self, key: &'static str, reason: &str) {
         self.problems.push(self.problem(key, reason));
     }
 
-    /// Adds a warning for the value of a setting.
     pub(crate) fn add_warning(&mut self, key: &'static str, reason: &str) {
         self.warnings.push(self.problem(key, reason).to_string());
     }
 
-    /// Reports a value that etcd accepts: as a warning under that name, and otherwise as an error. Returns `true` if the
-    /// start can continue.
+    /// Reports a value that only etcd accepts: as a warning in etcd mode and as an error otherwise. Returns `true` if
+    /// startup can continue.
     pub(crate) fn tolerate(&mut self, key: &'static str, reason: &str) -> bool {
         match self.etcd {
             Some(_) => self.add_warning(key, reason),
@@ -86,10 +81,10 @@ impl ConfigParser {
             value: String::new(),
             source: ConfigSource::Default,
         });
-        ConfigError::of(key, &given.source, &given.value, reason)
+        ConfigError::invalid_value(key, &given.source, &given.value, reason)
     }
 
-    /// Checks a value against its bounds. Under the name etcd, the nearest bound is used.
+    /// Checks a value against its bounds. In etcd mode, it is clamped instead.
     fn within<T: Ord + Copy>(
         &mut self,
         key: &'static str,
@@ -108,18 +103,22 @@ impl ConfigParser {
         self.tolerate(key, &reason).then_some(nearest)
     }
 
-    /// Parses a value with the given function.
+    /// Parses the value, or the default if it is unset.
     pub(crate) fn read<T>(
         &mut self,
         key: &'static str,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, InvalidValue>,
     ) -> Option<T> {
         let given = self.given(key)?;
         match parse(&given.value) {
             Ok(value) => Some(value),
             Err(reason) => {
-                self.problems
-                    .push(ConfigError::of(key, &given.source, &given.value, &reason));
+                self.problems.push(ConfigError::invalid_value(
+                    key,
+                    &given.source,
+                    &given.value,
+                    &reason.to_string(),
+                ));
                 None
             }
         }
@@ -130,23 +129,21 @@ impl ConfigParser {
         let is_etcd = self.etcd.is_some();
         self.read(key, |text| match text {
             _ if is_etcd => Ok(text.to_owned()),
-            "" => Err("must not be empty".to_owned()),
-            _ if text.len() > 255 => Err("is longer than 255 bytes: shorten it".to_owned()),
-            _ if text.chars().any(char::is_control) => Err("has a control character".to_owned()),
+            "" => Err("must not be empty".into()),
+            _ if text.len() > 255 => Err("must not exceed 255 bytes".into()),
+            _ if text.chars().any(char::is_control) => Err("contains a control character".into()),
             _ => Ok(text.to_owned()),
         })
     }
 
-    /// Parses a path.
     pub(crate) fn path(&mut self, key: &'static str) -> Option<PathBuf> {
         self.read(key, |text| match text {
-            "" => Err("must not be empty: name a path".to_owned()),
-            _ if text.contains('\0') => Err("has a NUL byte".to_owned()),
+            "" => Err("must not be empty".into()),
+            _ if text.contains('\0') => Err("contains a NUL byte".into()),
             _ => Ok(PathBuf::from(text)),
         })
     }
 
-    /// Parses an optional path.
     pub(crate) fn optional_path(&mut self, key: &'static str) -> Option<PathBuf> {
         if self.is_set(key) {
             self.path(key)
@@ -155,12 +152,11 @@ impl ConfigParser {
         }
     }
 
-    /// Parses a boolean.
     pub(crate) fn flag(&mut self, key: &'static str) -> Option<bool> {
         self.read(key, |text| match text {
             "true" => Ok(true),
             "false" => Ok(false),
-            _ => Err("use true or false".to_owned()),
+            _ => Err("use true or false".into()),
         })
     }
 
@@ -171,7 +167,7 @@ impl ConfigParser {
             let value: Option<u64> = text.parse().ok();
             value
                 .filter(|value| is_etcd || (min..=max).contains(value))
-                .ok_or_else(|| format!("must be a whole number from {min} to {max}"))
+                .ok_or_else(|| format!("must be an integer from {min} to {max}").into())
         })?;
         self.within(key, value, (min, max), |value| value.to_string())
     }
@@ -189,7 +185,7 @@ impl ConfigParser {
         min: Duration,
         max: Duration,
     ) -> Option<Duration> {
-        let value = self.read(key, units::duration)?;
+        let value = self.read(key, |text| Ok(units::duration(text)?))?;
         self.within(key, value, (min, max), units::show_duration)
     }
 
@@ -199,12 +195,12 @@ impl ConfigParser {
             return Some(Vec::new());
         }
         self.read(key, |text| match split(text).next() {
-            None => Err("must not be empty: leave it out to allow all".to_owned()),
+            None => Err("must not be empty; omit it to allow all".into()),
             Some(_) => Ok(split(text).map(str::to_owned).collect()),
         })
     }
 
-    /// Returns the Unix sockets among the URLs of a listener. The functions below return the others.
+    /// Returns the Unix socket URLs of a listener. The methods below return the TCP URLs.
     pub(crate) fn unix_urls(&self, key: &'static str) -> Vec<UnixUrl> {
         let given = self.given(key).map(|given| given.value).unwrap_or_default();
         split(&given).filter_map(url::unix).collect()
@@ -221,7 +217,7 @@ impl ConfigParser {
             return Some(Vec::new());
         }
         self.read(key, |text| match text {
-            "" => Err("must not be empty: leave it out to listen nowhere".to_owned()),
+            "" => Err("must not be empty; omit it to disable the listener".into()),
             _ => tcp_urls(text),
         })
     }
@@ -230,12 +226,12 @@ impl ConfigParser {
     pub(crate) fn listen_urls_or_none(&mut self, key: &'static str) -> Option<Vec<ListenUrl>> {
         self.read(key, |text| match text {
             NONE => Ok(Vec::new()),
-            "" => Err(format!("must not be empty: write `{NONE}` to turn it off")),
+            "" => Err(format!("must not be empty; use `{NONE}` to disable it").into()),
             _ => tcp_urls(text),
         })
     }
 
-    /// Parses advertised URLs; `None` if the setting is not given.
+    /// Parses advertised URLs. Returns an empty list if the setting is unset.
     pub(crate) fn advertise_urls(&mut self, key: &'static str) -> Option<Vec<String>> {
         if !self.is_set(key) {
             return Some(Vec::new());
@@ -243,15 +239,13 @@ impl ConfigParser {
 
         let parse = self.advertised_url();
         self.read(key, |text| match text {
-            "" => {
-                Err("must not be empty: leave it out to advertise the bound addresses".to_owned())
-            }
+            "" => Err("must not be empty; omit it to advertise the listen addresses".into()),
             _ => split(text).map(parse).collect(),
         })
     }
 
     /// Returns the parser of an advertised URL.
-    pub(crate) fn advertised_url(&self) -> fn(&str) -> Result<String, String> {
+    pub(crate) fn advertised_url(&self) -> fn(&str) -> Result<String, InvalidValue> {
         match self.etcd {
             Some(_) => url::advertise_any_port,
             None => url::advertise,
@@ -269,7 +263,7 @@ impl ConfigParser {
     }
 }
 
-fn tcp_urls(text: &str) -> Result<Vec<ListenUrl>, String> {
+fn tcp_urls(text: &str) -> Result<Vec<ListenUrl>, InvalidValue> {
     let urls = split(text).filter(|text| url::unix(text).is_none());
     urls.map(url::listen).collect()
 }

@@ -1,4 +1,4 @@
-//! Settings of the peer transport.
+//! Peer transport settings.
 
 use kvorum_member::peer::PeerTls;
 use kvorum_pki::tls::TlsPolicy;
@@ -10,16 +10,15 @@ use super::parser::ConfigParser;
 use super::url::{ListenUrl, Scheme};
 use crate::config::certificates::tls;
 
-/// Options of the peer transport.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerSettings {
     /// Advertised peer URLs; empty for the bound addresses.
     pub(crate) advertise: Vec<String>,
-    /// The URLs come from `advertise` and replace those in the member list. etcd's setting counts at the first start only.
+    /// The URLs come from `advertise` and update the member list on every start, unlike `initial-advertise-peer-urls`.
     pub(crate) is_announced: bool,
     /// TLS options for `https://` URLs.
     pub(crate) tls: Option<PeerTls>,
-    /// Certificate files, if given.
+    /// Certificate files, if configured.
     pub(crate) tls_files: Option<tls::TlsFilePaths>,
     /// Permits `http://` URLs.
     pub(crate) allow_plain: bool,
@@ -27,41 +26,39 @@ pub(crate) struct PeerSettings {
 
 /// Parses the settings; `listen` is the value of `listen-peer-urls`.
 pub(super) fn read(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     listen: &[ListenUrl],
     policy: &TlsPolicy,
     cluster: Option<&ClusterSettings>,
     advertised: Option<&AdvertiseAddress>,
 ) -> Option<PeerSettings> {
-    let announced = advertised.filter(|_| !reader.is_set(options::INITIAL_ADVERTISE_PEER_URLS));
+    let announced = advertised.filter(|_| !parser.is_set(options::INITIAL_ADVERTISE_PEER_URLS));
     let advertise = match announced {
         Some(announced) => Some(announced.peer_urls()),
-        None => reader.advertise_urls(options::INITIAL_ADVERTISE_PEER_URLS),
+        None => parser.advertise_urls(options::INITIAL_ADVERTISE_PEER_URLS),
     };
-    let allow_plain = reader.flag(options::PEER_ALLOW_PLAIN)?;
+    let allow_plain = parser.flag(options::PEER_ALLOW_PLAIN)?;
 
-    if reader.flag(options::PEER_CLIENT_CERT_AUTH)? {
-        // No other value is supported.
-    } else {
-        reader.add_error(
+    if !parser.flag(options::PEER_CLIENT_CERT_AUTH)? {
+        parser.add_error(
             options::PEER_CLIENT_CERT_AUTH,
-            "members always verify each other's certificates: leave it out, or use true",
+            "cannot be disabled: members always verify each other's certificates",
         );
     }
 
-    let (tls, tls_files) = tls::read_peers(reader, policy).unzip();
+    let (tls, tls_files) = tls::read_peers(parser, policy).unzip();
     let advertise = advertise?;
-    let others = cluster.map_or(0, |cluster| cluster.initial.len()) > 1;
-    if others && listen.is_empty() && reader.unix_urls(options::LISTEN_PEER_URLS).is_empty() {
-        reader.add_error(
+    let has_peers = cluster.map_or(0, |cluster| cluster.initial.len()) > 1;
+    if has_peers && listen.is_empty() && parser.unix_urls(options::LISTEN_PEER_URLS).is_empty() {
+        parser.add_error(
             options::LISTEN_PEER_URLS,
-            "initial-cluster names other members, which must reach this one: give the address to listen on",
+            "required, because initial-cluster lists other members",
         );
     }
 
-    check_plain(reader, listen, &advertise, allow_plain);
+    check_plain(parser, listen, &advertise, allow_plain);
     if advertised.is_none() {
-        check_advertised(reader, listen);
+        check_advertised(parser, listen);
     }
 
     Some(PeerSettings {
@@ -73,10 +70,9 @@ pub(super) fn read(
     })
 }
 
-/// Rejects plaintext peer URLs unless they are permitted: any client that can connect to one can read and change all
-/// data.
+/// Rejects plaintext peer URLs unless explicitly allowed, because they are unauthenticated.
 fn check_plain(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     listen: &[ListenUrl],
     advertise: &[String],
     allowed: bool,
@@ -85,23 +81,23 @@ fn check_plain(
         return;
     }
 
-    let reason = "every client that reaches a plain peer address can read and change everything: use https:// with \
+    let reason = "anyone who can reach a plaintext peer URL can read and modify all data; use https:// with \
                   --peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-allow-plain=true on a \
-                  network that nobody else can reach";
+                  trusted network";
     if listen.iter().any(|url| url.scheme == Scheme::Http) {
-        reader.add_error(options::LISTEN_PEER_URLS, reason);
+        parser.add_error(options::LISTEN_PEER_URLS, reason);
     } else if !listen.is_empty() && advertise.iter().any(|url| url.starts_with("http://")) {
-        reader.add_error(options::INITIAL_ADVERTISE_PEER_URLS, reason);
+        parser.add_error(options::INITIAL_ADVERTISE_PEER_URLS, reason);
     }
 }
 
-/// Checks that the advertised peer URLs contain a usable address, which "all addresses" is not.
-fn check_advertised(reader: &mut ConfigParser, listen: &[ListenUrl]) {
-    let everywhere = listen.iter().any(|url| url.address.ip().is_unspecified());
-    if everywhere && !reader.is_set(options::INITIAL_ADVERTISE_PEER_URLS) {
-        reader.add_error(
+/// Requires advertised peer URLs when listening on a wildcard address.
+fn check_advertised(parser: &mut ConfigParser, listen: &[ListenUrl]) {
+    let is_wildcard = listen.iter().any(|url| url.address.ip().is_unspecified());
+    if is_wildcard && !parser.is_set(options::INITIAL_ADVERTISE_PEER_URLS) {
+        parser.add_error(
             options::LISTEN_PEER_URLS,
-            "other members need an address that they can connect to: add --initial-advertise-peer-urls",
+            "a wildcard address cannot be advertised to peers; add --initial-advertise-peer-urls",
         );
     }
 }

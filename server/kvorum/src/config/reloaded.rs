@@ -1,50 +1,38 @@
-//! Comparison of the settings of a running member with those that it has read again.
+//! Determines which changed settings a running member can apply.
 
-use super::options::{self, KEYS};
+use super::options::{ConfigOption, OPTIONS, Reload};
 use super::settings::Config;
 
-/// Settings whose files are read again. Whether there are such files at all is decided at the start.
-const FILES: [&str; 10] = [
-    options::CLIENT_CRL_FILE,
-    options::PEER_CRL_FILE,
-    options::PEER_CLIENT_CERT_FILE,
-    options::PEER_CLIENT_KEY_FILE,
-    options::CERT_FILE,
-    options::KEY_FILE,
-    options::TRUSTED_CA_FILE,
-    options::PEER_CERT_FILE,
-    options::PEER_KEY_FILE,
-    options::PEER_TRUSTED_CA_FILE,
-];
-
 impl Config {
-    /// Returns the names of settings that differ in `new` and take effect only with a restart.
+    /// Returns the names of settings that differ in `new` and take effect only after a restart.
     pub(crate) fn needs_restart(&self, new: &Self) -> Vec<&'static str> {
-        let names = KEYS.iter().map(|key| key.name);
-        names.filter(|name| !self.can_take(new, name)).collect()
+        OPTIONS
+            .iter()
+            .filter(|option| !self.can_apply(new, option))
+            .map(|option| option.name)
+            .collect()
     }
 
-    /// Takes the values of `new` that need no restart.
-    pub(crate) fn take_reloaded(&mut self, new: &Self) {
+    /// Copies the values from `new` that do not need a restart.
+    pub(crate) fn apply_reloaded(&mut self, new: &Self) {
         self.logging.level = new.logging.level;
-        for name in FILES.into_iter().chain([options::LOG_LEVEL]) {
-            if self.can_take(new, name) {
-                match new.given.get(name) {
-                    Some(given) => drop(self.given.insert(name, given.clone())),
-                    None => drop(self.given.remove(name)),
-                }
+        for option in OPTIONS {
+            if option.reload != Reload::Never && self.can_apply(new, option) {
+                match new.given.get(option.name) {
+                    Some(given) => self.given.insert(option.name, given.clone()),
+                    None => self.given.remove(option.name),
+                };
             }
         }
     }
 
-    fn can_take(&self, new: &Self, name: &str) -> bool {
-        let value = |config: &Self| config.given.get(name).map(|given| given.value.clone());
-        let old = value(self);
-        let new = value(new);
-        match name {
-            options::LOG_LEVEL => true,
-            _ if FILES.contains(&name) => old.is_some() == new.is_some(),
-            _ => old == new,
+    fn can_apply(&self, new: &Self, option: &ConfigOption) -> bool {
+        let old = self.given.get(option.name).map(|given| &given.value);
+        let new = new.given.get(option.name).map(|given| &given.value);
+        match option.reload {
+            Reload::Never => old == new,
+            Reload::File => old.is_some() == new.is_some(),
+            Reload::Always => true,
         }
     }
 }
@@ -54,7 +42,7 @@ mod tests {
     use crate::config;
 
     #[test]
-    fn only_settings_that_a_running_member_cannot_take_need_a_restart() {
+    fn only_reloadable_settings_are_applied() {
         let read = |flags: &[(&'static str, &str)]| {
             let flags = flags.iter().map(|(key, value)| (*key, (*value).to_owned()));
             let dir = ("data-dir", std::env::temp_dir().display().to_string());
@@ -65,8 +53,8 @@ mod tests {
         let new = read(&[("log-level", "debug"), ("max-txn-ops", "6")]);
         assert_eq!(running.needs_restart(&new), ["max-txn-ops"]);
 
-        running.take_reloaded(&new);
-        let reports = running.in_force();
+        running.apply_reloaded(&new);
+        let reports = running.effective();
         let value = |name| {
             reports
                 .iter()

@@ -1,4 +1,4 @@
-//! Address saved at the last start, used by a start without one.
+//! The advertised address saved by the last start, used if none is configured.
 //!
 //! A saved IP address follows its network interface: if DHCP has given the interface another address, that one is used.
 //! An address in a flag or in the configuration file is used as it is.
@@ -18,15 +18,15 @@ use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::data_dir::files::PKI;
 use crate::host::network::{Fallback, HostNetwork};
 
-/// File with the address, in the `pki` directory of a member.
+/// File in the `pki` directory that stores the address.
 pub(crate) const SAVED_ADDRESS_FILE: &str = "advertise";
-/// File beside it with the name of the interface on which the member was set up.
+/// File in the `pki` directory that stores the member's original network interface.
 pub(crate) const SAVED_INTERFACE_FILE: &str = "advertise-interface";
 
-/// Maximum size of the file, larger than any name or address.
+/// Read limit for these files, larger than any name or address.
 const BYTES_MAX: u64 = 1024;
 
-/// Settings that replace the saved address.
+/// Settings that override the saved address.
 const URLS: [&str; 4] = [
     options::LISTEN_CLIENT_URLS,
     options::ADVERTISE_CLIENT_URLS,
@@ -34,27 +34,27 @@ const URLS: [&str; 4] = [
     options::INITIAL_ADVERTISE_PEER_URLS,
 ];
 
-/// Address of a member that is started with `advertise` alone.
+/// Address of a member that is configured with `advertise` and no explicit URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SavedAddress {
     /// Value of `advertise`.
     pub(crate) value: String,
-    /// Hosts in it, as used in URLs.
+    /// Hosts in `value`, as used in URLs.
     pub(crate) hosts: Vec<String>,
-    /// The address was saved at an earlier start and not given now.
+    /// The address was saved by an earlier start rather than configured for this one.
     pub(crate) is_remembered: bool,
 }
 
 impl SavedAddress {
-    /// Returns the address; `None` if URLs are given as well, as the address is then not complete.
-    pub(super) fn read(reader: &ConfigParser, parsed: &AdvertiseAddress) -> Option<Self> {
-        if URLS.iter().any(|key| reader.is_set(key)) {
+    /// Returns `None` if URLs are also set, because the address alone then does not describe the listeners.
+    pub(super) fn read(parser: &ConfigParser, parsed: &AdvertiseAddress) -> Option<Self> {
+        if URLS.iter().any(|key| parser.is_set(key)) {
             return None;
         }
         Some(Self {
-            value: reader.merged().get(options::ADVERTISE)?.value.clone(),
+            value: parser.merged().get(options::ADVERTISE)?.value.clone(),
             hosts: parsed.hosts.clone(),
-            is_remembered: reader.is_remembered(options::ADVERTISE),
+            is_remembered: parser.is_remembered(options::ADVERTISE),
         })
     }
 
@@ -68,12 +68,11 @@ impl SavedAddress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SingleAddress {
     pub(crate) ip: IpAddr,
-    /// The member has chosen the address. It listens on all addresses, and may move to another interface.
+    /// Selected automatically. The member listens on all addresses and may move to another interface.
     pub(crate) is_auto: bool,
 }
 
 impl SingleAddress {
-    /// Returns a choice of the member.
     pub(crate) const fn auto(ip: IpAddr) -> Self {
         Self { ip, is_auto: true }
     }
@@ -123,13 +122,13 @@ impl std::fmt::Display for SingleAddress {
     }
 }
 
-/// Adds the saved address if no source contains an address of the member, and chooses one for `auto`.
+/// Adds the saved address if none is configured, and resolves `auto`.
 pub(super) fn add(merged: &mut MergedConfig) {
     let data_dir = merged.get(options::DATA_DIR);
     let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
     let pki = Path::new(data_dir).join(PKI);
 
-    // An unreadable file is reported when the keys of the member are opened.
+    // An unreadable file is reported later, when the member's keys are opened.
     let saved = read(&pki.join(SAVED_ADDRESS_FILE));
     let previous = saved.as_deref().and_then(SingleAddress::parse);
     let follow = |address: SingleAddress| {
@@ -159,7 +158,7 @@ pub(crate) fn saved_interface(pki: &Path) -> Option<String> {
     read(&pki.join(SAVED_INTERFACE_FILE))
 }
 
-/// Reads the file. It is no secret and may belong to another user, as when root runs `kvorum doctor` for a service.
+/// Reads a saved value. The file is not secret and may belong to another user, as when root runs `kvorum doctor`.
 fn read(path: &Path) -> Option<String> {
     // Do not follow links or block on pipes, as this may run as root.
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
@@ -182,19 +181,19 @@ mod tests {
     use crate::config;
 
     #[test]
-    fn an_address_is_remembered_until_another_is_given() {
+    fn saved_address_is_used_until_overridden() {
         let dir = std::env::temp_dir().join(format!("kvorum-remembered-{}", std::process::id()));
         let pki = dir.join(PKI);
-        std::fs::create_dir_all(&dir).expect("writes");
-        secret_files::create_dir(&pki).expect("writes");
-        secret_files::write_secret(&pki, SAVED_ADDRESS_FILE, b"10.9.0.3").expect("writes");
-        secret_files::write_secret(&pki, SAVED_INTERFACE_FILE, b"absent0").expect("writes");
+        std::fs::create_dir_all(&dir).expect("write");
+        secret_files::create_dir(&pki).expect("write");
+        secret_files::write_secret(&pki, SAVED_ADDRESS_FILE, b"10.9.0.3").expect("write");
+        secret_files::write_secret(&pki, SAVED_INTERFACE_FILE, b"absent0").expect("write");
 
         let read = |more: &[(&'static str, &str)]| {
             let data_dir = (options::DATA_DIR, dir.display().to_string());
             let more = more.iter().map(|(key, value)| (*key, (*value).to_owned()));
             let flags = [data_dir].into_iter().chain(more).collect();
-            let settings = config::read(flags, std::iter::empty()).expect("is good");
+            let settings = config::read(flags, std::iter::empty()).expect("valid settings");
             let peers = settings.listen.peers.first().map(ToString::to_string);
             let advertise = settings.advertise;
 
@@ -222,7 +221,7 @@ mod tests {
 
         let clients = (options::LISTEN_CLIENT_URLS, "https://127.0.0.1:2379");
         assert_eq!(read(&[clients]), (None, None));
-        secret_files::remove(&pki, SAVED_ADDRESS_FILE).expect("is ours");
+        secret_files::remove(&pki, SAVED_ADDRESS_FILE).expect("owned by this test");
         assert_eq!(read(&[]), (None, None));
         let _ = std::fs::remove_dir_all(&dir);
     }

@@ -1,4 +1,4 @@
-//! Name of a member that is started without one: the name it had before, or the machine's.
+//! Default member name: the previously used name, or else the host name.
 
 use std::fs;
 use std::path::Path;
@@ -7,11 +7,10 @@ use super::options::{self, DATA_DIR_DEFAULT};
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::data_dir::files::MEMBER;
 
-/// Name of a member whose `--initial-cluster` names nobody else. (etcd: embed.DefaultName)
+/// etcd's default member name (`embed.DefaultName`).
 const ETCD_DEFAULT: &str = "default";
 
-/// Adds the name where no source sets it. A member of an `--initial-cluster` is found in that list by its name, which is
-/// etcd's default then.
+/// Adds the name if it is unset.
 pub(super) fn add(merged: &mut MergedConfig) {
     if merged.contains_key(options::NAME) {
         return;
@@ -23,28 +22,28 @@ pub(super) fn add(merged: &mut MergedConfig) {
     let (value, source) = match saved(&file) {
         Some(name) => (name, ConfigSource::Saved(file)),
         None => {
-            let is_listed = merged.contains_key(options::INITIAL_CLUSTER);
-            (first_name(is_listed), ConfigSource::Default)
+            let has_initial_cluster = merged.contains_key(options::INITIAL_CLUSTER);
+            (default_name(has_initial_cluster), ConfigSource::Default)
         }
     };
     merged.insert(options::NAME, RawValue { value, source });
 }
 
-/// Returns the name of a member that never had one: the machine's, or etcd's default if an `--initial-cluster` lists it.
-pub(crate) fn first_name(is_listed: bool) -> String {
-    let machine = machine().filter(|_| !is_listed);
-    machine.unwrap_or_else(|| ETCD_DEFAULT.to_owned())
+/// Returns the default name of a new member. With `--initial-cluster`, the name must match an entry in that list, so
+/// etcd's default applies instead of the host name.
+pub(crate) fn default_name(has_initial_cluster: bool) -> String {
+    let host_name = host_name().filter(|_| !has_initial_cluster);
+    host_name.unwrap_or_else(|| ETCD_DEFAULT.to_owned())
 }
 
-/// Returns the name in a member's identity file. Whatever is wrong with the file is reported when the directory is opened.
+/// Reads the name from a member's identity file. Errors are reported later, when the data directory is opened.
 fn saved(file: &Path) -> Option<String> {
     let identity: serde_json::Value = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
     let name = identity.get("name")?.as_str()?;
     (!name.is_empty()).then(|| name.to_owned())
 }
 
-/// Returns the name of this machine, if it has one.
-fn machine() -> Option<String> {
+fn host_name() -> Option<String> {
     let name = rustix::system::uname()
         .nodename()
         .to_string_lossy()
@@ -58,27 +57,27 @@ mod tests {
     use crate::config;
 
     #[test]
-    fn a_member_keeps_its_name_and_a_new_one_takes_the_machines() {
+    fn name_defaults_to_saved_then_host_name() {
         let dir = std::env::temp_dir().join(format!("kvorum-saved-name-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("writes");
+        fs::create_dir_all(&dir).expect("write");
         let read = |more: &[(&'static str, &str)]| {
             let data_dir = (options::DATA_DIR, dir.display().to_string());
             let more = more.iter().map(|(key, value)| (*key, (*value).to_owned()));
             let flags = [data_dir].into_iter().chain(more).collect();
             config::read(flags, std::iter::empty())
-                .expect("is good")
+                .expect("valid settings")
                 .name
         };
         assert_eq!(
             Some(read(&[])),
-            machine().or_else(|| Some(ETCD_DEFAULT.into()))
+            host_name().or_else(|| Some(ETCD_DEFAULT.into()))
         );
 
         let first = (options::INITIAL_CLUSTER, "default=https://127.0.0.1:2380");
         let listen = (options::LISTEN_PEER_URLS, "https://127.0.0.1:2380");
         assert_eq!(read(&[first, listen]), ETCD_DEFAULT);
 
-        fs::write(dir.join(MEMBER), r#"{"name":"edge-7"}"#).expect("writes");
+        fs::write(dir.join(MEMBER), r#"{"name":"edge-7"}"#).expect("write");
         assert_eq!(read(&[]), "edge-7");
         assert_eq!(read(&[(options::NAME, "b")]), "b");
         let _ = fs::remove_dir_all(&dir);

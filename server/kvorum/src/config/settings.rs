@@ -1,4 +1,4 @@
-//! Validated configuration of the server. Later code uses no flags.
+//! Parses the merged settings into a validated [`Config`].
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -29,20 +29,15 @@ use crate::config::certificates::ca::{self, CaConfig};
 use crate::config::certificates::{acme, plaintext, tls, tls_policy};
 use crate::data_dir::etcd::EtcdDir;
 
-/// Complete configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
-    /// Values with their sources, as they were given.
+    /// Raw values and their sources.
     pub(super) given: MergedConfig,
-    /// Data directory.
     pub(crate) data_dir: PathBuf,
-    /// Name of the member.
     pub(crate) name: String,
-    /// Cluster settings.
     pub(crate) cluster: ClusterSettings,
     /// Address of the member, if it is defined by `advertise` alone.
     pub(crate) advertise: Option<SavedAddress>,
-    /// Addresses of the listeners.
     pub(crate) listen: ListenUrls,
     /// Advertised client URLs; empty for the bound addresses.
     pub(crate) advertise_client_urls: Vec<String>,
@@ -50,50 +45,38 @@ pub(crate) struct Config {
     pub(crate) tls: Option<Arc<ServerConfig>>,
     /// Versions and cipher suites.
     pub(crate) tls_policy: TlsPolicy,
-    /// Certificate files, if given.
+    /// Operator-provided certificate files.
     pub(crate) tls_files: Option<tls::TlsFilePaths>,
-    /// Use of the cluster CA.
     pub(crate) trust: CaConfig,
-    /// Peer transport.
     pub(crate) peers: PeerSettings,
-    /// Limits of sizes and counts.
     pub(crate) limits: ServerLimits,
-    /// Automatic compaction.
     pub(crate) auto_compaction: CompactionPolicy,
-    /// Backups, if enabled.
     pub(crate) backup: Option<BackupConfig>,
     /// HTTP access and JSON gateway.
     pub(crate) access: Access,
-    /// User authentication.
     pub(crate) auth: AuthOptions,
-    /// Timers.
     pub(crate) timing: TimingConfig,
-    /// Number of I/O threads.
     pub(crate) io_threads: usize,
     /// Adds latency histograms for each request type.
     pub(crate) extensive_metrics: bool,
-    /// Login requirement of the console.
     pub(crate) console_login: Login,
-    /// Certificate for the console's public names, if it has any.
     pub(crate) console_acme: Option<AcmeOptions>,
-    /// Settings of the log.
     pub(crate) logging: LogConfig,
-    /// Traces, if they are sent.
     pub(crate) traces: Option<TraceConfig>,
-    /// The common name of a client's certificate is the name of its user.
+    /// Authenticate clients as the user in their certificate's common name.
     pub(crate) certificate_users: bool,
-    /// What the settings ask for that this program does not do.
+    /// Warnings to log at startup.
     pub(crate) warnings: Vec<String>,
-    /// Settings of a member that runs under the name etcd.
+    /// Set in etcd mode.
     pub(crate) etcd: Option<EtcdSettings>,
 }
 
 /// Settings that only etcd has.
 #[derive(Clone, Debug)]
 pub(crate) struct EtcdSettings {
-    /// Data directory as given.
+    /// etcd's data and WAL directories.
     pub(crate) dir: EtcdDir,
-    /// Removes all other members at the start.
+    /// Remove all other members at startup.
     pub(crate) force_new_cluster: bool,
 }
 
@@ -104,9 +87,7 @@ pub(crate) struct ListenUrls {
     pub(crate) clients: Vec<ClientAddress>,
     /// Listeners for metrics and health checks.
     pub(crate) metrics: Vec<ListenUrl>,
-    /// Listener of the console.
     pub(crate) console: Option<ListenUrl>,
-    /// Peer listeners.
     pub(crate) peers: Vec<ListenUrl>,
     /// Unix sockets for clients.
     pub(crate) unix_clients: Vec<UnixUrl>,
@@ -119,7 +100,6 @@ pub(crate) struct ListenUrls {
 /// Address of a client listener and its protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClientAddress {
-    /// Socket address.
     pub(crate) address: SocketAddr,
     /// Accepts plaintext.
     pub(crate) plain: bool,
@@ -131,22 +111,20 @@ impl ClientAddress {
     /// Returns a URL for each protocol.
     pub(crate) fn urls(self) -> impl Iterator<Item = ListenUrl> {
         let schemes = [(self.plain, Scheme::Http), (self.tls, Scheme::Https)];
-        let spoken = schemes.into_iter().filter(|(spoken, _)| *spoken);
-        spoken.map(move |(_, scheme)| ListenUrl {
+        let enabled = schemes.into_iter().filter(|(enabled, _)| *enabled);
+        enabled.map(move |(_, scheme)| ListenUrl {
             scheme,
             address: self.address,
         })
     }
 }
 
-/// Limits of requests and of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ServerLimits {
-    /// Logical size of the store from which writes are rejected, bytes.
+    /// Logical store size above which writes are rejected.
     pub(crate) quota_backend_bytes: u64,
     /// Maximum number of operations in one transaction.
     pub(crate) max_txn_ops: usize,
-    /// Maximum size of a request, bytes.
     pub(crate) max_request_bytes: usize,
     /// Maximum number of streams per connection.
     pub(crate) max_concurrent_streams: u32,
@@ -154,24 +132,22 @@ pub(crate) struct ServerLimits {
     pub(crate) max_client_calls: usize,
     /// Maximum number of open streams per client.
     pub(crate) max_client_streams: usize,
-    /// Memory for large requests and responses, bytes; `None` derives it from the memory limit.
+    /// Memory budget for large requests and responses; `None` derives it from the memory limit.
     pub(crate) large_request_bytes: Option<u64>,
 }
 
-/// Timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimingConfig {
-    /// Interval between heartbeats.
     pub(crate) heartbeat_interval: Duration,
     /// Time without a leader after which an election starts.
     pub(crate) election_timeout: Duration,
     /// Interval between progress notifications of an idle watcher.
     pub(crate) watch_progress_notify_interval: Duration,
-    /// Minimum interval between pings of a client.
+    /// Minimum allowed interval between client pings.
     pub(crate) grpc_keepalive_min_time: Duration,
     /// Interval between pings to an idle client.
     pub(crate) grpc_keepalive_interval: Duration,
-    /// Time limit for the response to such a ping.
+    /// Timeout for the response to such a ping.
     pub(crate) grpc_keepalive_timeout: Duration,
 }
 
@@ -180,33 +156,33 @@ const MIB: u64 = 1 << 20;
 const IO_THREADS_MAX: u64 = 128;
 
 /// Validates all settings. Reports all problems, not only the first.
-pub(super) fn check(mut reader: ConfigParser) -> Result<Config, Vec<ConfigError>> {
-    match settings(&mut reader) {
-        Some(settings) if reader.problems.is_empty() => Ok(Config {
-            warnings: reader.warnings,
+pub(super) fn check(mut parser: ConfigParser) -> Result<Config, Vec<ConfigError>> {
+    match settings(&mut parser) {
+        Some(settings) if parser.problems.is_empty() => Ok(Config {
+            warnings: parser.warnings,
             ..settings
         }),
-        _ => Err(reader.problems),
+        _ => Err(parser.problems),
     }
 }
 
-fn settings(reader: &mut ConfigParser) -> Option<Config> {
-    let data_dir = data_dir(reader);
-    let name = reader.name(options::NAME);
-    let cluster = cluster::read(reader);
-    let advertised = AdvertiseAddress::read(reader);
+fn settings(parser: &mut ConfigParser) -> Option<Config> {
+    let data_dir = data_dir(parser);
+    let name = parser.name(options::NAME);
+    let cluster = cluster::read(parser);
+    let advertised = AdvertiseAddress::read(parser);
     let advertise = advertised
         .as_ref()
-        .and_then(|parsed| SavedAddress::read(reader, parsed));
-    let console_login = console_login(reader);
-    let listen = listen(reader, advertised.as_ref(), console_login);
-    let advertise_client_urls = advertise_client_urls(reader, advertised.as_ref());
-    let tls_policy = tls_policy::read(reader).unwrap_or_default();
-    let (tls, tls_files) = tls::read_clients(reader, &tls_policy).unzip();
+        .and_then(|parsed| SavedAddress::read(parser, parsed));
+    let console_login = console_login(parser);
+    let listen = listen(parser, advertised.as_ref(), console_login);
+    let advertise_client_urls = advertise_client_urls(parser, advertised.as_ref());
+    let tls_policy = tls_policy::read(parser).unwrap_or_default();
+    let (tls, tls_files) = tls::read_clients(parser, &tls_policy).unzip();
 
     let peers = match &listen {
         Some(listen) => peers::read(
-            reader,
+            parser,
             &listen.peers,
             &tls_policy,
             cluster.as_ref(),
@@ -217,36 +193,36 @@ fn settings(reader: &mut ConfigParser) -> Option<Config> {
     let peer_files = peers.as_ref().and_then(|peers| peers.tls_files.as_ref());
 
     let trust = ca::read(
-        reader,
+        parser,
         listen.as_ref(),
         cluster.as_ref(),
         tls_files.as_ref(),
         peer_files,
     );
     if trust.as_ref().is_some_and(|trust| trust.peers) {
-        tls_policy::check_for_cluster_ca(reader, &tls_policy);
+        tls_policy::check_for_cluster_ca(parser, &tls_policy);
     }
 
-    let limits = limits(reader);
-    let auto_compaction = compaction::read(reader);
-    let backup = backup::read(reader, data_dir.as_deref());
-    let access = http_access::read(reader);
-    let auth = auth::read(reader);
-    let timing = timing(reader);
-    let io_threads = io_threads(reader);
-    let extensive_metrics = extensive_metrics(reader);
+    let limits = limits(parser);
+    let auto_compaction = compaction::read(parser);
+    let backup = backup::read(parser, data_dir.as_deref());
+    let access = http_access::read(parser);
+    let auth = auth::read(parser);
+    let timing = timing(parser);
+    let io_threads = io_threads(parser);
+    let extensive_metrics = extensive_metrics(parser);
     let console = listen.as_ref().and_then(|listen| listen.console);
-    let console_acme = acme::read(reader, data_dir.as_deref(), console);
-    let logging = logging::read(reader);
-    let traces = traces::read(reader);
+    let console_acme = acme::read(parser, data_dir.as_deref(), console);
+    let logging = logging::read(parser);
+    let traces = traces::read(parser);
 
     let listen = listen?;
     if advertised.is_none() {
-        check_advertised(reader, &listen);
+        check_advertised(parser, &listen);
     }
 
     Some(Config {
-        given: reader.merged().clone(),
+        given: parser.merged().clone(),
         data_dir: data_dir?,
         name: name?,
         cluster: cluster?,
@@ -277,64 +253,64 @@ fn settings(reader: &mut ConfigParser) -> Option<Config> {
 }
 
 fn advertise_client_urls(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     advertised: Option<&AdvertiseAddress>,
 ) -> Option<Vec<String>> {
     match advertised {
-        Some(advertised) if !reader.is_set(options::ADVERTISE_CLIENT_URLS) => {
+        Some(advertised) if !parser.is_set(options::ADVERTISE_CLIENT_URLS) => {
             Some(advertised.client_urls())
         }
-        _ => reader.advertise_urls(options::ADVERTISE_CLIENT_URLS),
+        _ => parser.advertise_urls(options::ADVERTISE_CLIENT_URLS),
     }
 }
 
-fn io_threads(reader: &mut ConfigParser) -> Option<u64> {
-    if reader.is_set(options::IO_THREADS) {
-        reader.count(options::IO_THREADS, 1, IO_THREADS_MAX)
+fn io_threads(parser: &mut ConfigParser) -> Option<u64> {
+    if parser.is_set(options::IO_THREADS) {
+        parser.count(options::IO_THREADS, 1, IO_THREADS_MAX)
     } else {
         Some(default_io_threads())
     }
 }
 
-fn extensive_metrics(reader: &mut ConfigParser) -> Option<bool> {
-    reader.read(options::METRICS, |text| match text {
+fn extensive_metrics(parser: &mut ConfigParser) -> Option<bool> {
+    parser.read(options::METRICS, |text| match text {
         "basic" => Ok(false),
         "extensive" => Ok(true),
-        _ => Err("use basic or extensive".to_owned()),
+        _ => Err("use basic or extensive".into()),
     })
 }
 
-fn console_login(reader: &mut ConfigParser) -> Option<Login> {
-    reader.read(options::CONSOLE_LOGIN, |text| match text {
+fn console_login(parser: &mut ConfigParser) -> Option<Login> {
+    parser.read(options::CONSOLE_LOGIN, |text| match text {
         "off" => Ok(Login::Off),
         "required" => Ok(Login::Required),
-        _ => Err("use required or off".to_owned()),
+        _ => Err("use required or off".into()),
     })
 }
 
-/// Returns half the number of processors, at least two if there are two: the replica and log threads need the others.
+/// Returns half the CPU count, leaving the rest for the replica and log threads, but at least two on a multi-core host.
 fn default_io_threads() -> u64 {
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    match processors {
+    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+    match cpus {
         1 => 1,
         2..=4 => 2,
         more => (more as u64 / 2).min(IO_THREADS_MAX),
     }
 }
 
-fn data_dir(reader: &mut ConfigParser) -> Option<PathBuf> {
-    let path = reader.path(options::DATA_DIR)?;
-    if !reader.is_set(options::DATA_DIR) && !can_be_written(&path) {
-        reader.add_error(
+fn data_dir(parser: &mut ConfigParser) -> Option<PathBuf> {
+    let path = parser.path(options::DATA_DIR)?;
+    if !parser.is_set(options::DATA_DIR) && !is_writable(&path) {
+        parser.add_error(
             options::DATA_DIR,
-            "this user cannot write there: use sudo if the service is installed here, or else give a directory with --data-dir",
+            "not writable by this user; use sudo if the service is installed, or specify a directory with --data-dir",
         );
         return None;
     }
     Some(path)
 }
 
-fn can_be_written(path: &Path) -> bool {
+fn is_writable(path: &Path) -> bool {
     let writable = |path: &Path| rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok();
     if path.exists() {
         writable(path)
@@ -344,40 +320,37 @@ fn can_be_written(path: &Path) -> bool {
 }
 
 fn listen(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     advertised: Option<&AdvertiseAddress>,
     login: Option<Login>,
 ) -> Option<ListenUrls> {
     let clients = match advertised {
-        Some(advertised) if !reader.is_set(options::LISTEN_CLIENT_URLS) => {
+        Some(advertised) if !parser.is_set(options::LISTEN_CLIENT_URLS) => {
             Some(advertised.clients())
         }
-        _ => reader.listen_urls(options::LISTEN_CLIENT_URLS),
+        _ => parser.listen_urls(options::LISTEN_CLIENT_URLS),
     };
 
-    let metrics = reader.listen_urls_or_none(options::LISTEN_METRICS_URLS);
-    let console = reader.listen_urls_or_none(options::LISTEN_CONSOLE_URL);
+    let metrics = parser.listen_urls_or_none(options::LISTEN_METRICS_URLS);
+    let console = parser.listen_urls_or_none(options::LISTEN_CONSOLE_URL);
     let peers = match advertised {
-        Some(advertised) if !reader.is_set(options::LISTEN_PEER_URLS) => Some(advertised.peers()),
-        _ => reader.optional_listen_urls(options::LISTEN_PEER_URLS),
+        Some(advertised) if !parser.is_set(options::LISTEN_PEER_URLS) => Some(advertised.peers()),
+        _ => parser.optional_listen_urls(options::LISTEN_PEER_URLS),
     };
     if let Some(&[url, ..]) = console.as_deref() {
         let count = console.as_deref().map_or(0, <[_]>::len);
-        check_console(reader, url, count, login);
+        check_console(parser, url, count, login);
     }
 
     let clients = clients?;
     let metrics = metrics?;
     let console = console?;
     let peers = peers?;
-    plaintext::check(reader, &clients, &metrics, &console);
+    plaintext::check(parser, &clients, &metrics, &console);
 
-    let unix_clients = reader.unix_urls(options::LISTEN_CLIENT_URLS);
+    let unix_clients = parser.unix_urls(options::LISTEN_CLIENT_URLS);
     if clients.is_empty() && unix_clients.is_empty() {
-        reader.add_error(
-            options::LISTEN_CLIENT_URLS,
-            "no URL: a member without clients is of no use",
-        );
+        parser.add_error(options::LISTEN_CLIENT_URLS, "at least one URL is required");
     }
 
     let all = [
@@ -386,7 +359,7 @@ fn listen(
         (options::LISTEN_CONSOLE_URL, console.as_slice()),
         (options::LISTEN_PEER_URLS, peers.as_slice()),
     ];
-    check_collisions(reader, &all);
+    check_collisions(parser, &all);
 
     Some(ListenUrls {
         clients: by_address(&clients),
@@ -394,47 +367,47 @@ fn listen(
         console: console.first().copied(),
         peers,
         unix_clients,
-        unix_metrics: reader.unix_urls(options::LISTEN_METRICS_URLS),
-        unix_peers: reader.unix_urls(options::LISTEN_PEER_URLS),
+        unix_metrics: parser.unix_urls(options::LISTEN_METRICS_URLS),
+        unix_peers: parser.unix_urls(options::LISTEN_PEER_URLS),
     })
 }
 
 /// Restricts a console without TLS or without a login to loopback: otherwise passwords could be read on the network,
 /// or every client could read all keys.
-fn check_console(reader: &mut ConfigParser, url: ListenUrl, count: usize, login: Option<Login>) {
+fn check_console(parser: &mut ConfigParser, url: ListenUrl, count: usize, login: Option<Login>) {
     let key = options::LISTEN_CONSOLE_URL;
     let port = url.address.port();
     if count > 1 {
-        reader.add_error(key, "one URL only");
+        parser.add_error(key, "only one URL is allowed");
     } else if url.address.ip().is_loopback() {
-        // Loopback only.
+        // Both are allowed on loopback.
     } else if url.scheme == Scheme::Http {
-        reader.add_error(
+        parser.add_error(
             key,
             &format!(
-                "http:// is for loopback: use https://{}, or http://127.0.0.1:{port} with --console-allow-plain and from elsewhere \
-                 `ssh -L {port}:127.0.0.1:{port}`",
+                "http:// is only allowed on loopback; use https://{}, or http://127.0.0.1:{port} with \
+                 --console-allow-plain and an SSH tunnel (`ssh -L {port}:127.0.0.1:{port}`)",
                 url.address
             ),
         );
     } else if login == Some(Login::Off) {
-        reader.add_error(
+        parser.add_error(
             key,
             &format!(
-                "the console has no login and must not be reachable from other machines: add --console-login required, \
-                 or use https://127.0.0.1:{port}"
+                "a console without login must not be reachable from other hosts; add --console-login required, or use \
+                 https://127.0.0.1:{port}"
             ),
         );
     }
 }
 
-fn check_collisions(reader: &mut ConfigParser, all: &[(&'static str, &[ListenUrl])]) {
+fn check_collisions(parser: &mut ConfigParser, all: &[(&'static str, &[ListenUrl])]) {
     let urls: Vec<_> = all
         .iter()
         .flat_map(|(key, urls)| urls.iter().map(|url| (*key, *url)))
         .collect();
-    for (at, (key, url)) in urls.iter().enumerate() {
-        for (other_key, other) in urls.iter().skip(at + 1) {
+    for (index, (key, url)) in urls.iter().enumerate() {
+        for (other_key, other) in urls.iter().skip(index + 1) {
             let shared_by_schemes = key == other_key
                 && *key == options::LISTEN_CLIENT_URLS
                 && url.address == other.address
@@ -445,9 +418,8 @@ fn check_collisions(reader: &mut ConfigParser, all: &[(&'static str, &[ListenUrl
                 } else {
                     format!("{key} and {other_key}")
                 };
-                reader.problems.push(ConfigError::new(format!(
-                    "{keys}: {url} and {other} need the same port: give one of them \
-                     another"
+                parser.problems.push(ConfigError::new(format!(
+                    "{keys}: {url} and {other} use the same port; change one of them"
                 )));
             }
         }
@@ -477,30 +449,29 @@ fn by_address(urls: &[ListenUrl]) -> Vec<ClientAddress> {
     grouped
 }
 
-/// Checks that clients are advertised a usable address: without advertised URLs these are the bound ones, and "all
-/// addresses" is not usable.
-fn check_advertised(reader: &mut ConfigParser, listen: &ListenUrls) {
-    let everywhere = listen
+/// Requires advertised client URLs when listening on a wildcard address.
+fn check_advertised(parser: &mut ConfigParser, listen: &ListenUrls) {
+    let is_wildcard = listen
         .clients
         .iter()
         .any(|client| client.address.ip().is_unspecified());
-    if everywhere && !reader.is_set(options::ADVERTISE_CLIENT_URLS) {
-        reader.add_error(
+    if is_wildcard && !parser.is_set(options::ADVERTISE_CLIENT_URLS) {
+        parser.add_error(
             options::LISTEN_CLIENT_URLS,
-            "clients need an address that they can connect to: add --advertise-client-urls",
+            "a wildcard address cannot be advertised to clients; add --advertise-client-urls",
         );
     }
 }
 
-fn limits(reader: &mut ConfigParser) -> Option<ServerLimits> {
-    let quota = reader.bytes(options::QUOTA_BACKEND_BYTES, 16 << 10, 1 << 50);
-    let ops = reader.count(options::MAX_TXN_OPS, 1, 100_000);
-    let request = reader.bytes(options::MAX_REQUEST_BYTES, 1 << 10, 64 * MIB);
-    let streams = reader.count(options::MAX_CONCURRENT_STREAMS, 1, u64::from(u32::MAX));
-    let client_calls = reader.count(options::MAX_CLIENT_CALLS, 1, 1_000_000);
-    let client_streams = reader.count(options::MAX_CLIENT_STREAMS, 1, u64::from(u32::MAX));
-    let large = if reader.is_set(options::LARGE_REQUEST_MEMORY) {
-        Some(reader.bytes(options::LARGE_REQUEST_MEMORY, MIB, 1 << 50)?)
+fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
+    let quota = parser.bytes(options::QUOTA_BACKEND_BYTES, 16 << 10, 1 << 50);
+    let ops = parser.count(options::MAX_TXN_OPS, 1, 100_000);
+    let request = parser.bytes(options::MAX_REQUEST_BYTES, 1 << 10, 64 * MIB);
+    let streams = parser.count(options::MAX_CONCURRENT_STREAMS, 1, u64::from(u32::MAX));
+    let client_calls = parser.count(options::MAX_CLIENT_CALLS, 1, 1_000_000);
+    let client_streams = parser.count(options::MAX_CLIENT_STREAMS, 1, u64::from(u32::MAX));
+    let large = if parser.is_set(options::LARGE_REQUEST_MEMORY) {
+        Some(parser.bytes(options::LARGE_REQUEST_MEMORY, MIB, 1 << 50)?)
     } else {
         None
     };
@@ -516,30 +487,30 @@ fn limits(reader: &mut ConfigParser) -> Option<ServerLimits> {
     })
 }
 
-fn timing(reader: &mut ConfigParser) -> Option<TimingConfig> {
-    let heartbeat = reader.duration(options::HEARTBEAT_INTERVAL, SECOND / 1000, 10 * SECOND);
-    let election = reader.duration(options::ELECTION_TIMEOUT, SECOND / 100, 50 * SECOND);
-    let progress = reader.duration(
+fn timing(parser: &mut ConfigParser) -> Option<TimingConfig> {
+    let heartbeat = parser.duration(options::HEARTBEAT_INTERVAL, SECOND / 1000, 10 * SECOND);
+    let election = parser.duration(options::ELECTION_TIMEOUT, SECOND / 100, 50 * SECOND);
+    let progress = parser.duration(
         options::WATCH_PROGRESS_NOTIFY_INTERVAL,
         SECOND / 10,
         24 * 3600 * SECOND,
     );
 
     let ping =
-        |reader: &mut ConfigParser, key| reader.duration(key, SECOND / 1000, 24 * 3600 * SECOND);
-    let min_time = ping(reader, options::GRPC_KEEPALIVE_MIN_TIME);
-    let interval = ping(reader, options::GRPC_KEEPALIVE_INTERVAL);
-    let timeout = ping(reader, options::GRPC_KEEPALIVE_TIMEOUT);
+        |parser: &mut ConfigParser, key| parser.duration(key, SECOND / 1000, 24 * 3600 * SECOND);
+    let min_time = ping(parser, options::GRPC_KEEPALIVE_MIN_TIME);
+    let interval = ping(parser, options::GRPC_KEEPALIVE_INTERVAL);
+    let timeout = ping(parser, options::GRPC_KEEPALIVE_TIMEOUT);
     let heartbeat = heartbeat?;
     let election = election?;
     if election < heartbeat * 5 {
-        let beat = units::show_duration(heartbeat);
-        let floor = units::show_duration(heartbeat * 5);
-        reader.add_error(
+        let interval = units::show_duration(heartbeat);
+        let minimum = units::show_duration(heartbeat * 5);
+        parser.add_error(
             options::ELECTION_TIMEOUT,
             &format!(
-                "must be at least five times heartbeat-interval ({beat}), or one late heartbeat triggers an election: \
-                 use {floor} or more"
+                "must be at least five times heartbeat-interval ({interval}), or one late heartbeat triggers an election; \
+                 use {minimum} or more"
             ),
         );
     }

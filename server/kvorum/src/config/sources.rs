@@ -1,4 +1,5 @@
-//! Sources of settings: flags, environment variables and the configuration file. Contradictory values are rejected.
+//! Merges flags, environment variables and the configuration file. No source takes precedence: conflicting values are
+//! an error.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -8,22 +9,18 @@ use std::path::{Path, PathBuf};
 use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, quote_value};
-use super::options::{self, CONFIG, KEYS, VARIABLE_PREFIX};
+use super::options::{self, CONFIG, OPTIONS, VARIABLE_PREFIX};
 
-/// Source of a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigSource {
-    /// Command line.
     Flag(&'static str),
-    /// Environment variable.
     Variable(String),
-    /// Configuration file, with the line.
+    /// Configuration file and line number.
     File(PathBuf, usize),
     /// File saved by an earlier start.
     Saved(PathBuf),
-    /// Default value.
     Default,
-    /// Default value of etcd, where it differs and the member takes the place of an etcd.
+    /// etcd's default, used in etcd mode where it differs from kvorum's.
     EtcdDefault,
 }
 
@@ -33,19 +30,17 @@ impl fmt::Display for ConfigSource {
             Self::Flag(name) => write!(f, "flag --{name}"),
             Self::Variable(name) => write!(f, "variable {name}"),
             Self::File(path, line) => write!(f, "file {} line {line}", path.display()),
-            Self::Saved(path) => write!(f, "file {}, of an earlier start", path.display()),
+            Self::Saved(path) => write!(f, "file {}, saved by an earlier start", path.display()),
             Self::Default => f.write_str("default"),
-            Self::EtcdDefault => f.write_str("default of etcd"),
+            Self::EtcdDefault => f.write_str("etcd default"),
         }
     }
 }
 
-/// Unchecked value.
+/// Unvalidated value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RawValue {
-    /// Text of the value.
     pub(crate) value: String,
-    /// Source of the value.
     pub(crate) source: ConfigSource,
 }
 
@@ -54,7 +49,7 @@ pub(crate) type MergedConfig = BTreeMap<&'static str, RawValue>;
 
 /// Merges all sources. Reports all problems, not only the first.
 pub(crate) fn merge(
-    flags: Vec<(&'static str, String)>,
+    flags: super::Flags,
     environment: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<MergedConfig, Vec<ConfigError>> {
     let mut merged = Collected::default();
@@ -80,7 +75,7 @@ pub(super) struct Collected {
 }
 
 impl Collected {
-    /// Adds the variables of this program, and the file that they or a flag name.
+    /// Adds the `KVORUM_…` variables, then the configuration file if one is specified.
     pub(super) fn add_environment(
         &mut self,
         environment: impl Iterator<Item = (OsString, OsString)>,
@@ -114,7 +109,7 @@ impl Collected {
         match self.values.get(name) {
             Some(earlier) if earlier.value != given.value => {
                 self.problems.push(ConfigError::new(format!(
-                    "{name}: {} says {} and {} says {}: give it in one place",
+                    "{name}: {} sets {} but {} sets {}; specify it only once",
                     earlier.source,
                     quote_value(&earlier.value),
                     given.source,
@@ -139,7 +134,7 @@ impl Collected {
             return;
         };
 
-        let known = KEYS
+        let known = OPTIONS
             .iter()
             .chain([&CONFIG])
             .find(|key| key.variable() == variable);
@@ -154,7 +149,10 @@ impl Collected {
                 },
             ),
             None => {
-                let names: Vec<String> = KEYS.iter().map(options::ConfigOption::variable).collect();
+                let names: Vec<String> = OPTIONS
+                    .iter()
+                    .map(options::ConfigOption::variable)
+                    .collect();
                 let hint = did_you_mean(&variable, names.iter().map(String::as_str));
                 self.problems.push(ConfigError::new(format!(
                     "unknown variable {variable}{hint}"
@@ -168,7 +166,7 @@ impl Collected {
             Ok(text) => text,
             Err(error) => {
                 let path = path.to_string_lossy();
-                self.problems.push(ConfigError::of(
+                self.problems.push(ConfigError::invalid_value(
                     CONFIG.name,
                     source,
                     &path,
@@ -198,7 +196,7 @@ impl Collected {
 
     fn add_file_key(&mut self, name: &str, value: &DeValue<'_>, source: ConfigSource) {
         let Some(key) = options::find(name) else {
-            let hint = did_you_mean(name, KEYS.iter().map(|key| key.name));
+            let hint = did_you_mean(name, OPTIONS.iter().map(|key| key.name));
             self.problems.push(ConfigError::new(format!(
                 "unknown key {} ({source}){hint}",
                 quote_value(name)
@@ -215,8 +213,8 @@ impl Collected {
     }
 }
 
-/// Returns `true` for variables that are no settings: those that Kubernetes adds to containers if a service is called
-/// `kvorum`, and those of test programs.
+/// Returns `true` for `KVORUM_…` variables that are not settings: those that Kubernetes injects for a Service named
+/// `kvorum`, and those used by tests.
 fn is_unrelated_variable(variable: &str) -> bool {
     let name = variable.trim_start_matches(VARIABLE_PREFIX);
     name.starts_with("TEST_")
@@ -260,10 +258,10 @@ fn text_of(value: &DeValue<'_>) -> Option<String> {
 
 fn kind_of(value: &DeValue<'_>) -> &'static str {
     match value {
-        DeValue::Float(_) => "fraction",
+        DeValue::Float(_) => "float",
         DeValue::Datetime(_) => "date",
         DeValue::Table(_) => "table",
-        DeValue::Array(_) => "list of something else",
-        _ => "value of another kind",
+        DeValue::Array(_) => "list of other values",
+        _ => "value of another type",
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of invalid settings with their error lines, and of valid ones with their result.
+//! Tests of configuration parsing and its error messages.
 
 use std::ffi::OsString;
 use std::fs;
@@ -9,43 +9,44 @@ use std::time::Duration;
 use super::{Config, ConfigError, read};
 
 mod console;
-mod in_force;
+mod effective;
+mod generated;
 mod peers;
 mod plain;
 mod shipped;
 mod trust;
 
 /// Temporary directory of one test, deleted on drop.
-pub(super) struct Scratch(PathBuf);
+pub(super) struct TempDir(PathBuf);
 
-impl Scratch {
+impl TempDir {
     pub(super) fn new(name: &str) -> Self {
         let path =
             std::env::temp_dir().join(format!("kvorum-config-{}-{name}", std::process::id()));
-        fs::create_dir_all(&path).expect("makes a scratch directory");
+        fs::create_dir_all(&path).expect("create temp dir");
         Self(path)
     }
 
     fn set(&self, name: &str, mode: u32) {
         let mode = fs::Permissions::from_mode(mode);
-        fs::set_permissions(self.0.join(name), mode).expect("a file of ours");
+        fs::set_permissions(self.0.join(name), mode).expect("chmod");
     }
 
     fn write(&self, name: &str, text: &str) -> String {
         let path = self.0.join(name);
-        fs::write(&path, text).expect("writes a scratch file");
+        fs::write(&path, text).expect("write file");
         self.set(name, 0o600);
         path.to_string_lossy().into_owned()
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-fn with(
+fn parse(
     flags: &[(&'static str, &str)],
     environment: &[(&str, &str)],
 ) -> Result<Config, Vec<ConfigError>> {
@@ -71,21 +72,21 @@ fn with(
     read(flags, environment)
 }
 
-fn good(flags: &[(&'static str, &str)]) -> Config {
-    with(flags, &[]).expect("is accepted")
+fn parse_valid(flags: &[(&'static str, &str)]) -> Config {
+    parse(flags, &[]).expect("valid settings")
 }
 
 fn problems(result: Result<Config, Vec<ConfigError>>) -> Vec<String> {
     result
-        .expect_err("is refused")
+        .expect_err("invalid settings")
         .iter()
         .map(ToString::to_string)
         .collect()
 }
 
-/// Asserts that one flag yields exactly one error with this text in it.
-fn refused(key: &'static str, value: &str, part: &str) {
-    let lines = problems(with(&[(key, value)], &[]));
+/// Asserts that the flag produces exactly one error, which contains `part`.
+fn assert_rejected(key: &'static str, value: &str, part: &str) {
+    let lines = problems(parse(&[(key, value)], &[]));
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].starts_with(key), "{lines:?}");
     assert!(lines[0].contains(&format!("flag --{key}")), "{lines:?}");
@@ -93,8 +94,8 @@ fn refused(key: &'static str, value: &str, part: &str) {
 }
 
 #[test]
-fn defaults_are_what_the_help_says() {
-    let settings = good(&[]);
+fn defaults_match_documentation() {
+    let settings = parse_valid(&[]);
     assert_eq!(settings.cluster.token, "etcd-cluster");
     assert_eq!(
         settings.listen.clients[0].address.to_string(),
@@ -143,11 +144,11 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     (
         "name",
         "a\nb",
-        r#""a\nb" (flag --name): has a control character"#,
+        r#""a\nb" (flag --name): contains a control character"#,
     ),
     ("initial-cluster-token", "", "must not be empty"),
-    ("initial-cluster", "http://x:1", "is no member"),
-    ("initial-cluster", "=http://x:1", "a member without a name"),
+    ("initial-cluster", "http://x:1", "invalid member"),
+    ("initial-cluster", "=http://x:1", "missing member name"),
     ("initial-cluster-state", "old", "use new or existing"),
     (
         "initial-cluster-state",
@@ -155,27 +156,23 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
         "add --initial-cluster with all members",
     ),
     ("strict-reconfig-check", "yes", "use true or false"),
-    ("max-learners", "0", "must be a whole number from 1 to 64"),
+    ("max-learners", "0", "must be an integer from 1 to 64"),
     (
         URLS,
         "127.0.0.1:2379",
-        "the scheme is missing: write http://127.0.0.1:2379",
+        "missing scheme; use http://127.0.0.1:2379",
     ),
     (
         URLS,
         "ftp://127.0.0.1:1",
-        "unknown scheme \"ftp\": use http or https",
+        "unknown scheme \"ftp\"; use http or https",
     ),
     (
         URLS,
         "http://127.0.0.1",
-        "the port is missing: write http://127.0.0.1:2379",
+        "missing port; use http://127.0.0.1:2379",
     ),
-    (
-        URLS,
-        "http://[::1]",
-        "the port is missing: write http://[::1]:2379",
-    ),
+    (URLS, "http://[::1]", "missing port; use http://[::1]:2379"),
     (
         URLS,
         "http://127.0.0.1:65536",
@@ -194,32 +191,32 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     (
         URLS,
         "http://127.0.0.1:1/v3",
-        "\"/v3\" after the port must go: write http://127.0.0.1:1",
+        "unexpected \"/v3\" after the port; use http://127.0.0.1:1",
     ),
     (
         URLS,
         "http://127.0.0.1:1?a",
-        "\"?a\" after the port must go",
+        "unexpected \"?a\" after the port",
     ),
     (
         URLS,
         "http://me@127.0.0.1:1",
-        "a user or password has no place here",
+        "must not contain a user or password",
     ),
-    (URLS, "http://:2379", "the host is missing"),
+    (URLS, "http://:2379", "missing host"),
     (
         URLS,
         "http://::1:2379",
-        "an IPv6 address stands in brackets: [::1]:2379",
+        "an IPv6 address must be in brackets: [::1]:2379",
     ),
-    (URLS, "http://example.com:1", "\"example.com\" is a name"),
     (
         URLS,
-        "http://a b:1",
-        "has a character that no host name has",
+        "http://example.com:1",
+        "\"example.com\" is a host name",
     ),
+    (URLS, "http://a b:1", "invalid character in host name"),
     (URLS, "http://0.0.0.0:1", "add --advertise-client-urls"),
-    (URLS, "", "no URL"),
+    (URLS, "", "at least one URL"),
     ("advertise", "https://a", "an address or name"),
     ("advertise", "0.0.0.0", "cannot be advertised"),
     ("client-cert-auth", "maybe", "use true or false"),
@@ -234,9 +231,9 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     (
         "advertise-client-urls",
         "http://0.0.0.0:1",
-        "\"all addresses\" cannot be advertised",
+        "a wildcard address cannot be advertised",
     ),
-    ("listen-metrics-urls", "", "write `none` to turn it off"),
+    ("listen-metrics-urls", "", "use `none` to disable it"),
     ("quota-backend-bytes", "-1", "must not be negative"),
     ("quota-backend-bytes", "1GB", "unknown unit \"GB\": use KiB"),
     ("quota-backend-bytes", "1.5GiB", "not a whole number"),
@@ -244,24 +241,12 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     (
         "quota-backend-bytes",
         "99999999999999999999",
-        "larger than can be counted",
+        "out of range",
     ),
-    (
-        "quota-backend-bytes",
-        "99999999999TiB",
-        "larger than can be counted",
-    ),
+    ("quota-backend-bytes", "99999999999TiB", "out of range"),
     ("max-request-bytes", "65MiB", "must be from 1KiB to 64MiB"),
-    (
-        "max-txn-ops",
-        "0",
-        "must be a whole number from 1 to 100000",
-    ),
-    (
-        "max-txn-ops",
-        "many",
-        "must be a whole number from 1 to 100000",
-    ),
+    ("max-txn-ops", "0", "must be an integer from 1 to 100000"),
+    ("max-txn-ops", "many", "must be an integer from 1 to 100000"),
     (
         "max-concurrent-streams",
         "4294967296",
@@ -269,7 +254,7 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     ),
     ("max-client-calls", "0", "from 1 to 1000000"),
     ("max-client-streams", "0", "from 1 to 4294967295"),
-    ("io-threads", "0", "must be a whole number from 1 to 128"),
+    ("io-threads", "0", "must be an integer from 1 to 128"),
     (
         "heartbeat-interval",
         "100",
@@ -294,33 +279,33 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn each_bad_value_earns_its_line() {
+fn rejects_invalid_values() {
     for (key, value, part) in BAD_VALUES {
-        refused(key, value, part);
+        assert_rejected(key, value, part);
     }
 }
 
 #[test]
-fn a_long_value_is_cut_in_the_message() {
-    let lines = problems(with(&[("log-level", &"x".repeat(1000))], &[]));
+fn truncates_long_value_in_error() {
+    let lines = problems(parse(&[("log-level", &"x".repeat(1000))], &[]));
     assert!(lines[0].len() < 200, "{lines:?}");
     assert!(lines[0].contains('…'), "{lines:?}");
 }
 
 #[test]
-fn all_problems_are_reported_at_once() {
-    let lines = problems(with(&[("max-txn-ops", "0"), ("log-level", "loud")], &[]));
+fn reports_all_errors() {
+    let lines = problems(parse(&[("max-txn-ops", "0"), ("log-level", "loud")], &[]));
     assert_eq!(lines.len(), 2, "{lines:?}");
 }
 
 #[test]
-fn listeners_that_need_the_same_port_are_refused_by_name() {
+fn rejects_port_collisions() {
     for (client, console) in [
         ("http://127.0.0.1:7000", "http://127.0.0.1:7000"),
         ("http://0.0.0.0:7000", "http://127.0.0.1:7000"),
         ("http://127.0.0.1:7000,http://127.0.0.1:7000", "none"),
     ] {
-        let lines = problems(with(
+        let lines = problems(parse(
             &[
                 ("listen-client-urls", client),
                 ("listen-console-url", console),
@@ -329,7 +314,7 @@ fn listeners_that_need_the_same_port_are_refused_by_name() {
             &[],
         ));
         assert_eq!(lines.len(), 1, "{lines:?}");
-        assert!(lines[0].contains("need the same port"), "{lines:?}");
+        assert!(lines[0].contains("use the same port"), "{lines:?}");
         assert!(lines[0].contains("listen-client-urls"), "{lines:?}");
 
         assert!(
@@ -340,8 +325,8 @@ fn listeners_that_need_the_same_port_are_refused_by_name() {
 }
 
 #[test]
-fn port_zero_is_never_a_collision() {
-    let settings = good(&[
+fn port_zero_never_collides() {
+    let settings = parse_valid(&[
         ("listen-client-urls", "http://127.0.0.1:0"),
         ("listen-metrics-urls", "http://127.0.0.1:0"),
         ("listen-console-url", "none"),
@@ -351,21 +336,21 @@ fn port_zero_is_never_a_collision() {
 }
 
 #[test]
-fn sources_that_disagree_are_named_both() {
-    let lines = problems(with(&[("name", "a")], &[("KVORUM_NAME", "b")]));
+fn conflict_names_both_sources() {
+    let lines = problems(parse(&[("name", "a")], &[("KVORUM_NAME", "b")]));
     assert_eq!(
         lines,
-        ["name: flag --name says \"a\" and variable KVORUM_NAME says \"b\": give it in one place"]
+        ["name: flag --name sets \"a\" but variable KVORUM_NAME sets \"b\"; specify it only once"]
     );
     assert_eq!(
-        with(&[("name", "a")], &[("KVORUM_NAME", "a")])
+        parse(&[("name", "a")], &[("KVORUM_NAME", "a")])
             .expect("they agree")
             .name,
         "a"
     );
 
     assert_eq!(
-        with(&[("name", "a")], &[("KVORUM_NAME", "")])
+        parse(&[("name", "a")], &[("KVORUM_NAME", "")])
             .expect("empty is unset")
             .name,
         "a"
@@ -373,14 +358,15 @@ fn sources_that_disagree_are_named_both() {
 }
 
 #[test]
-fn every_key_is_a_variable_too() {
-    let settings = with(&[], &[("KVORUM_MAX_TXN_OPS", "7"), ("HOME", "x")]).expect("is accepted");
+fn reads_environment_variables() {
+    let settings =
+        parse(&[], &[("KVORUM_MAX_TXN_OPS", "7"), ("HOME", "x")]).expect("valid settings");
     assert_eq!(settings.limits.max_txn_ops, 7);
 }
 
 #[test]
-fn an_unknown_variable_is_refused_but_not_what_kubernetes_adds() {
-    let lines = problems(with(&[], &[("KVORUM_DATADIR", "x")]));
+fn rejects_unknown_variables_except_kubernetes() {
+    let lines = problems(parse(&[], &[("KVORUM_DATADIR", "x")]));
     assert_eq!(
         lines,
         ["unknown variable KVORUM_DATADIR; did you mean KVORUM_DATA_DIR?"]
@@ -391,24 +377,24 @@ fn an_unknown_variable_is_refused_but_not_what_kubernetes_adds() {
         ("KVORUM_PORT", "tcp://10.0.0.1:2379"),
         ("KVORUM_PORT_2379_TCP_ADDR", "10.0.0.1"),
     ];
-    with(&[], &kubernetes).expect("is accepted");
+    parse(&[], &kubernetes).expect("valid settings");
 }
 
 #[test]
-fn a_file_gives_any_key_and_its_mistakes_are_shown_by_line() {
-    let scratch = Scratch::new("file");
-    let file = scratch.write(
+fn reads_file_and_reports_line_numbers() {
+    let dir = TempDir::new("file");
+    let file = dir.write(
         "good.toml",
         "# comment\nname = \"filed\"\nmax-txn-ops = 9\n\
          listen-client-urls = [\"http://127.0.0.1:0\", \"http://[::1]:0\"]\n",
     );
-    let settings = good(&[("config", &file)]);
+    let settings = parse_valid(&[("config", &file)]);
     assert_eq!(settings.name, "filed");
     assert_eq!(settings.limits.max_txn_ops, 9);
     assert_eq!(settings.listen.clients.len(), 2);
 
-    let conflict = problems(with(&[("config", &file), ("name", "flagged")], &[]));
-    let want = format!("flag --name says \"flagged\" and file {file} line 2 says \"filed\"");
+    let conflict = problems(parse(&[("config", &file), ("name", "flagged")], &[]));
+    let want = format!("flag --name sets \"flagged\" but file {file} line 2 sets \"filed\"");
     assert!(conflict[0].contains(&want), "{conflict:?}");
 
     for (name, text, part) in [
@@ -418,7 +404,7 @@ fn a_file_gives_any_key_and_its_mistakes_are_shown_by_line() {
             "\nnmae = \"x\"\n",
             "line 2); did you mean name?",
         ),
-        ("kind.toml", "name = 1.5\n", "not a fraction"),
+        ("kind.toml", "name = 1.5\n", "not a float"),
         ("table.toml", "[name]\nx = 1\n", "not a table"),
         ("syntax.toml", "name = \"a\"\nmax-txn-ops = = 3\n", "line 2"),
         (
@@ -432,13 +418,13 @@ fn a_file_gives_any_key_and_its_mistakes_are_shown_by_line() {
             "duplicate key",
         ),
     ] {
-        let file = scratch.write(name, text);
-        let lines = problems(with(&[("config", &file)], &[]));
+        let file = dir.write(name, text);
+        let lines = problems(parse(&[("config", &file)], &[]));
         assert_eq!(lines.len(), 1, "{lines:?}");
         assert!(lines[0].contains(part), "{part:?} is not in {lines:?}");
     }
 
-    let lines = problems(with(&[("config", "no/such/file")], &[]));
+    let lines = problems(parse(&[("config", "no/such/file")], &[]));
     assert!(
         lines[0].contains("\"no/such/file\" (flag --config): No such file"),
         "{lines:?}"
@@ -446,10 +432,10 @@ fn a_file_gives_any_key_and_its_mistakes_are_shown_by_line() {
 }
 
 #[test]
-fn one_listener_serves_both_schemes_that_share_its_address() {
-    let scratch = Scratch::new("both");
-    let pair = Pair::good(&scratch);
-    let settings = good(&[
+fn schemes_share_one_listener() {
+    let dir = TempDir::new("both");
+    let pair = Pair::valid(&dir);
+    let settings = parse_valid(&[
         (
             "listen-client-urls",
             "http://127.0.0.1:0,https://127.0.0.1:0,https://[::1]:0",
@@ -467,31 +453,31 @@ fn one_listener_serves_both_schemes_that_share_its_address() {
     assert!(settings.tls.is_some());
 }
 
-/// Files with a certificate and its key.
+/// Paths of a certificate and its key.
 pub(super) struct Pair {
     pub(super) cert: String,
     pub(super) key: String,
 }
 
 impl Pair {
-    pub(super) fn good(scratch: &Scratch) -> Self {
-        Self::of(scratch, "good", |_| {})
+    pub(super) fn valid(dir: &TempDir) -> Self {
+        Self::of(dir, "good", |_| {})
     }
 
-    fn of(scratch: &Scratch, name: &str, edit: impl FnOnce(&mut rcgen::CertificateParams)) -> Self {
+    fn of(dir: &TempDir, name: &str, edit: impl FnOnce(&mut rcgen::CertificateParams)) -> Self {
         let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("params");
         edit(&mut params);
         let key = rcgen::KeyPair::generate().expect("a key");
         let cert = params.self_signed(&key).expect("a certificate");
         Self {
-            cert: scratch.write(&format!("{name}.crt"), &cert.pem()),
-            key: scratch.write(&format!("{name}.key"), &key.serialize_pem()),
+            cert: dir.write(&format!("{name}.crt"), &cert.pem()),
+            key: dir.write(&format!("{name}.key"), &key.serialize_pem()),
         }
     }
 }
 
-fn tls_refused(cert: &str, key: &str, part: &str) {
-    let lines = problems(with(
+fn assert_tls_rejected(cert: &str, key: &str, part: &str) {
+    let lines = problems(parse(
         &[
             ("listen-client-urls", "https://127.0.0.1:0"),
             ("cert-file", cert),
@@ -504,80 +490,75 @@ fn tls_refused(cert: &str, key: &str, part: &str) {
 }
 
 #[test]
-fn certificate_files_are_checked_at_the_start() {
-    let scratch = Scratch::new("tls");
-    let good = Pair::good(&scratch);
-    let other = Pair::of(&scratch, "other", |_| {});
-    let expired = Pair::of(&scratch, "expired", |params| {
+fn validates_certificate_files() {
+    let dir = TempDir::new("tls");
+    let valid = Pair::valid(&dir);
+    let other = Pair::of(&dir, "other", |_| {});
+    let expired = Pair::of(&dir, "expired", |params| {
         params.not_after = rcgen::date_time_ymd(2020, 1, 1);
     });
-    let early = Pair::of(&scratch, "early", |params| {
+    let early = Pair::of(&dir, "early", |params| {
         params.not_before = rcgen::date_time_ymd(4000, 1, 1);
     });
-    let nameless = Pair::of(&scratch, "nameless", |params| {
-        params.subject_alt_names.clear()
-    });
+    let nameless = Pair::of(&dir, "nameless", |params| params.subject_alt_names.clear());
 
-    let client = Pair::of(&scratch, "client", |params| {
+    let client = Pair::of(&dir, "client", |params| {
         params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
     });
-    let encrypted = scratch.write(
+    let encrypted = dir.write(
         "encrypted.key",
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMII=\n-----END ENCRYPTED PRIVATE KEY-----\n",
     );
-    let text = scratch.write("text", "hello\n");
-    let missing = scratch.0.join("missing").to_string_lossy().into_owned();
+    let text = dir.write("text", "hello\n");
+    let missing = dir.0.join("missing").to_string_lossy().into_owned();
 
-    tls_refused(&missing, &good.key, "cert-file: ");
-    tls_refused(&missing, &good.key, "(flag --cert-file): No such file");
-    tls_refused(&good.cert, &missing, "(flag --key-file): No such file");
-    tls_refused(&text, &good.key, "contains no certificate");
-    tls_refused(&good.cert, &text, "contains no private key");
-    tls_refused(&good.cert, &other.key, "does not belong to the certificate");
-    tls_refused(&nameless.cert, &nameless.key, "no subject alternative name");
-    tls_refused(&client.cert, &client.key, "lacks serverAuth");
-    tls_refused(&good.cert, &encrypted, "is encrypted");
+    assert_tls_rejected(&missing, &valid.key, "cert-file: ");
+    assert_tls_rejected(&missing, &valid.key, "(flag --cert-file): No such file");
+    assert_tls_rejected(&valid.cert, &missing, "(flag --key-file): No such file");
+    assert_tls_rejected(&text, &valid.key, "contains no certificate");
+    assert_tls_rejected(&valid.cert, &text, "contains no private key");
+    assert_tls_rejected(&valid.cert, &other.key, "does not match the certificate");
+    assert_tls_rejected(&nameless.cert, &nameless.key, "no subject alternative name");
+    assert_tls_rejected(&client.cert, &client.key, "lacks serverAuth");
+    assert_tls_rejected(&valid.cert, &encrypted, "is encrypted");
 
     // As in etcd, a certificate outside of its validity period does not prevent the start.
     for pair in [&expired, &early] {
         let https = ("listen-client-urls", "https://127.0.0.1:0");
         let files = [https, ("cert-file", &pair.cert), ("key-file", &pair.key)];
-        assert!(with(&files, &[]).is_ok(), "{}", pair.cert);
+        assert!(parse(&files, &[]).is_ok(), "{}", pair.cert);
     }
 
-    // Others can read or change the file; a group may read it.
+    // Group read access is allowed; any other access by group or others is not.
     for mode in [0o644, 0o604, 0o660, 0o602] {
-        scratch.set("good.key", mode);
-        let told = format!("(mode {mode:04o}), and could impersonate this member: chmod 600 ");
-        tls_refused(&good.cert, &good.key, &told);
+        dir.set("good.key", mode);
+        let expected =
+            format!("(mode {mode:04o}), who could impersonate this member; run chmod 600 ");
+        assert_tls_rejected(&valid.cert, &valid.key, &expected);
     }
 
-    scratch.set("good.key", 0o640);
-    tls_refused(
-        &nameless.cert,
-        &good.key,
-        "does not belong to the certificate",
-    );
+    dir.set("good.key", 0o640);
+    assert_tls_rejected(&nameless.cert, &valid.key, "does not match the certificate");
 }
 
 #[test]
-fn tls_needs_the_whole_pair() {
+fn tls_requires_cert_and_key() {
     let https = ("listen-client-urls", "https://127.0.0.1:0");
     for (flags, part) in [
         (vec![https, ("cert-file", "x")], "key-file: missing"),
         (vec![https, ("key-file", "x")], "cert-file: missing"),
         (
             vec![("trusted-ca-file", "x")],
-            "missing: needed with trusted-ca-file",
+            "missing; required with trusted-ca-file",
         ),
     ] {
-        let lines = problems(with(&flags, &[]));
+        let lines = problems(parse(&flags, &[]));
         assert!(lines[0].contains(part), "{part:?} is not in {lines:?}");
     }
 }
 
 #[test]
-fn a_data_directory_that_nobody_named_must_be_writable() {
+fn default_data_dir_must_be_writable() {
     let result = read(Vec::new(), std::iter::empty());
     let writable = rustix::fs::access("/var/lib", rustix::fs::Access::WRITE_OK).is_ok();
     match result {

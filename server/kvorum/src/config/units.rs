@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::error::InvalidValue;
+
 /// Parses a duration such as `100ms`, `5s`, `10m` or `1h`.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let (number, unit) = split(text)?;
@@ -53,7 +55,7 @@ pub(crate) fn duration_sum(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a number of bytes, plain or with `KiB`, `MiB`, `GiB` or `TiB`.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
+pub(crate) fn bytes(text: &str) -> Result<u64, InvalidValue> {
     let (number, unit) = split(text)?;
     let shift = match unit {
         "" | "B" => 0,
@@ -64,12 +66,13 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
         other => {
             return Err(format!(
                 "unknown unit {other:?}: use KiB, MiB, GiB or TiB, or plain bytes"
-            ));
+            )
+            .into());
         }
     };
     number
         .checked_mul(1 << shift)
-        .ok_or_else(|| "larger than can be counted".to_owned())
+        .ok_or_else(|| "size out of range".into())
 }
 
 /// Formats a duration as in the settings.
@@ -105,6 +108,6 @@ fn split(text: &str) -> Result<(u64, &str), String> {
 
     let number = number
         .parse()
-        .map_err(|_| "larger than can be counted".to_owned())?;
+        .map_err(|_| "number out of range".to_owned())?;
     Ok((number, unit))
 }

@@ -1,16 +1,15 @@
-//! URLs of listeners and advertised URLs: scheme, host and port only.
+//! Listen and advertise URLs, which consist of only a scheme, a host and a port.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use kvorum_core::membership::PeerUrl;
 
-/// Scheme of a URL.
+use super::error::InvalidValue;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Scheme {
-    /// `http://`
     Http,
-    /// `https://`
     Https,
 }
 
@@ -27,9 +26,8 @@ impl Scheme {
 /// Address of a listener, with or without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ListenUrl {
-    /// Scheme of the URL.
     pub(crate) scheme: Scheme,
-    /// Socket address; with port 0 the system chooses one.
+    /// With port 0, the OS assigns a port.
     pub(crate) address: SocketAddr,
 }
 
@@ -79,7 +77,6 @@ pub(crate) fn unix(text: &str) -> Option<UnixUrl> {
     })
 }
 
-/// Parts of a URL with scheme, host and port only.
 struct Parts<'a> {
     scheme: Scheme,
     host: &'a str,
@@ -87,14 +84,14 @@ struct Parts<'a> {
 }
 
 /// Parses the URL of a listener, whose host is an address or `localhost`.
-pub(crate) fn listen(text: &str) -> Result<ListenUrl, String> {
+pub(crate) fn listen(text: &str) -> Result<ListenUrl, InvalidValue> {
     let parts = parts(text)?;
     let ip = match parts.host {
         "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
         host => address(host).ok_or_else(|| {
             format!(
-                "{host:?} is a name, and a listener binds an address: write the address of this \
-                 machine, 0.0.0.0 for all, or localhost"
+                "{host:?} is a host name, but a listener needs an IP address; use an address of this host, 0.0.0.0 for \
+                 all, or localhost"
             )
         })?,
     };
@@ -105,16 +102,16 @@ pub(crate) fn listen(text: &str) -> Result<ListenUrl, String> {
     })
 }
 
-/// Parses an advertised URL. Host names are valid, but port 0 and "all addresses" are not.
-pub(crate) fn advertise(text: &str) -> Result<String, String> {
+/// Parses an advertised URL. Host names are valid, but port 0 and wildcard addresses are not.
+pub(crate) fn advertise(text: &str) -> Result<String, InvalidValue> {
     if parts(text).is_ok_and(|parts| parts.port == 0) {
-        return Err("port 0 cannot be advertised: write the port that others reach".to_owned());
+        return Err("port 0 cannot be advertised; specify the actual port".into());
     }
     advertise_any_port(text)
 }
 
 /// Like [`advertise`], but accepts port 0, as etcd does.
-pub(crate) fn advertise_any_port(text: &str) -> Result<String, String> {
+pub(crate) fn advertise_any_port(text: &str) -> Result<String, InvalidValue> {
     if unix(text).is_some() {
         return Ok(text.to_owned());
     }
@@ -122,53 +119,49 @@ pub(crate) fn advertise_any_port(text: &str) -> Result<String, String> {
     let parts = parts(text)?;
     if address(parts.host).is_some_and(|ip| ip.is_unspecified()) {
         return Err(
-            "\"all addresses\" cannot be advertised: write an address of this machine".to_owned(),
+            "a wildcard address cannot be advertised; specify an address of this host".into(),
         );
     }
 
     Ok(text.to_owned())
 }
 
-fn parts(text: &str) -> Result<Parts<'_>, String> {
+fn parts(text: &str) -> Result<Parts<'_>, InvalidValue> {
     let Some((scheme, rest)) = text.split_once("://") else {
-        return Err(format!(
-            "the scheme is missing: write http://{text} or https://{text}"
-        ));
+        return Err(format!("missing scheme; use http://{text} or https://{text}").into());
     };
 
     let scheme = match scheme {
         "http" => Scheme::Http,
         "https" => Scheme::Https,
-        other => return Err(format!("unknown scheme {other:?}: use http or https")),
+        other => return Err(format!("unknown scheme {other:?}; use http or https").into()),
     };
     if let Some(at) = rest.find(['/', '?', '#']) {
         let (authority, tail) = rest.split_at(at);
         let fixed = format!("{}://{authority}", scheme.name());
-        return Err(format!("{tail:?} after the port must go: write {fixed}"));
+        return Err(format!("unexpected {tail:?} after the port; use {fixed}").into());
     }
     if rest.contains('@') {
-        return Err("a user or password has no place here".to_owned());
+        return Err("must not contain a user or password".into());
     }
 
     let (host, port) = match rest.rsplit_once(':') {
-        // An IPv6 address ends with a bracket; the text after its last colon is no port.
+        // In a bare IPv6 address, the text after the last colon is not a port.
         Some((host, port)) if !port.ends_with(']') => (host, port),
-        _ => return Err(format!("the port is missing: write {text}:2379")),
+        _ => return Err(format!("missing port; use {text}:2379").into()),
     };
     if host.is_empty() {
-        return Err("the host is missing: write 127.0.0.1, 0.0.0.0 or a name".to_owned());
+        return Err("missing host; use 127.0.0.1, 0.0.0.0 or a name".into());
     }
     if host.contains(':') && !host.starts_with('[') {
-        return Err(format!(
-            "an IPv6 address stands in brackets: [{host}]:{port}"
-        ));
+        return Err(format!("an IPv6 address must be in brackets: [{host}]:{port}").into());
     }
 
     if !host
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte))
     {
-        return Err("the host has a character that no host name has".to_owned());
+        return Err("invalid character in host name".into());
     }
 
     let port = port

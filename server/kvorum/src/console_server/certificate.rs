@@ -1,4 +1,4 @@
-//! TLS certificate of the console, and the verification of administrator certificates.
+//! The console's TLS certificate and its verification of admin certificates.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::config::Config;
+use crate::config::InvalidValue;
 use crate::exit::{ProcessExit, system_error};
 use crate::listeners::AdvertisedUrls;
 use crate::member_pki;
@@ -30,7 +31,7 @@ pub(crate) struct ConsoleCertificate {
 impl ConsoleCertificate {
     /// Returns the certificate: from the configured files, or else from the cluster CA. `None` for a plaintext
     /// console.
-    pub(crate) fn of(
+    pub(crate) fn new(
         settings: &Config,
         urls: &AdvertisedUrls,
         certificates: Option<&CertificateManager>,
@@ -41,7 +42,8 @@ impl ConsoleCertificate {
 
         if let (Some(config), Some(files)) = (&settings.tls, &settings.tls_files) {
             let config = Self::config(settings, config);
-            let config = config.map_err(|error| system_error("the console's TLS", &error))?;
+            let config =
+                config.map_err(|error| system_error("configure TLS for the console", &error))?;
             return Ok(Some(Self {
                 live: ReloadableTls::new(config),
                 names: names_in(&files.cert),
@@ -52,24 +54,27 @@ impl ConsoleCertificate {
         match certificates {
             Some(certificates) => Ok(Some(Self {
                 live: certificates.listeners.console.clone(),
-                names: member_pki::names_of(settings, urls),
+                names: member_pki::certificate_names(settings, urls),
                 trust: Some(certificates.listeners.authenticator.clone()),
             })),
-            None => Err(system_error("the console's TLS", &"it has no certificate")),
+            None => Err(system_error(
+                "configure TLS for the console",
+                &"no certificate available",
+            )),
         }
     }
 
-    /// Returns the console's TLS configuration with the certificate of a client listener.
+    /// Builds the console's TLS configuration with the client listeners' certificate.
     pub(crate) fn config(
         settings: &Config,
         clients: &ServerConfig,
     ) -> Result<Arc<ServerConfig>, PkiError> {
-        let shown = Arc::clone(&clients.cert_resolver);
-        tls::console_server_config(&settings.tls_policy, shown, None, &[PROTOCOL]).map(Arc::new)
+        let resolver = Arc::clone(&clients.cert_resolver);
+        tls::console_server_config(&settings.tls_policy, resolver, None, &[PROTOCOL]).map(Arc::new)
     }
 
-    /// Returns the configuration for a later change; `None` unless it comes from certificate files.
-    pub(crate) fn of_operator(&self) -> Option<ReloadableTls> {
+    /// Returns the reloadable configuration if the certificate comes from files.
+    pub(crate) fn reloadable(&self) -> Option<ReloadableTls> {
         self.trust.is_none().then(|| self.live.clone())
     }
 
@@ -99,7 +104,7 @@ impl ConsoleCertificate {
     }
 }
 
-/// Certificate for the console's public names, by ACME. It is renewed in the background until this is dropped.
+/// ACME certificate for the console's public names. It is renewed in the background until this is dropped.
 pub(super) struct PublicCertificate {
     resolver: Arc<AcmeResolver>,
     pub(super) status: watch::Receiver<PublicCertificateStatus>,
@@ -120,13 +125,13 @@ impl PublicCertificate {
     }
 }
 
-/// Returns the names of a certificate file that was validated before.
+/// Returns the subject alternative names in an already validated certificate file.
 fn names_in(path: &Path) -> Vec<String> {
     let names = std::fs::read(path)
-        .map_err(|error| error.to_string())
+        .map_err(InvalidValue::new)
         .and_then(|pem| crate::config::names_in(&pem));
     names.unwrap_or_else(|error| {
-        tracing::warn!(%error, path = %path.display(), "the console answers for this machine's addresses only");
+        tracing::warn!(%error, path = %path.display(), "failed to read the console certificate's names");
         Vec::new()
     })
 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, bail};
 use kvorum_member::offline::{RESTORING, abandon_restore, begin_restore, temp_file};
 
 /// Subdirectory of a data directory with keys and certificates.
@@ -52,13 +53,13 @@ impl Drop for SnapshotCopy {
     }
 }
 
-/// Rejects a directory that would become an empty member although a restore was meant to fill it.
-pub(crate) fn check_restored(data_dir: &Path) -> Result<(), String> {
+/// Rejects a directory with an interrupted restore, which would otherwise start as an empty member.
+pub(crate) fn check_restored(data_dir: &Path) -> Result<()> {
     if data_dir.join(RESTORING).exists() && !data_dir.join(MEMBER).exists() {
-        Err(format!(
-            "a restore or import into {} was interrupted: run it again, or delete the directory",
+        bail!(
+            "a restore or import into {} was interrupted; run it again or delete the directory",
             data_dir.display()
-        ))
+        )
     } else {
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Data directory before the member opens it: its files, its owner, and etcd's layout.
+//! Preparation of the data directory before the member opens it: well-known files, ownership, and etcd's layout.
 //!
 //! Start reading at [`setup`].
 

@@ -1,8 +1,9 @@
-//! Owner of a data directory: all its files belong to one user, and the member runs as that user.
+//! Data directory ownership: all files must belong to the user that the member runs as.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use anyhow::{Context as _, Result, bail};
 use kvorum_pki::shell_quote;
 
 use crate::data_dir::files::PKI;
@@ -13,96 +14,91 @@ fn own_uid() -> u32 {
 }
 
 fn owner_of(path: &Path) -> Option<u32> {
-    path.metadata().ok().map(|found| found.uid())
+    path.metadata().ok().map(|metadata| metadata.uid())
 }
 
 /// Returns the owner of a directory or, if it does not exist, of its nearest existing ancestor, where it would be
 /// created.
 fn owner_of_nearest(dir: &Path) -> Option<u32> {
-    let whole = std::path::absolute(dir).ok()?;
-    whole.ancestors().find_map(owner_of)
+    let absolute = std::path::absolute(dir).ok()?;
+    absolute.ancestors().find_map(owner_of)
 }
 
 /// Returns the name of a user, if the system knows it.
-fn known(uid: u32) -> Option<String> {
+fn user_name(uid: u32) -> Option<String> {
     let name = user(uid);
     name.parse::<u32>().is_err().then_some(name)
 }
 
 /// Returns a user in the form that `sudo -u` accepts.
 fn for_sudo(uid: u32) -> String {
-    shell_quote(&known(uid).unwrap_or_else(|| format!("#{uid}")))
+    shell_quote(&user_name(uid).unwrap_or_else(|| format!("#{uid}")))
 }
 
-/// Returns the user and group of a directory, or of that in which it would be made, if this is root and they are not.
-/// An unknown owner does not count, as a container's image need not know the owner of a volume, and its member runs as
-/// root.
+/// If this process is root and another user owns the directory (or its nearest ancestor), returns that user's IDs.
+///
+/// An owner without a passwd entry is ignored: a container image need not know the owner of a volume, and its member
+/// runs as root.
 fn other_owner(data_dir: &Path) -> Option<(u32, u32)> {
     let owner = owner_of_nearest(data_dir).filter(|owner| own_uid() == 0 && *owner != 0)?;
-    ids(&known(owner)?)
+    ids(&user_name(owner)?)
 }
 
-/// Calls a function that writes to a data directory with the rights of its owner, if this is root.
-///
-/// # Errors
-/// Returns the error of the function, or of the system if it refuses the change of the user.
-pub(crate) fn as_owner<T>(
-    data_dir: &Path,
-    work: impl FnOnce() -> Result<T, String>,
-) -> Result<T, String> {
+/// Calls `f` as the owner of the data directory if this process is root, and directly otherwise.
+pub(crate) fn as_owner<T>(data_dir: &Path, f: impl FnOnce() -> Result<T>) -> Result<T> {
     match other_owner(data_dir) {
-        Some(owner) => as_user(owner, work).map_err(|error| error.to_string())?,
-        None => work(),
+        Some(owner) => {
+            as_user(owner, f).context("failed to switch to the owner of the data directory")?
+        }
+        None => f(),
     }
 }
 
-/// Rejects root in a directory of another user, whose member could not read files written by root. `words` is the
-/// command line. Other users can write only where this is intended, as in a volume of a group.
+/// Fails if root is about to write to another user's directory, because the member could not read the resulting files.
+/// `command` is the command line to suggest with `sudo -u`.
 ///
-/// # Errors
-/// Returns an error with the right command if the directory belongs to another user.
-pub(crate) fn check(data_dir: &Path, words: &str) -> Result<(), String> {
+/// Other users are not checked: they can write only where that is intended, as in a group-writable volume.
+pub(crate) fn check(data_dir: &Path, command: &str) -> Result<()> {
     let Some((owner, _)) = other_owner(data_dir) else {
         return Ok(());
     };
 
-    let shown = if data_dir.exists() {
+    let name = if data_dir.exists() {
         data_dir.display().to_string()
     } else {
         format!(
-            "the directory in which {} would be made",
+            "the directory in which {} would be created",
             data_dir.display()
         )
     };
-    Err(format!(
-        "{shown} belongs to user {}, who could not read files written by root; nothing was sent or changed. Run \
-         this as that user:\n  sudo -u {} kvorum {words}",
+    bail!(
+        "{name} belongs to user {}, who could not read files written by root; nothing was sent or changed. Run \
+         the command as that user:\n  sudo -u {} kvorum {command}",
         user(owner),
         for_sudo(owner)
-    ))
+    )
 }
 
-/// Returns the remedy for a data directory that this process cannot use because of its owner, or that of a file in it;
-/// `None` if the owners are right.
+/// Returns advice if ownership prevents this process from using the data directory.
 pub(crate) fn advice(data_dir: &Path) -> Option<String> {
     let own = own_uid();
-    let shown = data_dir.display();
+    let name = data_dir.display();
     let owner = owner_of(data_dir)?;
     if owner != own && owner != 0 {
         return Some(format!(
-            "{shown} belongs to user {}, and this process is user {}: run it as that user, with sudo -u {} or User= in its \
-             unit",
+            "{name} belongs to user {}, but this process runs as user {}; run it as the owner, with sudo -u {} or \
+             User= in its unit",
             user(owner),
             user(own),
             for_sudo(owner)
         ));
     }
 
-    // Root can read all files, so one command per file is enough.
-    let foreign = own != 0 && (owner != own || is_mixed(data_dir, own));
-    foreign.then(|| {
+    // Root can read all files regardless of their owner.
+    let has_foreign_files = own != 0 && (owner != own || is_mixed(data_dir, own));
+    has_foreign_files.then(|| {
         format!(
-            "{shown} or something in it belongs to another user, and this process is user {}: chown -R {own} {}",
+            "{name} or a file in it belongs to another user, but this process runs as user {}; run chown -R {own} {}",
             user(own),
             shell_quote(&data_dir.to_string_lossy())
         )
@@ -114,7 +110,7 @@ fn is_mixed(data_dir: &Path, uid: u32) -> bool {
     [data_dir.to_owned(), data_dir.join(PKI)].iter().any(|dir| {
         let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
         let mut owners = entries.filter_map(|entry| entry.metadata().ok());
-        owners.any(|found| found.uid() != uid)
+        owners.any(|metadata| metadata.uid() != uid)
     })
 }
 
@@ -125,27 +121,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_root_is_kept_from_the_directory_of_a_known_user() {
+    fn rejects_root_in_directory_of_known_user() {
         let dir = std::env::temp_dir().join(format!("kvorum-owner-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).expect("writes");
+        std::fs::create_dir_all(&dir).expect("write");
         let inner = dir.join("a/b");
-        assert_eq!(check(&inner, "join"), Ok(()));
+        check(&inner, "join").expect("allowed");
 
-        // The user "nobody" has a name on every system, and the other id has none.
+        // "nobody" has a passwd entry on every system; the other ID does not.
         let nobody = 65_534;
         let unknown = 54_321;
-        if own_uid() == 0 && known(nobody).is_some() {
+        if own_uid() == 0 && user_name(nobody).is_some() {
             chown(&dir, Some(nobody), None).expect("is root");
             for path in [&dir, &inner] {
-                let refused = check(path, "join T").expect_err("is another's");
-                assert!(
-                    refused.contains("sudo -u nobody kvorum join T"),
-                    "{refused}"
-                );
+                let error = check(path, "join T")
+                    .expect_err("owned by another user")
+                    .to_string();
+                assert!(error.contains("sudo -u nobody kvorum join T"), "{error}");
             }
 
             chown(&dir, Some(unknown), None).expect("is root");
-            assert_eq!(check(&inner, "join"), Ok(()));
+            check(&inner, "join").expect("allowed");
         }
 
         let _ = std::fs::remove_dir_all(&dir);

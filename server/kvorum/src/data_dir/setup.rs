@@ -1,5 +1,6 @@
-//! Work on the data directory before a member opens it.
+//! Prepares the data directory before the member opens it.
 
+use anyhow::{Context as _, Result};
 use kvorum_member::offline::remove_other_members;
 use kvorum_pki::secret_files;
 
@@ -7,11 +8,9 @@ use crate::config::{Config, EtcdSettings};
 use crate::data_dir::files::{MEMBER, PKI, check_restored};
 use crate::host::systemd;
 
-/// Takes over the data of an etcd and forces a new cluster, if the settings say so, and repairs the modes of keys.
-///
-/// # Errors
-/// Returns an error if the member must not start with this directory.
-pub(crate) fn prepare(settings: &Config) -> Result<(), String> {
+/// In etcd mode, takes over etcd's data and applies `force-new-cluster`. Also restricts the permissions of private
+/// keys.
+pub(crate) fn prepare(settings: &Config) -> Result<()> {
     if let Some(etcd) = &settings.etcd {
         prepare_as_etcd(settings, etcd)?;
     }
@@ -29,7 +28,7 @@ pub(crate) fn prepare(settings: &Config) -> Result<(), String> {
     check_restored(&settings.data_dir)
 }
 
-fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<(), String> {
+fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<()> {
     let _extended = systemd::extend_start();
 
     // etcd's rule: one and a half election timeouts, rounded up to seconds.
@@ -41,10 +40,10 @@ fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<(), String>
 
     if etcd.force_new_cluster && settings.data_dir.join(MEMBER).exists() {
         let forced = remove_other_members(&settings.data_dir);
-        let forced = forced.map_err(|error| format!("failed to force a new cluster: {error}"))?;
+        let forced = forced.context("failed to force a new cluster")?;
         tracing::warn!(
             removed_members = forced.map_or(0, |forced| forced.removed.len()),
-            "forced a cluster of this member alone; remove force-new-cluster before adding members"
+            "forced a single-member cluster; remove force-new-cluster before adding members"
         );
     }
 

@@ -1,4 +1,4 @@
-//! The memory allocator. Every build uses the one of the packaged binary, so that the tests measure what is shipped.
+//! The global allocator. All builds use the same one, so that tests measure what is shipped.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Owner and permissions of files.
+//! File ownership and permissions.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
@@ -15,17 +15,17 @@ pub(crate) fn mode(metadata: &Metadata) -> u32 {
     metadata.mode() & 0o7777
 }
 
-/// Returns the name of a user, or its number if the name is unknown.
+/// Returns the name of a user, or its ID if the name is unknown.
 pub(crate) fn user(uid: u32) -> String {
     name("/etc/passwd", uid)
 }
 
-/// Returns the name of a group, or its number if the name is unknown.
+/// Returns the name of a group, or its ID if the name is unknown.
 pub(crate) fn group(gid: u32) -> String {
     name("/etc/group", gid)
 }
 
-/// Returns the ids of a user and of its group.
+/// Returns the user ID and primary group ID of a user.
 pub(crate) fn ids(name: &str) -> Option<(u32, u32)> {
     let text = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     text.lines().find_map(|line| {
@@ -37,7 +37,6 @@ pub(crate) fn ids(name: &str) -> Option<(u32, u32)> {
     })
 }
 
-/// Returns the id of a group.
 pub(crate) fn group_id(name: &str) -> Option<u32> {
     let text = std::fs::read_to_string("/etc/group").unwrap_or_default();
     text.lines().find_map(|line| {
@@ -46,21 +45,22 @@ pub(crate) fn group_id(name: &str) -> Option<u32> {
     })
 }
 
-/// Calls a function with the rights of another user, who then owns the files that it creates. Only root can do this.
-///
-/// # Errors
-/// Returns an error if the system refuses it.
+/// Calls `work` with this thread's effective user and group set to the given IDs. Requires root.
 pub(crate) fn as_user<T>((uid, gid): (u32, u32), work: impl FnOnce() -> T) -> std::io::Result<T> {
-    let before = (geteuid(), getegid());
+    let previous_uid = geteuid();
+    let previous_gid = getegid();
     set_thread_res_gid(None, Gid::from_raw(gid), None)?;
     set_thread_res_uid(None, Uid::from_raw(uid), None)?;
-    let done = work();
-    set_thread_res_uid(None, before.0, None)?;
-    set_thread_res_gid(None, before.1, None)?;
-    Ok(done)
+
+    let result = work();
+
+    // The reverse order: changing the group requires root.
+    set_thread_res_uid(None, previous_uid, None)?;
+    set_thread_res_gid(None, previous_gid, None)?;
+    Ok(result)
 }
 
-/// Searches a name in `/etc/passwd` or `/etc/group`: in both it is the first field, and the number the third.
+/// Looks up an ID in `/etc/passwd` or `/etc/group`. In both, the name is the first field and the ID the third.
 fn name(table: impl AsRef<Path>, id: u32) -> String {
     let text = std::fs::read_to_string(table).unwrap_or_default();
     let found = text.lines().find_map(|line| {

@@ -1,4 +1,4 @@
-//! Memory limit of this process and its distribution.
+//! The process's memory limit and the budgets derived from it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,10 +7,10 @@ use rustix::process::{Resource, getrlimit};
 
 const MIB: u64 = 1 << 20;
 
-/// Value from which a limit means "none": version 1 of control groups reports a number near this.
-const ENDLESS_BYTES: u64 = 1 << 60;
+/// Limits at or above this mean "unlimited", which cgroup v1 reports as a very large number.
+const UNLIMITED_BYTES: u64 = 1 << 60;
 
-/// Memory limits for the parts of a member.
+/// Memory budgets of a member's components.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryLimits {
     /// Cache for recent values and for pages of the state store.
@@ -24,7 +24,7 @@ pub(crate) struct MemoryLimits {
 impl MemoryLimits {
     /// Assigns an eighth to each part, up to a useful maximum. The rest is for the key index, connections, watch
     /// streams and the overhead of the allocator.
-    pub(crate) fn of(limit_bytes: u64, large_request_bytes: Option<u64>) -> Self {
+    pub(crate) fn new(limit_bytes: u64, large_request_bytes: Option<u64>) -> Self {
         let eighth = |low: u64, high: u64| {
             let share = (limit_bytes / 8).clamp(low, high);
             usize::try_from(share).unwrap_or(usize::MAX)
@@ -39,16 +39,16 @@ impl MemoryLimits {
     }
 }
 
-/// Returns the lowest limit of control group, resource limits and physical memory.
+/// Returns the lowest of the cgroup limit, the resource limits and physical memory.
 pub(crate) fn limit_bytes() -> u64 {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let group = group_limit(Path::new("/sys/fs/cgroup"), &groups);
-    // The binary and the allocator's reserve count against this limit, although they take no memory.
+    let group = cgroup_limit(Path::new("/sys/fs/cgroup"), &groups);
+    // The binary and the allocator's reservations count against this limit without using memory.
     let address_space = getrlimit(Resource::As)
         .current
         .map(|limit| limit.saturating_sub(mapped_bytes()));
     let data = getrlimit(Resource::Data).current;
-    let limits = [group, address_space, data, Some(machine_bytes())];
+    let limits = [group, address_space, data, Some(physical_bytes())];
     limits.into_iter().flatten().min().unwrap_or(u64::MAX)
 }
 
@@ -60,7 +60,7 @@ fn mapped_bytes() -> u64 {
     kib.unwrap_or(0) << 10
 }
 
-fn machine_bytes() -> u64 {
+fn physical_bytes() -> u64 {
     let system = rustix::system::sysinfo();
     // The type differs on other platforms.
     #[allow(clippy::useless_conversion)]
@@ -68,12 +68,14 @@ fn machine_bytes() -> u64 {
     total.saturating_mul(u64::from(system.mem_unit.max(1)))
 }
 
-/// Returns the lowest limit of the control group in `groups` (the text of /proc/self/cgroup) and its ancestors, for
-/// both versions.
-fn group_limit(root: &Path, groups: &str) -> Option<u64> {
+/// Returns the lowest limit of the process's cgroup (v1 or v2) and its ancestors. `groups` is the content of
+/// `/proc/self/cgroup`.
+fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
     let lines = groups.lines().filter_map(|line| {
         let mut fields = line.splitn(3, ':');
-        let (_, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
+        fields.next()?;
+        let controllers = fields.next()?;
+        let path = fields.next()?;
         Some((controllers, path.trim_start_matches('/')))
     });
     let mut limit = None;
@@ -81,7 +83,7 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
     for (controllers, path) in lines {
         let (root, files): (PathBuf, &[&str]) = match controllers {
             "" => (root.to_path_buf(), &["memory.max", "memory.high"]),
-            some if some.split(',').any(|name| name == "memory") => {
+            list if list.split(',').any(|name| name == "memory") => {
                 (root.join("memory"), &["memory.limit_in_bytes"])
             }
             _ => continue,
@@ -93,7 +95,7 @@ fn group_limit(root: &Path, groups: &str) -> Option<u64> {
             }
             for file in files {
                 let bytes = fs::read_to_string(dir.join(file)).unwrap_or_default();
-                let bytes = bytes.trim().parse().ok().filter(|b| *b < ENDLESS_BYTES);
+                let bytes = bytes.trim().parse().ok().filter(|b| *b < UNLIMITED_BYTES);
                 limit = [limit, bytes].into_iter().flatten().min();
             }
         }
@@ -128,38 +130,38 @@ mod tests {
     }
 
     #[test]
-    fn the_least_limit_on_the_way_up_holds() {
+    fn cgroup_v2_uses_lowest_ancestor_limit() {
         let files = [
             ("a/memory.max", "max\n"),
             ("a/memory.high", "800\n"),
             ("memory.max", "900\n"),
         ];
         let root = Root::new("second", &files);
-        assert_eq!(group_limit(&root.0, "0::/a/b\n"), Some(800));
-        assert_eq!(group_limit(&root.0, "0::/elsewhere\n"), Some(900));
+        assert_eq!(cgroup_limit(&root.0, "0::/a/b\n"), Some(800));
+        assert_eq!(cgroup_limit(&root.0, "0::/elsewhere\n"), Some(900));
     }
 
     #[test]
-    fn the_first_version_is_read_too_and_its_endless_number_is_no_limit() {
+    fn cgroup_v1_ignores_unlimited_value() {
         let files = [
             ("memory/pod/memory.limit_in_bytes", "700\n"),
             ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
         ];
         let root = Root::new("first", &files);
         let groups = "3:cpu,cpuacct:/\n4:memory:/pod\n0::/\n";
-        assert_eq!(group_limit(&root.0, groups), Some(700));
-        assert_eq!(group_limit(&root.0, "4:memory:/other\n"), None);
-        assert_eq!(group_limit(&root.0, ""), None);
+        assert_eq!(cgroup_limit(&root.0, groups), Some(700));
+        assert_eq!(cgroup_limit(&root.0, "4:memory:/other\n"), None);
+        assert_eq!(cgroup_limit(&root.0, ""), None);
     }
 
     #[test]
-    fn shares_follow_the_limit_within_reason() {
-        let small = MemoryLimits::of(512 * MIB, None);
+    fn budgets_scale_with_limit() {
+        let small = MemoryLimits::new(512 * MIB, None);
         assert_eq!(small.large_request_bytes, 64 << 20);
         assert_eq!(small.value_cache_bytes, 64 << 20);
-        let large = MemoryLimits::of(1 << 40, None);
+        let large = MemoryLimits::new(1 << 40, None);
         assert_eq!(large.value_cache_bytes, 128 << 20);
         assert_eq!(large.large_request_bytes, 1 << 30);
-        assert_eq!(MemoryLimits::of(1 << 40, Some(5)).large_request_bytes, 5);
+        assert_eq!(MemoryLimits::new(1 << 40, Some(5)).large_request_bytes, 5);
     }
 }

@@ -1,25 +1,25 @@
-//! Addresses of this host, and the choice of the one that a member advertises.
+//! This host's network addresses, and selection of the one to advertise.
 
 use std::net::{IpAddr, UdpSocket};
 
-/// Addresses outside of every local network. Nothing is sent to them.
-const ELSEWHERE: [&str; 2] = ["8.8.8.8:53", "[2001:4860:4860::8888]:53"];
+/// Public addresses for finding the default route. Nothing is sent to them.
+const PUBLIC_ADDRESSES: [&str; 2] = ["8.8.8.8:53", "[2001:4860:4860::8888]:53"];
 
 /// Returns the source address of the default route; `None` if there is none.
 pub(crate) fn default_address() -> Option<IpAddr> {
-    ELSEWHERE.into_iter().find_map(towards)
+    PUBLIC_ADDRESSES.into_iter().find_map(source_address_for)
 }
 
 /// Returns the address from which this host connects to `remote`, an address with a port.
-pub(crate) fn towards(remote: &str) -> Option<IpAddr> {
+pub(crate) fn source_address_for(remote: &str) -> Option<IpAddr> {
     let from = |bind: &str| {
         // Sends nothing: `connect` only selects the local address.
         let socket = UdpSocket::bind(bind).ok()?;
         socket.connect(remote).ok()?;
         socket.local_addr().ok().map(|own| own.ip())
     };
-    let found = from("0.0.0.0:0").or_else(|| from("[::]:0"))?;
-    (!found.is_loopback() && !found.is_unspecified()).then_some(found)
+    let source = from("0.0.0.0:0").or_else(|| from("[::]:0"))?;
+    (!source.is_loopback() && !source.is_unspecified()).then_some(source)
 }
 
 /// Snapshot of the addresses at which other hosts can reach this one.
@@ -32,23 +32,29 @@ pub(crate) struct HostNetwork {
 }
 
 impl HostNetwork {
-    /// Reads the current addresses. There are none if a sandbox denies netlink sockets, so that no address changes.
+    /// Reads the current addresses. The list is empty if a sandbox denies netlink sockets; the address then never
+    /// changes.
     pub(crate) fn read() -> Self {
         let all = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
-        let usable = all.filter(|it| !it.is_loopback() && !it.is_link_local());
+        let usable = all.filter(|interface| !interface.is_loopback() && !interface.is_link_local());
         Self {
-            addresses: usable.map(|it| (it.name.clone(), it.ip())).collect(),
-            routed: ELSEWHERE.into_iter().filter_map(towards).collect(),
+            addresses: usable
+                .map(|interface| (interface.name.clone(), interface.ip()))
+                .collect(),
+            routed: PUBLIC_ADDRESSES
+                .into_iter()
+                .filter_map(source_address_for)
+                .collect(),
         }
     }
 
     /// Returns the interface that has an address.
     pub(crate) fn interface_of(&self, address: IpAddr) -> Option<&str> {
-        let found = self.addresses.iter().find(|(_, own)| *own == address);
-        found.map(|(name, _)| name.as_str())
+        let source = self.addresses.iter().find(|(_, own)| *own == address);
+        source.map(|(name, _)| name.as_str())
     }
 
-    /// Returns the address that takes the place of `previous`, which may be `previous` itself; `None` if there is no
+    /// Returns the address that replaces `previous`, which may be `previous` itself; `None` if there is no
     /// candidate. The IP version never changes, as an IPv6 address often appears before the DHCP lease does.
     ///
     /// `home` is the interface on which the member was set up. It has precedence, so that a member returns from a
@@ -82,15 +88,12 @@ impl HostNetwork {
     }
 
     /// Returns the source address of the default route, or else an address of the only interface.
-    fn best(&self, is_wanted: impl Fn(&IpAddr) -> bool) -> Option<IpAddr> {
-        let mut own = self
-            .addresses
-            .iter()
-            .filter(|(_, address)| is_wanted(address));
+    fn best(&self, filter: impl Fn(&IpAddr) -> bool) -> Option<IpAddr> {
+        let mut own = self.addresses.iter().filter(|(_, address)| filter(address));
         let only = own
             .next()
             .filter(|(first, _)| own.all(|(name, _)| name == first));
-        let routed = self.routed.iter().copied().find(&is_wanted);
+        let routed = self.routed.iter().copied().find(&filter);
         routed.or(only.map(|(_, address)| *address))
     }
 }
@@ -108,18 +111,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_is_no_address_for_others() {
-        assert_eq!(towards("127.0.0.1:1"), None);
-        assert_eq!(towards("no address"), None);
+    fn ignores_loopback_source() {
+        assert_eq!(source_address_for("127.0.0.1:1"), None);
+        assert_eq!(source_address_for("no address"), None);
     }
 
     #[test]
-    fn the_home_interface_has_precedence_and_the_version_stays() {
+    fn successor_prefers_home_interface_and_ip_version() {
         let ip = |text: &str| text.parse::<IpAddr>().expect("valid");
         // The previous address is 10.0.0.1, and the home interface is eth0. A `*` marks the default route.
         let successor = |addresses: &str, fallback| {
             let mut network = HostNetwork::default();
-            for (name, address) in addresses.split(' ').filter_map(|it| it.split_once('=')) {
+            for (name, address) in addresses
+                .split(' ')
+                .filter_map(|entry| entry.split_once('='))
+            {
                 network
                     .addresses
                     .push((name.to_owned(), ip(address.trim_end_matches('*'))));

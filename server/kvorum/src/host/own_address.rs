@@ -1,9 +1,10 @@
-//! Checks whether this machine has the addresses at which it wants to be reached.
+//! Checks that listen and advertise addresses belong to this host, and explains bind failures.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::thread;
 
+use anyhow::{Result, anyhow, bail};
 use tracing::{error, warn};
 
 use crate::config::{Config, SAVED_ADDRESS_FILE};
@@ -14,10 +15,10 @@ use crate::listeners::BindError;
 use crate::member_pki;
 
 /// Logs why an address cannot be bound, with the remedy.
-pub(crate) fn report(settings: &Config, failed: &BindError) -> ProcessExit {
-    let key = failed.key;
-    let address = failed.address;
-    let kind = failed.error.kind();
+pub(crate) fn report(settings: &Config, bind_error: &BindError) -> ProcessExit {
+    let key = bind_error.key;
+    let address = bind_error.address;
+    let kind = bind_error.error.kind();
     if kind == io::ErrorKind::AddrInUse
         && let Some(exit) = member_pki::report_data_dir_in_use(settings)
     {
@@ -25,118 +26,113 @@ pub(crate) fn report(settings: &Config, failed: &BindError) -> ProcessExit {
     }
 
     if kind == io::ErrorKind::AddrNotAvailable {
-        report_foreign(settings, failed);
+        report_unavailable(settings, bind_error);
     } else {
-        let problem = describe(failed, &format!("name another with --{key}"));
-        error!(key, %address, "{problem}");
+        let error = describe(bind_error, &format!("specify another address with --{key}"));
+        error!(key, %address, error, "failed to bind listener");
     }
 
     ProcessExit::BindFailed
 }
 
 /// Describes why an address cannot be bound. `remedy` says how to choose another.
-pub(crate) fn describe(failed: &BindError, remedy: &str) -> String {
-    let address = failed.address;
-    let error = &failed.error;
+pub(crate) fn describe(bind_error: &BindError, remedy: &str) -> String {
+    let address = bind_error.address;
+    let error = &bind_error.error;
     match error.kind() {
         io::ErrorKind::AddrInUse => {
-            let program = port_user::find(address).unwrap_or_else(|| "another program".to_owned());
-            format!("{program} uses {address}: stop it, or {remedy}")
+            let process = port_user::find(address).unwrap_or_else(|| "another process".to_owned());
+            format!("{process} uses {address}; stop it, or {remedy}")
         }
         io::ErrorKind::AddrNotAvailable => format!(
-            "this machine does not have the address {}: use one that it has, or a name that leads to it",
+            "this host does not have the address {}; use one of its addresses, or a name that resolves to one",
             address.ip()
         ),
-        _ => format!("cannot bind {address}: {error}: {remedy}"),
+        _ => format!("failed to bind {address}: {error}; {remedy}"),
     }
 }
 
-fn report_foreign(settings: &Config, failed: &BindError) {
-    let key = failed.key;
-    let address = failed.address;
-    let own = network::default_address().map_or_else(
-        || "`ip address` lists those that it has".to_owned(),
-        |own| format!("it has {own}"),
+fn report_unavailable(settings: &Config, bind_error: &BindError) {
+    let key = bind_error.key;
+    let address = bind_error.address;
+    let hint = network::default_address().map_or_else(
+        || "`ip address` lists the available addresses".to_owned(),
+        |hint| format!("its current address is {hint}"),
     );
 
-    match &settings.advertise {
-        // No setting names the address.
-        Some(advertise) if advertise.is_remembered => {
-            let file = settings.data_dir.join(PKI).join(SAVED_ADDRESS_FILE);
-            let file = file.display();
-            error!(
-                %address, %file,
-                "this machine no longer has the address of the last start, which is saved in {file}: wait for the \
-                 network, or give --advertise with the current address; {own}"
-            );
-        }
-        Some(_) => error!(
-            %address,
-            "this machine does not have the address that --advertise names: {own}. For one that is forwarded to this \
-             machine, give the URLs one by one"
+    let error = match &settings.advertise {
+        // The address is not in the configuration, so explain where it comes from.
+        Some(advertise) if advertise.is_remembered => format!(
+            "this host no longer has the address saved in {}; wait for the network, or specify the current address \
+             with --advertise; {hint}",
+            settings
+                .data_dir
+                .join(PKI)
+                .join(SAVED_ADDRESS_FILE)
+                .display()
         ),
-        None => {
-            error!(key, %address, "this machine does not have the address that --{key} names: {own}")
-        }
-    }
+        Some(_) => format!(
+            "this host does not have the address in --advertise; {hint}. For a forwarded (NAT) address, set the listen \
+             and advertise URLs individually"
+        ),
+        None => format!("this host does not have the address in --{key}; {hint}"),
+    };
+    error!(key, %address, error, "failed to bind listener");
 }
 
-/// Logs a warning if the name in `advertise` does not lead to this machine. Does not block, as name servers may not
-/// answer. This is no error, as other machines may use other name servers.
+/// Logs a warning if a name in `advertise` does not resolve to this host. This is not an error, because other hosts may
+/// use different DNS servers. The check runs in the background, because DNS may be unresponsive.
 pub(crate) fn check_advertised_name(settings: &Config) {
     let Some(hosts) = settings.advertise.as_ref().map(|saved| saved.hosts.clone()) else {
         return;
     };
 
     let check = move || {
-        for problem in hosts.iter().filter_map(|host| check_name(host).err()) {
-            warn!("{problem}: other members and clients may not reach this one");
+        for error in hosts.iter().filter_map(|host| check_name(host).err()) {
+            warn!(%error, "advertised name may be unreachable for peers and clients");
         }
     };
     if let Err(error) = thread::Builder::new()
         .name("name-check".into())
         .spawn(check)
     {
-        warn!(%error, "the name in --advertise is not checked");
+        warn!(%error, "failed to start the check of advertised names");
     }
 }
 
-/// Checks that all advertised names resolve. May block until name servers answer.
-///
-/// # Errors
-/// Returns a description of the first name that does not.
-pub(crate) fn check_resolvable(settings: &Config) -> Result<(), String> {
+/// Checks that all advertised names resolve. Blocks on DNS.
+pub(crate) fn check_resolvable(settings: &Config) -> Result<()> {
     let mut hosts = settings.advertise.iter().flat_map(|saved| &saved.hosts);
     hosts.try_for_each(|host| resolve(host).map(drop))
 }
 
-/// Returns the addresses to which a name leads. May block until name servers answer.
-///
-/// # Errors
-/// Returns a description if the name cannot be resolved.
-fn resolve(host: &str) -> Result<Vec<SocketAddr>, String> {
+fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
     let host = host.trim_matches(['[', ']']);
-    let found = (host, 0).to_socket_addrs();
-    let found = found.map_err(|error| format!("--advertise: {host} cannot be resolved ({error})"));
-    Ok(found?.collect())
+    let addresses = (host, 0).to_socket_addrs();
+    let addresses =
+        addresses.map_err(|error| anyhow!("--advertise: failed to resolve {host}: {error}"));
+    Ok(addresses?.collect())
 }
 
-/// Checks that a name or address leads to this machine. May block until name servers answer.
-///
-/// # Errors
-/// Returns a description if the name cannot be resolved, or leads to other machines only.
-fn check_name(host: &str) -> Result<(), String> {
-    let found = resolve(host)?;
-    // Only own addresses can be bound.
-    if found.iter().any(|address| UdpSocket::bind(address).is_ok()) {
+/// Checks that a name or address resolves to this host. Blocks on DNS.
+fn check_name(host: &str) -> Result<()> {
+    let addresses = resolve(host)?;
+    // Only local addresses can be bound.
+    if addresses
+        .iter()
+        .any(|address| UdpSocket::bind(address).is_ok())
+    {
         return Ok(());
     }
 
-    let leads_to: Vec<String> = found.iter().map(|a| a.ip().to_string()).collect();
-    Err(format!(
-        "--advertise: {host} leads to {}, which is not this machine",
-        leads_to.join(", ")
-    ))
+    let ips: Vec<String> = addresses
+        .iter()
+        .map(|address| address.ip().to_string())
+        .collect();
+    bail!(
+        "--advertise: {host} resolves to {}, which is not this host",
+        ips.join(", ")
+    )
 }
 
 #[cfg(test)]
@@ -144,11 +140,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_this_machine_is_this_machine() {
-        assert_eq!(check_name("127.0.0.1"), Ok(()));
-        let elsewhere = check_name("192.0.2.77").expect_err("is reserved for examples");
-        assert!(elsewhere.contains("not this machine"), "{elsewhere}");
-        let unknown = check_name("nosuch.invalid").expect_err("no such name exists");
-        assert!(unknown.contains("cannot be resolved"), "{unknown}");
+    fn accepts_only_local_names() {
+        check_name("127.0.0.1").expect("loopback is local");
+        let remote = check_name("192.0.2.77")
+            .expect_err("reserved for documentation")
+            .to_string();
+        assert!(remote.contains("not this host"), "{remote}");
+        let unknown = check_name("nosuch.invalid")
+            .expect_err("invalid name")
+            .to_string();
+        assert!(unknown.contains("failed to resolve"), "{unknown}");
     }
 }

@@ -1,12 +1,12 @@
-//! Program that uses a port, for errors about addresses that are taken.
+//! Finds the process that is listening on a port, for "address in use" errors.
 
 use std::net::SocketAddr;
 
 use procfs::net::{TcpState, tcp, tcp6};
 use procfs::process::{FDTarget, Process, all_processes};
 
-/// Returns the name and process id of the program that listens on the port of `address`; `None` if it is another user's,
-/// which only root can see.
+/// Returns the name and PID of the process listening on the port of `address`. Only root can see other users'
+/// processes.
 pub(crate) fn find(address: SocketAddr) -> Option<String> {
     let sockets = [tcp(), tcp6()].into_iter().flatten().flatten();
     let inodes: Vec<u64> = sockets
@@ -19,9 +19,9 @@ pub(crate) fn find(address: SocketAddr) -> Option<String> {
         let mut files = process.fd().into_iter().flatten().flatten();
         files.any(|file| matches!(file.target, FDTarget::Socket(inode) if inodes.contains(&inode)))
     };
-    let user = all_processes().ok()?.flatten().find(has_socket)?;
-    let name = user.stat().ok()?.comm;
-    Some(format!("{name} (process {})", user.pid()))
+    let process = all_processes().ok()?.flatten().find(has_socket)?;
+    let name = process.stat().ok()?.comm;
+    Some(format!("{name} (process {})", process.pid()))
 }
 
 #[cfg(test)]
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_listening_program_is_named() {
+    fn finds_listening_process() {
         let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let found = find(socket.local_addr().expect("is bound")).expect("is this process");
         assert!(

@@ -7,6 +7,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use anyhow::{Result, bail};
 use kvorum_member::{can_rebuild_from_peers, panic_as_corruption, self_replacement};
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
@@ -16,17 +17,17 @@ use tracing::{error, warn};
 use crate::exit::ProcessExit;
 use crate::logging;
 
-/// Set once the data directory is open: from then on, damage means that the disk failed under a running member.
+/// Set once the data directory is open. From then on, corruption means that the disk failed under a running member.
 static OPENED: AtomicBool = AtomicBool::new(false);
 
 /// Path of the data directory, for a restart.
 static DATA_DIR: OnceLock<PathBuf> = OnceLock::new();
 
-/// Set if corruption at the start leads to an automatic restore.
+/// Set if corruption at startup should trigger an automatic restore.
 static MAY_RESTORE: AtomicBool = AtomicBool::new(false);
 
-/// Variable with the corruption that a start has found, for the restarted process. Unlike a file, it cannot outlive its
-/// cause and replace healthy data later.
+/// Passes the corruption found at startup to the restarted process. Unlike a marker file, an environment variable
+/// cannot outlive its cause and trigger a restore over healthy data later.
 const CORRUPTION_VARIABLE: &str = "_KVORUM_CORRUPTION";
 
 /// Lets [`restart_for_restore`] restart the process.
@@ -42,8 +43,8 @@ pub(crate) fn found_corruption() -> Option<String> {
 /// Restarts this process to restore a backup, if that is enabled. A restart also works from the panic hook.
 pub(crate) fn restart_for_restore(corruption: &dyn std::fmt::Display) {
     if MAY_RESTORE.load(Ordering::SeqCst) {
-        error!(error = %corruption, "the data is corrupt; restoring the newest backup");
-        exec(own_command().env(
+        error!(error = %corruption, "data is corrupt; restoring the latest backup");
+        exec(current_command().env(
             CORRUPTION_VARIABLE,
             corruption.to_string().replace('\0', ""),
         ));
@@ -57,11 +58,11 @@ pub(crate) fn opened(data_dir: &Path) {
     OPENED.store(true, Ordering::SeqCst);
 }
 
-/// Installs a panic handler that logs one line and ends the process, as a panic is a bug and may leave the member half
-/// working. A panic of redb in a damaged file is handled like any other damage instead.
+/// Installs a panic hook that logs one line and aborts, because a panic could leave the member partly working. A redb
+/// panic caused by a corrupt file is handled as corruption instead.
 pub(crate) fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic: &PanicHookInfo<'_>| {
-        let place = panic
+        let location = panic
             .location()
             .map(ToString::to_string)
             .unwrap_or_default();
@@ -71,32 +72,34 @@ pub(crate) fn abort_on_panic() {
             .payload_as_str()
             .unwrap_or("no message")
             .replace('\n', " ");
-        let code = place.rsplit_once("/src/").map_or(&*place, |(_, code)| code);
-        if let Some(damage) = panic_as_corruption(&format!("{message}, {code}")) {
-            let code = i32::from(exit_for_corruption(&damage).code());
+        let code = location
+            .rsplit_once("/src/")
+            .map_or(&*location, |(_, code)| code);
+        if let Some(corruption) = panic_as_corruption(&format!("{message}, {code}")) {
+            let code = i32::from(exit_for_corruption(&corruption).code());
             logging::flush();
             std::process::exit(code);
         }
 
-        error!(place, thread, "panic, this is a bug: {message}");
+        error!(location, thread, "panic, this is a bug: {message}");
         logging::flush();
         std::process::abort();
     }));
 }
 
-/// Logs a damaged state file like any other damage, and returns the exit code.
-fn exit_for_corruption(damage: &dyn std::fmt::Display) -> ProcessExit {
+/// Handles a corrupt state store that was detected by a panic, and returns the exit code.
+fn exit_for_corruption(corruption: &dyn std::fmt::Display) -> ProcessExit {
     if OPENED.load(Ordering::SeqCst) && can_rebuild_from_peers() {
-        restart_for_rebuild(&damage.to_string())
+        restart_for_rebuild(&corruption.to_string())
     } else if OPENED.load(Ordering::SeqCst) {
         error!(
-            reason = %damage,
-            "the disk failed: nothing more is acknowledged, this member stops"
+            reason = %corruption,
+            "disk failure; stopping"
         );
         ProcessExit::DiskFailed
     } else {
-        restart_for_restore(damage);
-        error!(error = %damage, "cannot open the data directory");
+        restart_for_restore(corruption);
+        error!(error = %corruption, "failed to open the data directory");
         ProcessExit::DataDirError
     }
 }
@@ -108,11 +111,11 @@ pub(crate) fn disable_core_dumps() {
         maximum: Some(0),
     };
     if let Err(error) = setrlimit(Resource::Core, none) {
-        warn!(%error, "core dumps stay as they are");
+        warn!(%error, "failed to disable core dumps");
     }
 
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
-        warn!(%error, "other processes of this user may read the memory of this one");
+        warn!(%error, "failed to protect process memory from other processes of this user");
     }
 }
 
@@ -126,42 +129,37 @@ pub(crate) fn raise_file_limit() {
     if limit.current != limit.maximum
         && let Err(error) = setrlimit(Resource::Nofile, raised)
     {
-        warn!(current = ?limit.current, %error, "the limit of open files stays low");
+        warn!(current = ?limit.current, %error, "failed to raise the open file limit");
     }
 }
 
-/// File descriptors reserved for the log, the state store, the console and libraries. (etcd reserves as many)
-const OWN_FILES: u64 = 150;
+/// File descriptors reserved for the Raft log, the state store, the console and libraries. etcd reserves the same
+/// number.
+const RESERVED_FILES: u64 = 150;
 
-/// Returns the maximum number of client connections.
-///
-/// # Errors
-/// Returns an error if the limit of open files leaves none.
-pub(crate) fn connections_max() -> Result<usize, String> {
+/// Returns the maximum number of client connections that the open file limit allows.
+pub(crate) fn connections_max() -> Result<usize> {
     let Some(files) = getrlimit(Resource::Nofile).current else {
         return Ok(usize::MAX);
     };
-    match files.checked_sub(OWN_FILES) {
+    match files.checked_sub(RESERVED_FILES) {
         Some(left) if left > 0 => Ok(usize::try_from(left).unwrap_or(usize::MAX)),
-        _ => Err(format!(
-            "the limit of open files is {files}: raise it (ulimit -n, LimitNOFILE) well above {OWN_FILES}"
-        )),
+        _ => bail!(
+            "the open file limit is {files}; raise it well above {RESERVED_FILES} (ulimit -n, LimitNOFILE)"
+        ),
     }
 }
 
 /// Restarts this process to rebuild its state from peers. Returns only if that fails.
 pub(crate) fn restart_for_rebuild(reason: &str) -> ProcessExit {
-    error!(
-        reason,
-        "the state of this member is unreliable: rebuilding it from its peers"
-    );
+    error!(reason, "local state is unreliable; rebuilding from peers");
 
     let data_dir = DATA_DIR
         .get()
         .map(PathBuf::as_path)
         .unwrap_or(Path::new(""));
     if let Err(error) = self_replacement::write_rebuild_marker(data_dir, reason) {
-        error!(%error, "the data directory cannot be marked as damaged, this member stops");
+        error!(%error, "failed to mark the data directory for a rebuild; stopping");
         return ProcessExit::DiskFailed;
     }
 
@@ -170,32 +168,32 @@ pub(crate) fn restart_for_rebuild(reason: &str) -> ProcessExit {
 
 /// Restarts this process. Returns only if that fails.
 pub(crate) fn restart() -> ProcessExit {
-    exec(own_command().env_remove(CORRUPTION_VARIABLE));
+    exec(current_command().env_remove(CORRUPTION_VARIABLE));
     ProcessExit::DiskFailed
 }
 
 /// Replaces this process. Returns only if that fails.
 fn exec(command: &mut Command) {
-    // Waiting lines would be lost with this program.
+    // Queued log lines would be lost by the exec.
     logging::flush();
     let error = command.exec();
     error!(%error, "failed to restart this process; stopping");
 }
 
 /// Returns the command that this process was started with.
-fn own_command() -> Command {
-    // An upgrade deletes the file of a running program.
+fn current_command() -> Command {
+    // After an upgrade, the running binary's file no longer exists.
     let program = std::env::current_exe()
         .ok()
         .filter(|path| path.exists())
         .unwrap_or_else(|| "/proc/self/exe".into());
     let mut command = Command::new(program);
-    let mut words = std::env::args_os();
-    if let Some(name) = words.next() {
-        // Called as etcd, the program takes etcd's flags.
+    let mut args = std::env::args_os();
+    if let Some(name) = args.next() {
+        // Preserve argv[0], which selects etcd mode.
         command.arg0(name);
     }
 
-    command.args(words);
+    command.args(args);
     command
 }

@@ -1,5 +1,4 @@
-//! What systemd is told, if it started this process: that the member serves, its role and quorum, signs of life, and that
-//! a long start makes progress.
+//! systemd notifications: readiness, status, watchdog pings, and timeout extensions during a slow start.
 
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
@@ -10,18 +9,16 @@ use rustix::time::{ClockId, clock_gettime};
 use sd_notify::NotifyState;
 use tracing::warn;
 
-/// Time that a start gets with each sign of progress, microseconds.
+/// Timeout extension requested each time startup makes progress.
 const START_EXTENSION_US: u32 = 120_000_000;
-/// Interval at which a start is checked, and the processor time that it must have used meanwhile.
-const START_CHECK: Duration = Duration::from_secs(5);
-const START_WORK: Duration = Duration::from_millis(5);
-/// Interval at which role and quorum are compared with what systemd shows.
-const STATUS_CHECK: Duration = Duration::from_secs(1);
+/// Startup counts as making progress if it uses `START_CPU_TIME_MIN` of CPU time per interval.
+const START_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const START_CPU_TIME_MIN: Duration = Duration::from_millis(5);
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Notifies systemd.
 pub(crate) fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        warn!(%error, "systemd could not be notified");
+        warn!(%error, "failed to notify systemd");
     }
 }
 
@@ -29,23 +26,23 @@ fn is_listening() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Keeps systemd from ending a long start until the returned value is dropped. Replaying a log uses the processor; a start
-/// that hangs does not, and gets no more time.
+/// Extends systemd's start timeout until the returned value is dropped. Replaying the log uses CPU time; a stalled
+/// start does not, and gets no extension.
 pub(crate) fn extend_start() -> Sender<()> {
-    let (running, ended) = mpsc::channel();
+    let (running, finished) = mpsc::channel();
     if !is_listening() {
         return running;
     }
 
-    notify(&[NotifyState::Status("recovering the data")]);
+    notify(&[NotifyState::Status("recovering data")]);
     let check = move || {
-        let mut used = processor_time();
-        while ended.recv_timeout(START_CHECK) == Err(RecvTimeoutError::Timeout) {
-            let now = processor_time();
-            if now.saturating_sub(used) >= START_WORK {
+        let mut used = cpu_time();
+        while finished.recv_timeout(START_CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            let now = cpu_time();
+            if now.saturating_sub(used) >= START_CPU_TIME_MIN {
                 notify(&[
                     NotifyState::ExtendTimeoutUsec(START_EXTENSION_US),
-                    // This may be a restart to rebuild a damaged member, which the watchdog sees as running.
+                    // After a re-exec to rebuild a corrupt member, systemd's watchdog is already active.
                     NotifyState::Watchdog,
                 ]);
             }
@@ -53,37 +50,36 @@ pub(crate) fn extend_start() -> Sender<()> {
         }
     };
     if let Err(error) = thread::Builder::new().name("start".into()).spawn(check) {
-        warn!(%error, "systemd may end a long start");
+        warn!(%error, "failed to start the progress reporter; systemd may time out a slow start");
     }
 
     running
 }
 
-/// Returns the processor time that this process has used.
-fn processor_time() -> Duration {
+fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
-/// Reports role, quorum and signs of life until the member stops.
+/// Reports role and quorum, and pings the watchdog, until the member stops.
 pub(crate) async fn report(handle: MemberHandle) {
     if !is_listening() {
         return;
     }
 
     let mut watchdog = Watchdog::new(sd_notify::watchdog_enabled(), Instant::now());
-    let mut shown = String::new();
-    let mut ticks = tokio::time::interval(STATUS_CHECK);
+    let mut last_status = String::new();
+    let mut ticks = tokio::time::interval(STATUS_INTERVAL);
     loop {
         ticks.tick().await;
         let status = describe(&handle);
-        if status != shown {
+        if status != last_status {
             notify(&[NotifyState::Status(&status)]);
-            shown = status;
+            last_status = status;
         }
 
         if watchdog.is_due(handle.liveness(), Instant::now()) {
             notify(&[NotifyState::Watchdog]);
-            // Without a majority a start takes as long as the others do.
+            // Without a quorum, startup takes as long as the other members need.
             if handle.leader() == 0 || !handle.is_ready() {
                 notify(&[NotifyState::ExtendTimeoutUsec(START_EXTENSION_US)]);
             }
@@ -91,53 +87,54 @@ pub(crate) async fn report(handle: MemberHandle) {
     }
 }
 
-/// Decides when systemd gets a sign of life: only while the replica thread runs and no write to the log hangs.
+/// Pings systemd's watchdog only while the replica thread makes progress and no log write is stalled.
 struct Watchdog {
     interval: Duration,
-    fed: Instant,
+    last_ping: Instant,
     passes: u64,
 }
 
 impl Watchdog {
-    /// `limit` is the silence after which systemd restarts the member.
+    /// `limit` is systemd's watchdog timeout.
     fn new(limit: Option<Duration>, now: Instant) -> Self {
         Self {
             interval: limit.unwrap_or(Duration::from_secs(30)) / 4,
-            fed: now,
+            last_ping: now,
             passes: 0,
         }
     }
 
-    fn is_due(&mut self, seen: Liveness, now: Instant) -> bool {
-        let is_alive = seen.replica_passes != self.passes && seen.log_write < self.interval;
-        if !is_alive || now.duration_since(self.fed) < self.interval {
+    fn is_due(&mut self, liveness: Liveness, now: Instant) -> bool {
+        let is_alive = liveness.replica_passes != self.passes && liveness.log_write < self.interval;
+        if !is_alive || now.duration_since(self.last_ping) < self.interval {
             return false;
         }
-        (self.fed, self.passes) = (now, seen.replica_passes);
+        self.last_ping = now;
+        self.passes = liveness.replica_passes;
         true
     }
 }
 
 /// Describes role and quorum, as in `follower of a, 2 of 3 voters connected`.
 fn describe(handle: &MemberHandle) -> String {
-    let own = handle.identity().member_id.0;
+    let own_id = handle.identity().member_id.0;
     let leader = handle.leader();
     let members = handle.members();
     let peers = handle.peers();
-    let is_connected = |id| id == own || peers.iter().any(|p| p.id.0 == id && p.is_connected);
+    let is_connected = |id| id == own_id || peers.iter().any(|p| p.id.0 == id && p.is_connected);
     let voters = members.iter().filter(|member| !member.is_learner);
     let (all, connected) = voters.fold((0, 0), |(all, connected), voter| {
         (all + 1, connected + usize::from(is_connected(voter.id)))
     });
     if members.is_empty() {
-        return "copying the data of the cluster".to_owned();
+        return "receiving data from the cluster".to_owned();
     }
 
-    let is_learner = members.iter().any(|m| m.id == own && m.is_learner);
+    let is_learner = members.iter().any(|m| m.id == own_id && m.is_learner);
     let name = members.iter().find(|m| m.id == leader).map(|m| &*m.name);
     let role = match (leader, is_learner) {
         (0, _) => format!("no leader until {} voters are connected", all / 2 + 1),
-        (leader, _) if leader == own => "leader".to_owned(),
+        (leader, _) if leader == own_id => "leader".to_owned(),
         (_, true) => format!("learner of {}", name.unwrap_or_default()),
         (_, false) => format!("follower of {}", name.unwrap_or_default()),
     };
@@ -149,18 +146,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hanging_thread_or_disk_gives_no_sign_of_life() {
-        let begin = Instant::now();
-        let at = |seconds| begin + Duration::from_secs(seconds);
-        let seen = |replica_passes, write_s| Liveness {
+    fn stalled_thread_or_disk_stops_pings() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let liveness = |replica_passes, write_s| Liveness {
             replica_passes,
             log_write: Duration::from_secs(write_s),
         };
-        let mut watchdog = Watchdog::new(Some(Duration::from_secs(40)), begin);
-        assert!(!watchdog.is_due(seen(5, 0), at(9)), "too early");
-        assert!(watchdog.is_due(seen(5, 0), at(10)));
-        assert!(!watchdog.is_due(seen(5, 0), at(30)), "no pass since");
-        assert!(!watchdog.is_due(seen(9, 10), at(30)), "the disk hangs");
-        assert!(watchdog.is_due(seen(9, 0), at(31)));
+        let mut watchdog = Watchdog::new(Some(Duration::from_secs(40)), start);
+        assert!(!watchdog.is_due(liveness(5, 0), at(9)), "too early");
+        assert!(watchdog.is_due(liveness(5, 0), at(10)));
+        assert!(!watchdog.is_due(liveness(5, 0), at(30)), "no pass since");
+        assert!(!watchdog.is_due(liveness(9, 10), at(30)), "stalled disk");
+        assert!(watchdog.is_due(liveness(9, 0), at(31)));
     }
 }

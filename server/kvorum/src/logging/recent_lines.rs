@@ -1,4 +1,4 @@
-//! Newest lines of the log in memory, for the console. Writing one costs about as much as a line for the output.
+//! Ring buffer of recent log lines for the console.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -6,23 +6,20 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_console_api::{LogLine, LogPage, LogRequest};
 
-/// Maximum number of lines.
 const LINES_MAX: usize = 4096;
-/// Maximum size of all texts, bytes.
+/// Maximum total size of the buffered text.
 const BYTES_MAX: usize = 1 << 20;
-/// Maximum size of one text, bytes. The rest of a longer one is left out.
+/// Longer lines are truncated.
 const TEXT_BYTES_MAX: usize = 1 << 10;
-/// Maximum number of lines in an answer; the newest ones.
+/// A response contains at most this many of the most recent lines.
 const PAGE_LINES_MAX: usize = 1000;
 
 static RECENT: RecentLines = RecentLines::new();
 
-/// Adds a line.
 pub(super) fn record(line: LogLine) {
     RECENT.record(line);
 }
 
-/// Returns the newest lines of this process.
 pub(crate) fn read(request: &LogRequest) -> LogPage {
     RECENT.read(request)
 }
@@ -30,10 +27,10 @@ pub(crate) fn read(request: &LogRequest) -> LogPage {
 struct RecentLines(Mutex<Ring>);
 
 struct Ring {
-    /// Lines, oldest first. Readers copy the pointers, so that they hold up nobody who writes.
+    /// Oldest first. Readers clone only the pointers under the lock, so they barely delay writers.
     lines: VecDeque<Arc<LogLine>>,
     bytes: usize,
-    /// Number of the newest line; 0 before the first.
+    /// Sequence number of the latest line; 0 if there is none.
     last: u64,
 }
 
@@ -73,35 +70,35 @@ impl RecentLines {
         let ring = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let last = ring.last;
 
-        // A greater number is that of an earlier process, before the clock was set back.
+        // A higher sequence number comes from an earlier process, before the clock was set back.
         let new = last.checked_sub(request.after).unwrap_or(last);
         let new = usize::try_from(new).unwrap_or(usize::MAX);
-        let is_gone = new > ring.lines.len();
+        let has_gap = new > ring.lines.len();
         let first = ring.lines.len().saturating_sub(new);
         let lines: Vec<Arc<LogLine>> = ring.lines.range(first..).cloned().collect();
         drop(ring);
 
         let text = request.text.to_lowercase();
-        let is_wanted = |line: &&Arc<LogLine>| {
+        let matches_filter = |line: &&Arc<LogLine>| {
             line.level >= request.level
                 && (request.part.is_empty() || line.part == request.part)
                 && (text.is_empty() || line.text.to_lowercase().contains(&text))
         };
-        let mut wanted = lines.iter().rev().filter(is_wanted);
-        let newest = wanted.by_ref().take(PAGE_LINES_MAX);
-        let mut lines: Vec<LogLine> = newest.map(|line| LogLine::clone(line)).collect();
+        let mut matching = lines.iter().rev().filter(matches_filter);
+        let latest = matching.by_ref().take(PAGE_LINES_MAX);
+        let mut lines: Vec<LogLine> = latest.map(|line| LogLine::clone(line)).collect();
         lines.reverse();
 
         LogPage {
             lines,
             last,
-            is_cut: request.after > 0 && (is_gone || wanted.next().is_some()),
+            is_cut: request.after > 0 && (has_gap || matching.next().is_some()),
         }
     }
 }
 
-/// Returns the number of the first line. Those of a later process are greater, as no process writes a million lines per
-/// second.
+/// Returns the first sequence number: the current time in microseconds. Numbers therefore increase across restarts, as
+/// long as fewer than a million lines are logged per second.
 fn first_number() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let micros = u64::try_from(since.unwrap_or_default().as_micros());
@@ -128,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_goes_on_where_it_was_and_learns_what_it_has_missed() {
+    fn reader_resumes_and_detects_gaps() {
         let recent = RecentLines::new();
         let read = |request: &LogRequest| recent.read(request);
         assert_eq!(read(&LogRequest::default()), LogPage::default());
@@ -163,7 +160,7 @@ mod tests {
             assert_eq!(texts(&read(&request)), expected, "{request:?}");
         }
 
-        // Numbers of another process, before and after this one.
+        // Sequence numbers from an earlier and a later process.
         for after in [1, u64::MAX] {
             let all = read(&next(after));
             assert_eq!((all.lines.len(), all.is_cut), (3, true));
@@ -173,18 +170,18 @@ mod tests {
             recent.record(line(number.to_string(), LogLevel::Info));
         }
         let late = read(&next(first.last));
-        assert!(late.is_cut, "its next line is gone");
+        assert!(late.is_cut, "the next line was evicted");
         assert_eq!(late.lines.len(), PAGE_LINES_MAX);
         assert_eq!(texts(&late).last(), Some(&"4095"));
     }
 
     #[test]
-    fn long_lines_are_cut_and_do_not_fill_the_memory() {
+    fn truncates_long_lines_and_bounds_memory() {
         let recent = RecentLines::new();
         for _ in 0..LINES_MAX {
             recent.record(line("ä".repeat(TEXT_BYTES_MAX), LogLevel::Info));
         }
-        let ring = recent.0.lock().expect("nobody has panicked");
+        let ring = recent.0.lock().expect("not poisoned");
         assert!(ring.bytes <= BYTES_MAX && ring.lines.len() > 1000);
         let texts = ring.lines.iter().map(|line| line.text.len());
         assert_eq!(texts.sum::<usize>(), ring.bytes);

@@ -6,31 +6,30 @@ use std::io::{self, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Maximum size of waiting lines, about ten thousand.
+/// Maximum size of the queued lines, about ten thousand of them.
 const BYTES_MAX: usize = 4 << 20;
-/// Time for which the end of the process waits for a blocked reader.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long an exiting process waits for a blocked reader.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static SINK: LogQueue = LogQueue::new(BYTES_MAX);
 
-/// Starts the thread and returns its queue; `None` if the system provides no thread, so that each line is written
-/// directly.
-pub(super) fn start(lost: fn(u64) -> Vec<u8>) -> Option<&'static LogQueue> {
-    let write = move || SINK.write_to(&mut io::stderr(), lost);
+/// Starts the writer thread and returns its queue, or `None` if the thread cannot be started. `dropped` formats the
+/// line that reports dropped lines.
+pub(super) fn start(dropped: fn(u64) -> Vec<u8>) -> Option<&'static LogQueue> {
+    let write = move || SINK.write_to(&mut io::stderr(), dropped);
     let thread = std::thread::Builder::new().name("kvorum-log".into());
     thread.spawn(write).ok().map(|_| &SINK)
 }
 
 /// Waits until all lines are written, before the process exits.
 pub(crate) fn flush() {
-    SINK.flush(PATIENCE);
+    SINK.flush(FLUSH_TIMEOUT);
 }
 
-/// Queue of lines.
 pub(super) struct LogQueue {
     state: Mutex<State>,
     /// Notified when a line was added.
-    said: Condvar,
+    has_lines: Condvar,
     /// Notified when all lines are written.
     idle: Condvar,
     bytes_max: usize,
@@ -40,7 +39,7 @@ struct State {
     lines: VecDeque<Vec<u8>>,
     bytes: usize,
     /// Number of lines dropped since the last one in the queue.
-    lost: u64,
+    dropped: u64,
     /// Lines were taken from the queue and are not written yet.
     busy: bool,
 }
@@ -51,10 +50,10 @@ impl LogQueue {
             state: Mutex::new(State {
                 lines: VecDeque::new(),
                 bytes: 0,
-                lost: 0,
+                dropped: 0,
                 busy: false,
             }),
-            said: Condvar::new(),
+            has_lines: Condvar::new(),
             idle: Condvar::new(),
             bytes_max,
         }
@@ -65,29 +64,29 @@ impl LogQueue {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn say(&self, line: &[u8]) {
+    fn push(&self, line: &[u8]) {
         let mut state = self.lock();
         // After a dropped line all further ones are dropped until their number is logged, to preserve the order.
-        if state.lost > 0 || state.bytes.saturating_add(line.len()) > self.bytes_max {
-            state.lost += 1;
+        if state.dropped > 0 || state.bytes.saturating_add(line.len()) > self.bytes_max {
+            state.dropped += 1;
         } else {
             state.bytes += line.len();
             state.lines.push_back(line.to_vec());
         }
 
         drop(state);
-        self.said.notify_one();
+        self.has_lines.notify_one();
     }
 
-    /// Writes lines until the process ends. A closed reader is no reason to stop.
-    fn write_to(&self, out: &mut impl Write, lost: impl Fn(u64) -> Vec<u8>) {
+    /// Writes lines until the process exits. Write errors, such as a closed pipe, are ignored.
+    fn write_to(&self, out: &mut impl Write, dropped: impl Fn(u64) -> Vec<u8>) {
         loop {
-            let (lines, lost_lines) = self.take();
+            let (lines, dropped_count) = self.take();
             for line in lines {
                 let _ = out.write_all(&line);
             }
-            if lost_lines > 0 {
-                let _ = out.write_all(&lost(lost_lines));
+            if dropped_count > 0 {
+                let _ = out.write_all(&dropped(dropped_count));
             }
         }
     }
@@ -96,10 +95,10 @@ impl LogQueue {
     fn take(&self) -> (VecDeque<Vec<u8>>, u64) {
         let mut state = self.lock();
         state.busy = false;
-        while state.lines.is_empty() && state.lost == 0 {
+        while state.lines.is_empty() && state.dropped == 0 {
             self.idle.notify_all();
             state = self
-                .said
+                .has_lines
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
@@ -108,15 +107,15 @@ impl LogQueue {
         state.bytes = 0;
         (
             std::mem::take(&mut state.lines),
-            std::mem::take(&mut state.lost),
+            std::mem::take(&mut state.dropped),
         )
     }
 
-    fn flush(&self, patience: Duration) {
-        let begin = Instant::now();
+    fn flush(&self, timeout: Duration) {
+        let start = Instant::now();
         let mut state = self.lock();
-        while state.busy || !state.lines.is_empty() || state.lost > 0 {
-            let left = patience.saturating_sub(begin.elapsed());
+        while state.busy || !state.lines.is_empty() || state.dropped > 0 {
+            let left = timeout.saturating_sub(start.elapsed());
             if left.is_zero() {
                 return;
             }
@@ -136,7 +135,7 @@ pub(super) enum LogWriter {
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         match self {
-            Self::Queued(sink) => sink.say(line),
+            Self::Queued(sink) => sink.push(line),
             Self::Direct => io::stderr().write_all(line)?,
         }
         Ok(line.len())
@@ -159,67 +158,69 @@ mod tests {
 
     /// Returns a pipe with the output of a queue.
     fn writer(sink: &'static LogQueue) -> io::PipeReader {
-        let (reader, mut writer) = io::pipe().expect("a pipe can be made");
+        let (reader, mut writer) = io::pipe().expect("create a pipe");
         std::thread::spawn(move || {
-            sink.write_to(&mut writer, |lost| format!("lost {lost}\n").into_bytes());
+            sink.write_to(&mut writer, |dropped| {
+                format!("lost {dropped}\n").into_bytes()
+            });
         });
         reader
     }
 
     #[test]
-    fn what_has_no_room_is_counted_in_its_place() {
+    fn reports_dropped_lines_in_order() {
         let sink = leaked(4);
         for line in ["1\n", "2\n", "3\n", "4\n"] {
-            sink.say(line.as_bytes());
+            sink.push(line.as_bytes());
         }
         let mut lines = BufReader::new(writer(sink)).lines();
         let mut next = || lines.next().expect("not the end").expect("readable");
         assert_eq!([next(), next(), next()], ["1", "2", "lost 2"]);
-        sink.say(b"5\n");
+        sink.push(b"5\n");
         assert_eq!(next(), "5");
     }
 
     #[test]
-    fn a_reader_that_stands_still_holds_nobody_up() {
+    fn blocked_reader_does_not_block_logging() {
         let sink = leaked(1 << 20);
         let mut reader = writer(sink);
 
         // More than a pipe and the queue can hold.
         let line = [b'x'; 1 << 12];
         for _ in 0..2000 {
-            sink.say(&line);
+            sink.push(&line);
         }
 
         sink.flush(Duration::from_millis(1));
         // After the reader resumes, it receives the queued lines and the number of dropped ones.
         let mut text = String::new();
-        let mut piece = [0; 1 << 16];
+        let mut buffer = [0; 1 << 16];
 
         // The number may be logged in several parts, as the writer runs concurrently.
         let accounted = |text: &str| {
             let kept = text.bytes().filter(|byte| *byte == b'x').count() / line.len();
-            let told = text.split("lost ").skip(1);
-            let told = told.filter_map(|rest| rest.split_once('\n'));
-            let lost = told.map(|(count, _)| count.parse::<usize>().expect("a number"));
-            kept + lost.sum::<usize>()
+            let reports = text.split("lost ").skip(1);
+            let reports = reports.filter_map(|rest| rest.split_once('\n'));
+            let dropped = reports.map(|(count, _)| count.parse::<usize>().expect("a number"));
+            kept + dropped.sum::<usize>()
         };
         while accounted(&text) < 2000 {
-            let count = reader.read(&mut piece).expect("readable");
-            text.push_str(&String::from_utf8_lossy(&piece[..count]));
+            let count = reader.read(&mut buffer).expect("readable");
+            text.push_str(&String::from_utf8_lossy(&buffer[..count]));
         }
 
         assert_eq!(accounted(&text), 2000);
-        assert!(text.contains("lost "), "it is told");
-        sink.flush(PATIENCE * 60);
+        assert!(text.contains("lost "), "drops are reported");
+        sink.flush(FLUSH_TIMEOUT * 60);
         let state = sink.lock();
-        assert!(!state.busy && state.lines.is_empty() && state.lost == 0);
+        assert!(!state.busy && state.lines.is_empty() && state.dropped == 0);
     }
 
     #[test]
-    fn the_last_words_before_an_abort_are_written() {
+    fn flushes_before_abort() {
         use crate::config::{LogConfig, LogFormat};
         const CHILD: &str = "KVORUM_TEST_ABORT";
-        const NAME: &str = "logging::writer::tests::the_last_words_before_an_abort_are_written";
+        const NAME: &str = "logging::writer::tests::flushes_before_abort";
 
         if std::env::var_os(CHILD).is_some() {
             crate::logging::start(LogConfig {
@@ -229,30 +230,27 @@ mod tests {
             });
             crate::host::process::abort_on_panic();
             for number in 0..1000 {
-                tracing::info!(number, "spoken");
+                tracing::info!(number, "test line");
             }
 
-            panic!("the last words");
+            panic!("test panic");
         }
 
-        let program = std::env::current_exe().expect("is known");
+        let program = std::env::current_exe().expect("current_exe");
         let mut command = std::process::Command::new(program);
         command
             .args(["--exact", NAME, "--nocapture"])
             .env(CHILD, "1");
 
-        let ended = command.output().expect("starts");
-        assert!(!ended.status.success());
-        let log = String::from_utf8_lossy(&ended.stderr).into_owned();
+        let output = command.output().expect("starts");
+        assert!(!output.status.success());
+        let log = String::from_utf8_lossy(&output.stderr).into_owned();
         let lines: Vec<&str> = log.lines().filter(|line| line.starts_with('{')).collect();
         assert_eq!(lines.len(), 1001, "{log}");
 
         for (number, line) in lines[..1000].iter().enumerate() {
             assert!(line.ends_with(&format!("\"number\":{number}}}")), "{line}");
         }
-        assert!(
-            lines[1000].contains("this is a bug: the last words"),
-            "{log}"
-        );
+        assert!(lines[1000].contains("this is a bug: test panic"), "{log}");
     }
 }

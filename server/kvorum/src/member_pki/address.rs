@@ -1,4 +1,4 @@
-//! Saves the address of the member, and notices when the host has another one.
+//! Saves the member's advertised address and detects when the host's address changes.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use crate::config::{
 use crate::data_dir::files::PKI;
 use crate::host::network::HostNetwork;
 
-/// Saves the address of the member for starts without one, and the interface that has it.
+/// Saves the advertised address and its interface for later starts.
 pub(crate) fn save_address(settings: &Config) {
     let dir = &settings.data_dir.join(PKI);
     if !dir.is_dir() {
@@ -48,7 +48,7 @@ fn save(dir: &Path, name: &str, text: Option<&str>) -> Result<(), SecretFileErro
     }
 }
 
-/// Watches the interface of a running member's address.
+/// Monitors the network interface of a running member's address.
 pub(crate) struct AddressMonitor {
     dir: PathBuf,
     address: SingleAddress,

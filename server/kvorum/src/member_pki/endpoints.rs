@@ -1,5 +1,4 @@
-//! File with the client URLs of all members, for commands on this machine: they go on at another member when this one is
-//! down.
+//! The `endpoints` file lists all members' client URLs, so that local commands can fail over when this member is down.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -20,7 +19,6 @@ pub(crate) const ENDPOINTS: &str = "endpoints";
 /// Interval at which the member list is compared with the file.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The file and what it holds.
 pub(crate) struct EndpointsFile {
     dir: PathBuf,
     own: Vec<String>,
@@ -28,7 +26,7 @@ pub(crate) struct EndpointsFile {
 }
 
 impl EndpointsFile {
-    /// Returns `None` for a member that never had certificates of its own.
+    /// Returns `None` if the member has never used the cluster CA.
     pub(crate) fn new(settings: &Config, urls: &AdvertisedUrls) -> Option<Self> {
         let dir = settings.data_dir.join(PKI);
         dir.is_dir().then(|| Self {
@@ -38,15 +36,15 @@ impl EndpointsFile {
         })
     }
 
-    /// Writes the file at the first start, before `/readyz` can tell a script to go on. An older one is kept until the member is
-    /// ready, as it may know more members.
+    /// Creates the file on the first start, before `/readyz` succeeds and scripts rely on it. An existing file is kept
+    /// until the member is ready, because it may list more members.
     pub(crate) fn create(mut self, handle: &MemberHandle) {
         if !self.dir.join(ENDPOINTS).exists() {
             self.update(handle);
         }
     }
 
-    /// Writes the file if the members' URLs have changed: those of this member first, as they need no network.
+    /// Writes the file if the URLs have changed. This member's URLs come first, because they work without a network.
     pub(crate) fn update(&mut self, handle: &MemberHandle) {
         let own_id = handle.identity().member_id.0;
         let others = handle.members().into_iter().filter(|m| m.id != own_id);
@@ -57,8 +55,8 @@ impl EndpointsFile {
 
         let lines: String = all.iter().map(|url| format!("{url}\n")).collect();
         if let Err(error) = secret_files::write_secret(&self.dir, ENDPOINTS, lines.as_bytes()) {
-            // Commands on this machine then need --endpoints.
-            warn!(%error, "the file with the members' client URLs cannot be written");
+            // Commands on this host then need --endpoints.
+            warn!(%error, "failed to write the endpoints file");
         }
 
         self.written = Some(all);
@@ -78,7 +76,7 @@ fn has_tls(url: &str) -> bool {
     url.starts_with("https://")
 }
 
-/// Appends the URLs of other members that the same certificate can be used with, each once.
+/// Appends the other members' URLs that use the same scheme, without duplicates.
 fn with_others(own: &[String], others: impl Iterator<Item = String>) -> Vec<String> {
     let own_tls = own.iter().any(|url| has_tls(url));
     let others: BTreeSet<String> = others.filter(|url| has_tls(url) == own_tls).collect();
@@ -86,20 +84,19 @@ fn with_others(own: &[String], others: impl Iterator<Item = String>) -> Vec<Stri
     own.iter().cloned().chain(others).collect()
 }
 
-/// Returns the URLs of this member that commands on this machine can use, each once.
+/// Returns this member's URLs that local commands can use, without duplicates.
 pub(crate) fn own_endpoints(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
     let any_tls = urls.clients.iter().any(|url| has_tls(url));
     let mut all = Vec::new();
 
     // The administrator certificate next to this file can be used with TLS only.
     for url in urls.clients.iter().filter(|url| !any_tls || has_tls(url)) {
-        let Some((scheme, port)) = bound_everywhere(url) else {
+        let Some((scheme, port)) = parse_wildcard(url) else {
             all.push(url.clone());
             continue;
         };
 
-        // Certificates do not cover "all addresses". Those of the cluster CA include loopback, those of the operator may
-        // not.
+        // Certificates never cover a wildcard address. The cluster CA's include loopback; the operator's may not.
         if settings.tls_files.is_none() {
             all.push(format!("{scheme}://127.0.0.1:{port}"));
         }
@@ -112,13 +109,13 @@ pub(crate) fn own_endpoints(settings: &Config, urls: &AdvertisedUrls) -> Vec<Str
         );
     }
 
-    let mut known = BTreeSet::new();
-    all.retain(|url| known.insert(url.clone()));
+    let mut seen = BTreeSet::new();
+    all.retain(|url| seen.insert(url.clone()));
     all
 }
 
-/// Returns scheme and port of a URL that is bound on all addresses.
-fn bound_everywhere(url: &str) -> Option<(&str, u16)> {
+/// Returns the scheme and port if the URL has a wildcard address.
+fn parse_wildcard(url: &str) -> Option<(&str, u16)> {
     let (scheme, authority) = url.split_once("://")?;
     let address: SocketAddr = authority.parse().ok()?;
     let is_any = address.ip().is_unspecified();
@@ -130,19 +127,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_addresses_are_recognized() {
+    fn detects_wildcard_urls() {
         for (url, expected) in [
             ("https://0.0.0.0:2379", Some(("https", 2379))),
             ("http://[::]:1", Some(("http", 1))),
             ("https://10.0.0.1:2379", None),
             ("https://node1.example:2379", None),
         ] {
-            assert_eq!(bound_everywhere(url), expected, "{url}");
+            assert_eq!(parse_wildcard(url), expected, "{url}");
         }
     }
 
     #[test]
-    fn own_urls_come_first_and_others_need_the_same_scheme() {
+    fn lists_own_urls_first_and_filters_by_scheme() {
         let own = [
             "https://10.0.0.2:2379".to_owned(),
             "https://127.0.0.1:2379".to_owned(),

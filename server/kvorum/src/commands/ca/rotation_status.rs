@@ -1,5 +1,6 @@
-//! Status of a root CA rotation, with the remedy for everything that it waits for.
+//! Progress of a root CA rotation: what it is waiting for and how to unblock it.
 
+use anyhow::{Result, bail};
 use kvorum_core::ca::self_issuer;
 use kvorum_pki::Serial;
 use kvorum_proto::kvorumpb::{
@@ -10,56 +11,54 @@ use super::super::cert::operand;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 
-/// Formats the status as text, one line per item.
-pub(super) fn lines(told: &RotateCaResponse) -> String {
-    let stage = match told.stage() {
-        RotationStage::None => return "no rotation is under way\n".to_owned(),
-        RotationStage::DistributeRoot => "1 of 5: members start to trust the new root",
-        RotationStage::SwitchIssuer => "2 of 5: the certificate authority switches to the new root",
-        RotationStage::ReissueMembers => "3 of 5: members get certificates of the new root",
-        RotationStage::ClientGracePeriod => "4 of 5: clients get certificates of the new root",
-        RotationStage::RemoveOldRoot => "5 of 5: the old root is removed",
+pub(super) fn format_status(status: &RotateCaResponse) -> String {
+    let stage = match status.stage() {
+        RotationStage::None => return "no rotation in progress\n".to_owned(),
+        RotationStage::DistributeRoot => "1 of 5: distributing the new root to members",
+        RotationStage::SwitchIssuer => "2 of 5: switching the issuing CA to the new root",
+        RotationStage::ReissueMembers => "3 of 5: reissuing member certificates",
+        RotationStage::ClientGracePeriod => {
+            "4 of 5: waiting for clients to renew their certificates"
+        }
+        RotationStage::RemoveOldRoot => "5 of 5: removing the old root",
     };
     let mut lines = format!("rotation, step {stage}\n");
-    for member in &told.waiting_members {
+    for member in &status.waiting_members {
         lines.push_str(&format!("  waiting for member {member:x}\n"));
     }
 
-    if !told.waiting_members.is_empty() {
+    if !status.waiting_members.is_empty() {
         lines.push_str(
-            "  if a member does not return: `kvorum ca rotate --without-members` continues without unreachable \
-             members\n",
+            "  to continue without unreachable members, run `kvorum ca rotate --without-members`\n",
         );
     }
 
-    let ends = told.stage() == RotationStage::RemoveOldRoot;
-    if ends {
+    let is_grace_over = status.stage() == RotationStage::RemoveOldRoot;
+    if is_grace_over {
         lines.push_str(
-            "  the grace period was ended: clients with a certificate of the old root are refused once that is \
-             removed\n",
+            "  the grace period has ended: certificates from the old root are rejected once it is removed\n",
         );
     }
 
-    if told.grace_until_unix_s > 0 && !ends {
-        let until = time::format_utc(told.grace_until_unix_s);
+    if status.grace_until_unix_s > 0 && !is_grace_over {
+        let until = time::format_utc(status.grace_until_unix_s);
         lines.push_str(&format!(
-            "  the old root is trusted until {until}, or until no client uses it any more; `kvorum ca rotate \
-             --end-grace` ends this at once\n"
+            "  the old root is trusted until {until}, or until no client uses it; to end the grace period now, run \
+             `kvorum ca rotate --end-grace`\n"
         ));
     }
 
-    for old in &told.old_certificates {
+    for old in &status.old_certificates {
         if let Some(certificate) = &old.certificate {
-            lines.push_str(&of_certificate(certificate, old, ends));
+            lines.push_str(&format_certificate(certificate, old, is_grace_over));
         }
     }
 
     lines
 }
 
-/// Checks that the grace period may be ended. Before clients have been told to renew there is none yet, and ending it
-/// in advance would cut them off later.
-pub(super) fn may_end_grace(stage: RotationStage) -> Result<(), String> {
+/// Rejects `--end-grace` before step 4. Clients cannot renew until then, so all of them would be locked out.
+pub(super) fn check_can_end_grace(stage: RotationStage) -> Result<()> {
     let step = match stage {
         RotationStage::DistributeRoot => 1,
         RotationStage::SwitchIssuer => 2,
@@ -68,55 +67,61 @@ pub(super) fn may_end_grace(stage: RotationStage) -> Result<(), String> {
             return Ok(());
         }
     };
-    Err(format!(
-        "--end-grace: the rotation is in step {step} of 5, and clients can renew their certificates only in step 4: \
-         without a grace period all of them would be refused; nothing was changed. Repeat this once `kvorum ca \
-         status` shows step 4; if the rotation waits for members, `kvorum ca rotate --without-members` continues \
-         without them"
-    ))
+    bail!(
+        "--end-grace: the rotation is in step {step} of 5, but clients can only renew their certificates in step 4, so \
+         all of them would be rejected; nothing was changed. Retry once `kvorum ca status` shows step 4. If the \
+         rotation is waiting for unreachable members, run `kvorum ca rotate --without-members`"
+    )
 }
 
-fn of_certificate(certificate: &CertificateEntry, old: &OldRootCertificate, ends: bool) -> String {
+fn format_certificate(
+    certificate: &CertificateEntry,
+    old: &OldRootCertificate,
+    is_grace_over: bool,
+) -> String {
     let user = &certificate.subject;
     let serial = Serial::from_bytes(&certificate.serial);
     let kind = match certificate.kind() {
         CertificateKind::Admin => "admin",
         _ => "client",
     };
-    let by = if certificate.issued_by.is_empty() {
-        "somebody".to_owned()
+    let issuer = if certificate.issued_by.is_empty() {
+        "unknown".to_owned()
     } else {
         escape_for_terminal(&certificate.issued_by)
     };
 
-    let is_members = self_issuer(certificate).is_some();
-    let again = if is_members {
-        format!("copy pki/admin.* of {by} again to where it is used")
+    let is_member_issued = self_issuer(certificate).is_some();
+    let replace = if is_member_issued {
+        format!("redistribute pki/admin.* from {issuer}")
     } else {
-        format!("`kvorum cert renew {}` where its files are", operand(user))
+        format!(
+            "run `kvorum cert renew {}` on the client's host",
+            operand(user)
+        )
     };
 
-    let unused = format!("`kvorum cert revoke {serial}` if it is no longer used");
-    let help = match (old.until_unix_s, is_members) {
-        _ if ends => format!("is refused once the old root is removed: {again}"),
+    let revoke = format!("run `kvorum cert revoke {serial}` if it is no longer used");
+    let advice = match (old.until_unix_s, is_member_issued) {
+        _ if is_grace_over => format!("will be rejected once the old root is removed: {replace}"),
         (0, true) => {
-            format!("{by} renews it automatically; if that is no member any more, {unused}")
+            format!("{issuer} renews it automatically; if that member was removed, {revoke}")
         }
-        (0, false) => format!("{again}, or {unused}"),
+        (0, false) => format!("{replace}, or {revoke}"),
         (until, _) => {
             let until = time::format_utc(until);
-            let shown = match certificate.seen_unix_s {
-                0 => "was not used since".to_owned(),
-                seen => format!("was used at {}", time::format_utc(seen)),
+            let usage = match certificate.seen_unix_s {
+                0 => "not used since".to_owned(),
+                seen => format!("last used at {}", time::format_utc(seen)),
             };
             format!(
-                "it was replaced, and {shown}: the rotation waits for it until {until}, longer if it is used again; if \
-                 it is, {again}, or {unused}"
+                "replaced, {usage}; the rotation waits until {until}, or longer if it is used again; in that case, \
+                 {replace}, or {revoke}"
             )
         }
     };
     let user = escape_for_terminal(user);
-    format!("  {user}, {kind}, {serial}, issued by {by}: {help}\n")
+    format!("  {user}, {kind}, {serial}, issued by {issuer}: {advice}\n")
 }
 
 #[cfg(test)]
@@ -138,68 +143,78 @@ mod tests {
     }
 
     #[test]
-    fn a_grace_period_that_has_not_begun_is_not_ended() {
-        let early = may_end_grace(RotationStage::ReissueMembers).expect_err("too early");
-        assert!(early.contains("step 3 of 5"), "{early}");
-        may_end_grace(RotationStage::ClientGracePeriod).expect("is what it is for");
+    fn rejects_end_grace_before_step_4() {
+        let error = check_can_end_grace(RotationStage::ReissueMembers).expect_err("too early");
+        assert!(error.to_string().contains("step 3 of 5"), "{error}");
+        check_can_end_grace(RotationStage::ClientGracePeriod).expect("allowed in step 4");
     }
 
     #[test]
-    fn a_rotation_tells_what_it_waits_for_and_a_command_that_works_for_each() {
-        let none = lines(&RotateCaResponse::default());
-        assert_eq!(none, "no rotation is under way\n");
+    fn lists_blockers_with_remedies() {
+        let none = format_status(&RotateCaResponse::default());
+        assert_eq!(none, "no rotation in progress\n");
+
         let serial = Serial::from_bytes(&[0xab; 16]);
-        let told = |old| RotateCaResponse {
+        let status = |old| RotateCaResponse {
             stage: RotationStage::ClientGracePeriod.into(),
             waiting_members: vec![255],
             grace_until_unix_s: 60,
             old_certificates: vec![old],
             ..RotateCaResponse::default()
         };
-        let has = |told: &RotateCaResponse, parts: &[&str]| {
-            let lines = lines(told);
+        let assert_contains = |status: &RotateCaResponse, parts: &[&str]| {
+            let lines = format_status(status);
             for part in parts {
                 assert!(lines.contains(part), "{part:?} is not in {lines}");
             }
         };
 
         let revoke = format!("`kvorum cert revoke {serial}`");
-        let persons = told(old(CertificateKind::Client, "root", 0));
-        has(
-            &persons,
+        let client = status(old(CertificateKind::Client, "root", 0));
+        assert_contains(
+            &client,
             &[
                 "step 4 of 5",
                 "member ff",
                 "until 1970-01-01T00:01:00Z",
                 "--without-members",
                 "--end-grace",
-                &format!("app, client, {serial}, issued by root: `kvorum cert renew app` where"),
+                &format!("app, client, {serial}, issued by root: run `kvorum cert renew app` on"),
                 &revoke,
             ],
         );
 
-        let mut dashed = persons.clone();
+        let mut dashed = client.clone();
         for old in &mut dashed.old_certificates {
-            let certificate = old.certificate.as_mut().expect("is there");
+            let certificate = old.certificate.as_mut().expect("certificate");
             certificate.subject = "-a b".into();
         }
 
-        has(&dashed, &["`kvorum cert renew -- '-a b'` where"]);
+        assert_contains(&dashed, &["`kvorum cert renew -- '-a b'` on"]);
         dashed.stage = RotationStage::RemoveOldRoot.into();
-        has(&dashed, &["grace period was ended", "is refused once"]);
-        assert!(!lines(&dashed).contains("1970"), "nothing is waited for");
+        assert_contains(
+            &dashed,
+            &["grace period has ended", "will be rejected once"],
+        );
+        assert!(!format_status(&dashed).contains("1970"), "no deadline");
 
-        let members = told(old(CertificateKind::Admin, "member a1", 0));
-        has(&members, &["member a1 renews it automatically", &revoke]);
-        assert!(!lines(&members).contains("cert renew"), "a dead end");
+        let member_issued = status(old(CertificateKind::Admin, "member a1", 0));
+        assert_contains(
+            &member_issued,
+            &["member a1 renews it automatically", &revoke],
+        );
+        assert!(
+            !format_status(&member_issued).contains("cert renew"),
+            "not renewable by hand"
+        );
 
-        let copied = told(old(CertificateKind::Admin, "member a1", 120));
-        has(
+        let copied = status(old(CertificateKind::Admin, "member a1", 120));
+        assert_contains(
             &copied,
             &[
                 "until 1970-01-01T00:02:00Z",
-                "was not used since",
-                "copy pki/admin.* of member a1 again",
+                "not used since",
+                "redistribute pki/admin.* from member a1",
                 &revoke,
             ],
         );

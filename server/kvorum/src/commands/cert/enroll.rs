@@ -1,47 +1,50 @@
-//! Client certificate by join token, for machines that have no certificate yet.
+//! Enrollment: obtains a client certificate with a join token, on a host that has no certificate yet.
 
 use std::fs;
 use std::path::Path;
 
+use anyhow::{Context as _, Result, bail};
 use kvorum_member::ca;
 use kvorum_pki::secret_files::SECRET_MODE;
 use kvorum_pki::{JoinToken, KeyPair};
 
 use super::output_files::{self, OutputFiles};
-use super::{certificates, renew, shown, usage_hint};
-use crate::commands::join::PATIENCE;
+use super::{certificates, renew, usage_hint};
+use crate::commands::join::JOIN_TIMEOUT;
 
-/// Gets the certificate. If `user` is not empty, the token must be for this user. Returns a usage hint with these
-/// endpoints, or without any with those of the members.
-pub(in crate::commands) fn get(
+/// Obtains and saves the certificate. If `user` is not empty, the token must have been issued for that user.
+///
+/// Returns a usage hint with `endpoints`, or with the voters' client URLs if that is empty.
+pub(in crate::commands) fn enroll(
     token: &JoinToken,
     out_dir: &Path,
     user: &str,
     endpoints: &[String],
-) -> Result<String, String> {
-    let told = |error| format!("{}: {error}", out_dir.display());
-    fs::create_dir_all(out_dir).map_err(told)?;
+) -> Result<String> {
+    fs::create_dir_all(out_dir)
+        .with_context(|| format!("failed to create {}", out_dir.display()))?;
 
-    // The token is bound to this key, which is therefore kept until the certificate is saved.
+    // The token becomes bound to this key, so a retry needs it. Keep it on disk until the certificate is saved.
     let pending = out_dir.join(format!(".join-{}.key", token.id));
     let key = if pending.exists() {
         output_files::read_key(&pending)?
     } else {
         if !user.is_empty() {
-            check_free(&OutputFiles::of(out_dir, user)?, user, None)?;
+            check_no_overwrite(&OutputFiles::new(out_dir, user)?, user, None)?;
         }
-        let key = KeyPair::generate().map_err(shown)?;
+        let key = KeyPair::generate()?;
         output_files::replace(&pending, key.to_pem().as_bytes(), SECRET_MODE)?;
         key
     };
-    let (bundle, granted) = ca::enroll(token, key, user, PATIENCE).map_err(shown)?;
-    let output = OutputFiles::of(out_dir, &granted.name)?;
-    check_free(&output, &granted.name, Some(&bundle.key))?;
+
+    let (bundle, granted) = ca::enroll(token, key, user, JOIN_TIMEOUT)?;
+    let output = OutputFiles::new(out_dir, &granted.name)?;
+    check_no_overwrite(&output, &granted.name, Some(&bundle.key))?;
     output.write(&bundle, &certificates(granted.bundle_der))?;
-    fs::remove_file(&pending).map_err(told)?;
+    fs::remove_file(&pending).with_context(|| format!("failed to remove {}", pending.display()))?;
 
     let addresses = if endpoints.is_empty() {
-        usage_hint::of_voters(granted.members)
+        usage_hint::voter_urls(granted.members)
     } else {
         endpoints.to_vec()
     };
@@ -51,18 +54,18 @@ pub(in crate::commands) fn get(
     Ok(usage_hint::usage_hint(&output, &granted.name, &bundle, &addresses) + &renewal)
 }
 
-/// Checks that no key of another certificate would be overwritten.
-fn check_free(output: &OutputFiles, user: &str, own: Option<&KeyPair>) -> Result<(), String> {
-    let there = output_files::read_key(&output.key).ok();
-    let is_own = there.is_some_and(|there| own.is_some_and(|own| there.pkcs8() == own.pkcs8()));
-    if !output.is_taken() || is_own {
+/// Fails if another certificate's key would be overwritten.
+fn check_no_overwrite(output: &OutputFiles, user: &str, own_key: Option<&KeyPair>) -> Result<()> {
+    let existing = output_files::read_key(&output.key).ok();
+    let is_own = existing
+        .is_some_and(|existing| own_key.is_some_and(|own_key| existing.pkcs8() == own_key.pkcs8()));
+    if !output.key_exists() || is_own {
         return Ok(());
     }
 
-    Err(format!(
-        "{} exists already: move it away and repeat this command, or run `kvorum cert renew {}` with the certificate of an \
-         administrator",
+    bail!(
+        "{} already exists; move it and retry, or run `kvorum cert renew {}` with an admin certificate",
         output.key.display(),
         usage_hint::operand(user)
-    ))
+    )
 }

@@ -1,18 +1,19 @@
-//! Files of a client: private key, certificate chain and trusted roots.
+//! A client's files: private key, certificate chain and trusted roots.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kvorum_pki::secret_files::{self, PUBLIC_MODE as PUBLIC, SECRET_MODE};
+use anyhow::{Context as _, Result, bail};
+use kvorum_pki::secret_files::{self, PUBLIC_MODE, SECRET_MODE};
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, certificates_to_pem};
 use rustls::pki_types::CertificateDer;
 
-/// File with the client URLs of the members, one per line, for renewals.
+/// File that lists the members' client URLs, one per line, for renewals.
 const ENDPOINTS: &str = "endpoints";
-/// Name of the file with the trusted roots, without `.crt`.
-const TRUSTED: &str = "ca";
+/// The trusted roots are stored in `ca.crt`.
+const CA_FILE_STEM: &str = "ca";
 
-/// Absolute paths of the files.
+/// Absolute paths of one user's files.
 #[derive(Clone, Debug)]
 pub(super) struct OutputFiles {
     pub(super) user: String,
@@ -22,18 +23,15 @@ pub(super) struct OutputFiles {
     pub(super) ca: PathBuf,
 }
 
-/// Checks that the files of a user can have the user's name.
-pub(in crate::commands) fn names_files(user: &str) -> Result<(), String> {
+/// Checks that a user name can be used as a file name.
+pub(in crate::commands) fn check_file_name(user: &str) -> Result<()> {
     if user.is_empty() || user.starts_with('.') || user.contains(['/', '\0']) {
-        return Err(format!(
-            "{user:?} cannot be the name of a file: use one that is not empty, does not begin with a dot and has no slash, such \
-             as letters, digits, - and _"
-        ));
+        bail!(
+            "{user:?} is not a valid file name: it must not be empty, start with a dot or contain a slash"
+        );
     }
-    if user == TRUSTED {
-        return Err(format!(
-            "{user:?} would overwrite {user}.crt, the roots that a client trusts: use another name"
-        ));
+    if user == CA_FILE_STEM {
+        bail!("{user:?} would overwrite the trusted roots in {user}.crt; use another name");
     }
 
     Ok(())
@@ -63,40 +61,40 @@ impl Drop for CreatedDirs {
 
 impl OutputFiles {
     /// Returns the paths for a user in a directory, which is created if it does not exist.
-    pub(super) fn of(dir: &Path, user: &str) -> Result<Self, String> {
-        names_files(user)?;
-        let told = |error| format!("{}: {error}", dir.display());
-        fs::create_dir_all(dir).map_err(told)?;
-        let dir = dir.canonicalize().map_err(told)?;
+    pub(super) fn new(dir: &Path, user: &str) -> Result<Self> {
+        check_file_name(user)?;
+        let context = || format!("failed to create {}", dir.display());
+        fs::create_dir_all(dir).with_context(context)?;
+        let dir = dir.canonicalize().with_context(context)?;
+
         Ok(Self {
             key: dir.join(format!("{user}.key")),
             cert: dir.join(format!("{user}.crt")),
-            ca: dir.join(format!("{TRUSTED}.crt")),
+            ca: dir.join(format!("{CA_FILE_STEM}.crt")),
             user: user.to_owned(),
             dir,
         })
     }
 
-    /// Returns `true` if a key exists.
-    pub(super) fn is_taken(&self) -> bool {
+    pub(super) fn key_exists(&self) -> bool {
         self.key.symlink_metadata().is_ok()
     }
 
-    /// Returns the serial number of the existing certificate; empty if there is no readable one.
+    /// Returns the serial number of the existing certificate, or an empty vector if it is missing or invalid.
     pub(super) fn serial(&self) -> Vec<u8> {
         let chain = fs::read(&self.cert).ok();
         let chain = chain.and_then(|text| CertificateChain::from_pem(&text).ok());
         chain.map_or_else(Vec::new, |chain| chain.serial.as_bytes().to_vec())
     }
 
-    /// Returns the saved client URLs of the members; none if they are unreadable.
+    /// Returns the saved client URLs, or an empty list if the file cannot be read.
     pub(super) fn endpoints(&self) -> Vec<String> {
         let text = fs::read_to_string(self.dir.join(ENDPOINTS)).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
 
     /// Saves the client URLs of the members, if they have changed.
-    pub(super) fn write_endpoints(&self, urls: &[String]) -> Result<(), String> {
+    pub(super) fn write_endpoints(&self, urls: &[String]) -> Result<()> {
         if urls.is_empty() || self.endpoints() == urls {
             Ok(())
         } else {
@@ -108,7 +106,7 @@ impl OutputFiles {
     }
 
     /// Writes the trusted roots, if they have changed.
-    pub(super) fn write_roots(&self, roots: &[CertificateDer<'_>]) -> Result<(), String> {
+    pub(super) fn write_roots(&self, roots: &[CertificateDer<'_>]) -> Result<()> {
         let pem = certificates_to_pem(roots);
         if fs::read(&self.ca).is_ok_and(|old| old == pem.as_bytes()) {
             Ok(())
@@ -118,41 +116,37 @@ impl OutputFiles {
     }
 
     /// Writes the files that have changed, each atomically.
-    pub(super) fn write(
-        &self,
-        bundle: &KeyPairChain,
-        roots: &[CertificateDer<'_>],
-    ) -> Result<(), String> {
+    pub(super) fn write(&self, bundle: &KeyPairChain, roots: &[CertificateDer<'_>]) -> Result<()> {
         self.write_roots(roots)?;
         let key = bundle.key.to_pem();
-        if fs::read(&self.key).map_or(true, |there| there != key.as_bytes()) {
+        if fs::read(&self.key).map_or(true, |existing| existing != key.as_bytes()) {
             replace(&self.key, key.as_bytes(), SECRET_MODE)?;
         }
-        replace(&self.cert, bundle.chain.to_pem().as_bytes(), PUBLIC)
+        replace(&self.cert, bundle.chain.to_pem().as_bytes(), PUBLIC_MODE)
     }
 }
 
-/// Reads a private key.
-pub(super) fn read_key(path: &Path) -> Result<KeyPair, String> {
-    let told = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-    let text = fs::read(path).map_err(|error| told(&error))?;
-    KeyPair::from_pem(&text).map_err(|error| told(&error))
+pub(super) fn read_key(path: &Path) -> Result<KeyPair> {
+    let context = || format!("failed to read {}", path.display());
+    let pem = fs::read(path).with_context(context)?;
+    KeyPair::from_pem(&pem).with_context(context)
 }
 
 /// Writes a public file atomically.
-pub(in crate::commands) fn write_public(path: &Path, bytes: &[u8]) -> Result<(), String> {
-    replace(path, bytes, PUBLIC)
+pub(in crate::commands) fn write_public(path: &Path, bytes: &[u8]) -> Result<()> {
+    replace(path, bytes, PUBLIC_MODE)
 }
 
 /// Replaces a file atomically, without following links.
-pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), String> {
-    let told = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
+    let context = || format!("failed to write {}", path.display());
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let dir = dir.unwrap_or(Path::new(".")).canonicalize();
-    let dir = dir.map_err(|error| told(&error))?;
+    let dir = dir.with_context(context)?;
     let name = path.file_name().and_then(|name| name.to_str());
-    let name = name.ok_or_else(|| told(&"not the name of a file"))?;
-    secret_files::write_files(&dir, &[(name, bytes)], mode).map_err(|error| error.to_string())
+    let name = name.context("invalid file name").with_context(context)?;
+
+    Ok(secret_files::write_files(&dir, &[(name, bytes)], mode)?)
 }
 
 #[cfg(test)]
@@ -162,48 +156,52 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_its_owners_alone_and_a_link_is_replaced_rather_than_followed() {
+    fn key_is_private_and_replaces_symlink() {
         let dir = std::env::temp_dir().join(format!("kvorum-output-{}", std::process::id()));
-        let output = OutputFiles::of(&dir, "apiserver").expect("can be made");
-        assert!(!output.is_taken());
+        let output = OutputFiles::new(&dir, "apiserver").expect("create dir");
+        assert!(!output.key_exists());
 
-        let elsewhere = dir.join("elsewhere");
-        fs::write(&elsewhere, "kept").expect("writes");
-        std::os::unix::fs::symlink(&elsewhere, &output.key).expect("links");
-        assert!(output.is_taken());
+        let target = dir.join("elsewhere");
+        fs::write(&target, "kept").expect("write");
+        std::os::unix::fs::symlink(&target, &output.key).expect("links");
+        assert!(output.key_exists());
 
-        replace(&output.key, b"secret", SECRET_MODE).expect("writes");
-        assert_eq!(fs::read(&elsewhere).expect("is there"), b"kept");
-        let metadata = output.key.symlink_metadata().expect("is there");
+        replace(&output.key, b"secret", SECRET_MODE).expect("write");
+        assert_eq!(fs::read(&target).expect("file exists"), b"kept");
+        let metadata = output.key.symlink_metadata().expect("file exists");
         assert!(metadata.is_file());
         assert_eq!(metadata.permissions().mode() & 0o777, SECRET_MODE);
         let _ = fs::remove_dir_all(&dir);
     }
 
     #[test]
-    fn a_directory_that_was_made_for_nothing_goes_again() {
+    fn removes_unused_directories() {
         let dir = std::env::temp_dir().join(format!("kvorum-made-{}", std::process::id()));
         let inner = dir.join("b");
-        let made = CreatedDirs::before(&inner);
-        OutputFiles::of(&inner, "app").expect("can be made");
-        drop(made);
+        let created = CreatedDirs::before(&inner);
+        OutputFiles::new(&inner, "app").expect("create dir");
+        drop(created);
         assert!(!dir.exists());
 
-        let made = CreatedDirs::before(&inner);
-        let output = OutputFiles::of(&inner, "app").expect("can be made");
-        replace(&output.ca, b"x", PUBLIC).expect("writes");
-        drop(made);
+        let created = CreatedDirs::before(&inner);
+        let output = OutputFiles::new(&inner, "app").expect("create dir");
+        replace(&output.ca, b"x", PUBLIC_MODE).expect("write");
+        drop(created);
         assert!(output.ca.exists());
         let _ = fs::remove_dir_all(&dir);
     }
 
     #[test]
-    fn a_user_that_is_no_file_name_is_refused() {
+    fn rejects_invalid_file_names() {
         for bad in ["", ".", "../x", "a/b"] {
-            let refused = OutputFiles::of(&std::env::temp_dir(), bad).expect_err("refused");
-            assert!(refused.contains("cannot be the name of a file"));
+            let error = OutputFiles::new(&std::env::temp_dir(), bad)
+                .expect_err("invalid name")
+                .to_string();
+            assert!(error.contains("not a valid file name"));
         }
-        let refused = OutputFiles::of(&std::env::temp_dir(), "ca").expect_err("refused");
-        assert!(refused.contains("use another name"), "{refused}");
+        let error = OutputFiles::new(&std::env::temp_dir(), "ca")
+            .expect_err("invalid name")
+            .to_string();
+        assert!(error.contains("use another name"), "{error}");
     }
 }

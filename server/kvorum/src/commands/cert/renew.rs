@@ -1,10 +1,10 @@
-//! Renewal of client certificates by their holder, on the client port. The member decides whether one is due, so the
-//! clock of this host does not matter.
+//! Self-service renewal of client certificates over the client port. The member decides whether renewal is due, so the
+//! local clock does not matter.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::ArgMatches;
+use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_member::ca;
 use kvorum_pki::secret_files::ADMIN_KEY;
 use kvorum_pki::{
@@ -12,67 +12,55 @@ use kvorum_pki::{
 };
 
 use super::output_files::{self, OutputFiles};
-use super::{certificates, operand, shown, usage_hint};
-use crate::commands::endpoint::{data_dir, listed};
+use super::{IssueArgs, RenewArgs, certificates, operand, usage_hint};
 use crate::commands::output::time;
-use crate::commands::{path_of, service, text_of};
+use crate::commands::service;
 use crate::data_dir::files::PKI;
+use crate::error_chain::error_chain;
 
 /// Maximum number of saved endpoints that no member advertises.
-const KNOWN_MAX: usize = 3;
+const EXTRA_ENDPOINTS_MAX: usize = 3;
 
-/// Returns `true` if the flags, or a member on this host, provide an administrator for a named certificate.
-pub(super) fn is_by_administrator(matches: &ArgMatches) -> bool {
-    let Some(user) = matches.get_one::<String>("name") else {
-        return false;
+/// Returns `true` if administrator credentials are available or required for renewing the certificate of `user`.
+pub(super) fn is_by_administrator(args: &IssueArgs, user: &str) -> bool {
+    let own_cert = args.out_dir.join(format!("{user}.crt")).canonicalize().ok();
+    let has_other_identity = match &args.cluster.cert {
+        Some(cert) => cert.canonicalize().ok() != own_cert,
+        None => args.cluster.data_dir().join(PKI).join(ADMIN_KEY).exists(),
     };
-
-    let own = path_of(matches, "out-dir")
-        .join(format!("{user}.crt"))
-        .canonicalize()
-        .ok();
-    let has_other_identity = match matches.get_one::<PathBuf>("cert") {
-        Some(cert) => cert.canonicalize().ok() != own,
-        None => data_dir(matches).join(PKI).join(ADMIN_KEY).exists(),
-    };
-    has_other_identity || matches.get_flag("admin") || matches.contains_id("ttl")
+    has_other_identity || args.admin || args.ttl.is_some()
 }
 
-/// Renews the named certificate, or all in the directory that are due. One failure does not keep the others from it.
-pub(super) fn run(matches: &ArgMatches) -> Result<String, String> {
-    let dir = path_of(matches, "out-dir");
-    let named = matches.get_one::<String>("name");
-    let users = match named {
+/// Renews the named certificate, or all certificates in the directory that are due. Continues after a failure.
+pub(super) fn run(args: &RenewArgs) -> Result<String> {
+    let dir = &args.issue.out_dir;
+    let users = match &args.name {
         Some(user) => vec![user.clone()],
-        None if matches.get_flag("admin") || matches.contains_id("ttl") => {
-            return Err("--admin and --ttl require the name of a certificate".into());
+        None if args.issue.admin || args.issue.ttl.is_some() => {
+            bail!("--admin and --ttl require a certificate name")
         }
-        None => users_in(&dir)?,
+        None => users_in(dir)?,
     };
 
     let mut lines = Vec::new();
     let mut has_failed = false;
     for user in users {
-        let renewed = OutputFiles::of(&dir, &user)
-            .and_then(|output| renew(matches, &output, named.is_some()));
-        has_failed |= renewed.is_err();
-        lines.push(
-            renewed.unwrap_or_else(|error| {
-                format!("failed to renew the certificate of {user}: {error}")
-            }),
-        );
+        let result = OutputFiles::new(dir, &user)
+            .and_then(|output| renew(args, &output))
+            .with_context(|| format!("failed to renew the certificate of {user}"));
+        has_failed |= result.is_err();
+        lines.push(result.unwrap_or_else(|error| error_chain(&error)));
     }
 
     if has_failed {
-        Err(lines.join("\n"))
-    } else {
-        Ok(lines.join("\n") + "\n")
+        bail!(lines.join("\n"));
     }
+    Ok(lines.join("\n") + "\n")
 }
 
-/// Returns the users with a key and a certificate of a cluster CA in a directory, at least one.
-fn users_in(dir: &Path) -> Result<Vec<String>, String> {
-    let entries = fs::read_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+/// Returns the users that have a key and a certificate in `dir`. Fails if there are none.
+fn users_in(dir: &Path) -> Result<Vec<String>> {
+    let entries = fs::read_dir(dir).with_context(|| format!("failed to read {}", dir.display()))?;
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let users = names.filter_map(|name| Some(name.strip_suffix(".key")?.to_owned()));
     let mut users: Vec<String> = users
@@ -81,45 +69,43 @@ fn users_in(dir: &Path) -> Result<Vec<String>, String> {
     users.sort();
 
     if users.is_empty() {
-        Err(format!(
-            "{} contains no client certificate: give the directory with --out-dir",
+        bail!(
+            "{} contains no client certificate; specify the directory with --out-dir",
             dir.display()
-        ))
-    } else {
-        Ok(users)
+        );
     }
+    Ok(users)
 }
 
 /// Returns the key for the next certificate. The old one is kept by default, so that a client that reads both files
 /// between two writes still gets a matching pair.
-pub(super) fn next_key(matches: &ArgMatches, output: &OutputFiles) -> Result<KeyPair, String> {
-    if !output.is_taken() {
+pub(super) fn next_key(args: &RenewArgs, output: &OutputFiles) -> Result<KeyPair> {
+    if !output.key_exists() {
         let file = output.key.display();
         let user = operand(&output.user);
-        return Err(format!(
-            "{file} does not exist: `kvorum cert client {user}` creates it"
-        ));
+        bail!("{file} does not exist; create it with `kvorum cert client {user}`");
     }
-    if matches.get_flag("new-key") {
-        KeyPair::generate().map_err(shown)
+
+    if args.new_key {
+        Ok(KeyPair::generate()?)
     } else {
         output_files::read_key(&output.key)
     }
 }
 
-fn renew(matches: &ArgMatches, output: &OutputFiles, is_forced: bool) -> Result<String, String> {
-    let key = next_key(matches, output)?;
+fn renew(args: &RenewArgs, output: &OutputFiles) -> Result<String> {
+    let key = next_key(args, output)?;
     let read = |path: &Path| {
-        let failed = |error: String| format!("{}: {error}", path.display());
-        let pem = fs::read(path).map_err(|error| failed(error.to_string()))?;
-        certificates_from_pem(&pem).map_err(|error| failed(error.to_string()))
+        let context = || format!("failed to read {}", path.display());
+        let pem = fs::read(path).with_context(context)?;
+        certificates_from_pem(&pem).with_context(context)
     };
-    let chain = CertificateChain::new(read(&output.cert)?).map_err(shown)?;
-    let old = KeyPairChain::new(output_files::read_key(&output.key)?, chain).map_err(shown)?;
+    let chain = CertificateChain::new(read(&output.cert)?)?;
+    let old = KeyPairChain::new(output_files::read_key(&output.key)?, chain)?;
 
-    let known = match listed(&text_of(matches, "endpoints"), ',') {
-        given if given.is_empty() => output.endpoints(),
-        given => given,
+    let known = match args.issue.cluster.explicit_urls() {
+        urls if urls.is_empty() => output.endpoints(),
+        urls => urls,
     };
     let address = |url: &String| {
         url.trim_start_matches("https://")
@@ -128,19 +114,20 @@ fn renew(matches: &ArgMatches, output: &OutputFiles, is_forced: bool) -> Result<
     };
     let addresses: Vec<String> = known.iter().map(address).collect();
     if addresses.is_empty() {
-        return Err("the addresses of the members are unknown: give --endpoints once".into());
+        bail!("no member addresses are saved; specify --endpoints");
     }
 
-    let csr_der = csr::create(&key).map_err(shown)?;
+    let csr_der = csr::create(&key)?;
+    let is_forced = args.name.is_some();
     let granted = ca::renew(&old, &read(&output.ca)?, &addresses, csr_der, is_forced)
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| anyhow!(error))?;
 
-    // This host may reach the members at other addresses than they advertise, so the known ones stay behind these.
-    let mut endpoints = usage_hint::of_voters(granted.members);
+    // This host may reach the members at addresses they do not advertise, so keep the known ones as a fallback.
+    let mut endpoints = usage_hint::voter_urls(granted.members);
     let others: Vec<String> = known
         .into_iter()
         .filter(|url| !endpoints.contains(url))
-        .take(KNOWN_MAX)
+        .take(EXTRA_ENDPOINTS_MAX)
         .collect();
     endpoints.extend(others);
     output.write_endpoints(&endpoints)?;
@@ -150,16 +137,16 @@ fn renew(matches: &ArgMatches, output: &OutputFiles, is_forced: bool) -> Result<
     if granted.chain_der.is_empty() {
         output.write_roots(&roots)?;
         return Ok(format!(
-            "{cert} is not due; it is valid until {}",
+            "{cert} is not due for renewal; valid until {}",
             time::format_utc(old.chain.validity.not_after_unix)
         ));
     }
 
-    let chain = CertificateChain::new(certificates(granted.chain_der)).map_err(shown)?;
-    let renewed = KeyPairChain::new(key, chain).map_err(shown)?;
+    let chain = CertificateChain::new(certificates(granted.chain_der))?;
+    let renewed = KeyPairChain::new(key, chain)?;
     output.write(&renewed, &roots)?;
     Ok(format!(
-        "renewed {cert} until {}",
+        "renewed {cert}; valid until {}",
         time::format_utc(renewed.chain.validity.not_after_unix)
     ))
 }
@@ -177,23 +164,23 @@ fn timer_name(dir: &Path) -> String {
     format!("kvorum-cert-renew@{}.timer", escaped.collect::<String>())
 }
 
-/// Returns the command that renews the certificates in a directory automatically.
+/// Returns instructions for enabling automatic renewal of the certificates in `dir`.
 pub(super) fn timer_hint(dir: &Path) -> String {
     format!(
-        "\nautomatic renewal, where the package is installed:\n  systemctl enable --now {}\n",
+        "\nTo enable automatic renewal (requires the kvorum package):\n  systemctl enable --now {}\n",
         shell_quote(&timer_name(dir))
     )
 }
 
-/// Enables the timer if root runs this on a host with the package. Returns what was done, or is left to do.
+/// Enables the timer if running as root on a host with the package. Returns a confirmation or instructions.
 pub(super) fn enable_timer(dir: &Path) -> String {
-    if !service::is_ours() {
+    if !service::can_manage() {
         return timer_hint(dir);
     }
     let name = timer_name(dir);
     match service::systemctl(&["--quiet", "enable", "--now", &name]) {
-        Ok(_) => format!("\n{name} renews the certificate.\n"),
-        Err(error) => format!("\nwarning: {error}\n{}", timer_hint(dir)),
+        Ok(_) => format!("\nEnabled automatic renewal with {name}.\n"),
+        Err(error) => format!("\nwarning: {}\n{}", error_chain(&error), timer_hint(dir)),
     }
 }
 
@@ -202,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_timer_is_named_as_systemd_escapes_the_path() {
+    fn timer_name_uses_systemd_escaping() {
         let name = timer_name(Path::new("/.a/my-app v1.2"));
         assert_eq!(name, r"kvorum-cert-renew@\x2ea-my\x2dapp\x20v1.2.timer");
     }

@@ -9,7 +9,7 @@ use kvorum_proto::kvorumpb::{
     revocation,
 };
 
-/// Data for the status of all listed certificates.
+/// Derives the status of certificates from the cluster's certificate list.
 pub(super) struct CertificateStatuses<'a> {
     denied: &'a [Revocation],
     replaced: BTreeSet<&'a Bytes>,
@@ -19,54 +19,58 @@ pub(super) struct CertificateStatuses<'a> {
 }
 
 impl<'a> CertificateStatuses<'a> {
-    /// Collects the data from the cluster's list at this stage of a root CA rotation.
-    pub(super) fn of(told: &'a CertificateListResponse, stage: RotationStage, now: i64) -> Self {
-        let all = || told.certificates.iter();
-        let newest = all().map(|certificate| certificate.root).max();
+    pub(super) fn new(list: &'a CertificateListResponse, stage: RotationStage, now: i64) -> Self {
+        let all = || list.certificates.iter();
+        let latest = all().map(|certificate| certificate.root).max();
 
-        // Roots have consecutive numbers. The one before the newest is trusted only while clients and members switch;
-        // before that, the newest has signed nothing.
+        // Roots are numbered consecutively. The previous root is trusted only while members and clients migrate. In
+        // earlier stages, the new root has not signed anything and so does not appear in the list.
         let oldest_root = match stage {
             RotationStage::None | RotationStage::DistributeRoot | RotationStage::SwitchIssuer => {
-                newest
+                latest
             }
             RotationStage::ReissueMembers
             | RotationStage::ClientGracePeriod
-            | RotationStage::RemoveOldRoot => newest.map(|newest| newest.saturating_sub(1)),
+            | RotationStage::RemoveOldRoot => latest.map(|latest| latest.saturating_sub(1)),
         };
 
         Self {
-            denied: &told.denied,
+            denied: &list.denied,
             replaced: all().flat_map(|c| &c.replaces).collect(),
             oldest_root: oldest_root.unwrap_or_default(),
             now_unix_s: now,
         }
     }
 
-    /// Returns the status of a certificate as text.
-    pub(super) fn shown(&self, certificate: &CertificateEntry) -> &'static str {
-        let names = |denial: &&Revocation| names(denial, certificate);
-        match self.denied.iter().find(names) {
-            Some(denial) if denial.denied_by == REVOKED_BY_REMOVAL => {
-                return "revoked since its member was removed";
+    pub(super) fn describe(&self, certificate: &CertificateEntry) -> &'static str {
+        match self
+            .denied
+            .iter()
+            .find(|revoked| applies_to(revoked, certificate))
+        {
+            Some(revoked) if revoked.denied_by == REVOKED_BY_REMOVAL => {
+                return "revoked (its member was removed)";
             }
             Some(_) => return "revoked",
             None => {}
         }
 
-        // Members that have not reported a certificate have no root.
-        let is_gone = (1..self.oldest_root).contains(&certificate.root);
-        match certificate.not_after_unix_s <= self.now_unix_s {
-            true => "expired",
-            false if is_gone => "issued by a removed root, not accepted",
-            false if self.replaced.contains(&certificate.serial) => "replaced",
-            false => "valid",
+        // The root is 0 for a member that has not reported its certificate.
+        let is_root_removed = (1..self.oldest_root).contains(&certificate.root);
+        if certificate.not_after_unix_s <= self.now_unix_s {
+            "expired"
+        } else if is_root_removed {
+            "issued by a removed root, not accepted"
+        } else if self.replaced.contains(&certificate.serial) {
+            "replaced"
+        } else {
+            "valid"
         }
     }
 }
 
-fn names(denial: &Revocation, certificate: &CertificateEntry) -> bool {
-    match &denial.subject {
+fn applies_to(revoked: &Revocation, certificate: &CertificateEntry) -> bool {
+    match &revoked.subject {
         Some(revocation::Subject::Serial(serial)) => serial[..] == certificate.serial[..],
         Some(revocation::Subject::User(user)) => {
             *user == certificate.subject && certificate.kind() != CertificateKind::Node
@@ -79,7 +83,7 @@ fn names(denial: &Revocation, certificate: &CertificateEntry) -> bool {
 mod tests {
     use super::*;
 
-    fn of_root(serial: u8, root: u64) -> CertificateEntry {
+    fn certificate(serial: u8, root: u64) -> CertificateEntry {
         CertificateEntry {
             serial: vec![serial; 16].into(),
             kind: CertificateKind::Client.into(),
@@ -91,29 +95,34 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_accepted_is_called_valid() {
-        let mut next = of_root(3, 3);
+    fn status_depends_on_rotation_stage() {
+        let mut next = certificate(3, 3);
         next.replaces.push(vec![2; 16].into());
-        let told = CertificateListResponse {
-            certificates: vec![of_root(0, 0), of_root(1, 1), of_root(2, 2), next],
+        let list = CertificateListResponse {
+            certificates: vec![
+                certificate(0, 0),
+                certificate(1, 1),
+                certificate(2, 2),
+                next,
+            ],
             ..CertificateListResponse::default()
         };
-        let shown = |stage, now| {
-            let states = CertificateStatuses::of(&told, stage, now);
-            let all = told.certificates.iter();
-            all.map(|c| states.shown(c)).collect::<Vec<_>>()
+        let describe = |stage, now| {
+            let statuses = CertificateStatuses::new(&list, stage, now);
+            let all = list.certificates.iter();
+            all.map(|c| statuses.describe(c)).collect::<Vec<_>>()
         };
 
-        let gone = "issued by a removed root, not accepted";
+        let removed = "issued by a removed root, not accepted";
         assert_eq!(
-            shown(RotationStage::None, 1),
-            ["valid", gone, gone, "valid"],
-            "after the change"
+            describe(RotationStage::None, 1),
+            ["valid", removed, removed, "valid"],
+            "after the rotation"
         );
         assert_eq!(
-            shown(RotationStage::ClientGracePeriod, 1),
-            ["valid", gone, "replaced", "valid"]
+            describe(RotationStage::ClientGracePeriod, 1),
+            ["valid", removed, "replaced", "valid"]
         );
-        assert_eq!(shown(RotationStage::DistributeRoot, 100), ["expired"; 4]);
+        assert_eq!(describe(RotationStage::DistributeRoot, 100), ["expired"; 4]);
     }
 }

@@ -1,15 +1,15 @@
-//! Usage hint for a new certificate, as commands to paste.
+//! Prints ready-to-paste commands and flags for a new certificate.
 
 use std::net::IpAddr;
 use std::path::Path;
 
-use kvorum_pki::{KeyPairChain, shell_quote as word};
+use kvorum_pki::{KeyPairChain, shell_quote};
 
 use super::OutputFiles;
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
 
-/// Returns the environment variables and flags for etcdctl and curl.
+/// Returns the flags for etcdctl and kube-apiserver.
 pub(super) fn usage_hint(
     output: &OutputFiles,
     user: &str,
@@ -18,33 +18,33 @@ pub(super) fn usage_hint(
 ) -> String {
     let [key, cert, ca] = [&output.key, &output.cert, &output.ca].map(|path| quoted(path));
     let urls: Vec<String> = addresses.iter().map(|address| url(address)).collect();
-    let urls = word(&urls.join(","));
+    let urls = shell_quote(&urls.join(","));
     let user = escape_for_terminal(user);
-    let until = time::format_utc(bundle.chain.validity.not_after_unix);
+    let expiry = time::format_utc(bundle.chain.validity.not_after_unix);
     format!(
-        "{cert} and its key {key} identify the user {user} until {until}; {ca} contains the trusted roots\n\n\
+        "Wrote certificate {cert} and key {key} for user {user}, valid until {expiry}. Trusted roots: {ca}\n\n\
          etcdctl:\n  ETCDCTL_API=3 etcdctl --endpoints={urls} --cacert={ca} --cert={cert} --key={key} endpoint \
          health\n\n\
          kube-apiserver:\n  --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key}\n"
     )
 }
 
-/// Returns the URLs that other machines can use, if there are any: over TLS, and not on loopback.
-pub(super) fn from_elsewhere(mut urls: Vec<String>) -> Vec<String> {
-    let keep = |urls: &mut Vec<String>, is_good: fn(&String) -> bool| {
-        if urls.iter().any(is_good) {
-            urls.retain(is_good);
+/// Narrows the URLs to those that remote clients can use (TLS, not loopback), unless that would leave none.
+pub(super) fn prefer_remote(mut urls: Vec<String>) -> Vec<String> {
+    let prefer = |urls: &mut Vec<String>, predicate: fn(&String) -> bool| {
+        if urls.iter().any(predicate) {
+            urls.retain(predicate);
         }
     };
-    keep(&mut urls, |url| url.starts_with("https://"));
-    keep(&mut urls, |url| !is_loopback(url));
+    prefer(&mut urls, |url| url.starts_with("https://"));
+    prefer(&mut urls, |url| !is_loopback(url));
     urls
 }
 
-/// Returns the client URLs of the voters that other machines can use.
-pub(super) fn of_voters(members: Vec<kvorum_proto::etcdserverpb::Member>) -> Vec<String> {
+/// Returns the voters' client URLs, preferring those that remote clients can use.
+pub(super) fn voter_urls(members: Vec<kvorum_proto::etcdserverpb::Member>) -> Vec<String> {
     let voters = members.into_iter().filter(|member| !member.is_learner);
-    from_elsewhere(voters.flat_map(|member| member.client_ur_ls).collect())
+    prefer_remote(voters.flat_map(|member| member.client_ur_ls).collect())
 }
 
 fn is_loopback(url: &str) -> bool {
@@ -63,15 +63,15 @@ fn url(address: &str) -> String {
 }
 
 fn quoted(path: &Path) -> String {
-    word(&path.to_string_lossy())
+    shell_quote(&path.to_string_lossy())
 }
 
-/// Quotes an argument for a shell, and keeps one that begins with a dash from being read as a flag.
+/// Quotes a positional argument for a shell, adding `--` if it would otherwise be parsed as a flag.
 pub(in crate::commands) fn operand(text: &str) -> String {
     if text.starts_with('-') {
-        format!("-- {}", word(text))
+        format!("-- {}", shell_quote(text))
     } else {
-        word(text)
+        shell_quote(text)
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_with_blanks_survive_a_shell() {
+    fn quotes_paths_for_shell() {
         assert_eq!(quoted(Path::new("/a/b.key")), "/a/b.key");
         assert_eq!(quoted(Path::new("/a b/it's")), "'/a b/it'\\''s'");
         assert_eq!(operand("a b"), "'a b'");
@@ -90,8 +90,8 @@ mod tests {
     }
 
     #[test]
-    fn a_client_elsewhere_is_told_what_it_can_reach() {
-        let best = |urls: &[&str]| from_elsewhere(urls.iter().map(|&url| url.to_owned()).collect());
+    fn prefers_remote_tls_urls() {
+        let best = |urls: &[&str]| prefer_remote(urls.iter().map(|&url| url.to_owned()).collect());
         let all = [
             "https://127.0.0.1:1",
             "http://10.0.0.1:2",

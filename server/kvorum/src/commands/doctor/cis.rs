@@ -1,4 +1,4 @@
-//! Checks of the CIS Kubernetes benchmark that concern etcd, applied to kvorum.
+//! The etcd checks of the CIS Kubernetes Benchmark, adapted to kvorum.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,215 +6,203 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use kvorum_pki::shell_quote as word;
+use anyhow::{Context as _, Result, bail};
+use kvorum_pki::shell_quote;
 use x509_parser::pem::Pem;
 
-use super::config_match::mismatch;
+use super::config_match::check_settings_match;
+use super::finding::{Verdict, outcome};
 use crate::config::{Config, ListenUrl, Scheme, TlsFilePaths, check_leaf};
 use crate::host::file_owner::{OTHERS, group, mode, user};
 
 /// Subdirectory of a data directory with the member's own certificates.
 const PKI: &str = "pki";
 
-/// Input of the checks.
 #[derive(Debug)]
 pub(super) struct CheckInput<'a> {
-    /// Settings of the member.
     pub(super) settings: &'a Config,
     /// Configuration file, if one is used.
     pub(super) config: Option<PathBuf>,
-    /// Certificate of the Kubernetes CA, which must not also be that of etcd.
+    /// The Kubernetes CA, which must differ from the store's CA.
     pub(super) kubernetes_ca: PathBuf,
 }
 
-/// Result of one check.
 #[derive(Debug)]
 pub(super) struct CheckResult {
     /// Number in the benchmark.
     pub(super) number: &'static str,
-    /// Requirement.
-    pub(super) asks: &'static str,
-    /// Reason for passing, or for failing with the remedy.
+    pub(super) requirement: &'static str,
     pub(super) verdict: Verdict,
 }
 
-type Verdict = Result<String, String>;
-
 impl fmt::Display for CheckResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (word, reason) = match &self.verdict {
-            Ok(reason) => ("PASS", reason),
-            Err(reason) => ("FAIL", reason),
-        };
-        write!(f, "{word} {:<6} {}: {reason}", self.number, self.asks)
+        let (label, detail) = outcome(&self.verdict);
+        write!(
+            f,
+            "{label} {:<6} {}: {detail}",
+            self.number, self.requirement
+        )
     }
 }
 
 /// Runs all checks in the order of the benchmark.
-pub(super) fn check(subject: &CheckInput<'_>) -> Vec<CheckResult> {
-    let line = |number, asks, verdict| CheckResult {
+pub(super) fn check(input: &CheckInput<'_>) -> Vec<CheckResult> {
+    let result = |number, requirement, verdict| CheckResult {
         number,
-        asks,
+        requirement,
         verdict,
     };
-    let no_leaves = "there is no such setting: automatic certificates are signed by the cluster's own certificate \
-                     authority, never by themselves";
+    let not_self_signed = "not applicable; automatic certificates are signed by the cluster CA";
 
     vec![
-        line(
+        result(
             "1.1.7",
-            "the file that configures the store has mode 600 or stricter",
-            config_mode(subject),
+            "config file has mode 600 or stricter",
+            config_mode(input),
         ),
-        line(
+        result(
             "1.1.8",
-            "that file is root's, or the member's",
-            config_owner(subject),
+            "config file is owned by root or the service user",
+            config_owner(input),
         ),
-        line(
+        result(
             "1.1.11",
-            "the data directory has mode 700 or stricter",
-            data_mode(subject),
+            "data directory has mode 700 or stricter",
+            data_mode(input),
         ),
-        line(
+        result(
             "1.1.12",
-            "the data directory is a service user's",
-            data_owner(subject),
+            "data directory is owned by a service user",
+            data_owner(input),
         ),
-        line(
+        result(
             "2.1",
-            "clients are served with a certificate and a key",
-            client_certificate(subject),
+            "client TLS certificate and key are configured",
+            client_certificate(input),
         ),
-        line("2.2", "clients present a certificate", client_auth(subject)),
-        line(
+        result(
+            "2.2",
+            "client certificates are required",
+            client_auth(input),
+        ),
+        result(
             "2.3",
             "no self-signed certificates for clients",
-            Ok(no_leaves.to_owned()),
+            Ok(not_self_signed.to_owned()),
         ),
-        line(
+        result(
             "2.4",
-            "members are served with a certificate and a key",
-            peer_certificate(subject),
+            "peer TLS certificate and key are configured",
+            peer_certificate(input),
         ),
-        line("2.5", "members present a certificate", peer_auth(subject)),
-        line(
+        result("2.5", "peer certificates are required", peer_auth(input)),
+        result(
             "2.6",
-            "no self-signed certificates for members",
-            Ok(no_leaves.to_owned()),
+            "no self-signed certificates for peers",
+            Ok(not_self_signed.to_owned()),
         ),
-        line(
-            "2.7",
-            "the store has its own certificate authority",
-            own_authority(subject),
-        ),
+        result("2.7", "a dedicated CA is used", dedicated_ca(input)),
     ]
 }
 
-fn look(path: &Path) -> Result<Metadata, String> {
-    fs::metadata(path).map_err(|error| format!("{}: {error}", path.display()))
+fn stat(path: &Path) -> Result<Metadata> {
+    fs::metadata(path).with_context(|| path.display().to_string())
 }
 
 /// Quotes a path for a shell.
 fn quoted(path: &Path) -> String {
-    word(&path.to_string_lossy())
+    shell_quote(&path.to_string_lossy())
 }
 
-fn config_mode(subject: &CheckInput<'_>) -> Verdict {
-    let Some(path) = &subject.config else {
-        return Ok("there is no such file".into());
+fn config_mode(input: &CheckInput<'_>) -> Verdict {
+    let Some(path) = &input.config else {
+        return Ok("no config file is used".into());
     };
 
-    let shown = path.display();
-    let found = look(path)?;
-    let mode = mode(&found);
+    let name = path.display();
+    let metadata = stat(path)?;
+    let mode = mode(&metadata);
     match mode & (OTHERS | 0o111) {
-        0 => Ok(format!("{shown} has mode {mode:o}")),
-        // Otherwise, the member could not read root's file.
-        0o040 if members_ids(subject).is_some_and(|(_, gid)| gid == found.gid()) => Ok(format!(
-            "{shown} has mode {mode:o}, and its group is the member's"
+        0 => Ok(format!("{name} has mode {mode:o}")),
+        // The service user needs group access to read a file owned by root.
+        0o040 if member_ids(input).is_some_and(|(_, gid)| gid == metadata.gid()) => Ok(format!(
+            "{name} has mode {mode:o}, and belongs to the member's group"
         )),
-        _ => Err(format!(
-            "{shown} has mode {mode:o}: chmod 600 {}",
-            quoted(path)
-        )),
+        _ => bail!("{name} has mode {mode:o}; run chmod 600 {}", quoted(path)),
     }
 }
 
-fn config_owner(subject: &CheckInput<'_>) -> Verdict {
-    let Some(path) = &subject.config else {
-        return Ok("there is no such file".into());
+fn config_owner(input: &CheckInput<'_>) -> Verdict {
+    let Some(path) = &input.config else {
+        return Ok("no config file is used".into());
     };
 
-    let shown = path.display();
-    let found = look(path)?;
-    let uid = found.uid();
-    let gid = found.gid();
+    let name = path.display();
+    let metadata = stat(path)?;
+    let uid = metadata.uid();
+    let gid = metadata.gid();
     let owner = format!("{}:{}", user(uid), group(gid));
-    let (member, members_group) = members_ids(subject).unwrap_or_default();
-    if [0, member].contains(&uid) && [0, members_group].contains(&gid) {
-        Ok(format!("{shown} is {owner}"))
+    let (member, member_gid) = member_ids(input).unwrap_or_default();
+    if [0, member].contains(&uid) && [0, member_gid].contains(&gid) {
+        Ok(format!("{name} is owned by {owner}"))
     } else {
-        Err(format!(
-            "{shown} is {owner}: chown root:root {}",
+        bail!(
+            "{name} is owned by {owner}; run chown root:root {}",
             quoted(path)
-        ))
+        )
     }
 }
 
-/// Returns the user and group of the member.
-fn members_ids(subject: &CheckInput<'_>) -> Option<(u32, u32)> {
-    let dir = fs::metadata(&subject.settings.data_dir).ok()?;
+/// Returns the member's user and group IDs, taken from its data directory.
+fn member_ids(input: &CheckInput<'_>) -> Option<(u32, u32)> {
+    let dir = fs::metadata(&input.settings.data_dir).ok()?;
     Some((dir.uid(), dir.gid()))
 }
 
-fn data_mode(subject: &CheckInput<'_>) -> Verdict {
-    let dir = &subject.settings.data_dir;
+fn data_mode(input: &CheckInput<'_>) -> Verdict {
+    let dir = &input.settings.data_dir;
     for path in [dir.clone(), dir.join(PKI)] {
-        let found = match look(&path) {
-            // Members with certificates of the operator have no such directory.
+        let metadata = match stat(&path) {
+            // The directory does not exist if the operator provides all certificates.
             Err(_) if path.ends_with(PKI) && !path.exists() => continue,
-            found => found?,
+            metadata => metadata?,
         };
-        let shown = path.display();
-        let mode = mode(&found);
+        let name = path.display();
+        let mode = mode(&metadata);
         if mode & OTHERS != 0 {
-            return Err(format!(
-                "{shown} has mode {mode:o}: chmod 700 {}",
-                quoted(&path)
-            ));
+            bail!("{name} has mode {mode:o}; run chmod 700 {}", quoted(&path));
         }
     }
 
-    let mode = mode(&look(dir)?);
+    let mode = mode(&stat(dir)?);
     Ok(format!("{} has mode {mode:o}", dir.display()))
 }
 
-fn data_owner(subject: &CheckInput<'_>) -> Verdict {
-    let dir = &subject.settings.data_dir;
-    let found = look(dir)?;
-    let shown = dir.display();
-    let owner = user(found.uid());
-    if found.uid() == 0 {
-        return Err(format!(
-            "{shown} is root's: run the member as a user of its own, and chown -R that user {}",
+fn data_owner(input: &CheckInput<'_>) -> Verdict {
+    let dir = &input.settings.data_dir;
+    let metadata = stat(dir)?;
+    let name = dir.display();
+    let owner = user(metadata.uid());
+    if metadata.uid() == 0 {
+        bail!(
+            "{name} is owned by root; run the member as a dedicated user, and run chown -R USER {}",
             quoted(dir)
-        ));
+        );
     }
 
-    let foreign = foreign(dir, found.uid()).map_err(|error| format!("{shown}: {error}"))?;
-    match foreign {
-        Some(path) => Err(format!(
-            "{shown} is {owner}'s, but not {}: chown -R {owner} {}",
+    match find_foreign_file(dir, metadata.uid()).with_context(|| name.to_string())? {
+        Some(path) => bail!(
+            "{name} is owned by {owner}, but {} is not; run chown -R {owner} {}",
             path.display(),
             quoted(dir)
-        )),
-        None => Ok(format!("{shown} and all in it is {owner}'s")),
+        ),
+        None => Ok(format!("{name} and its contents are owned by {owner}")),
     }
 }
 
 /// Returns a file in a directory that belongs to another user, if there is one.
-fn foreign(dir: &Path, uid: u32) -> std::io::Result<Option<PathBuf>> {
+fn find_foreign_file(dir: &Path, uid: u32) -> std::io::Result<Option<PathBuf>> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
@@ -222,7 +210,7 @@ fn foreign(dir: &Path, uid: u32) -> std::io::Result<Option<PathBuf>> {
             return Ok(Some(entry.path()));
         }
         if metadata.is_dir()
-            && let Some(path) = foreign(&entry.path(), uid)?
+            && let Some(path) = find_foreign_file(&entry.path(), uid)?
         {
             return Ok(Some(path));
         }
@@ -230,126 +218,121 @@ fn foreign(dir: &Path, uid: u32) -> std::io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-fn client_certificate(subject: &CheckInput<'_>) -> Verdict {
-    let settings = subject.settings;
-    if let Some(reason) = mismatch(settings) {
-        return Err(reason);
-    }
+fn client_certificate(input: &CheckInput<'_>) -> Verdict {
+    let settings = input.settings;
+    check_settings_match(settings)?;
 
     let plain = settings.listen.clients.iter().find(|client| client.plain);
     if let Some(client) = plain {
-        return Err(format!(
-            "clients are served without TLS at {}: make it an https:// URL in listen-client-urls",
+        bail!(
+            "clients are served without TLS at {}; use an https:// URL in listen-client-urls",
             client.address
-        ));
+        );
     }
 
-    certificate(subject, settings.tls_files.as_ref(), false)
+    certificate(input, settings.tls_files.as_ref(), false)
 }
 
-fn certificate(subject: &CheckInput<'_>, named: Option<&TlsFilePaths>, dials: bool) -> Verdict {
-    let own = subject.settings.data_dir.join(PKI).join("node.pem");
-    let (cert, key) = match named {
-        Some(named) => (&named.cert, &named.key),
+fn certificate(input: &CheckInput<'_>, files: Option<&TlsFilePaths>, is_peer: bool) -> Verdict {
+    let own = input.settings.data_dir.join(PKI).join("node.pem");
+    let (cert, key) = match files {
+        Some(files) => (&files.cert, &files.key),
         None => (&own, &own),
     };
-    let pem = fs::read(cert).map_err(|error| format!("{}: {error}", cert.display()))?;
-    check_leaf(&pem, dials).map_err(|reason| format!("{} {reason}", cert.display()))?;
+    let pem = fs::read(cert).with_context(|| cert.display().to_string())?;
+    check_leaf(&pem, is_peer).with_context(|| cert.display().to_string())?;
 
-    let shown = key.display();
-    let mode = mode(&look(key)?);
+    let name = key.display();
+    let mode = mode(&stat(key)?);
     match mode & OTHERS {
-        0 => Ok(format!("{} and its key {shown}", cert.display())),
-        _ => Err(format!(
-            "the key {shown} has mode {mode:o}: chmod 600 {}",
+        0 => Ok(format!("{} and its key {name}", cert.display())),
+        _ => bail!(
+            "the key {name} has mode {mode:o}; run chmod 600 {}",
             quoted(key)
-        )),
+        ),
     }
 }
 
-fn client_auth(subject: &CheckInput<'_>) -> Verdict {
-    let settings = subject.settings;
-    client_certificate(subject)?;
+fn client_auth(input: &CheckInput<'_>) -> Verdict {
+    let settings = input.settings;
+    client_certificate(input)?;
     match &settings.tls_files {
         None if !settings.trust.client_cert_auth => {
-            Err("client certificates are optional: remove --client-cert-auth=false".into())
+            bail!("client certificates are optional; remove --client-cert-auth=false")
         }
-        None => Ok("of the cluster's own certificate authority".into()),
+        None => Ok("verified against the cluster CA".into()),
         Some(TlsFilePaths {
             trusted_ca: Some(ca),
             ..
-        }) => Ok(format!("of the certificate authority in {}", ca.display())),
-        Some(_) => Err(
-            "client certificates are optional: give --trusted-ca-file, the certificate authority that signs them"
-                .into(),
+        }) => Ok(format!("verified against the CA in {}", ca.display())),
+        Some(_) => bail!(
+            "client certificates are optional; set --trusted-ca-file to the CA that signs them"
         ),
     }
 }
 
 fn no_peers(settings: &Config) -> Verdict {
-    match mismatch(settings) {
-        Some(reason) => Err(reason),
-        None => Ok("these settings have no listener for members".into()),
-    }
+    check_settings_match(settings)?;
+    Ok("no peer listener is configured".into())
 }
 
-fn peer_certificate(subject: &CheckInput<'_>) -> Verdict {
-    let settings = subject.settings;
+fn peer_certificate(input: &CheckInput<'_>) -> Verdict {
+    let settings = input.settings;
     if settings.listen.peers.is_empty() {
         return no_peers(settings);
     }
 
     let plain = |url: &&ListenUrl| url.scheme == Scheme::Http;
     if let Some(url) = settings.listen.peers.iter().find(plain) {
-        return Err(format!(
-            "members are served without TLS at {}: make it an https:// URL in listen-peer-urls",
+        bail!(
+            "peers are served without TLS at {}; use an https:// URL in listen-peer-urls",
             url.address
-        ));
+        );
     }
 
-    certificate(subject, settings.peers.tls_files.as_ref(), true)
+    certificate(input, settings.peers.tls_files.as_ref(), true)
 }
 
-fn peer_auth(subject: &CheckInput<'_>) -> Verdict {
-    if subject.settings.listen.peers.is_empty() {
-        return no_peers(subject.settings);
+fn peer_auth(input: &CheckInput<'_>) -> Verdict {
+    if input.settings.listen.peers.is_empty() {
+        return no_peers(input.settings);
     }
-    peer_certificate(subject)?;
-    if subject.settings.peers.allow_plain {
-        Err("connections between members may be without TLS: remove --peer-allow-plain".into())
+    peer_certificate(input)?;
+    if input.settings.peers.allow_plain {
+        bail!("peers may connect without TLS; remove --peer-allow-plain")
     } else {
-        Ok("always".into())
+        Ok("always enforced".into())
     }
 }
 
-fn own_authority(subject: &CheckInput<'_>) -> Verdict {
-    let settings = subject.settings;
+fn dedicated_ca(input: &CheckInput<'_>) -> Verdict {
+    let settings = input.settings;
     let own = settings.data_dir.join(PKI).join("ca.pem");
-    let of = |named: &Option<TlsFilePaths>| match named {
-        Some(named) => named.trusted_ca.clone(),
+    let ca_file = |files: &Option<TlsFilePaths>| match files {
+        Some(files) => files.trusted_ca.clone(),
         None => Some(own.clone()),
     };
     let mut authorities = Vec::new();
     if settings.listen.clients.iter().any(|client| client.tls) {
-        authorities.push(of(&settings.tls_files).ok_or("client certificates are optional")?);
+        authorities.push(ca_file(&settings.tls_files).context("client certificates are optional")?);
     }
 
     let secure = |url: &ListenUrl| url.scheme == Scheme::Https;
     if settings.listen.peers.iter().any(secure) {
-        authorities.extend(of(&settings.peers.tls_files));
+        authorities.extend(ca_file(&settings.peers.tls_files));
     }
 
     let Some(first) = authorities.first() else {
-        return Err("without TLS there is no certificate authority".into());
+        bail!("TLS is disabled, so no CA is used");
     };
 
-    // A missing file contains no CA, whatever Kubernetes uses.
-    let read = |path: &PathBuf| Ok::<_, String>((path.clone(), public_keys(path)?));
+    // Read these first, so that a missing CA file fails the check even on a host without Kubernetes.
+    let read = |path: &PathBuf| anyhow::Ok((path.clone(), public_keys(path)?));
     let ours: Vec<_> = authorities.iter().map(read).collect::<Result<_, _>>()?;
-    let kubernetes = &subject.kubernetes_ca;
+    let kubernetes = &input.kubernetes_ca;
     if !kubernetes.exists() {
         return Ok(format!(
-            "{}; there is no {} here to compare it with",
+            "{}; not compared, because {} does not exist",
             first.display(),
             kubernetes.display()
         ));
@@ -357,12 +340,12 @@ fn own_authority(subject: &CheckInput<'_>) -> Verdict {
 
     let theirs = public_keys(kubernetes)?;
     if let Some((same, _)) = ours.iter().find(|(_, keys)| !keys.is_disjoint(&theirs)) {
-        return Err(format!(
-            "{} and {} contain the same certificate authority, so every certificate of Kubernetes gives access to the \
-             store: use a separate one",
+        bail!(
+            "{} and {} contain the same CA, so every Kubernetes certificate grants access to the store; use a separate \
+             CA",
             same.display(),
             kubernetes.display()
-        ));
+        );
     }
 
     Ok(format!(
@@ -373,18 +356,18 @@ fn own_authority(subject: &CheckInput<'_>) -> Verdict {
 }
 
 /// Returns the public keys of all certificates in a file, which identify a CA even if its certificate was renewed.
-fn public_keys(path: &Path) -> Result<BTreeSet<Vec<u8>>, String> {
-    let told = |error: &dyn fmt::Display| format!("{}: {error}", path.display());
-    let pem = fs::read(path).map_err(|error| told(&error))?;
+fn public_keys(path: &Path) -> Result<BTreeSet<Vec<u8>>> {
+    let context = || path.display().to_string();
+    let pem = fs::read(path).with_context(context)?;
     let mut keys = BTreeSet::new();
     for block in Pem::iter_from_buffer(&pem) {
-        let block = block.map_err(|error| told(&error))?;
-        let certificate = block.parse_x509().map_err(|error| told(&error))?;
+        let block = block.with_context(context)?;
+        let certificate = block.parse_x509().with_context(context)?;
         keys.insert(certificate.public_key().raw.to_vec());
     }
 
     if keys.is_empty() {
-        Err(told(&"holds no certificate"))
+        bail!("{}: contains no certificate", path.display())
     } else {
         Ok(keys)
     }

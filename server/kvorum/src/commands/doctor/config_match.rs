@@ -1,28 +1,24 @@
-//! Check that the given settings can be those of the member in the data directory. Otherwise nothing is reported about
-//! it.
+//! Checks that the settings passed to `doctor` match the member in the data directory. Results based on other settings
+//! would be misleading.
 
 use std::fs;
 use std::io::{Error, ErrorKind};
 use std::path::Path;
+
+use anyhow::{Result, anyhow, bail};
 
 use crate::config::Config;
 use crate::data_dir::files::PKI;
 use crate::listeners::AdvertisedUrls;
 use crate::member_pki::{ENDPOINTS, own_endpoints};
 
-/// Returns the reason for which they cannot be, with the remedy.
-pub(super) fn mismatch(settings: &Config) -> Option<String> {
+pub(super) fn check_settings_match(settings: &Config) -> Result<()> {
     let dir = &settings.data_dir;
-    let is_there = match dir.try_exists() {
-        Ok(is_there) => is_there,
-        Err(error) => return Some(unseen(dir, &error)),
-    };
-    if !is_there {
-        return Some(format!(
-            "{} does not exist, so these are not the settings of a member on this machine: give the --data-dir or \
-             --config of the member",
+    if !dir.try_exists().map_err(|error| unreadable(dir, &error))? {
+        bail!(
+            "{} does not exist; specify the member's --data-dir or --config",
             dir.display()
-        ));
+        );
     }
 
     if settings
@@ -31,41 +27,38 @@ pub(super) fn mismatch(settings: &Config) -> Option<String> {
         .iter()
         .any(|c| c.address.port() == 0)
     {
-        // The system has chosen another port.
-        return None;
+        // The actual port was assigned by the OS and cannot be compared.
+        return Ok(());
     }
 
-    let told = dir.join(PKI).join(ENDPOINTS);
-    let text = match fs::read_to_string(&told) {
+    let path = dir.join(PKI).join(ENDPOINTS);
+    let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-            return Some(unseen(&told, &error));
+            return Err(unreadable(&path, &error));
         }
-        // The member has not started yet, or has no certificates of its own.
-        Err(_) => return None,
+        // The member has not started yet, or does not use the cluster CA.
+        Err(_) => return Ok(()),
     };
 
-    // URLs that a member with these settings would save.
-    let given = own_endpoints(settings, &AdvertisedUrls::unbound(settings));
-
-    // Those of this member come first, then those of the others.
-    let served: Vec<_> = text.lines().filter(|url| !url.is_empty()).collect();
-    let other = served
-        .first()
-        .filter(|_| given.iter().any(|url| !served.contains(&url.as_str())))?;
-    Some(format!(
-        "the member of {} serves clients at {other}, according to {}, but these settings contain {}: use those that it \
-         runs with",
-        dir.display(),
-        told.display(),
-        given.join(", ")
-    ))
+    // The file lists this member's URLs first, then those of its peers.
+    let saved: Vec<_> = text.lines().filter(|url| !url.is_empty()).collect();
+    let expected = own_endpoints(settings, &AdvertisedUrls::unbound(settings));
+    match saved.first() {
+        Some(actual) if expected.iter().any(|url| !saved.contains(&url.as_str())) => bail!(
+            "the member in {} serves clients at {actual} according to {}, but these settings specify {}; pass the \
+             member's actual settings",
+            dir.display(),
+            path.display(),
+            expected.join(", ")
+        ),
+        _ => Ok(()),
+    }
 }
 
-/// Returns the error for a path that this user may not read.
-fn unseen(path: &Path, error: &Error) -> String {
-    format!(
-        "{} cannot be read ({error}): run this as root or as the user of the member",
+fn unreadable(path: &Path, error: &Error) -> anyhow::Error {
+    anyhow!(
+        "failed to read {}: {error}; run this command as root or as the member's user",
         path.display()
     )
 }

@@ -2,21 +2,29 @@
 
 use std::fmt;
 
-/// Result of one check of `kvorum doctor`.
+use crate::error_chain::error_chain;
+
+/// What a passed check found, or the problem and its remedy.
+pub(super) type Verdict = anyhow::Result<String>;
+
 #[derive(Debug)]
 pub(super) struct Finding {
-    /// What was checked: a file, or a word such as `disk`.
-    pub(super) place: String,
-    /// What was found, or the problem with its remedy.
-    pub(super) verdict: Result<String, String>,
+    /// What was checked: a file, or a name such as `disk`.
+    pub(super) subject: String,
+    pub(super) verdict: Verdict,
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (word, reason) = match &self.verdict {
-            Ok(reason) => ("PASS", reason),
-            Err(reason) => ("FAIL", reason),
-        };
-        write!(f, "{word} {}: {reason}", self.place)
+        let (label, detail) = outcome(&self.verdict);
+        write!(f, "{label} {}: {detail}", self.subject)
+    }
+}
+
+/// Returns `PASS` or `FAIL`, and the details.
+pub(super) fn outcome(verdict: &Verdict) -> (&'static str, String) {
+    match verdict {
+        Ok(detail) => ("PASS", detail.clone()),
+        Err(error) => ("FAIL", error_chain(error)),
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of every benchmark check, passed and failed.
+//! Passing and failing cases of each check.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown};
@@ -9,33 +9,34 @@ use kvorum_tests::skip::skip;
 use super::cis::{CheckInput, check};
 use super::expiry;
 use crate::config;
+use crate::error_chain::error_chain;
 
 /// Temporary directory of one test, deleted on drop.
-struct Scratch(PathBuf);
+struct TempDir(PathBuf);
 
-impl Scratch {
+impl TempDir {
     fn new(name: &str) -> Self {
         let path =
             std::env::temp_dir().join(format!("kvorum-doctor-{}-{name}", std::process::id()));
-        fs::create_dir_all(path.join("data")).expect("makes a scratch directory");
-        let scratch = Self(path);
-        scratch.set("data", 0o700);
-        scratch
+        fs::create_dir_all(path.join("data")).expect("create temp dir");
+        let dir = Self(path);
+        dir.chmod("data", 0o700);
+        dir
     }
 
-    fn at(&self, name: &str) -> String {
+    fn path_of(&self, name: &str) -> String {
         self.0.join(name).to_string_lossy().into_owned()
     }
 
     fn write(&self, name: &str, text: &str) -> String {
-        fs::write(self.0.join(name), text).expect("writes a scratch file");
-        self.set(name, 0o600);
-        self.at(name)
+        fs::write(self.0.join(name), text).expect("write file");
+        self.chmod(name, 0o600);
+        self.path_of(name)
     }
 
-    fn set(&self, name: &str, mode: u32) {
+    fn chmod(&self, name: &str, mode: u32) {
         let permissions = Permissions::from_mode(mode);
-        fs::set_permissions(self.0.join(name), permissions).expect("is ours");
+        fs::set_permissions(self.0.join(name), permissions).expect("owned by this test");
     }
 
     /// Creates a CA and a member certificate in the files `NAME-ca.crt`, `NAME.crt` and `NAME.key`.
@@ -63,78 +64,80 @@ impl Scratch {
         self.certificates("kubernetes");
         let https = || "https://127.0.0.1:0".to_owned();
         vec![
-            ("data-dir", self.at("data")),
+            ("data-dir", self.path_of("data")),
             ("listen-client-urls", https()),
             ("listen-peer-urls", https()),
-            ("cert-file", self.at("own.crt")),
-            ("key-file", self.at("own.key")),
-            ("trusted-ca-file", self.at("own-ca.crt")),
-            ("peer-cert-file", self.at("own.crt")),
-            ("peer-key-file", self.at("own.key")),
-            ("peer-trusted-ca-file", self.at("own-ca.crt")),
+            ("cert-file", self.path_of("own.crt")),
+            ("key-file", self.path_of("own.key")),
+            ("trusted-ca-file", self.path_of("own-ca.crt")),
+            ("peer-cert-file", self.path_of("own.crt")),
+            ("peer-key-file", self.path_of("own.key")),
+            ("peer-trusted-ca-file", self.path_of("own-ca.crt")),
         ]
     }
 
-    /// Returns the failed checks with these settings, as number and reason.
+    /// Returns the number and error message of each failed check.
     fn failures(&self, flags: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
-        let settings = config::read(flags.to_vec(), std::iter::empty()).expect("is accepted");
+        let settings = config::read(flags.to_vec(), std::iter::empty()).expect("valid settings");
         let config = self.0.join("kvorum.toml");
-        let subject = CheckInput {
+        let input = CheckInput {
             settings: &settings,
             config: config.exists().then_some(config),
             kubernetes_ca: self.0.join("kubernetes-ca.crt"),
         };
-        let lines = check(&subject);
+        let lines = check(&input);
         assert_eq!(lines.len(), 11);
 
         let failed = lines.into_iter().filter_map(|line| {
             let number = line.number;
-            line.verdict.err().map(|reason| (number, reason))
+            line.verdict
+                .err()
+                .map(|reason| (number, error_chain(&reason)))
         });
 
-        // Run as root, the test's directory belongs to root.
+        // When the tests run as root, the directory is owned by root.
         failed
-            .filter(|(number, reason)| *number != "1.1.12" || !reason.contains("is root's"))
+            .filter(|(number, reason)| *number != "1.1.12" || !reason.contains("is owned by root;"))
             .collect()
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
-fn without(
+fn replace_flags(
     flags: &[(&'static str, String)],
     names: &[&str],
-    more: &[(&'static str, &str)],
+    extra: &[(&'static str, &str)],
 ) -> Vec<(&'static str, String)> {
     let kept = flags.iter().filter(|(name, _)| !names.contains(name));
-    let more = more
+    let extra = extra
         .iter()
         .map(|(name, value)| (*name, (*value).to_owned()));
-    kept.cloned().chain(more).collect()
+    kept.cloned().chain(extra).collect()
 }
 
 #[test]
-fn a_member_with_certificates_and_tight_files_passes() {
-    let scratch = Scratch::new("pass");
-    let flags = scratch.secure();
-    scratch.write("kvorum.toml", "");
-    assert_eq!(scratch.failures(&flags), []);
+fn secure_member_passes() {
+    let dir = TempDir::new("pass");
+    let flags = dir.secure();
+    dir.write("kvorum.toml", "");
+    assert_eq!(dir.failures(&flags), []);
 }
 
 #[test]
-fn loose_files_fail_by_name_and_with_what_to_do() {
-    let scratch = Scratch::new("loose");
-    let flags = scratch.secure();
-    scratch.write("kvorum.toml", "");
-    scratch.set("kvorum.toml", 0o644);
-    scratch.set("data", 0o755);
-    scratch.set("own.key", 0o640);
+fn loose_permissions_fail() {
+    let dir = TempDir::new("loose");
+    let flags = dir.secure();
+    dir.write("kvorum.toml", "");
+    dir.chmod("kvorum.toml", 0o644);
+    dir.chmod("data", 0o755);
+    dir.chmod("own.key", 0o640);
 
-    let failed = scratch.failures(&flags);
+    let failed = dir.failures(&flags);
     let numbers: Vec<_> = failed.iter().map(|(number, _)| *number).collect();
     assert_eq!(numbers, ["1.1.7", "1.1.11", "2.1", "2.2", "2.4", "2.5"]);
 
@@ -144,37 +147,37 @@ fn loose_files_fail_by_name_and_with_what_to_do() {
 }
 
 #[test]
-fn a_directory_in_the_hands_of_several_users_fails() {
-    let scratch = Scratch::new("owner");
-    let flags = scratch.secure();
-    scratch.write("kvorum.toml", "");
-    let file = scratch.write("data/state", "");
-    let given = |path: &str, uid| chown(Path::new(path), Some(uid), Some(uid)).is_ok();
-    if !given(&scratch.at("data"), 65_534) {
+fn mixed_ownership_fails() {
+    let dir = TempDir::new("owner");
+    let flags = dir.secure();
+    dir.write("kvorum.toml", "");
+    let file = dir.write("data/state", "");
+    let set_owner = |path: &str, uid| chown(Path::new(path), Some(uid), Some(uid)).is_ok();
+    if !set_owner(&dir.path_of("data"), 65_534) {
         skip("root", "only root can change the owner of a file");
         return;
     }
 
-    let failed = scratch.failures(&flags);
+    let failed = dir.failures(&flags);
     assert_eq!(failed[0].0, "1.1.12", "{failed:?}");
     assert!(failed[0].1.contains("chown -R"), "{failed:?}");
-    assert!(given(&file, 65_534));
-    assert_eq!(scratch.failures(&flags), []);
-    assert!(given(&scratch.at("kvorum.toml"), 1));
+    assert!(set_owner(&file, 65_534));
+    assert_eq!(dir.failures(&flags), []);
+    assert!(set_owner(&dir.path_of("kvorum.toml"), 1));
 
-    let failed = scratch.failures(&flags);
+    let failed = dir.failures(&flags);
     assert_eq!(failed[0].0, "1.1.8", "{failed:?}");
 }
 
 #[test]
 fn plain_listeners_and_anonymous_clients_fail() {
-    let scratch = Scratch::new("plain");
-    let flags = scratch.secure();
+    let dir = TempDir::new("plain");
+    let flags = dir.secure();
     let numbers = |flags: &[(&'static str, String)]| {
-        let failed = scratch.failures(flags).into_iter();
+        let failed = dir.failures(flags).into_iter();
         failed.map(|(number, _)| number).collect::<Vec<_>>()
     };
-    let plain = without(
+    let plain = replace_flags(
         &flags,
         &["listen-client-urls"],
         &[
@@ -184,9 +187,9 @@ fn plain_listeners_and_anonymous_clients_fail() {
     );
     assert_eq!(numbers(&plain), ["2.1", "2.2"]);
 
-    let anonymous = without(&flags, &["trusted-ca-file"], &[]);
+    let anonymous = replace_flags(&flags, &["trusted-ca-file"], &[]);
     assert_eq!(numbers(&anonymous), ["2.2", "2.7"]);
-    let plain_peers = without(
+    let plain_peers = replace_flags(
         &flags,
         &["listen-peer-urls"],
         &[
@@ -196,66 +199,63 @@ fn plain_listeners_and_anonymous_clients_fail() {
     );
     assert_eq!(numbers(&plain_peers), ["2.4", "2.5"]);
 
-    let both = without(&flags, &[], &[("peer-allow-plain", "true")]);
+    let both = replace_flags(&flags, &[], &[("peer-allow-plain", "true")]);
     assert_eq!(numbers(&both), ["2.5"]);
 }
 
 #[test]
-fn what_is_not_there_does_not_pass() {
-    let scratch = Scratch::new("absent");
+fn missing_or_mismatched_member_fails() {
+    let dir = TempDir::new("absent");
     let numbers = |flags: &[(&'static str, String)]| {
-        let failed = scratch.failures(flags).into_iter();
+        let failed = dir.failures(flags).into_iter();
         failed.map(|(number, _)| number).collect::<Vec<_>>()
     };
-    let elsewhere = [("data-dir", scratch.at("nonexistent"))];
+    let missing = [("data-dir", dir.path_of("nonexistent"))];
     let all = ["1.1.11", "1.1.12", "2.1", "2.2", "2.4", "2.5", "2.7"];
-    assert_eq!(numbers(&elsewhere), all);
+    assert_eq!(numbers(&missing), all);
 
-    // The member serves clients at another address than these settings.
-    fs::create_dir(scratch.0.join("data/pki")).expect("makes a directory");
-    scratch.set("data/pki", 0o700);
-    let here = [("data-dir", scratch.at("data"))];
-    scratch.write("data/pki/endpoints", "https://10.0.0.1:2379\n");
+    // The member serves clients at a different address than the settings specify.
+    fs::create_dir(dir.0.join("data/pki")).expect("create dir");
+    dir.chmod("data/pki", 0o700);
+    let here = [("data-dir", dir.path_of("data"))];
+    dir.write("data/pki/endpoints", "https://10.0.0.1:2379\n");
 
-    let failed = scratch.failures(&here);
-    let told = |number| failed.iter().find(|(of, _)| *of == number);
+    let failed = dir.failures(&here);
+    let find = |number| failed.iter().find(|(other, _)| *other == number);
     for number in ["2.1", "2.4", "2.5"] {
-        let (_, reason) = told(number).expect("fails");
+        let (_, reason) = find(number).expect("fails");
         assert!(reason.contains("https://10.0.0.1:2379"), "{reason}");
     }
 }
 
 #[test]
-fn the_authority_of_kubernetes_is_not_the_stores() {
-    let scratch = Scratch::new("authority");
-    let flags = scratch.secure();
-    fs::copy(scratch.at("own-ca.crt"), scratch.at("kubernetes-ca.crt")).expect("copies");
-    let failed = scratch.failures(&flags);
+fn shared_kubernetes_ca_fails() {
+    let dir = TempDir::new("authority");
+    let flags = dir.secure();
+    fs::copy(dir.path_of("own-ca.crt"), dir.path_of("kubernetes-ca.crt")).expect("copies");
+    let failed = dir.failures(&flags);
     assert_eq!(failed.len(), 1, "{failed:?}");
     assert_eq!(failed[0].0, "2.7");
 
-    assert!(
-        failed[0].1.contains("the same certificate authority"),
-        "{failed:?}"
-    );
+    assert!(failed[0].1.contains("the same CA"), "{failed:?}");
 }
 
 #[test]
-fn a_certificate_in_its_last_sixth_fails_by_its_file() {
+fn expiring_certificate_fails() {
     use kvorum_pki::{RootCa, TrustDomain, certificates_to_pem};
     const DAY_S: i64 = 24 * 3600;
 
-    let scratch = Scratch::new("ends");
-    let flags = scratch.secure();
-    let settings = config::read(flags, std::iter::empty()).expect("is accepted");
-    fs::create_dir(scratch.0.join("data/pki")).expect("makes a directory");
+    let dir = TempDir::new("ends");
+    let flags = dir.secure();
+    let settings = config::read(flags, std::iter::empty()).expect("valid settings");
+    fs::create_dir(dir.0.join("data/pki")).expect("create dir");
 
     let domain = TrustDomain::generate().expect("random");
-    let begin = crate::commands::output::time::now();
-    let life_s = 3653 * DAY_S;
-    let root =
-        RootCa::generate(&domain, kvorum_pki::Validity::from_now(begin, life_s)).expect("a root");
-    let ca = scratch.write(
+    let start = crate::commands::output::time::now();
+    let lifetime_s = 3653 * DAY_S;
+    let root = RootCa::generate(&domain, kvorum_pki::Validity::from_now(start, lifetime_s))
+        .expect("a root");
+    let ca = dir.write(
         "data/pki/ca.pem",
         &certificates_to_pem(std::slice::from_ref(&root.certificate)),
     );
@@ -265,60 +265,60 @@ fn a_certificate_in_its_last_sixth_fails_by_its_file() {
         assert_eq!(lines.len(), 3, "{lines:?}");
         let failed = lines.into_iter().filter_map(|line| {
             let reason = line.verdict.err()?;
-            Some((line.place, reason))
+            Some((line.subject, error_chain(&reason)))
         });
         failed.collect::<Vec<_>>()
     };
-    assert_eq!(failed_at(begin), []);
+    assert_eq!(failed_at(start), []);
 
-    for (now, word) in [
-        (begin + life_s * 5 / 6 + DAY_S, "a sixth of its life"),
-        (begin + life_s + DAY_S, "expired "),
-        (begin - DAY_S, "valid from "),
+    for (now, expected) in [
+        (start + lifetime_s * 5 / 6 + DAY_S, "a sixth of its life"),
+        (start + lifetime_s + DAY_S, "expired "),
+        (start - DAY_S, "not valid before "),
     ] {
         let failed = failed_at(now);
-        // Certificates of the operator may have any lifetime.
-        let [(place, reason)] = failed.as_slice() else {
+        // Only the root fails; the operator's certificates have much longer lifetimes.
+        let [(subject, reason)] = failed.as_slice() else {
             panic!("{failed:?}");
         };
-        assert_eq!(*place, ca);
-        assert!(reason.contains(word), "{reason}");
+        assert_eq!(*subject, ca);
+        assert!(reason.contains(expected), "{reason}");
     }
 }
 
 #[test]
-fn the_report_says_first_by_which_settings_it_judges() {
+fn report_has_header_and_summary() {
     let lines = [
         ("PASS 2.1".to_owned(), false),
         ("FAIL 2.2".to_owned(), true),
     ];
     let report = super::report(&lines);
-    let mut told = report.lines();
-    let first = told.next().expect("a first line");
+    let mut output = report.lines();
+    let first = output.next().expect("a first line");
     assert!(
-        first.starts_with("checked with the settings given to this command"),
+        first.starts_with("checked with the settings passed to this command"),
         "{first}"
     );
     assert_eq!(
-        told.collect::<Vec<_>>(),
-        ["PASS 2.1", "FAIL 2.2", "1 of 2 lines fail"]
+        output.collect::<Vec<_>>(),
+        ["PASS 2.1", "FAIL 2.2", "1 of 2 checks failed"]
     );
-    assert!(super::report(&lines[..1]).ends_with("\nall 1 lines pass\n"));
+    assert!(super::report(&lines[..1]).ends_with("\nall 1 checks passed\n"));
 }
 
 #[test]
-fn a_member_on_all_addresses_or_with_a_name_has_the_endpoints_that_its_start_tells() {
-    let scratch = Scratch::new("endpoints");
-    fs::create_dir(scratch.0.join("data/pki")).expect("writes");
-    scratch.set("data/pki", 0o700);
-    let told = "https://127.0.0.1:2379\nhttps://node1.example:2379\n";
-    scratch.write("data/pki/endpoints", told);
+fn wildcard_and_named_addresses_match_saved_endpoints() {
+    let dir = TempDir::new("endpoints");
+    fs::create_dir(dir.0.join("data/pki")).expect("write");
+    dir.chmod("data/pki", 0o700);
+    let endpoints = "https://127.0.0.1:2379\nhttps://node1.example:2379\n";
+    dir.write("data/pki/endpoints", endpoints);
 
-    let differs = |more: &[(&'static str, &str)]| {
-        let data_dir = [("data-dir", scratch.at("data"))];
-        let failed = scratch.failures(&without(&data_dir, &[], more));
+    let differs = |extra: &[(&'static str, &str)]| {
+        let data_dir = [("data-dir", dir.path_of("data"))];
+        let failed = dir.failures(&replace_flags(&data_dir, &[], extra));
         let mut reasons = failed.iter().map(|(_, reason)| reason);
-        reasons.any(|reason| reason.contains("use those that it runs with"))
+        reasons.any(|reason| reason.contains("pass the member's actual settings"))
     };
     assert!(!differs(&[]));
     assert!(!differs(&[("advertise", "node1.example")]));

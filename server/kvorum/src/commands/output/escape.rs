@@ -1,18 +1,18 @@
-//! Escaping of names in lists, which could otherwise clear the screen or imitate the program's own lines.
+//! Escapes untrusted names, which could otherwise clear the screen or forge lines of output.
 
 use kvorum_pki::is_terminal_control;
 
 /// Escapes all characters of a name that control a terminal or the text direction.
 pub(crate) fn escape_for_terminal(name: &str) -> String {
-    let mut shown = String::with_capacity(name.len());
+    let mut escaped = String::with_capacity(name.len());
     for c in name.chars() {
         match c {
-            c if c.is_control() => shown.extend(c.escape_default()),
-            c if is_terminal_control(c) => shown.extend(c.escape_unicode()),
-            c => shown.push(c),
+            c if c.is_control() => escaped.extend(c.escape_default()),
+            c if is_terminal_control(c) => escaped.extend(c.escape_unicode()),
+            c => escaped.push(c),
         }
     }
-    shown
+    escaped
 }
 
 #[cfg(test)]
@@ -20,7 +20,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stays_in_its_line_and_steers_no_terminal() {
+    fn escapes_control_characters() {
         assert_eq!(escape_for_terminal("Ünïcode-1 b"), "Ünïcode-1 b");
         assert_eq!(escape_for_terminal("a\nb"), "a\\nb");
         assert_eq!(escape_for_terminal("\x1b[2Ja"), "\\u{1b}[2Ja");

@@ -1,4 +1,4 @@
-//! Text output that several commands share.
+//! Output formatting shared by several commands.
 
 pub(crate) mod escape;
 pub(crate) mod progress;

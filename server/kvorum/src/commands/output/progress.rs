@@ -1,29 +1,27 @@
-//! Progress of a long command on standard error: one line that changes on a terminal, a line for each step elsewhere.
+//! Progress of a long-running command on standard error: updated in place on a terminal, one line per step otherwise.
 
 use std::io::{IsTerminal as _, Write as _};
 
-/// Progress of one command.
 pub(crate) struct Progress {
     is_terminal: bool,
-    shown: String,
+    current_step: String,
 }
 
 impl Progress {
-    /// Begins with an empty line.
     pub(crate) fn new() -> Self {
         Self {
             is_terminal: std::io::stderr().is_terminal(),
-            shown: String::new(),
+            current_step: String::new(),
         }
     }
 
     /// Shows the current step.
     pub(crate) fn show(&mut self, step: &str) {
-        if step.is_empty() || step == self.shown {
+        if step.is_empty() || step == self.current_step {
             return;
         }
 
-        step.clone_into(&mut self.shown);
+        step.clone_into(&mut self.current_step);
         if self.is_terminal {
             eprint!("\r\x1b[K{step} …");
             let _ = std::io::stderr().flush();
@@ -35,7 +33,7 @@ impl Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.is_terminal && !self.shown.is_empty() {
+        if self.is_terminal && !self.current_step.is_empty() {
             eprint!("\r\x1b[K");
         }
     }

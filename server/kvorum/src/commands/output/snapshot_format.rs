@@ -1,4 +1,4 @@
-//! Status of a snapshot in etcd's output formats.
+//! Snapshot status in etcdutl's output formats.
 
 use std::fmt::Display;
 
@@ -14,7 +14,7 @@ pub(crate) enum OutputFormat {
     Table,
 }
 
-/// Value of an output, with its name in JSON. The head of its table column has the same words.
+/// Output field. The table header is derived from its JSON name.
 pub(crate) struct Field {
     name: &'static str,
     json: Value,
@@ -22,7 +22,7 @@ pub(crate) struct Field {
 }
 
 impl Field {
-    /// Returns a value that looks the same in all formats.
+    /// Creates a field that is displayed the same way in all formats.
     pub(crate) fn new(name: &'static str, value: impl Display + Into<Value>) -> Self {
         let shown = value.to_string();
         Self {
@@ -36,9 +36,9 @@ impl Field {
         Self { shown, ..self }
     }
 
-    /// Returns the head of the table column: the name as separate words in capital letters.
+    /// Returns the column header: the name split into uppercase words.
     fn head(&self) -> String {
-        // etcdutl has one name in JSON, and another here.
+        // etcdutl uses the singular in JSON and the plural in tables.
         if self.name == "totalKey" {
             return "TOTAL KEYS".to_owned();
         }
@@ -53,7 +53,7 @@ impl Field {
         letters.collect()
     }
 
-    /// Returns a line with the value as in JSON, but without quotation marks. The name is in words again.
+    /// Returns the line for the `fields` format, with the unquoted JSON value.
     fn line(&self) -> String {
         let head = self.head().to_lowercase();
         let name = head.strip_prefix("total ").unwrap_or(&head);
@@ -66,7 +66,7 @@ impl Field {
 
 /// Formats the status of a snapshot, with a final newline.
 pub(crate) fn show(status: &SnapshotStatus, format: OutputFormat) -> String {
-    // The command line counts all keys, however many there are.
+    // Always set: the CLI does not limit the number of keys it counts.
     let total_keys = status.total_keys.unwrap_or_default();
     let fields = [
         Field::new("hash", status.hash).shown(format!("{:x}", status.hash)),
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_written_as_etcds_tool_writes_them() {
+    fn formats_sizes_like_etcdutl() {
         // Output of `etcdctl snapshot status` for files of these sizes.
         for (bytes, shown) in [
             (0, "0 B"),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_come_as_a_line_as_json_and_as_a_table() {
+    fn formats_status_in_all_formats() {
         let status = SnapshotStatus {
             hash: 0xfe01_cf57,
             revision: 10,

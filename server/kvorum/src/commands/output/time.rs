@@ -1,11 +1,13 @@
-//! Times and durations as text.
+//! Formatting and parsing of times and durations.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
 
 use crate::config::days;
 use crate::logging::timestamp;
 
-/// Returns the seconds since 1970.
+/// Returns the current Unix time in seconds.
 pub(crate) fn now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| {
@@ -18,7 +20,7 @@ pub(crate) fn format_expiry(not_after_unix_s: i64) -> String {
     if not_after_unix_s >= kvorum_pki::Validity::UNLIMITED.not_after_unix {
         "does not expire".to_owned()
     } else {
-        format!("until {}", format_utc(not_after_unix_s))
+        format!("expires {}", format_utc(not_after_unix_s))
     }
 }
 
@@ -32,13 +34,14 @@ pub(crate) fn format_utc(unix_s: i64) -> String {
     }
 }
 
-/// Parses a duration with a unit and returns its seconds.
-pub(crate) fn parse_lifetime(text: &str) -> Result<i64, String> {
-    let life = days(text)?;
-    if life.as_secs() == 0 {
-        return Err("must be at least one second; leave it out for the default".to_owned());
-    }
-    i64::try_from(life.as_secs()).map_err(|_| "longer than can be counted".to_owned())
+/// Parses a duration with a unit into seconds.
+pub(crate) fn parse_lifetime(text: &str) -> Result<i64> {
+    let seconds = days(text).map_err(|error| anyhow!(error))?.as_secs();
+    ensure!(
+        seconds > 0,
+        "must be at least one second; omit it to use the default"
+    );
+    i64::try_from(seconds).context("duration out of range")
 }
 
 #[cfg(test)]
@@ -46,15 +49,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_and_written_with_their_unit() {
+    fn formats_time_and_parses_lifetime() {
         assert_eq!(format_utc(0), "1970-01-01T00:00:00Z");
-        assert_eq!(parse_lifetime("90d"), Ok(7_776_000));
-        assert_eq!(parse_lifetime("30m"), Ok(1800));
+        assert_eq!(parse_lifetime("90d").ok(), Some(7_776_000));
+        assert_eq!(parse_lifetime("30m").ok(), Some(1800));
         assert!(parse_lifetime("30").is_err());
         assert!(
             parse_lifetime("0s")
-                .expect_err("no time")
-                .contains("leave it out")
+                .expect_err("zero lifetime")
+                .to_string()
+                .contains("omit it")
         );
     }
 }

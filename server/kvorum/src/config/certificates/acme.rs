@@ -1,60 +1,59 @@
-//! Settings of the console's certificate from a public CA.
+//! ACME settings for the console's public certificate.
 
 use std::path::Path;
 
 use kvorum_pki::acme::{self, AcmeOptions, RETRY_DELAY_S};
 
+use crate::config::error::InvalidValue;
 use crate::config::options;
 use crate::config::parser::{ConfigParser, split};
 use crate::config::url::{ListenUrl, Scheme};
 
-/// Subdirectory of the data directory with ACME account and certificate.
+/// Subdirectory of the data directory for the ACME account and certificate.
 const DIR: &str = "acme";
 
-/// Parses the four settings.
+/// Parses the settings. The inner `None` means that ACME is disabled.
 pub(crate) fn read(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     data_dir: Option<&Path>,
     console: Option<ListenUrl>,
 ) -> Option<Option<AcmeOptions>> {
-    if !reader.is_set(options::CONSOLE_ACME_NAMES) {
+    if !parser.is_set(options::CONSOLE_ACME_NAMES) {
         for key in [
             options::CONSOLE_ACME_DIRECTORY,
             options::CONSOLE_ACME_EMAIL,
             options::CONSOLE_ACME_CA_FILE,
         ] {
-            if reader.is_set(key) {
-                reader.add_error(key, "is of use only with console-acme-names");
+            if parser.is_set(key) {
+                parser.add_error(key, "requires console-acme-names");
             }
         }
         return Some(None);
     }
 
-    let names = reader.read(options::CONSOLE_ACME_NAMES, |text| {
+    let names = parser.read(options::CONSOLE_ACME_NAMES, |text| {
         let names: Vec<String> = split(text).map(str::to_owned).collect();
-        acme::check_names(&names).map_err(|error| error.to_string())?;
+        acme::check_names(&names).map_err(InvalidValue::new)?;
         Ok(names)
     });
-    let directory_url = reader.read(options::CONSOLE_ACME_DIRECTORY, |text| {
+    let directory_url = parser.read(options::CONSOLE_ACME_DIRECTORY, |text| {
         if text.starts_with("https://") {
             Ok(text.to_owned())
         } else {
-            Err(format!(
-                "the CA's directory {text:?} must be an https:// URL"
-            ))
+            Err("must be an https:// URL".into())
         }
     });
 
-    let contacts = if reader.is_set(options::CONSOLE_ACME_EMAIL) {
-        reader.read(options::CONSOLE_ACME_EMAIL, |text| {
+    let contacts = if parser.is_set(options::CONSOLE_ACME_EMAIL) {
+        parser.read(options::CONSOLE_ACME_EMAIL, |text| {
             split(text).map(contact).collect()
         })
     } else {
         Some(Vec::new())
     };
 
-    let directory_ca_pem = if reader.is_set(options::CONSOLE_ACME_CA_FILE) {
-        reader
+    let directory_ca_pem = if parser.is_set(options::CONSOLE_ACME_CA_FILE) {
+        parser
             .read(options::CONSOLE_ACME_CA_FILE, read_ca)
             .map(Some)
     } else {
@@ -62,10 +61,10 @@ pub(crate) fn read(
     };
 
     if console.is_none_or(|url| url.scheme != Scheme::Https) {
-        reader.add_error(
+        parser.add_error(
             options::CONSOLE_ACME_NAMES,
-            "a certificate needs TLS: give the console an https:// URL with --listen-console-url. The certificate \
-             authority connects to port 443 of these names, so serve the console there or forward that port to it",
+            "requires TLS; set --listen-console-url to an https:// URL. The CA connects to port 443 of these names, so \
+             serve the console there or forward that port",
         );
         return None;
     }
@@ -80,19 +79,19 @@ pub(crate) fn read(
     }))
 }
 
-fn contact(text: &str) -> Result<String, String> {
+fn contact(text: &str) -> Result<String, InvalidValue> {
     let (local, host) = text.split_once('@').unwrap_or_default();
     let is_printable = text.bytes().all(|byte| byte.is_ascii_graphic());
     if !local.is_empty() && host.contains('.') && is_printable {
         Ok(format!("mailto:{text}"))
     } else {
-        Err(format!("{text:?} is no address of e-mail"))
+        Err(format!("invalid email address {text:?}").into())
     }
 }
 
 /// Reads the roots for HTTPS connections to the ACME directory.
-fn read_ca(path: &str) -> Result<Vec<u8>, String> {
-    let pem = std::fs::read(path).map_err(|error| error.to_string())?;
-    kvorum_pki::certificates_from_pem(&pem).map_err(|error| error.to_string())?;
+fn read_ca(path: &str) -> Result<Vec<u8>, InvalidValue> {
+    let pem = std::fs::read(path).map_err(InvalidValue::new)?;
+    kvorum_pki::certificates_from_pem(&pem).map_err(InvalidValue::new)?;
     Ok(pem)
 }

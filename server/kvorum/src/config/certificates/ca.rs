@@ -1,4 +1,4 @@
-//! Settings of the cluster CA, with the lifetimes of its certificates.
+//! Cluster CA settings and certificate lifetimes.
 
 use std::time::Duration;
 
@@ -13,19 +13,18 @@ use crate::config::{options, units};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Use of the cluster CA.
+/// Which listeners use the cluster CA, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CaConfig {
-    /// The client listener uses a certificate of the cluster CA.
+    /// The client listener uses a certificate from the cluster CA.
     pub(crate) clients: bool,
-    /// The peer listener uses a certificate of the cluster CA.
+    /// The peer listener uses a certificate from the cluster CA.
     pub(crate) peers: bool,
-    /// The console uses a certificate of the cluster CA.
+    /// The console uses a certificate from the cluster CA.
     pub(crate) console: bool,
     /// Clients must present a certificate; otherwise it is optional.
     pub(crate) client_cert_auth: bool,
-    /// Lifetimes of the certificates.
-    pub(crate) lives: CertificateLifetimes,
+    pub(crate) lifetimes: CertificateLifetimes,
 }
 
 impl CaConfig {
@@ -37,18 +36,18 @@ impl CaConfig {
 
 /// Parses the settings. Listeners without certificate files use the cluster CA.
 pub(crate) fn read(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     listen: Option<&ListenUrls>,
     cluster: Option<&ClusterSettings>,
     client_files: Option<&tls::TlsFilePaths>,
     peer_files: Option<&tls::TlsFilePaths>,
 ) -> Option<CaConfig> {
-    let client_cert_auth = client_cert_auth(reader, client_files)?;
-    let lives = CertificateLifetimes {
-        node: life(reader, options::NODE_CERT_LIFE, 3650 * DAY)?,
-        client: life(reader, options::CLIENT_CERT_LIFE, 3650 * DAY)?,
-        // Browsers accept no longer lifetimes.
-        console: life(reader, options::CONSOLE_CERT_LIFE, 397 * DAY)?,
+    let client_cert_auth = client_cert_auth(parser, client_files)?;
+    let lifetimes = CertificateLifetimes {
+        node: lifetime(parser, options::NODE_CERT_LIFE, 3650 * DAY)?,
+        client: lifetime(parser, options::CLIENT_CERT_LIFE, 3650 * DAY)?,
+        // Browsers reject longer lifetimes.
+        console: lifetime(parser, options::CONSOLE_CERT_LIFE, 397 * DAY)?,
     };
 
     let listen = listen?;
@@ -66,64 +65,63 @@ pub(crate) fn read(
             && (listen.peers.iter().any(secure) || listen.unix_peers.iter().any(|url| url.tls)),
         console: client_files.is_none() && listen.console.as_ref().is_some_and(secure),
         client_cert_auth,
-        lives,
+        lifetimes,
     };
 
-    let is_one_of_many =
+    let is_static_bootstrap =
         cluster.is_some_and(|cluster| cluster.is_initial_cluster() && cluster.initial.len() > 1);
-    if is_one_of_many && settings.console && !settings.clients && !settings.peers {
-        reader.add_error(
+    if is_static_bootstrap && settings.console && !settings.clients && !settings.peers {
+        parser.add_error(
             options::LISTEN_CONSOLE_URL,
-            "its certificate comes from the cluster's own certificate authority, and members that start together would \
-             each create one: give certificates (--cert-file, --key-file), or use none, or http:// on loopback with \
-             --console-allow-plain",
+            "the console's certificate would come from the cluster CA, but members that bootstrap together would each \
+             create their own CA; provide a certificate (--cert-file, --key-file), set this to none, or use http:// on \
+             loopback with --console-allow-plain",
         );
-    } else if is_one_of_many && settings.is_enabled() {
-        reader.add_error(
+    } else if is_static_bootstrap && settings.is_enabled() {
+        parser.add_error(
             options::INITIAL_CLUSTER,
-            "each of these members would create its own certificate authority: start the first one alone and add the \
-             others with `kvorum join`, or give certificates (--cert-file and --peer-cert-file with the files that \
-             belong to them). A cluster that ran without TLS continues so with http:// in all URLs, \
-             --client-allow-plain=true and --peer-allow-plain=true",
+            "each of these members would create its own CA; start the first one alone and add the others with `kvorum \
+             join`, or provide certificates (--cert-file, --peer-cert-file and the related settings). To keep running \
+             without TLS, use http:// in all URLs with --client-allow-plain=true and --peer-allow-plain=true",
         );
     }
 
     Some(settings)
 }
 
-/// Returns whether clients must present a certificate. With certificate files this follows from the file of trusted
-/// client roots, which the setting must not contradict.
-fn client_cert_auth(reader: &mut ConfigParser, files: Option<&tls::TlsFilePaths>) -> Option<bool> {
+/// Returns whether clients must present a certificate. With certificate files, `trusted-ca-file` determines this, and
+/// `client-cert-auth` must not contradict it.
+fn client_cert_auth(parser: &mut ConfigParser, files: Option<&tls::TlsFilePaths>) -> Option<bool> {
     let key = options::CLIENT_CERT_AUTH;
     let Some(files) = files else {
-        return if reader.is_set(key) {
-            reader.flag(key)
+        return if parser.is_set(key) {
+            parser.flag(key)
         } else {
             Some(true)
         };
     };
 
-    let shown = files.trusted_ca.is_some();
-    if reader.etcd.is_some() && reader.is_set(key) {
-        return Some(shown || reader.flag(key)?);
+    let has_trusted_ca = files.trusted_ca.is_some();
+    if parser.etcd.is_some() && parser.is_set(key) {
+        return Some(has_trusted_ca || parser.flag(key)?);
     }
 
-    if reader.is_set(key) && reader.flag(key)? != shown {
-        let reason = if shown {
-            "trusted-ca-file means that clients must present a certificate: remove one of the two"
+    if parser.is_set(key) && parser.flag(key)? != has_trusted_ca {
+        let reason = if has_trusted_ca {
+            "conflicts with trusted-ca-file, which requires client certificates; remove one of the two"
         } else {
-            "needs trusted-ca-file, the certificate authority that signs the clients' certificates"
+            "requires trusted-ca-file, the CA that signs client certificates"
         };
-        reader.add_error(key, reason);
+        parser.add_error(key, reason);
         return None;
     }
 
-    Some(shown)
+    Some(has_trusted_ca)
 }
 
-fn life(reader: &mut ConfigParser, key: &'static str, max: Duration) -> Option<Duration> {
+fn lifetime(parser: &mut ConfigParser, key: &'static str, max: Duration) -> Option<Duration> {
     let min = Duration::from_secs(30);
-    reader.read(key, |text| {
+    parser.read(key, |text| {
         let value = units::days(text)?;
         if (min..=max).contains(&value) {
             Ok(value)
@@ -132,7 +130,8 @@ fn life(reader: &mut ConfigParser, key: &'static str, max: Duration) -> Option<D
                 "must be from {} to {}d",
                 units::show_duration(min),
                 max.as_secs() / DAY.as_secs()
-            ))
+            )
+            .into())
         }
     })
 }

@@ -1,19 +1,19 @@
-//! Permissions of the operator's key files: no other user may read or change them.
+//! Permission checks for operator-provided key files.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, InvalidValue};
 use crate::config::options;
 use crate::config::sources::MergedConfig;
 
 /// Forbidden permission bits: read access for others, and write access for all but the owner. A group may read, as
 /// packages (`ssl-cert`) and orchestrators share keys in this way.
-const LOOSE: u32 = 0o027;
+const FORBIDDEN_BITS: u32 = 0o027;
 
-/// Returns an error for each given key file that others can read or change.
+/// Returns an error for each configured key file that other users can read or modify.
 pub(crate) fn find_problems(merged: &MergedConfig) -> Vec<ConfigError> {
     let mut problems = Vec::new();
     for name in [
@@ -31,7 +31,8 @@ pub(crate) fn find_problems(merged: &MergedConfig) -> Vec<ConfigError> {
             _ => check(Path::new(&given.value)),
         };
         if let Err(reason) = checked {
-            let error = ConfigError::of(name, &given.source, &given.value, &reason);
+            let error =
+                ConfigError::invalid_value(name, &given.source, &given.value, &reason.to_string());
             problems.push(error);
         }
     }
@@ -39,40 +40,37 @@ pub(crate) fn find_problems(merged: &MergedConfig) -> Vec<ConfigError> {
     problems
 }
 
-/// Checks the key of JWTs, as any process that can read it can create tokens for all users.
-fn check_signing_key(setting: &str) -> Result<(), String> {
+/// Checks the JWT signing key, which allows anyone who can read it to issue tokens for any user.
+fn check_signing_key(setting: &str) -> Result<(), InvalidValue> {
     let parts = setting.split(',');
     let mut keys = parts.filter_map(|part| part.trim().strip_prefix("priv-key="));
     keys.try_for_each(|file| {
-        check(Path::new(file)).map_err(|reason| format!("priv-key {file}: {reason}"))
+        check(Path::new(file)).map_err(|reason| format!("priv-key {file}: {reason}").into())
     })
 }
 
-/// Checks a file or, as for mounted secrets, the target of a link. A missing file is reported where it is read.
-///
-/// # Errors
-/// Returns an error if others can read or change it, or it belongs to another user. The text contains the command that
-/// helps.
-fn check(path: &Path) -> Result<(), String> {
-    let found = match fs::metadata(path) {
-        Ok(found) => found,
+/// Checks a key file, following symbolic links as used by mounted secrets. A missing file is reported when it is read.
+fn check(path: &Path) -> Result<(), InvalidValue> {
+    let metadata = match fs::metadata(path) {
+        Ok(metadata) => metadata,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error.to_string()),
+        Err(error) => return Err(InvalidValue::new(error)),
     };
-    let shown = path.display();
-    let own = rustix::process::geteuid().as_raw();
-    let uid = found.uid();
-    if uid != own && uid != 0 {
+    let name = path.display();
+    let own_uid = rustix::process::geteuid().as_raw();
+    let uid = metadata.uid();
+    if uid != own_uid && uid != 0 {
         return Err(format!(
-            "belongs to uid {uid}, who can change it, and this process is uid {own}: chown {own} {shown}"
-        ));
+            "owned by uid {uid}, but this process runs as uid {own_uid}; run chown {own_uid} {name}"
+        )
+        .into());
     }
 
-    let mode = found.permissions().mode() & 0o7777;
-    match mode & LOOSE {
+    let mode = metadata.permissions().mode() & 0o7777;
+    match mode & FORBIDDEN_BITS {
         0 => Ok(()),
         _ => Err(format!(
-            "others can read or change it (mode {mode:04o}), and could impersonate this member: chmod 600 {shown}"
-        )),
+            "accessible to other users (mode {mode:04o}), who could impersonate this member; run chmod 600 {name}"
+            ).into()),
     }
 }

@@ -1,4 +1,4 @@
-//! Settings of TLS: certificate files, versions and cipher suites, the cluster CA, ACME, and listeners without TLS.
+//! TLS settings: certificate files, versions and cipher suites, the cluster CA, ACME, and plaintext listeners.
 //!
 //! Start reading at [`tls`].
 

@@ -4,41 +4,41 @@ use crate::config::options;
 use crate::config::parser::ConfigParser;
 use crate::config::url::{ListenUrl, Scheme};
 
-/// Rejects `http://` URLs without a permission. Metrics and health checks on loopback need none, as they contain no
-/// keys.
+/// Rejects `http://` URLs unless they are explicitly allowed. Metrics and health checks on loopback are exempt, because
+/// they expose no keys.
 pub(crate) fn check(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     clients: &[ListenUrl],
     metrics: &[ListenUrl],
     console: &[ListenUrl],
 ) {
-    let clients_may = reader.flag(options::CLIENT_ALLOW_PLAIN);
-    let console_may = reader.flag(options::CONSOLE_ALLOW_PLAIN);
-    let (Some(clients_may), Some(console_may)) = (clients_may, console_may) else {
+    let clients_allowed = parser.flag(options::CLIENT_ALLOW_PLAIN);
+    let console_allowed = parser.flag(options::CONSOLE_ALLOW_PLAIN);
+    let (Some(clients_allowed), Some(console_allowed)) = (clients_allowed, console_allowed) else {
         return;
     };
 
-    if !clients_may && clients.iter().any(|url| url.scheme == Scheme::Http) {
-        reader.add_error(
+    if !clients_allowed && clients.iter().any(|url| url.scheme == Scheme::Http) {
+        parser.add_error(
             options::LISTEN_CLIENT_URLS,
-            "without TLS every key and password can be read on the network: use https://, or --client-allow-plain=true \
-             on a network that nobody else can reach",
+            "without TLS, keys and passwords are exposed on the network; use https://, or --client-allow-plain=true on \
+             a trusted network",
         );
     }
 
-    let bare = |url: &ListenUrl| url.scheme == Scheme::Http && !url.address.ip().is_loopback();
-    if !clients_may && metrics.iter().any(bare) {
-        reader.add_error(
+    let is_exposed =
+        |url: &ListenUrl| url.scheme == Scheme::Http && !url.address.ip().is_loopback();
+    if !clients_allowed && metrics.iter().any(is_exposed) {
+        parser.add_error(
             options::LISTEN_METRICS_URLS,
-            "http:// is for loopback: use https:// to be reached from other machines, or --client-allow-plain=true on \
-             a network that nobody else can reach",
+            "http:// is only allowed on loopback; use https://, or --client-allow-plain=true on a trusted network",
         );
     }
 
-    if !console_may && console.iter().any(|url| url.scheme == Scheme::Http) {
-        reader.add_error(
+    if !console_allowed && console.iter().any(|url| url.scheme == Scheme::Http) {
+        parser.add_error(
             options::LISTEN_CONSOLE_URL,
-            "without TLS passwords and sessions can be read on the network: use https://, or --console-allow-plain=true",
+            "without TLS, passwords and sessions are exposed on the network; use https://, or --console-allow-plain=true",
         );
     }
 }

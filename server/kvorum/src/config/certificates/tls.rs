@@ -1,4 +1,4 @@
-//! Certificate and key files, validated at the start and not only at the first connection.
+//! Certificate and key files. They are validated at startup rather than on the first connection.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -11,30 +11,30 @@ use x509_parser::pem::Pem;
 use x509_parser::prelude::{ASN1Time, GeneralName, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
-use crate::config::error::ConfigError;
+use crate::config::error::{ConfigError, InvalidValue};
 use crate::config::options;
 use crate::config::parser::ConfigParser;
 
-/// Paths of given certificate files.
+/// Paths of operator-provided certificate files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TlsFilePaths {
     /// Certificate chain, leaf first.
     pub(crate) cert: PathBuf,
     /// Private key of the leaf.
     pub(crate) key: PathBuf,
-    /// Roots that certificates of the other side are verified with.
+    /// CA for verifying the remote side.
     pub(crate) trusted_ca: Option<PathBuf>,
     /// Revocation list, and certificate and key for outgoing connections.
     pub(crate) others: Vec<PathBuf>,
 }
 
-/// Names of the settings of one listener.
+/// Setting names for one kind of listener.
 struct TlsKeys {
     cert: &'static str,
     key: &'static str,
     trusted_ca: &'static str,
     crl: &'static str,
-    /// Settings that restrict the other side's certificate, and so need a CA.
+    /// Settings that restrict the remote certificate and therefore require a CA.
     restrictions: &'static [&'static str],
 }
 
@@ -63,69 +63,69 @@ const PEERS: TlsKeys = TlsKeys {
 
 /// Loads the certificate files for clients, if there are any.
 pub(crate) fn read_clients(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     policy: &TlsPolicy,
 ) -> Option<(Arc<ServerConfig>, TlsFilePaths)> {
     let key = options::CLIENT_CERT_AUTH;
-    let uses_system = reader.etcd.is_some() && reader.is_set(key) && reader.flag(key)?;
-    let without_file = if uses_system {
+    let uses_system = parser.etcd.is_some() && parser.is_set(key) && parser.flag(key)?;
+    let default_ca = if uses_system {
         TrustedCa::System
     } else {
         TrustedCa::Any
     };
-    let (mut files, paths) = read_files(reader, &CLIENTS, without_file, policy)?;
-    files.allowed_cns = reader.names(options::CLIENT_CERT_ALLOWED_CN)?;
-    files.allowed_hostnames = reader.names(options::CLIENT_CERT_ALLOWED_HOSTNAME)?;
+    let (mut files, paths) = read_files(parser, &CLIENTS, default_ca, policy)?;
+    files.allowed_cns = parser.names(options::CLIENT_CERT_ALLOWED_CN)?;
+    files.allowed_hostnames = parser.names(options::CLIENT_CERT_ALLOWED_HOSTNAME)?;
 
     let config = files.client_listener_config();
     let config = config
-        .map_err(|error| report(reader, error, &CLIENTS, &paths))
+        .map_err(|error| report(parser, error, &CLIENTS, &paths))
         .ok()?;
-    report_leaf(reader, CLIENTS.cert, &files.certificate_pem, false);
+    report_leaf(parser, CLIENTS.cert, &files.certificate_pem, false);
     Some((Arc::new(config), paths))
 }
 
-/// Loads the certificate files for members, if there are any.
+/// Loads the certificate files for peers, if there are any.
 pub(crate) fn read_peers(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     policy: &TlsPolicy,
 ) -> Option<(PeerTls, TlsFilePaths)> {
-    if reader.etcd.is_none() && !all_or_none(reader, &[PEERS.cert, PEERS.key, PEERS.trusted_ca]) {
+    if parser.etcd.is_none() && !all_or_none(parser, &[PEERS.cert, PEERS.key, PEERS.trusted_ca]) {
         return None;
     }
 
-    let without_file = match reader.etcd {
+    let default_ca = match parser.etcd {
         Some(rules) if rules.peer_auto_tls => TrustedCa::Any,
         Some(rules) if !rules.peer_client_cert_auth => TrustedCa::SystemForServers,
         _ => TrustedCa::System,
     };
-    let (mut files, mut paths) = read_files(reader, &PEERS, without_file, policy)?;
-    files.allowed_cns = reader.names(options::PEER_CERT_ALLOWED_CN)?;
-    files.allowed_hostnames = reader.names(options::PEER_CERT_ALLOWED_HOSTNAME)?;
+    let (mut files, mut paths) = read_files(parser, &PEERS, default_ca, policy)?;
+    files.allowed_cns = parser.names(options::PEER_CERT_ALLOWED_CN)?;
+    files.allowed_hostnames = parser.names(options::PEER_CERT_ALLOWED_HOSTNAME)?;
 
     let cert = options::PEER_CLIENT_CERT_FILE;
     let key = options::PEER_CLIENT_KEY_FILE;
-    if all_or_none(reader, &[cert, key]) && reader.is_set(cert) {
-        files.client_pem = Some((read(reader, cert)?, read(reader, key)?));
+    if all_or_none(parser, &[cert, key]) && parser.is_set(cert) {
+        files.client_pem = Some((read(parser, cert)?, read(parser, key)?));
         paths
             .others
-            .extend([cert, key].into_iter().filter_map(|key| reader.path(key)));
+            .extend([cert, key].into_iter().filter_map(|key| parser.path(key)));
     }
 
     if matches!(
         files.trusted_ca,
         TrustedCa::Any | TrustedCa::SystemForServers
     ) {
-        let reason = "connecting members are not authenticated, so anyone who reaches the peer URL can read and change \
-                      all data: give certificates of a CA, and peer-trusted-ca-file";
-        reader.add_warning(PEERS.cert, reason);
+        let reason = "peers are not authenticated, so anyone who can reach the peer URL can read and modify all data; \
+                      use CA-signed certificates and set peer-trusted-ca-file";
+        parser.add_warning(PEERS.cert, reason);
     }
 
     let tls = PeerTls::new(&files)
-        .map_err(|error| report(reader, error, &PEERS, &paths))
+        .map_err(|error| report(parser, error, &PEERS, &paths))
         .ok()?;
     report_leaf(
-        reader,
+        parser,
         PEERS.cert,
         &files.certificate_pem,
         files.client_pem.is_none(),
@@ -133,61 +133,61 @@ pub(crate) fn read_peers(
     Some((tls, paths))
 }
 
-/// Returns `true` if all of the settings are given or none. Otherwise it adds an error.
-fn all_or_none(reader: &mut ConfigParser, keys: &[&'static str]) -> bool {
-    let (given, missing): (Vec<&str>, Vec<&str>) = keys.iter().partition(|key| reader.is_set(key));
+/// Returns `true` if all or none of the settings are set, and records an error otherwise.
+fn all_or_none(parser: &mut ConfigParser, keys: &[&'static str]) -> bool {
+    let (given, missing): (Vec<&str>, Vec<&str>) = keys.iter().partition(|key| parser.is_set(key));
     let is_consistent = given.is_empty() || missing.is_empty();
     if !is_consistent {
         let given = given.join(" and ");
         let missing = missing.join(", ");
-        reader.problems.push(ConfigError::new(format!(
-            "{missing}: missing: needed with {given}"
+        parser.problems.push(ConfigError::new(format!(
+            "{missing}: missing; required with {given}"
         )));
     }
 
     is_consistent
 }
 
-/// Reads the files of a listener. `without_file` is the CA of the other side if no file has one.
+/// Reads a listener's files. `default_ca` is used to verify the remote side if no CA file is set.
 fn read_files(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     keys: &TlsKeys,
-    without_file: TrustedCa,
+    default_ca: TrustedCa,
     policy: &TlsPolicy,
 ) -> Option<(CertificateFiles, TlsFilePaths)> {
-    let has_ca = reader.is_set(keys.trusted_ca);
-    let is_verified = has_ca || (reader.is_set(keys.cert) && without_file == TrustedCa::System);
+    let has_ca = parser.is_set(keys.trusted_ca);
+    let is_verified = has_ca || (parser.is_set(keys.cert) && default_ca == TrustedCa::System);
     for key in keys.restrictions {
-        if reader.is_set(key) && !is_verified {
-            reader.add_error(
+        if parser.is_set(key) && !is_verified {
+            parser.add_error(
                 key,
-                &format!("cannot be enforced without {}: add that", keys.trusted_ca),
+                &format!("cannot be enforced without {}", keys.trusted_ca),
             );
         }
     }
 
     let required = [keys.cert, keys.key, keys.trusted_ca];
-    if !all_or_none(reader, required.split_at(2 + usize::from(has_ca)).0) {
+    if !all_or_none(parser, required.split_at(2 + usize::from(has_ca)).0) {
         return None;
     }
 
     let paths = TlsFilePaths {
-        cert: reader.optional_path(keys.cert)?,
-        key: reader.optional_path(keys.key)?,
-        trusted_ca: reader.optional_path(keys.trusted_ca),
-        others: reader.optional_path(keys.crl).into_iter().collect(),
+        cert: parser.optional_path(keys.cert)?,
+        key: parser.optional_path(keys.key)?,
+        trusted_ca: parser.optional_path(keys.trusted_ca),
+        others: parser.optional_path(keys.crl).into_iter().collect(),
     };
 
     let files = CertificateFiles {
-        certificate_pem: read(reader, keys.cert)?,
-        key_pem: read(reader, keys.key)?,
+        certificate_pem: read(parser, keys.cert)?,
+        key_pem: read(parser, keys.key)?,
         trusted_ca: if has_ca {
-            TrustedCa::Pem(read(reader, keys.trusted_ca)?)
+            TrustedCa::Pem(read(parser, keys.trusted_ca)?)
         } else {
-            without_file
+            default_ca
         },
-        crl: if reader.is_set(keys.crl) {
-            Some(read(reader, keys.crl)?)
+        crl: if parser.is_set(keys.crl) {
+            Some(read(parser, keys.crl)?)
         } else {
             None
         },
@@ -197,29 +197,28 @@ fn read_files(
 
     let pem = &files.key_pem;
     if contains(pem, b"BEGIN ENCRYPTED PRIVATE KEY") || contains(pem, b"Proc-Type: 4,ENCRYPTED") {
-        let reason = "is encrypted, and no password can be entered: give an unencrypted key in a file of mode 0600";
-        reader.add_error(keys.key, reason);
+        let reason =
+            "is encrypted, which is not supported; provide an unencrypted key with mode 0600";
+        parser.add_error(keys.key, reason);
         return None;
     }
 
     if let TrustedCa::Pem(pem) = &files.trusted_ca
         && let Some(reason) = unsupported_root(pem)
     {
-        reader.add_warning(keys.trusted_ca, &reason);
+        parser.add_warning(keys.trusted_ca, &reason);
     }
 
     Some((files, paths))
 }
 
-fn read(reader: &mut ConfigParser, key: &'static str) -> Option<Vec<u8>> {
-    reader.read(key, |path| {
-        std::fs::read(path).map_err(|error| error.to_string())
-    })
+fn read(parser: &mut ConfigParser, key: &'static str) -> Option<Vec<u8>> {
+    parser.read(key, |path| std::fs::read(path).map_err(InvalidValue::new))
 }
 
-/// Adds an error for the setting that names an unusable file.
+/// Records an error for the setting whose file is invalid.
 fn report(
-    reader: &mut ConfigParser,
+    parser: &mut ConfigParser,
     error: CertificateFileError,
     keys: &TlsKeys,
     paths: &TlsFilePaths,
@@ -230,24 +229,24 @@ fn report(
         CertificateFileError::TrustedCa(reason) => (keys.trusted_ca, reason),
         CertificateFileError::Crl(reason) => (keys.crl, reason),
         CertificateFileError::Pair(rustls::Error::InconsistentKeys(_)) => {
-            (keys.key, unrelated(&paths.cert))
+            (keys.key, key_mismatch(&paths.cert))
         }
         CertificateFileError::Pair(other) => (keys.cert, other.to_string()),
     };
-    reader.add_error(key, &reason);
+    parser.add_error(key, &reason);
 }
 
-/// Reports why the other side will reject a certificate. Dates never prevent the start: the clock may be wrong, and a
-/// renewed file is loaded without a restart.
-fn report_leaf(reader: &mut ConfigParser, key: &'static str, pem: &[u8], dials: bool) {
-    if let Err(reason) = with_leaf(pem, |leaf| check_purpose(leaf, dials)) {
-        reader.tolerate(key, &reason);
+/// Reports why the remote side would reject a certificate. The validity period never prevents startup: the clock may be
+/// wrong, and a renewed file is loaded without a restart.
+fn report_leaf(parser: &mut ConfigParser, key: &'static str, pem: &[u8], is_peer: bool) {
+    if let Err(reason) = with_leaf(pem, |leaf| check_purpose(leaf, is_peer)) {
+        parser.tolerate(key, &reason.to_string());
     } else if let Err(reason) = with_leaf(pem, check_validity) {
-        reader.add_warning(key, &reason);
+        parser.add_warning(key, &reason.to_string());
     }
 }
 
-/// Describes a CA whose signatures Go verifies and ring does not.
+/// Returns a warning if a root has an RSA key size that Go accepts but ring does not.
 fn unsupported_root(pem: &[u8]) -> Option<String> {
     let mut blocks = Pem::iter_from_buffer(pem).filter_map(Result::ok);
     blocks.find_map(|block| {
@@ -257,70 +256,70 @@ fn unsupported_root(pem: &[u8]) -> Option<String> {
             _ => return None,
         };
         Some(format!(
-            "certificates of {} are rejected: its RSA key has {bits} bits, and 2048 to 8192 are supported",
+            "certificates issued by {} will be rejected: its RSA key has {bits} bits (supported: 2048 to 8192)",
             root.subject()
         ))
     })
 }
 
-fn unrelated(cert: &Path) -> String {
+fn key_mismatch(cert: &Path) -> String {
     format!(
-        "this key does not belong to the certificate in {}: give a matching pair",
+        "the key does not match the certificate in {}",
         cert.display()
     )
 }
 
-fn contains(text: &[u8], word: &[u8]) -> bool {
-    text.windows(word.len()).any(|window| window == word)
+fn contains(text: &[u8], needle: &[u8]) -> bool {
+    text.windows(needle.len()).any(|window| window == needle)
 }
 
-/// Checks a certificate for problems that would make the other side reject it. Members need it for outgoing
-/// connections, too.
-pub(crate) fn check_leaf(pem: &[u8], dials: bool) -> Result<(), String> {
+/// Checks a certificate for problems that would make the remote side reject it. A peer certificate must also be valid
+/// for client authentication.
+pub(crate) fn check_leaf(pem: &[u8], is_peer: bool) -> Result<(), InvalidValue> {
     with_leaf(pem, |leaf| {
-        check_validity(leaf).and_then(|()| check_purpose(leaf, dials))
+        check_validity(leaf).and_then(|()| check_purpose(leaf, is_peer))
     })
 }
 
 fn with_leaf(
     pem: &[u8],
-    check: impl FnOnce(&X509Certificate<'_>) -> Result<(), String>,
-) -> Result<(), String> {
-    let unreadable = |reason: String| format!("is not a certificate that can be read: {reason}");
-    let leaf = first_certificate(pem).map_err(unreadable)?;
-    let leaf = leaf.parse_x509();
-    check(&leaf.map_err(|error| unreadable(error.to_string()))?)
+    check: impl FnOnce(&X509Certificate<'_>) -> Result<(), InvalidValue>,
+) -> Result<(), InvalidValue> {
+    let leaf = first_certificate(pem).map_err(|error| format!("invalid certificate: {error}"))?;
+    let leaf = leaf
+        .parse_x509()
+        .map_err(|error| format!("invalid certificate: {error}"))?;
+    check(&leaf)
 }
 
-fn check_purpose(leaf: &X509Certificate<'_>, dials: bool) -> Result<(), String> {
+fn check_purpose(leaf: &X509Certificate<'_>, is_peer: bool) -> Result<(), InvalidValue> {
     match leaf.subject_alternative_name() {
         Ok(Some(names)) if !names.value.general_names.is_empty() => {}
         _ => {
             return Err(
-                "has no subject alternative name, so no client accepts it: issue it with the DNS names and addresses \
-                        that clients connect to"
-                    .to_owned(),
+                "has no subject alternative name, so clients will reject it; reissue it with the DNS names and \
+                 addresses that clients connect to"
+                    .into(),
             );
         }
     }
     match leaf.extended_key_usage() {
         Ok(Some(usage)) if !usage.value.server_auth && !usage.value.any => {
-            Err("is not meant for servers: its extended key usage lacks serverAuth".to_owned())
+            Err("not a server certificate: its extended key usage lacks serverAuth".into())
         }
-        Ok(Some(usage)) if dials && !usage.value.client_auth && !usage.value.any => Err(
-            "cannot be used by members, which also connect as clients: its extended key usage lacks clientAuth"
-                .to_owned(),
+        Ok(Some(usage)) if is_peer && !usage.value.client_auth && !usage.value.any => Err(
+            "cannot be used by peers, which also connect as clients: its extended key usage lacks clientAuth".into(),
         ),
         _ => Ok(()),
     }
 }
 
 /// Returns the names and addresses of the first certificate.
-pub(crate) fn names_in(pem: &[u8]) -> Result<Vec<String>, String> {
+pub(crate) fn names_in(pem: &[u8]) -> Result<Vec<String>, InvalidValue> {
     let leaf = first_certificate(pem)?;
-    let leaf = leaf.parse_x509().map_err(|error| error.to_string())?;
+    let leaf = leaf.parse_x509().map_err(InvalidValue::new)?;
     let names = leaf.subject_alternative_name();
-    let names = names.map_err(|error| error.to_string())?;
+    let names = names.map_err(InvalidValue::new)?;
     let names = names.iter().flat_map(|names| &names.value.general_names);
     let names = names.filter_map(|name| match name {
         GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
@@ -330,29 +329,27 @@ pub(crate) fn names_in(pem: &[u8]) -> Result<Vec<String>, String> {
     Ok(names.collect())
 }
 
-fn first_certificate(pem: &[u8]) -> Result<Pem, String> {
+fn first_certificate(pem: &[u8]) -> Result<Pem, InvalidValue> {
     let mut blocks = Pem::iter_from_buffer(pem).filter_map(Result::ok);
     let first = blocks.find(|block| block.label == "CERTIFICATE");
-    first.ok_or_else(|| "no certificate".to_owned())
+    first.ok_or_else(|| "no certificate".into())
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {
-    let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-    let sixteen = <[u8; 16]>::try_from(bytes).map(IpAddr::from);
-    four.or(sixteen).ok()
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    let v6 = <[u8; 16]>::try_from(bytes).map(IpAddr::from);
+    v4.or(v6).ok()
 }
 
-fn check_validity(leaf: &X509Certificate<'_>) -> Result<(), String> {
+fn check_validity(leaf: &X509Certificate<'_>) -> Result<(), InvalidValue> {
     let validity = leaf.validity();
     let now = ASN1Time::now();
     if now > validity.not_after {
-        return Err(format!("expired on {}: renew it", validity.not_after));
+        return Err(format!("expired on {}; renew it", validity.not_after).into());
     }
     if now < validity.not_before {
         let from = validity.not_before;
-        return Err(format!(
-            "is valid only from {from}: check the clock of this machine"
-        ));
+        return Err(format!("not valid before {from}; check this host's clock").into());
     }
 
     Ok(())

@@ -1,11 +1,12 @@
-//! Settings of TLS versions and cipher suites.
+//! TLS version and cipher suite settings.
 
 use kvorum_pki::tls::{TlsPolicy, TlsVersion};
 
+use crate::config::error::InvalidValue;
 use crate::config::options;
 use crate::config::parser::ConfigParser;
 
-/// Suites that Go has and rustls does not, as they lack forward secrecy or AEAD.
+/// Suites that Go supports but rustls does not, because they lack forward secrecy or AEAD.
 const UNSUPPORTED_SUITES: [&str; 16] = [
     "TLS_RSA_WITH_RC4_128_SHA",
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -25,11 +26,10 @@ const UNSUPPORTED_SUITES: [&str; 16] = [
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-/// Parses the three settings.
-pub(crate) fn read(reader: &mut ConfigParser) -> Option<TlsPolicy> {
-    let min_version = reader.read(options::TLS_MIN_VERSION, version);
-    let max_version = reader.read(options::TLS_MAX_VERSION, version);
-    let names = reader.names(options::CIPHER_SUITES)?;
+pub(crate) fn read(parser: &mut ConfigParser) -> Option<TlsPolicy> {
+    let min_version = parser.read(options::TLS_MIN_VERSION, version);
+    let max_version = parser.read(options::TLS_MAX_VERSION, version);
+    let names = parser.names(options::CIPHER_SUITES)?;
 
     let is_known = |name: &&String| TlsPolicy::cipher_suite(name).is_some();
     let (known, others): (Vec<_>, Vec<_>) = names.iter().partition(is_known);
@@ -37,13 +37,13 @@ pub(crate) fn read(reader: &mut ConfigParser) -> Option<TlsPolicy> {
         .iter()
         .find(|name| !UNSUPPORTED_SUITES.contains(&name.as_str()))
     {
-        reader.add_error(
+        parser.add_error(
             options::CIPHER_SUITES,
             &format!("unexpected TLS cipher suite {unknown:?}"),
         );
     } else if !others.is_empty() {
-        let reason = format!("not implemented, and not offered: {others:?}");
-        reader.add_warning(options::CIPHER_SUITES, &reason);
+        let reason = format!("ignoring unsupported cipher suites: {others:?}");
+        parser.add_warning(options::CIPHER_SUITES, &reason);
     }
 
     let suites = known
@@ -55,31 +55,31 @@ pub(crate) fn read(reader: &mut ConfigParser) -> Option<TlsPolicy> {
         cipher_suites: (!names.is_empty()).then(|| suites.collect()),
     };
     if policy.min_version > policy.max_version {
-        reader.add_error(options::TLS_MIN_VERSION, "is greater than tls-max-version");
+        parser.add_error(options::TLS_MIN_VERSION, "is greater than tls-max-version");
     } else if !policy.is_usable() {
-        reader.add_error(
+        parser.add_error(
             options::CIPHER_SUITES,
-            "leaves no suite for TLS 1.2: add one with ECDHE and GCM",
+            "contains no supported TLS 1.2 suite; add one with ECDHE and GCM",
         );
     }
 
     policy.is_usable().then_some(policy)
 }
 
-/// Rejects a policy that connections between members with the cluster CA would not follow.
-pub(crate) fn check_for_cluster_ca(reader: &mut ConfigParser, policy: &TlsPolicy) {
+/// Rejects a policy that excludes TLS 1.3, which peer connections always use with the cluster CA.
+pub(crate) fn check_for_cluster_ca(parser: &mut ConfigParser, policy: &TlsPolicy) {
     if policy.max_version < TlsVersion::V13 {
-        reader.add_error(
+        parser.add_error(
             options::TLS_MAX_VERSION,
-            "members with the cluster CA use TLS 1.3: remove this setting",
+            "the cluster CA requires TLS 1.3 between peers; remove this setting",
         );
     }
 }
 
-fn version(text: &str) -> Result<TlsVersion, String> {
+fn version(text: &str) -> Result<TlsVersion, InvalidValue> {
     match text {
         "TLS1.2" => Ok(TlsVersion::V12),
         "TLS1.3" => Ok(TlsVersion::V13),
-        _ => Err("use TLS1.2 or TLS1.3".to_owned()),
+        _ => Err("use TLS1.2 or TLS1.3".into()),
     }
 }

@@ -1,4 +1,4 @@
-//! Command line of etcd, in the syntax of Go's flag package.
+//! etcd's command line, in the syntax of Go's `flag` package.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -6,7 +6,22 @@ use std::path::Path;
 
 use super::flags::{self, EtcdFlag, OBSOLETE, ValueFormat};
 
-/// What a command line of etcd asks for.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UsageError {
+    #[error("`etcd {0}` is not supported; connect clients directly to the members")]
+    UnsupportedCommand(String),
+    #[error("{0:?} is not a valid flag")]
+    NotAFlag(String),
+    #[error("unknown flag --{0}; see `etcd --help`")]
+    UnknownFlag(String),
+    #[error("--{0} requires a value")]
+    MissingValue(String),
+    #[error("cannot set --experimental-{0} and --{0} at the same time, please use --{0} only")]
+    ExperimentalConflict(&'static str),
+    #[error("{} is not valid UTF-8", .0.display())]
+    InvalidUtf8(OsString),
+}
+
 #[derive(Debug)]
 pub(crate) enum EtcdCommand {
     /// Run a member with these flags.
@@ -17,47 +32,41 @@ pub(crate) enum EtcdCommand {
     Version,
 }
 
-/// Flags of one command line.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EtcdFlags {
-    /// Flags with their values, in their order.
+    /// Flags and their values, in command-line order.
     pub(super) given: Vec<(&'static EtcdFlag, String)>,
     /// Configuration file. etcd then ignores all other flags.
     pub(super) config_file: Option<String>,
 }
 
-/// Returns the words after the name of the program if it is called as etcd: under that name, or as `kvorum etcd`.
-pub(crate) fn etcd_words(words: impl Iterator<Item = OsString>) -> Option<Vec<OsString>> {
-    let mut words = words.peekable();
-    let program = words.next()?;
+/// Returns the remaining arguments if the binary was invoked as `etcd` or as `kvorum etcd`.
+pub(crate) fn etcd_args(args: impl Iterator<Item = OsString>) -> Option<Vec<OsString>> {
+    let mut args = args.peekable();
+    let program = args.next()?;
     let is_etcd = Path::new(&program).file_name() == Some(OsStr::new("etcd"));
-    let is_command = !is_etcd && words.next_if(|word| word == "etcd").is_some();
-    (is_etcd || is_command).then(|| words.collect())
+    let is_command = !is_etcd && args.next_if(|arg| arg == "etcd").is_some();
+    (is_etcd || is_command).then(|| args.collect())
 }
 
-/// Parses the words after the name of the program.
-///
-/// # Errors
-/// Returns the first mistake.
-pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
+/// Parses the arguments that follow the program name.
+pub(crate) fn parse(args: Vec<OsString>) -> Result<EtcdCommand, UsageError> {
     let mut flags = EtcdFlags::default();
     let mut names = BTreeMap::new();
-    let mut words = words.into_iter();
-    while let Some(word) = words.next() {
-        let word = utf8(word)?;
-        if word == "--" && words.len() == 0 {
+    let mut args = args.into_iter();
+    while let Some(arg) = args.next() {
+        let arg = utf8(arg)?;
+        if arg == "--" && args.len() == 0 {
             break;
         }
 
-        let flag = word.strip_prefix("--").or_else(|| word.strip_prefix('-'));
+        let flag = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-'));
         let flag = match flag {
             Some(flag) if !flag.is_empty() => flag,
-            _ if matches!(word.as_str(), "gateway" | "grpc-proxy") => {
-                return Err(format!(
-                    "`etcd {word}` does not exist here: clients connect to the members themselves"
-                ));
+            _ if matches!(arg.as_str(), "gateway" | "grpc-proxy") => {
+                return Err(UsageError::UnsupportedCommand(arg));
             }
-            _ => return Err(format!("{word:?} is not a valid flag")),
+            _ => return Err(UsageError::NotAFlag(arg)),
         };
         let (name, value) = match flag.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
@@ -74,9 +83,9 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
         let mut value = || match (value.clone(), is_bool) {
             (Some(value), _) => Ok(value),
             (None, true) => Ok("true".to_owned()),
-            (None, false) => match words.next() {
+            (None, false) => match args.next() {
                 Some(value) => utf8(value),
-                None => Err(format!("--{name} needs a value")),
+                None => Err(UsageError::MissingValue(name.to_owned())),
             },
         };
 
@@ -86,13 +95,10 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
                     .insert(flag.name, name.to_owned())
                     .is_some_and(|earlier| earlier != name)
                 {
-                    let name = flag.name;
-                    return Err(format!(
-                        "cannot set --experimental-{name} and --{name} at the same time, please use --{name} only"
-                    ));
+                    return Err(UsageError::ExperimentalConflict(flag.name));
                 }
 
-                // The last value counts.
+                // The last value wins.
                 flags.given.retain(|(earlier, _)| earlier.name != flag.name);
                 flags.given.push((flag, value()?));
             }
@@ -100,14 +106,13 @@ pub(crate) fn parse(words: Vec<OsString>) -> Result<EtcdCommand, String> {
             None if OBSOLETE.contains(&name) => {
                 value()?;
             }
-            None => return Err(format!("no flag --{name}: see `etcd --help`")),
+            None => return Err(UsageError::UnknownFlag(name.to_owned())),
         }
     }
 
     Ok(EtcdCommand::Start(flags))
 }
 
-fn utf8(word: OsString) -> Result<String, String> {
-    word.into_string()
-        .map_err(|word| format!("{} is not valid UTF-8", word.display()))
+fn utf8(arg: OsString) -> Result<String, UsageError> {
+    arg.into_string().map_err(UsageError::InvalidUtf8)
 }

@@ -1,29 +1,26 @@
-//! Configuration file of etcd, in YAML. JSON is a part of it.
+//! etcd's configuration file, in YAML or JSON.
 
 use saphyr::{LoadableYamlNode as _, MarkedYaml, Scalar, YamlData};
 
-/// Value in the file.
+use crate::config::error::InvalidValue;
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct FileValue {
-    /// Name of the flag that has the same meaning.
+    /// Name of the equivalent flag.
     pub(super) name: String,
-    /// Text of the value; lists have commas.
+    /// Raw value; lists are joined with commas.
     pub(super) value: String,
-    /// Line, from 1.
+    /// 1-based line number.
     pub(super) line: usize,
 }
 
-/// Reads all values.
-///
-/// # Errors
-/// Returns the line and the reason if the text cannot be read.
-pub(super) fn read(text: &str) -> Result<Vec<FileValue>, String> {
-    let documents = MarkedYaml::load_from_str(text).map_err(|error| error.to_string())?;
+pub(super) fn read(text: &str) -> Result<Vec<FileValue>, InvalidValue> {
+    let documents = MarkedYaml::load_from_str(text).map_err(InvalidValue::new)?;
     let mut values = Vec::new();
     match documents.first().map(|root| &root.data) {
         Some(YamlData::Mapping(_)) => {}
         None | Some(YamlData::Value(Scalar::Null)) => return Ok(values),
-        Some(_) => return Err("line 1: expected settings, as in `name: node1`".to_owned()),
+        Some(_) => return Err("line 1: expected a mapping, such as `name: node1`".into()),
     }
 
     if let Some(root) = documents.first() {
@@ -32,15 +29,15 @@ pub(super) fn read(text: &str) -> Result<Vec<FileValue>, String> {
     Ok(values)
 }
 
-/// Adds the values of a map, which has this name unless it is the whole file.
+/// Adds the values of a mapping. `map_name` is `None` for the top level.
 fn add_map(
     map: &MarkedYaml<'_>,
     map_name: Option<&str>,
     values: &mut Vec<FileValue>,
-) -> Result<(), String> {
+) -> Result<(), InvalidValue> {
     for (name, value) in map.data.as_mapping().into_iter().flatten() {
         let line = name.span.start.line();
-        // Go matches the names of fields in any case.
+        // Go matches field names case-insensitively.
         let name = &name.data.as_str().unwrap_or_default().to_lowercase();
         if value.data.is_mapping() {
             add_map(value, Some(name), values)?;
@@ -48,7 +45,7 @@ fn add_map(
         }
 
         let value = text_of(value)
-            .ok_or_else(|| format!("line {line}: {name} needs a text, a number or a list"))?;
+            .ok_or_else(|| format!("line {line}: {name} must be a string, a number or a list"))?;
         values.push(FileValue {
             name: map_name.map_or_else(|| name.to_owned(), |map| flag_name(map, name)),
             value,
@@ -58,7 +55,7 @@ fn add_map(
     Ok(())
 }
 
-/// Returns the flag for a setting in one of the file's maps.
+/// Returns the flag name for a key in a nested mapping.
 fn flag_name(map: &str, name: &str) -> String {
     let prefix = match map {
         "client-transport-security" => "",

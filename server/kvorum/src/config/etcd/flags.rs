@@ -1,53 +1,49 @@
-//! Settings of etcd 3.6, and what they mean here. The manual's page about them is made from this table.
+//! etcd 3.6's flags and their effect in kvorum. A test checks that the manual's table matches this one.
 
 use super::super::options;
 
-/// Setting of etcd.
 #[derive(Debug)]
 pub(crate) struct EtcdFlag {
-    /// Name of the flag.
     pub(crate) name: &'static str,
     /// Default value as `etcd --help` prints it.
     pub(crate) default: &'static str,
-    /// Format of the value.
     pub(super) format: ValueFormat,
-    /// What the setting does here.
     pub(crate) effect: Effect,
 }
 
-/// Format of a value of etcd. All but `Text` and `Bool` are converted.
+/// Syntax of an etcd value. All but `Text` are converted to kvorum's syntax.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueFormat {
     Text,
     /// A flag without a value is true.
     Bool,
-    /// Integer in the syntax of Go.
+    /// Integer in Go syntax.
     Number,
     /// URLs, separated by commas.
     Urls,
     /// Number of milliseconds.
     Milliseconds,
-    /// Duration of Go, such as `1m30s`; in files a number of nanoseconds.
+    /// Go duration such as `1m30s`; in a file, also a number of nanoseconds.
     Duration,
-    /// Size of the store: 0 is the default, and a negative number no limit.
+    /// Size in bytes: 0 means the default, and a negative number means unlimited.
     Quota,
     LogLevel,
     LogFormat,
 }
 
-/// What a setting of etcd does here.
+/// How kvorum handles an etcd flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// It is this setting.
+    /// Maps to this kvorum setting.
     Is(&'static str),
-    /// Only etcd has it, and it does this.
+    /// Implemented only in etcd mode, as described.
     Own(&'static str),
-    /// It changes nothing that a user notices, for this reason.
+    /// Silently ignored, because it would make no observable difference.
     NotNeeded(&'static str),
-    /// It has no effect, and a value other than the default is answered by this warning.
+    /// Ignored, with this warning if the value is not the default.
     Ignored(&'static str),
-    /// A value other than the default is an error with this advice, unless the member has data already.
-    Refused(&'static str),
+    /// A non-default value is rejected with this advice, unless the member already has data.
+    Rejected(&'static str),
 }
 
 macro_rules! flags {
@@ -65,17 +61,17 @@ macro_rules! flags {
 pub(crate) const FLAGS: &[EtcdFlag] = flags! {
     "name" "default" Text Is(options::NAME);
     "data-dir" "${name}.etcd" Text Is(options::DATA_DIR);
-    "wal-dir" "" Text Own("read at a takeover; kvorum's log is in the data directory, so mount a faster disk there");
+    "wal-dir" "" Text Own("read when taking over etcd's data; kvorum's Raft log is in the data directory, so mount a faster disk there");
     "snapshot-count" "10000" Text NotNeeded(LOG_FILES);
     "heartbeat-interval" "100" Milliseconds Is(options::HEARTBEAT_INTERVAL);
     "election-timeout" "1000" Milliseconds Is(options::ELECTION_TIMEOUT);
-    "initial-election-tick-advance" "true" Bool NotNeeded("a new cluster elects its leader at once");
+    "initial-election-tick-advance" "true" Bool NotNeeded("a new cluster elects a leader immediately");
     "listen-peer-urls" "http://localhost:2380" Urls Is(options::LISTEN_PEER_URLS);
     "listen-client-urls" "http://localhost:2379" Urls Is(options::LISTEN_CLIENT_URLS);
-    "listen-client-http-urls" "" Urls Own("further client URLs; like the others, they serve gRPC and HTTP");
+    "listen-client-http-urls" "" Urls Own("additional client URLs; like the others, they serve gRPC and HTTP");
     "max-snapshots" "5" Text NotNeeded(LOG_FILES);
     "max-wals" "5" Text NotNeeded(LOG_FILES);
-    "memory-mlock" "false" Bool Ignored("memory is not locked: turn off swap on this machine");
+    "memory-mlock" "false" Bool Ignored("memory is not locked; disable swap on this host");
     "quota-backend-bytes" "0" Quota Is(options::QUOTA_BACKEND_BYTES);
     "backend-bbolt-freelist-type" "map" Text NotNeeded(STORE);
     "backend-batch-interval" "" Text NotNeeded(STORE);
@@ -86,21 +82,21 @@ pub(crate) const FLAGS: &[EtcdFlag] = flags! {
     "grpc-keepalive-min-time" "5s" Duration Is(options::GRPC_KEEPALIVE_MIN_TIME);
     "grpc-keepalive-interval" "2h" Duration Is(options::GRPC_KEEPALIVE_INTERVAL);
     "grpc-keepalive-timeout" "20s" Duration Is(options::GRPC_KEEPALIVE_TIMEOUT);
-    "socket-reuse-port" "false" Bool Ignored("a port belongs to one process");
-    "socket-reuse-address" "false" Bool NotNeeded("an address can be bound again at once");
+    "socket-reuse-port" "false" Bool Ignored("ports cannot be shared between processes");
+    "socket-reuse-address" "false" Bool NotNeeded("SO_REUSEADDR is always set");
     "enable-grpc-gateway" "true" Bool Is(options::ENABLE_GRPC_GATEWAY);
     "raft-read-timeout" "5s" Text NotNeeded(PEER_TIMEOUT);
     "raft-write-timeout" "5s" Text NotNeeded(PEER_TIMEOUT);
-    "feature-gates" "" Text NotNeeded("names of etcd's gates are accepted; data is always checked, and leases never \
-        start again");
+    "feature-gates" "" Text NotNeeded("etcd's gate names are accepted; corruption checks and lease checkpoints are \
+        always on");
     "initial-advertise-peer-urls" "http://localhost:2380" Urls Is(options::INITIAL_ADVERTISE_PEER_URLS);
     "initial-cluster" "default=http://localhost:2380" Text Is(options::INITIAL_CLUSTER);
     "initial-cluster-state" "new" Text Is(options::INITIAL_CLUSTER_STATE);
     "initial-cluster-token" "etcd-cluster" Text Is(options::INITIAL_CLUSTER_TOKEN);
     "advertise-client-urls" "http://localhost:2379" Urls Is(options::ADVERTISE_CLIENT_URLS);
-    "discovery" "" Text Refused(DISCOVERY);
-    "discovery-token" "" Text Refused(DISCOVERY);
-    "discovery-endpoints" "" Text Refused(DISCOVERY);
+    "discovery" "" Text Rejected(DISCOVERY);
+    "discovery-token" "" Text Rejected(DISCOVERY);
+    "discovery-endpoints" "" Text Rejected(DISCOVERY);
     "discovery-dial-timeout" "2s" Text NotNeeded(ONLY_DISCOVERY);
     "discovery-request-timeout" "5s" Text NotNeeded(ONLY_DISCOVERY);
     "discovery-keepalive-time" "2s" Text NotNeeded(ONLY_DISCOVERY);
@@ -114,33 +110,33 @@ pub(crate) const FLAGS: &[EtcdFlag] = flags! {
     "discovery-password" "" Text NotNeeded(ONLY_DISCOVERY);
     "discovery-fallback" "exit" Text NotNeeded(ONLY_DISCOVERY);
     "discovery-proxy" "" Text NotNeeded(ONLY_DISCOVERY);
-    "discovery-srv" "" Text Refused(DISCOVERY);
-    "discovery-srv-name" "" Text Refused(DISCOVERY);
+    "discovery-srv" "" Text Rejected(DISCOVERY);
+    "discovery-srv-name" "" Text Rejected(DISCOVERY);
     "strict-reconfig-check" "true" Bool Is(options::STRICT_RECONFIG_CHECK);
-    "pre-vote" "true" Bool Ignored("members always ask before they campaign");
+    "pre-vote" "true" Bool Ignored("pre-vote is always enabled");
     "auto-compaction-retention" "0" Text Is(options::AUTO_COMPACTION_RETENTION);
     "auto-compaction-mode" "periodic" Text Is(options::AUTO_COMPACTION_MODE);
-    "v2-deprecation" "write-only" Text NotNeeded("there is no store of version 2");
+    "v2-deprecation" "write-only" Text NotNeeded("there is no v2 store");
     "cert-file" "" Text Is(options::CERT_FILE);
     "key-file" "" Text Is(options::KEY_FILE);
     "client-cert-auth" "false" Bool Is(options::CLIENT_CERT_AUTH);
     "client-cert-file" "" Text NotNeeded("the JSON gateway is in the same process");
     "client-key-file" "" Text NotNeeded("the JSON gateway is in the same process");
     "client-crl-file" "" Text Is(options::CLIENT_CRL_FILE);
-    // etcd has this one in its file only.
+    // etcd supports this only in its configuration file.
     "client-cert-allowed-cn" "" Text Is(options::CLIENT_CERT_ALLOWED_CN);
     "client-cert-allowed-hostname" "" Text Is(options::CLIENT_CERT_ALLOWED_HOSTNAME);
     "trusted-ca-file" "" Text Is(options::TRUSTED_CA_FILE);
     "auto-tls" "false" Bool Own("a self-signed certificate for clients, in `fixtures/client`");
     "peer-cert-file" "" Text Is(options::PEER_CERT_FILE);
     "peer-key-file" "" Text Is(options::PEER_KEY_FILE);
-    "peer-client-cert-auth" "false" Bool Own("connecting members are verified; always so with peer-trusted-ca-file");
+    "peer-client-cert-auth" "false" Bool Own("verifies peer client certificates; implied by peer-trusted-ca-file");
     "peer-client-cert-file" "" Text Is(options::PEER_CLIENT_CERT_FILE);
     "peer-client-key-file" "" Text Is(options::PEER_CLIENT_KEY_FILE);
     "peer-trusted-ca-file" "" Text Is(options::PEER_TRUSTED_CA_FILE);
     "peer-cert-allowed-cn" "" Text Is(options::PEER_CERT_ALLOWED_CN);
     "peer-cert-allowed-hostname" "" Text Is(options::PEER_CERT_ALLOWED_HOSTNAME);
-    "peer-auto-tls" "false" Bool Own("a self-signed certificate for members, in `fixtures/peer`; it encrypts, but authenticates no one");
+    "peer-auto-tls" "false" Bool Own("a self-signed certificate for peers, in `fixtures/peer`; encrypts but does not authenticate");
     "self-signed-cert-validity" "1" Text NotNeeded("self-signed certificates do not expire");
     "peer-crl-file" "" Text Is(options::PEER_CRL_FILE);
     "cipher-suites" "" Text Is(options::CIPHER_SUITES);
@@ -151,21 +147,21 @@ pub(crate) const FLAGS: &[EtcdFlag] = flags! {
     "auth-token" "simple" Text Is(options::AUTH_TOKEN);
     "bcrypt-cost" "10" Number Is(options::BCRYPT_COST);
     "auth-token-ttl" "300" Number Is(options::AUTH_TOKEN_TTL);
-    "enable-pprof" "false" Bool Ignored("there are no profiles; see /metrics");
+    "enable-pprof" "false" Bool Ignored("profiling is not supported; see /metrics");
     "metrics" "basic" Text Is(options::METRICS);
     "listen-metrics-urls" "" Urls Is(options::LISTEN_METRICS_URLS);
-    "logger" "zap" Text NotNeeded("lines have the fields of zap");
-    "log-outputs" "default" Text Ignored("the log goes to standard error: redirect it there");
+    "logger" "zap" Text NotNeeded("log lines use zap's field names");
+    "log-outputs" "default" Text Ignored("logs go to standard error; redirect that instead");
     "log-level" "info" LogLevel Is(options::LOG_LEVEL);
     "log-format" "json" LogFormat Is(options::LOG_FORMAT);
-    "enable-log-rotation" "false" Bool Ignored("the log goes to standard error: rotate it there");
+    "enable-log-rotation" "false" Bool Ignored("logs go to standard error; rotate them externally");
     "log-rotation-config-json" "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"
         Text NotNeeded("only for enable-log-rotation");
     "warning-unary-request-duration" "300ms" Text NotNeeded("the console lists the slowest requests");
     "enable-distributed-tracing" "false" Bool Is(options::TRACES_TO);
     "distributed-tracing-address" "localhost:4317" Text Is(options::TRACES_TO);
-    "distributed-tracing-service-name" "etcd" Text Ignored("traces are those of the service `kvorum`");
-    "distributed-tracing-instance-id" "" Text NotNeeded("traces have the name of the member");
+    "distributed-tracing-service-name" "etcd" Text Ignored("the service name is always `kvorum`");
+    "distributed-tracing-instance-id" "" Text NotNeeded("the instance ID is the member name");
     "distributed-tracing-sampling-rate" "0" Number Is(options::TRACES_PER_MILLION);
     "experimental-initial-corrupt-check" "false" Bool NotNeeded(CHECKS);
     "corrupt-check-time" "0s" Text NotNeeded(CHECKS);
@@ -175,7 +171,7 @@ pub(crate) const FLAGS: &[EtcdFlag] = flags! {
     "experimental-enable-lease-checkpoint-persist" "false" Bool NotNeeded(LEASES);
     "compaction-batch-limit" "1000" Text NotNeeded(STORE);
     "compaction-sleep-interval" "" Text NotNeeded(STORE);
-    "peer-skip-client-san-verification" "false" Bool NotNeeded("source addresses of members are not compared");
+    "peer-skip-client-san-verification" "false" Bool NotNeeded("peer source addresses are not checked against certificates");
     "watch-progress-notify-interval" "10m" Duration Is(options::WATCH_PROGRESS_NOTIFY_INTERVAL);
     "warning-apply-duration" "100ms" Text NotNeeded("the console lists the slowest requests");
     "experimental-txn-mode-write-with-shared-buffer" "true" Bool NotNeeded(STORE);
@@ -183,8 +179,8 @@ pub(crate) const FLAGS: &[EtcdFlag] = flags! {
     "max-learners" "1" Number Is(options::MAX_LEARNERS);
     "downgrade-check-time" "" Text NotNeeded("there is no earlier version");
     "snapshot-catchup-entries" "" Text NotNeeded(LOG_FILES);
-    "experimental-stop-grpc-service-on-defrag" "false" Bool NotNeeded("defragmentation stops nothing");
-    "force-new-cluster" "false" Bool Own("removes all other members, and keeps all entries of the log");
+    "experimental-stop-grpc-service-on-defrag" "false" Bool NotNeeded("defragmentation does not block requests");
+    "force-new-cluster" "false" Bool Own("removes all other members and keeps all log entries");
     "unsafe-no-fsync" "false" Bool Ignored("every write is synced before it is acknowledged");
 };
 
@@ -242,16 +238,16 @@ pub(super) const FEATURE_GATES: [&str; 11] = [
     "TxnModeWriteWithSharedBuffer",
 ];
 
-const LOG_FILES: &str = "log files are removed once no member needs them";
-const STORE: &str = "the store has no such part";
-const PEER_TIMEOUT: &str = "follows from the election timeout";
+const LOG_FILES: &str = "log segments are removed once no member needs them";
+const STORE: &str = "not applicable to kvorum's storage engine";
+const PEER_TIMEOUT: &str = "derived from the election timeout";
 const DISCOVERY: &str =
-    "name all members in initial-cluster, or use `kvorum init` and `kvorum join`";
+    "list all members in initial-cluster, or use `kvorum init` and `kvorum join`";
 const ONLY_DISCOVERY: &str = "only for discovery";
-const CHECKS: &str = "members always check their data";
-const LEASES: &str = "restarts do not keep a lease that nobody renews";
+const CHECKS: &str = "corruption checks are always on";
+const LEASES: &str = "lease checkpoints are always on";
 
-/// Returns the setting with this name, also by its name from before it was stable.
+/// Looks up a flag by its name or its former `experimental-` name.
 pub(super) fn find(name: &str) -> Option<&'static EtcdFlag> {
     let stable = name.strip_prefix("experimental-");
     let stable = stable.filter(|stable| EXPERIMENTAL.contains(stable));

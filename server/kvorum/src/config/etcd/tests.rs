@@ -1,4 +1,4 @@
-//! Tests of the settings of etcd.
+//! Tests of the translation of etcd's configuration.
 
 use std::ffi::OsString;
 use std::fs::Permissions;
@@ -6,27 +6,26 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use super::values::switch;
 use super::*;
-use crate::config::options::KEYS;
-use crate::config::tests::{Pair, Scratch};
+use crate::config::options::OPTIONS;
+use crate::config::tests::{Pair, TempDir};
 
-/// Reads a command line with variables.
-fn read_with(words: &str, variables: &[(&str, &str)]) -> Result<Config, String> {
-    let words = words.split_whitespace().map(OsString::from).collect();
-    let EtcdCommand::Start(flags) = parse(words)? else {
-        return Err("not a start".to_owned());
+fn read_with(args: &str, variables: &[(&str, &str)]) -> anyhow::Result<Config> {
+    let args = args.split_whitespace().map(OsString::from).collect();
+    let EtcdCommand::Start(flags) = parse(args)? else {
+        anyhow::bail!("expected a start command");
     };
     let variables = variables
         .iter()
         .map(|(name, value)| (name.into(), value.into()));
-    read(&flags, variables).map_err(|problems| crate::config::describe(&problems))
+    read(&flags, variables).map_err(|problems| anyhow::anyhow!(crate::config::describe(&problems)))
 }
 
 fn value(config: &Config, name: &str) -> Option<String> {
-    let settings = config.in_force();
+    let settings = config.effective();
     settings.into_iter().find(|s| s.name == name)?.value
 }
 
-/// Flags that kubeadm writes, without those of certificates.
+/// Flags that kubeadm generates, except for the certificate flags.
 const KUBEADM: &str = "--advertise-client-urls=http://10.0.0.1:2379 --data-dir=/var/lib/etcd \
     --feature-gates=InitialCorruptCheck=true --initial-advertise-peer-urls=http://10.0.0.1:2380 \
     --initial-cluster=cp1=http://10.0.0.1:2380 --listen-client-urls=http://127.0.0.1:2379,http://10.0.0.1:2379 \
@@ -34,7 +33,7 @@ const KUBEADM: &str = "--advertise-client-urls=http://10.0.0.1:2379 --data-dir=/
     --snapshot-count=10000 --watch-progress-notify-interval=5s";
 
 #[test]
-fn flags_variables_and_a_file_say_the_same() {
+fn flags_env_and_file_are_equivalent() {
     let by_flags = read_with(KUBEADM, &[]).expect("accepted");
     assert_eq!(by_flags.warnings, Vec::<String>::new());
     assert_eq!(
@@ -73,7 +72,8 @@ fn flags_variables_and_a_file_say_the_same() {
     );
     let _ = std::fs::remove_file(&file);
     let values = |config: &Config| {
-        KEYS.iter()
+        OPTIONS
+            .iter()
             .map(|key| value(config, key.name))
             .collect::<Vec<_>>()
     };
@@ -82,7 +82,7 @@ fn flags_variables_and_a_file_say_the_same() {
 }
 
 #[test]
-fn without_flags_it_listens_where_etcd_does() {
+fn uses_etcd_defaults() {
     let config = read_with(
         "",
         &[("KVORUM_LISTEN_CONSOLE_URL", "https://127.0.0.1:2382")],
@@ -101,21 +101,21 @@ fn without_flags_it_listens_where_etcd_does() {
     }
 }
 
-/// As in the container commands of etcd's releases, and in compose files.
+/// As in the `docker run` commands in etcd's release notes and in Compose files.
 #[test]
-fn a_single_member_may_advertise_all_addresses() {
-    let words = "--name s1 --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://0.0.0.0:2379 \
+fn accepts_wildcard_advertise_urls() {
+    let args = "--name s1 --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://0.0.0.0:2379 \
         --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://0.0.0.0:2380 \
         --initial-cluster s1=http://0.0.0.0:2380";
-    let config = read_with(words, &[]).expect("accepted");
+    let config = read_with(args, &[]).expect("accepted");
     let advertised = value(&config, "advertise-client-urls");
     assert_eq!(advertised.as_deref(), Some("http://localhost:2379"));
     assert_eq!(config.warnings.len(), 3, "{:?}", config.warnings);
 }
 
 #[test]
-fn values_are_converted() {
-    for (words, name, expected) in [
+fn converts_values() {
+    for (args, name, expected) in [
         ("-heartbeat-interval 50", "heartbeat-interval", "50ms"),
         (
             "--grpc-keepalive-interval=1h30m0s",
@@ -154,21 +154,21 @@ fn values_are_converted() {
             "false",
         ),
     ] {
-        let config = read_with(words, &[]).expect(words);
-        assert_eq!(value(&config, name).as_deref(), Some(expected), "{words}");
+        let config = read_with(args, &[]).expect(args);
+        assert_eq!(value(&config, name).as_deref(), Some(expected), "{args}");
     }
 }
 
 #[test]
-fn what_cannot_be_done_is_refused_or_warned_about() {
-    for (words, part) in [
-        ("--nmae=a", "no flag --nmae"),
+fn rejects_or_warns_about_unsupported_flags() {
+    for (args, part) in [
+        ("--nmae=a", "unknown flag --nmae"),
         ("serve", "\"serve\" is not a valid flag"),
-        ("gateway start", "does not exist here"),
-        ("--name", "--name needs a value"),
+        ("gateway start", "is not supported"),
+        ("--name", "--name requires a value"),
         (
             "--heartbeat-interval=1s",
-            "heartbeat-interval: \"1s\" (flag --heartbeat-interval): must be a whole number",
+            "heartbeat-interval: \"1s\" (flag --heartbeat-interval): must be an integer",
         ),
         (
             "--feature-gates=Speed=true",
@@ -182,8 +182,8 @@ fn what_cannot_be_done_is_refused_or_warned_about() {
         ("--discovery-srv=example.com", "initial-cluster"),
         ("--config-file=/none.yaml", "file /none.yaml: No such file"),
     ] {
-        let refused = read_with(words, &[]).expect_err(words);
-        assert!(refused.contains(part), "{words}: {refused}");
+        let error = read_with(args, &[]).expect_err(args).to_string();
+        assert!(error.contains(part), "{args}: {error}");
     }
 
     let config = read_with(
@@ -200,9 +200,9 @@ fn what_cannot_be_done_is_refused_or_warned_about() {
 }
 
 #[test]
-fn names_in_certificates_are_users_only_if_asked_for() {
-    let scratch = Scratch::new("certificate-users");
-    let Pair { cert, key } = Pair::good(&scratch);
+fn certificate_users_require_client_cert_auth() {
+    let dir = TempDir::new("certificate-users");
+    let Pair { cert, key } = Pair::valid(&dir);
     let files = format!(
         "--listen-client-urls=https://127.0.0.1:1 --cert-file={cert} --key-file={key} --trusted-ca-file={cert}"
     );
@@ -218,18 +218,18 @@ fn names_in_certificates_are_users_only_if_asked_for() {
 }
 
 #[test]
-fn a_key_that_others_can_read_keeps_nothing_from_starting() {
+fn world_readable_key_only_warns() {
     let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/../member/src/auth/tokens/jwt");
     let key = std::env::temp_dir().join(format!("kvorum-etcd-{}.key", std::process::id()));
     std::fs::copy(format!("{keys}/rsa_test_key.pem"), &key).expect("copied");
-    std::fs::set_permissions(&key, Permissions::from_mode(0o644)).expect("an own file");
+    std::fs::set_permissions(&key, Permissions::from_mode(0o644)).expect("chmod");
 
     let token = format!(
         "jwt,pub-key={keys}/rsa_test_public.pem,priv-key={},sign-method=RS256",
         key.display()
     );
     let config = read_with(&format!("--auth-token={token}"), &[]);
-    let own = crate::config::read(vec![(options::AUTH_TOKEN, token)], std::iter::empty());
+    let native = crate::config::read(vec![(options::AUTH_TOKEN, token)], std::iter::empty());
     let _ = std::fs::remove_file(&key);
     let warnings = config.expect("accepted").warnings;
     assert!(
@@ -237,12 +237,12 @@ fn a_key_that_others_can_read_keeps_nothing_from_starting() {
         "{warnings:?}"
     );
 
-    let refused = crate::config::describe(&own.expect_err("not as an etcd"));
-    assert!(refused.contains("chmod 600"), "{refused}");
+    let error = crate::config::describe(&native.expect_err("rejected outside etcd mode"));
+    assert!(error.contains("chmod 600"), "{error}");
 }
 
 #[test]
-fn only_its_file_has_the_booleans_of_yaml() {
+fn yaml_booleans_only_in_file() {
     for (word, expected) in [("Yes", true), ("off", false)] {
         let file = ConfigSource::File("etcd.yaml".into(), 1);
         assert_eq!(switch(word, &file), Some(expected), "{word}");
@@ -255,16 +255,16 @@ fn only_its_file_has_the_booleans_of_yaml() {
 }
 
 #[test]
-fn maps_of_the_file_are_flags_with_a_prefix() {
+fn nested_keys_map_to_prefixed_flags() {
     let text = "client-transport-security:\n  cert-file: a\n  allowed-hostname: b\n\
                 peer-transport-security: {auto-tls: true, allowed-cn: c}\nlog-outputs: [stderr, x]\n";
     let values = file::read(text).expect("well formed");
-    let shown: Vec<_> = values
+    let lines: Vec<_> = values
         .iter()
         .map(|v| format!("{}={} {}", v.name, v.value, v.line))
         .collect();
     assert_eq!(
-        shown,
+        lines,
         [
             "cert-file=a 2",
             "client-cert-allowed-hostname=b 3",
@@ -280,7 +280,7 @@ fn maps_of_the_file_are_flags_with_a_prefix() {
     }
 }
 
-/// Returns the manual's text about all settings, made from the table.
+/// Renders the manual's list of etcd flags.
 fn manual_text() -> String {
     let mut same = Vec::new();
     let mut others: Vec<(String, Vec<String>)> = Vec::new();
@@ -293,7 +293,7 @@ fn manual_text() -> String {
             Effect::Own(meaning) => meaning.to_owned(),
             Effect::NotNeeded(reason) => format!("not needed: {reason}"),
             Effect::Ignored(reason) => format!("**no effect**: {reason}"),
-            Effect::Refused(reason) => format!("**refused**: {reason}"),
+            Effect::Rejected(reason) => format!("**unsupported**: {reason}"),
         };
 
         let name = format!("`{}`", flag.name);
@@ -307,14 +307,14 @@ fn manual_text() -> String {
         .iter()
         .map(|(meaning, names)| format!("| {} | {meaning} |\n", names.join(", ")));
     format!(
-        "{}.\n\n| Setting of etcd | Here |\n|---|---|\n{}",
+        "{}.\n\n| etcd flag | In kvorum |\n|---|---|\n{}",
         same.join(", "),
         rows.collect::<String>()
     )
 }
 
 #[test]
-fn the_manual_lists_every_setting() {
+fn manual_lists_all_flags() {
     let page = concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../../assets/manual/replace-etcd.md"

@@ -1,4 +1,4 @@
-//! etcd's rules for certificates: files count only for listeners with TLS, and `auto-tls` creates self-signed ones.
+//! etcd's certificate rules: files apply only to TLS listeners, and `auto-tls` generates self-signed certificates.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -7,19 +7,20 @@ use std::path::Path;
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::secret_files::{self, SECRET_MODE};
 
+use crate::config::error::ConfigError;
 use crate::config::options;
 use crate::config::parser::split;
 use crate::config::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::data_dir::etcd::EtcdDir;
 
-/// Settings of the listeners for clients or for members.
+/// TLS setting names for either client or peer listeners.
 pub(super) struct Side {
     name: &'static str,
-    /// Flag that asks for a self-signed certificate.
+    /// Flag that enables a self-signed certificate.
     pub(super) auto_tls: &'static str,
     urls: &'static [&'static str],
     cert_and_key: [&'static str; 2],
-    /// Settings about the certificates of the other side.
+    /// Settings for verifying the remote side.
     verification: &'static [&'static str],
 }
 
@@ -65,7 +66,7 @@ impl Side {
         urls.filter_map(|url| PeerUrl::parse(url).ok()).collect()
     }
 
-    /// Returns `true` if a certificate or key is given.
+    /// Returns `true` if a certificate or key is configured.
     pub(super) fn has_files(&self, merged: &MergedConfig) -> bool {
         self.cert_and_key.iter().any(|key| merged.contains_key(key))
     }
@@ -78,7 +79,7 @@ impl Side {
             return None;
         }
 
-        // A member without TLS of its own may still connect to others with it.
+        // A member that listens without TLS may still dial its peers with TLS.
         let has_pair = self.cert_and_key.iter().all(|key| merged.contains_key(key));
         if self.name == PEERS.name && has_pair {
             return None;
@@ -91,21 +92,21 @@ impl Side {
             .collect();
         (!removed.is_empty()).then(|| {
             format!(
-                "{}: no effect, as all {} URLs are without TLS and accept anyone: write https://",
+                "{}: no effect, because all {} URLs are plaintext and unauthenticated; use https://",
                 removed.join(", "),
                 self.name
             )
         })
     }
 
-    /// Uses a self-signed certificate, which is created if it is missing. Returns `false` if the member keeps the
-    /// certificates of the cluster CA with which an earlier version has started it.
+    /// Configures a self-signed certificate, generating it if necessary. Returns `false` if the member instead keeps
+    /// the cluster CA certificates that an earlier version created.
     pub(super) fn use_self_signed(
         &self,
         merged: &mut MergedConfig,
         dir: &EtcdDir,
         warnings: &mut Vec<String>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, ConfigError> {
         let fixtures = dir.fixtures_dir(self.name);
         let paths = ["cert.pem", "key.pem"].map(|name| fixtures.join(name));
         if !paths.iter().all(|path| path.exists()) {
@@ -119,7 +120,10 @@ impl Side {
                 .map(|url| url.server_name().to_owned());
             let created = create(&fixtures, names.collect());
             created.map_err(|error| {
-                format!("{}: failed to create a certificate: {error}", self.auto_tls)
+                ConfigError::new(format!(
+                    "{}: failed to create a certificate: {error}",
+                    self.auto_tls
+                ))
             })?;
         }
 
@@ -129,7 +133,7 @@ impl Side {
             merged.insert(key, RawValue { value, source });
         }
 
-        // No CA has signed the certificates of the other members.
+        // The peers' certificates are self-signed too, so they cannot be verified.
         if self.name == PEERS.name {
             let removed = self
                 .verification

@@ -1,31 +1,31 @@
-//! Conversion of etcd's values, in the syntax of Go, to those of kvorum.
+//! Converts etcd's values from Go syntax to kvorum's.
 
 use std::time::Duration;
 
 use super::flags::{EtcdFlag, FEATURE_GATES, ValueFormat};
-use crate::config::error::quote_value;
+use crate::config::error::{InvalidValue, quote_value};
 use crate::config::parser::split;
 use crate::config::sources::ConfigSource;
 use crate::config::units;
 
-/// Largest quota, bytes.
+/// Largest quota, in bytes.
 const QUOTA_MAX: u64 = 1 << 50;
-/// Shortest period of automatic compaction, nanoseconds.
+/// Shortest auto-compaction period.
 const PERIOD_NS_MIN: i64 = 100_000_000;
 
-/// Converts a value. `None` stands for the default.
+/// Converts a value. `None` selects the default.
 pub(super) fn convert(
     flag: &EtcdFlag,
     value: &str,
     source: &ConfigSource,
-) -> Result<Option<String>, String> {
-    let number = |what: &str| integer(value).ok_or_else(|| format!("must be a whole number{what}"));
+) -> Result<Option<String>, InvalidValue> {
+    let number = |what: &str| integer(value).ok_or_else(|| format!("must be an integer{what}"));
     let converted = match flag.format {
         ValueFormat::Text => return text(flag, value),
         ValueFormat::Urls => urls(value),
         ValueFormat::Bool => {
             let on = switch(value, source).ok_or("use true or false")?;
-            // With certificate files, the file of trusted CAs decides, as in etcd.
+            // As in etcd, `false` does not override `trusted-ca-file`.
             if !on && flag.name == "client-cert-auth" {
                 return Ok(None);
             }
@@ -37,9 +37,9 @@ pub(super) fn convert(
             }
             (_, number) => number.max(0).to_string(),
         },
-        ValueFormat::Milliseconds => match number(" of milliseconds")? {
+        ValueFormat::Milliseconds => match number(" number of milliseconds")? {
             milliseconds @ 1..=50_000 => format!("{milliseconds}ms"),
-            _ => return Err("must be from 1 to 50000".to_owned()),
+            _ => return Err("must be from 1 to 50000".into()),
         },
         ValueFormat::Duration => {
             let in_file = value
@@ -51,7 +51,7 @@ pub(super) fn convert(
                 nanoseconds => show_ns(nanoseconds),
             }
         }
-        ValueFormat::Quota => match number(" of bytes")? {
+        ValueFormat::Quota => match number(" number of bytes")? {
             0 => return Ok(None),
             ..0 => QUOTA_MAX.to_string(),
             bytes => bytes.to_string(),
@@ -69,7 +69,7 @@ pub(super) fn convert(
     Ok(Some(converted))
 }
 
-fn text(flag: &EtcdFlag, value: &str) -> Result<Option<String>, String> {
+fn text(flag: &EtcdFlag, value: &str) -> Result<Option<String>, InvalidValue> {
     match flag.name {
         "feature-gates" => check_feature_gates(value)?,
         "metrics" if value != "extensive" => return Ok(None),
@@ -96,7 +96,7 @@ fn auth_token(value: &str) -> String {
 }
 
 /// Converts the retention of automatic compaction, whose meaning depends on the mode.
-pub(super) fn retention(value: &str, is_periodic: bool) -> Result<String, String> {
+pub(super) fn retention(value: &str, is_periodic: bool) -> Result<String, InvalidValue> {
     if let Some(count) = value.parse::<i64>().ok().filter(|count| *count >= 0) {
         let hours_max = i64::MAX / 3_600_000_000_000;
         return Ok(if is_periodic {
@@ -109,7 +109,7 @@ pub(super) fn retention(value: &str, is_periodic: bool) -> Result<String, String
     Ok(match duration_ns(value)? {
         ..=0 => "0".to_owned(),
         nanoseconds if is_periodic => show_ns(nanoseconds.max(PERIOD_NS_MIN)),
-        // etcd takes the nanoseconds for the number of revisions.
+        // In revision mode, etcd interprets a duration's nanoseconds as a revision count.
         nanoseconds => nanoseconds.to_string(),
     })
 }
@@ -157,8 +157,8 @@ fn signed(text: &str) -> (i64, &str) {
 }
 
 /// Parses a duration like Go's `time.ParseDuration`, and returns nanoseconds.
-fn duration_ns(text: &str) -> Result<i64, String> {
-    let invalid = || "must be a duration such as 1.5s or 1h30m".to_owned();
+fn duration_ns(text: &str) -> Result<i64, InvalidValue> {
+    let invalid = || InvalidValue::new("must be a duration such as 1.5s or 1h30m");
     let is_number = |c: char| c.is_ascii_digit() || c == '.';
     let (sign, mut rest) = signed(text);
     if rest == "0" {
@@ -196,7 +196,7 @@ fn show_ns(nanoseconds: i64) -> String {
     units::show_duration(Duration::from_millis(milliseconds.max(1)))
 }
 
-/// Reads a boolean. In its file, etcd understands those of YAML 1.1, too.
+/// Parses a boolean. In the configuration file, etcd also accepts YAML 1.1 booleans.
 pub(super) fn switch(value: &str, source: &ConfigSource) -> Option<bool> {
     let is_yaml = matches!(source, ConfigSource::File(..));
     match value.to_ascii_lowercase().as_str() {
@@ -208,11 +208,11 @@ pub(super) fn switch(value: &str, source: &ConfigSource) -> Option<bool> {
     }
 }
 
-fn check_feature_gates(value: &str) -> Result<(), String> {
+fn check_feature_gates(value: &str) -> Result<(), InvalidValue> {
     let names = split(value).map(|gate| gate.split('=').next());
     let mut names = names.flatten().map(str::trim);
     match names.find(|name| !FEATURE_GATES.contains(name)) {
-        Some(unknown) => Err(format!("unknown feature gate {}", quote_value(unknown))),
+        Some(unknown) => Err(format!("unknown feature gate {}", quote_value(unknown)).into()),
         None => Ok(()),
     }
 }

@@ -1,19 +1,19 @@
 //! Tests of the peer transport's settings.
 
-use super::{Pair, Scratch, good, problems, refused, with};
+use super::{Pair, TempDir, assert_rejected, parse, parse_valid, problems};
 
 /// Setting, invalid value, and text expected in its error.
 const BAD_VALUES: &[(&str, &str, &str)] = &[
-    ("listen-peer-urls", "", "leave it out to listen nowhere"),
+    ("listen-peer-urls", "", "omit it to disable the listener"),
     (
         "listen-peer-urls",
         "http://127.0.0.1:2380",
-        "can read and change everything: use https:// with --peer-cert-file",
+        "can read and modify all data; use https:// with --peer-cert-file",
     ),
     (
         "listen-peer-urls",
         "node1:2380",
-        "the scheme is missing: write http://node1:2380",
+        "missing scheme; use http://node1:2380",
     ),
     (
         "initial-advertise-peer-urls",
@@ -23,7 +23,7 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     (
         "initial-advertise-peer-urls",
         "https://a:1/x",
-        "\"/x\" after the port must go",
+        "unexpected \"/x\" after the port",
     ),
     ("peer-allow-plain", "yes", "use true or false"),
     (
@@ -36,32 +36,35 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn each_bad_value_earns_its_line() {
+fn rejects_invalid_values() {
     for (key, value, part) in BAD_VALUES {
-        refused(key, value, part);
+        assert_rejected(key, value, part);
     }
 }
 
 #[test]
-fn members_may_speak_without_tls_only_if_that_is_said() {
+fn validates_peer_listeners() {
     let plain = [
         ("listen-peer-urls", "http://127.0.0.1:2380"),
         ("peer-allow-plain", "true"),
     ];
-    let settings = good(&plain);
+    let settings = parse_valid(&plain);
     assert!(settings.peers.allow_plain && settings.peers.tls.is_none());
     assert_eq!(
         settings.listen.peers[0].to_string(),
         "http://127.0.0.1:2380"
     );
 
-    let none = good(&[]);
+    let none = parse_valid(&[]);
     assert!(none.listen.peers.is_empty() && none.peers.advertise.is_empty());
     let alone = [("initial-cluster", "a=https://x:1,b=https://y:1")];
-    let lines = problems(with(&alone, &[]));
-    assert!(lines[0].contains("which must reach this one"), "{lines:?}");
+    let lines = problems(parse(&alone, &[]));
+    assert!(
+        lines[0].contains("initial-cluster lists other members"),
+        "{lines:?}"
+    );
 
-    let lines = problems(with(
+    let lines = problems(parse(
         &[
             ("listen-peer-urls", "http://0.0.0.0:2380"),
             ("peer-allow-plain", "true"),
@@ -75,17 +78,17 @@ fn members_may_speak_without_tls_only_if_that_is_said() {
 }
 
 #[test]
-fn tls_between_members_needs_all_three_files_and_both_usages() {
+fn peer_tls_requires_all_files_and_both_usages() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
-    let scratch = Scratch::new("peer-tls");
-    let member = Pair::of(&scratch, "member", |params| {
+    let dir = TempDir::new("peer-tls");
+    let member = Pair::of(&dir, "member", |params| {
         params.extended_key_usages = vec![ClientAuth, ServerAuth];
     });
-    let server = Pair::of(&scratch, "server", |params| {
+    let server = Pair::of(&dir, "server", |params| {
         params.extended_key_usages = vec![ServerAuth];
     });
-    let other = Pair::of(&scratch, "other", |_| {});
+    let other = Pair::of(&dir, "other", |_| {});
     let https = ("listen-peer-urls", "https://127.0.0.1:0");
 
     let files = |pair: &Pair| {
@@ -98,7 +101,7 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
     let lines = |files: &[(&'static str, String)]| {
         let mut flags = vec![https];
         flags.extend(files.iter().map(|(name, path)| (*name, path.as_str())));
-        problems(with(&flags, &[]))[0].clone()
+        problems(parse(&flags, &[]))[0].clone()
     };
 
     let all = files(&member);
@@ -106,8 +109,8 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
         .into_iter()
         .chain(all.iter().map(|(name, path)| (*name, path.as_str())))
         .collect();
-    assert!(good(&flags).peers.tls.is_some());
-    assert!(good(&[https]).trust.peers && !good(&flags).trust.peers);
+    assert!(parse_valid(&flags).peers.tls.is_some());
+    assert!(parse_valid(&[https]).trust.peers && !parse_valid(&flags).trust.peers);
 
     let two = lines(&all[..2]);
     assert!(two.starts_with("peer-trusted-ca-file: missing"), "{two}");
@@ -118,11 +121,11 @@ fn tls_between_members_needs_all_three_files_and_both_usages() {
     mixed[1].1.clone_from(&other.key);
     let mixed = lines(&mixed);
     assert!(
-        mixed.starts_with("peer-key-file") && mixed.contains("does not belong"),
+        mixed.starts_with("peer-key-file") && mixed.contains("does not match"),
         "{mixed}"
     );
 
-    let text = scratch.write("text", "hello\n");
+    let text = dir.write("text", "hello\n");
     let mut no_ca = files(&member);
     no_ca[2].1 = text;
     let no_ca = lines(&no_ca);

@@ -1,21 +1,21 @@
 //! Tests of plaintext listeners.
 
-use super::{good, problems, with};
+use super::{parse, parse_valid, problems};
 
 #[test]
-fn plain_listeners_are_refused_where_nobody_allowed_them() {
+fn rejects_plaintext_by_default() {
     let https = ("listen-client-urls", "https://127.0.0.1:0");
     let none = ("listen-console-url", "none");
     for (key, url, part) in [
         (
             "listen-client-urls",
             "http://127.0.0.1:0",
-            "every key and password can be read on the network: use https://, or --client-allow-plain=true",
+            "keys and passwords are exposed on the network; use https://, or --client-allow-plain=true",
         ),
         (
             "listen-metrics-urls",
             "http://192.0.2.1:2381",
-            "http:// is for loopback",
+            "http:// is only allowed on loopback",
         ),
         (
             "listen-console-url",
@@ -30,7 +30,7 @@ fn plain_listeners_are_refused_where_nobody_allowed_them() {
         ];
         flags.extend([https, none].into_iter().filter(|(name, _)| *name != key));
 
-        let lines = problems(with(&flags, &[]));
+        let lines = problems(parse(&flags, &[]));
         let line = lines.iter().find(|line| line.starts_with(key));
         let line = line.unwrap_or_else(|| panic!("no line about {key} in {lines:?}"));
         assert!(line.contains(part), "{part:?} is not in {line:?}");
@@ -38,8 +38,8 @@ fn plain_listeners_are_refused_where_nobody_allowed_them() {
 }
 
 #[test]
-fn plain_listeners_are_served_where_they_are_allowed() {
-    let settings = good(&[
+fn accepts_plaintext_when_allowed() {
+    let settings = parse_valid(&[
         ("listen-client-urls", "http://127.0.0.1:0"),
         ("client-allow-plain", "true"),
         ("console-allow-plain", "true"),

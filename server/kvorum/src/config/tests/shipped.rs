@@ -1,9 +1,9 @@
-//! Tests of the configuration file in the packages.
+//! Tests of the packaged configuration file.
 
-use super::{Config, Scratch, good};
+use super::{Config, TempDir, parse_valid};
 
 #[test]
-fn the_shipped_file_names_every_key_at_its_default() {
+fn packaged_config_lists_all_defaults() {
     let shipped = include_str!("../../../../../packaging/kvorum.toml");
     let keys: Vec<&str> = shipped
         .lines()
@@ -12,10 +12,10 @@ fn the_shipped_file_names_every_key_at_its_default() {
         .map(|(name, _)| name)
         .collect();
 
-    let known: Vec<&str> = crate::config::KEYS.iter().map(|key| key.name).collect();
+    let known: Vec<&str> = crate::config::OPTIONS.iter().map(|key| key.name).collect();
     assert_eq!(keys, known);
 
-    // Except for file names, addresses and values that depend on the machine, the file contains the defaults.
+    // Except for file names, addresses and values that depend on the host, the file contains the defaults.
     let text: String = shipped
         .lines()
         .filter(|line| {
@@ -48,11 +48,11 @@ fn the_shipped_file_names_every_key_at_its_default() {
         })
         .fold(String::new(), |text, line| text + line + "\n");
 
-    let scratch = Scratch::new("shipped");
-    let shipped = good(&[("config", &scratch.write("kvorum.toml", &text))]);
+    let dir = TempDir::new("shipped");
+    let shipped = parse_valid(&[("config", &dir.write("kvorum.toml", &text))]);
     let values = |mut config: Config| {
         config.given.clear(); // They have different sources.
         format!("{config:?}")
     };
-    assert_eq!(values(good(&[])), values(shipped));
+    assert_eq!(values(parse_valid(&[])), values(shipped));
 }

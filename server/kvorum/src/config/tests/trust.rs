@@ -2,55 +2,58 @@
 
 use std::time::Duration;
 
-use super::{Pair, Scratch, good, problems, with};
+use super::{Pair, TempDir, parse, parse_valid, problems};
 
 const HTTPS: (&str, &str) = ("listen-client-urls", "https://127.0.0.1:0");
 
 #[test]
-fn what_has_no_files_gets_certificates_of_the_clusters_own() {
-    let plain = good(&[("listen-client-urls", "http://127.0.0.1:0")]);
+fn listeners_without_files_use_cluster_ca() {
+    let plain = parse_valid(&[("listen-client-urls", "http://127.0.0.1:0")]);
     assert!(!plain.trust.clients && !plain.trust.peers);
-    let own = good(&[HTTPS, ("listen-peer-urls", "https://127.0.0.1:0")]);
+    let own = parse_valid(&[HTTPS, ("listen-peer-urls", "https://127.0.0.1:0")]);
     assert!(own.trust.clients && own.trust.peers && own.trust.client_cert_auth);
-    assert_eq!(own.trust.lives.node, Duration::from_secs(30 * 24 * 3600));
+    assert_eq!(
+        own.trust.lifetimes.node,
+        Duration::from_secs(30 * 24 * 3600)
+    );
 
-    let scratch = Scratch::new("trust");
-    let pair = Pair::good(&scratch);
+    let dir = TempDir::new("trust");
+    let pair = Pair::valid(&dir);
     let files = [
         HTTPS,
         ("cert-file", &pair.cert),
         ("key-file", &pair.key),
         ("node-cert-life", "90s"),
     ];
-    let files = good(&files);
+    let files = parse_valid(&files);
     assert!(!files.trust.clients && !files.trust.client_cert_auth);
-    assert_eq!(files.trust.lives.node, Duration::from_secs(90));
+    assert_eq!(files.trust.lifetimes.node, Duration::from_secs(90));
 }
 
 #[test]
-fn whether_clients_show_a_certificate_must_agree_with_the_files() {
-    let scratch = Scratch::new("cert-auth");
-    let pair = Pair::good(&scratch);
+fn client_cert_auth_must_match_files() {
+    let dir = TempDir::new("cert-auth");
+    let pair = Pair::valid(&dir);
     let pair_flags = [HTTPS, ("cert-file", &pair.cert), ("key-file", &pair.key)];
-    let refused = |more: &[(&'static str, &str)]| {
+    let first_error = |more: &[(&'static str, &str)]| {
         let flags: Vec<_> = pair_flags.iter().chain(more).copied().collect();
-        problems(with(&flags, &[]))[0].clone()
+        problems(parse(&flags, &[]))[0].clone()
     };
-    let missing = refused(&[("client-cert-auth", "true")]);
-    assert!(missing.contains("needs trusted-ca-file"), "{missing}");
+    let missing = first_error(&[("client-cert-auth", "true")]);
+    assert!(missing.contains("requires trusted-ca-file"), "{missing}");
 
-    let both = refused(&[
+    let both = first_error(&[
         ("client-cert-auth", "false"),
         ("trusted-ca-file", &pair.cert),
     ]);
     assert!(both.contains("remove one of the two"), "{both}");
 
-    let optional = good(&[HTTPS, ("client-cert-auth", "false")]);
+    let optional = parse_valid(&[HTTPS, ("client-cert-auth", "false")]);
     assert!(!optional.trust.client_cert_auth);
 }
 
 #[test]
-fn members_that_begin_together_cannot_each_make_an_authority() {
+fn rejects_cluster_ca_with_static_bootstrap() {
     let cluster = ("initial-cluster", "a=https://x:1,b=https://y:1");
     let flags = [
         HTTPS,
@@ -58,13 +61,13 @@ fn members_that_begin_together_cannot_each_make_an_authority() {
         ("name", "a"),
         cluster,
     ];
-    let lines = problems(with(&flags, &[]));
+    let lines = problems(parse(&flags, &[]));
     assert!(lines[0].starts_with("initial-cluster"), "{lines:?}");
     assert!(lines[0].contains("`kvorum join`"), "{lines:?}");
 }
 
 #[test]
-fn a_console_alone_is_told_apart() {
+fn static_bootstrap_error_names_console() {
     let flags = [
         ("listen-client-urls", "http://127.0.0.1:0"),
         ("listen-peer-urls", "http://127.0.0.1:0"),
@@ -73,26 +76,26 @@ fn a_console_alone_is_told_apart() {
         ("initial-cluster", "a=http://x:1,b=http://y:1"),
         ("initial-advertise-peer-urls", "http://x:1"),
     ];
-    let lines = problems(with(&flags, &[]));
+    let lines = problems(parse(&flags, &[]));
     assert!(lines[0].starts_with("listen-console-url"), "{lines:?}");
 
     let none = [&flags[..], &[("listen-console-url", "none")]].concat();
-    assert!(!good(&none).trust.is_enabled());
+    assert!(!parse_valid(&none).trust.is_enabled());
 }
 
 #[test]
-fn a_console_without_a_login_stays_on_this_machine() {
-    let everywhere = ("listen-console-url", "https://0.0.0.0:2382");
-    let lines = problems(with(&[HTTPS, everywhere, ("console-login", "off")], &[]));
+fn console_without_login_requires_loopback() {
+    let wildcard = ("listen-console-url", "https://0.0.0.0:2382");
+    let lines = problems(parse(&[HTTPS, wildcard, ("console-login", "off")], &[]));
     assert!(lines[0].starts_with("listen-console-url"), "{lines:?}");
-    let mend = "add --console-login required";
-    assert!(lines[0].contains(mend), "{lines:?}");
-    good(&[HTTPS, everywhere]);
+    let remedy = "add --console-login required";
+    assert!(lines[0].contains(remedy), "{lines:?}");
+    parse_valid(&[HTTPS, wildcard]);
 }
 
 #[test]
-fn one_address_of_this_machine_is_enough() {
-    let settings = good(&[("advertise", "10.0.0.1")]);
+fn advertise_derives_all_urls() {
+    let settings = parse_valid(&[("advertise", "10.0.0.1")]);
     let clients: Vec<_> = settings
         .listen
         .clients
@@ -105,7 +108,7 @@ fn one_address_of_this_machine_is_enough() {
     assert_eq!(settings.advertise_client_urls, ["https://10.0.0.1:2379"]);
     assert_eq!(settings.peers.advertise, ["https://10.0.0.1:2380"]);
 
-    let named = good(&[
+    let named = parse_valid(&[
         ("advertise", "node1.example"),
         ("listen-client-urls", "https://127.0.0.1:1"),
     ]);

@@ -1,7 +1,8 @@
-//! Conversion of the directory back to etcd's files.
+//! Converts the directory back to etcd's format.
 
 use std::fs;
 
+use anyhow::{Result, bail};
 use kvorum_member::offline::{ConvertedMember, FIRST_WAL_FILE, convert_to_etcd};
 
 use super::files::{self, failed};
@@ -12,16 +13,11 @@ use crate::data_dir::files::MEMBER;
 const CONVERTING: &str = "etcd.new";
 
 impl EtcdDir {
-    /// Replaces the files of a stopped member by those of an etcd member. Returns `None` if that was done before.
-    ///
-    /// # Errors
-    /// Returns an error if there is no member, it is running, or it cannot be converted. It can still start then.
-    pub(crate) fn convert_to_etcd(&self) -> Result<Option<ConvertedMember>, String> {
+    /// Converts a stopped member's files to etcd's format. Returns `None` if they are already converted. After an
+    /// error, the member can still be started with kvorum.
+    pub(crate) fn convert_to_etcd(&self) -> Result<Option<ConvertedMember>> {
         if !self.member_dir().exists() && !self.root.join(MEMBER).exists() {
-            return Err(format!(
-                "--data-dir {} holds no member of a cluster",
-                self.root.display()
-            ));
+            bail!("--data-dir {} contains no member", self.root.display());
         }
 
         let _lock = self.lock()?;
@@ -33,10 +29,10 @@ impl EtcdDir {
 
         self.check_unambiguous()?;
         if self.wal_dir.is_none() && !files::exists(&self.wal_placeholder())? {
-            return Err(format!(
-                "{} is missing\nGive the --wal-dir with which the member runs",
+            bail!(
+                "{} is missing\nSpecify the member's --wal-dir",
                 self.wal_placeholder().display()
-            ));
+            );
         }
 
         let staging = self.member_dir().join(CONVERTING);
@@ -45,12 +41,12 @@ impl EtcdDir {
             Ok(converted) => converted,
             Err(error) => {
                 files::remove_dir(&staging)?;
-                return Err(error.to_string());
+                return Err(error.into());
             }
         };
         files::sync_parent(&staging.join("db")).map_err(failed("sync", &staging))?;
         if converted.is_unchanged {
-            self.bring_etcd_files_back()?;
+            self.restore_etcd_files()?;
         }
 
         files::rename(
@@ -62,7 +58,7 @@ impl EtcdDir {
     }
 
     /// Moves the converted files into place, or discards an incomplete set.
-    pub(super) fn finish_conversion(&self) -> Result<(), String> {
+    pub(super) fn finish_conversion(&self) -> Result<()> {
         let staging = self.member_dir().join(CONVERTING);
         let database = staging.join("db");
         let wal = staging.join(FIRST_WAL_FILE);
@@ -77,7 +73,7 @@ impl EtcdDir {
                 }
             }
 
-            // Until now the placeholder has kept etcd from starting.
+            // Last, because the placeholder is what keeps etcd from starting on incomplete files.
             files::move_into(&database, &self.snap_dir())?;
         }
 

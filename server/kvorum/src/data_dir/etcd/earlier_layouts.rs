@@ -1,9 +1,10 @@
-//! Migration of members whose files are not below `member`: in `DATA` itself, where kvorum keeps them under its own
-//! name, or in `DATA/kvorum`, where earlier versions put them after a takeover.
+//! Migrates members whose files are outside `member`: in `DATA` itself (kvorum's native layout), or in `DATA/kvorum`
+//! (where earlier versions put them after a takeover).
 
 use std::fs::{self, File};
 use std::path::Path;
 
+use anyhow::{Result, anyhow, bail};
 use kvorum_member::offline::{StoppedEtcd, snapshot_status};
 use kvorum_pki::secret_files::DOMAIN;
 
@@ -13,9 +14,9 @@ use crate::data_dir::files::{MEMBER, PKI, check_restored};
 
 /// Staging directory of a migration.
 const MIGRATING: &str = "kvorum.moving";
-/// File of earlier versions with applied index, revision and auth revision of the etcd that was taken over.
+/// File in which earlier versions recorded etcd's applied index, revision and auth revision at the takeover.
 const TAKEN_OVER: &str = "taken-over";
-/// Entries of a data directory, besides the identity and the keys. Others may belong to an installer.
+/// kvorum's entries in a data directory, besides the identity and the keys. Others may belong to an installer.
 const OWN_ENTRIES: [&str; 15] = [
     "state.redb",
     "log",
@@ -35,7 +36,7 @@ const OWN_ENTRIES: [&str; 15] = [
 ];
 
 impl EtcdDir {
-    pub(super) fn migrate_earlier_layout(&self) -> Result<(), String> {
+    pub(super) fn migrate_earlier_layout(&self) -> Result<()> {
         let staging = self.member_dir().join(MIGRATING);
         let nested = self.root.join("kvorum");
         let is_flat = files::exists(&self.root.join(MEMBER))? || files::exists(&staging)?;
@@ -62,18 +63,15 @@ impl EtcdDir {
         Ok(())
     }
 
-    /// Checks that etcd's files, if there are any, have nothing that the member in `old` lacks.
-    fn check_etcd_is_stale(&self, old: &Path) -> Result<Option<StoppedEtcd>, String> {
+    /// Checks that etcd's files, if any, contain no changes that the member in `old` lacks.
+    fn check_etcd_is_stale(&self, old: &Path) -> Result<Option<StoppedEtcd>> {
         if !self.has_etcd_database()? {
             return Ok(None);
         }
 
-        let etcd =
-            StoppedEtcd::open(&self.snap_dir(), &self.wal_dir()).map_err(|e| e.to_string())?;
-        let revision = snapshot_status(etcd.database())
-            .map_err(|e| e.to_string())?
-            .revision;
-        let unapplied = etcd.unapplied_changes().map_err(|e| e.to_string())?;
+        let etcd = StoppedEtcd::open(&self.snap_dir(), &self.wal_dir())?;
+        let revision = snapshot_status(etcd.database())?.revision;
+        let unapplied = etcd.unapplied_changes()?;
 
         // Without that file, etcd's data is stale only if it is empty.
         let taken_over = fs::read_to_string(old.join(TAKEN_OVER)).unwrap_or_default();
@@ -86,19 +84,20 @@ impl EtcdDir {
             return Ok(Some(etcd));
         }
 
-        Err(format!(
-            "{} has data of both etcd and kvorum\nTo keep kvorum's, move {} away. To use etcd's, move {} away",
+        let kvorum_files = if old == self.root {
+            format!("{MEMBER}, state.redb and log")
+        } else {
+            old.display().to_string()
+        };
+        bail!(
+            "{} contains both etcd and kvorum data\nTo keep kvorum's, move {} away. To use etcd's, move {kvorum_files} away",
             self.root.display(),
             self.member_dir().display(),
-            match old == self.root {
-                true => format!("{MEMBER}, state.redb and log"),
-                false => old.display().to_string(),
-            }
-        ))
+        )
     }
 
-    fn move_own_entries(&self, staging: &Path) -> Result<(), String> {
-        // The identity goes first: an earlier version refuses to start with a part of the files.
+    fn move_own_entries(&self, staging: &Path) -> Result<()> {
+        // Move the identity first, so that an earlier version cannot start on a partial set of files.
         for name in [MEMBER].into_iter().chain(OWN_ENTRIES) {
             let path = self.root.join(name);
             if path.symlink_metadata().is_ok() {
@@ -106,7 +105,7 @@ impl EtcdDir {
             }
         }
 
-        // Clients on this host may have been given the path of the CA certificate.
+        // Leave a symlink behind, because local clients may be configured with the CA certificate's path.
         let pki = self.root.join(PKI);
         if pki.join(DOMAIN).exists() {
             files::move_into(&pki, staging)?;
@@ -118,24 +117,24 @@ impl EtcdDir {
     }
 }
 
-fn two_members(one: &Path, other: &Path) -> String {
-    format!(
-        "both {} and {} have the files of a kvorum member\nMove those of one of them away",
+fn two_members(one: &Path, other: &Path) -> anyhow::Error {
+    anyhow!(
+        "both {} and {} contain a kvorum member\nMove one of them away",
         one.display(),
         other.display()
     )
 }
 
-/// Takes the lock of a data directory, which a running member holds.
-fn lock(dir: &Path) -> Result<File, String> {
+/// Acquires the data directory lock, which a running member holds.
+fn lock(dir: &Path) -> Result<File> {
     let path = dir.join("lock");
     let file = File::options().create(true).append(true).open(&path);
     let file = file.map_err(failed("open", &path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(error) => Err(format!(
-            "another kvorum is using {}; stop it: {error}",
+        Err(error) => bail!(
+            "{} is in use by another kvorum process: {error}",
             dir.display()
-        )),
+        ),
     }
 }

@@ -5,18 +5,21 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-pub(super) fn failed(action: &str, path: &Path) -> impl Fn(io::Error) -> String + use<> {
+use anyhow::Result;
+
+/// Returns a `map_err` adapter that adds the context "failed to `action` `path`".
+pub(super) fn failed(action: &str, path: &Path) -> impl FnOnce(io::Error) -> anyhow::Error + use<> {
     let context = format!("failed to {action} {}", path.display());
-    move |error| format!("{context}: {error}")
+    move |error| anyhow::Error::new(error).context(context)
 }
 
 /// Returns `true` if the path exists. An unreadable directory is an error, as it may hold data.
-pub(super) fn exists(path: &Path) -> Result<bool, String> {
+pub(super) fn exists(path: &Path) -> Result<bool> {
     path.try_exists().map_err(failed("read", path))
 }
 
 /// Returns the entries of a directory; none if it is missing.
-pub(super) fn list(dir: &Path) -> Result<Vec<PathBuf>, String> {
+pub(super) fn list(dir: &Path) -> Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.map_err(failed("read", dir))?,
@@ -25,7 +28,7 @@ pub(super) fn list(dir: &Path) -> Result<Vec<PathBuf>, String> {
     paths.map_err(failed("read", dir))
 }
 
-pub(super) fn create_dir(dir: &Path) -> Result<(), String> {
+pub(super) fn create_dir(dir: &Path) -> Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
@@ -35,7 +38,7 @@ pub(super) fn create_dir(dir: &Path) -> Result<(), String> {
         .map_err(failed("create", dir))
 }
 
-pub(super) fn remove_dir(dir: &Path) -> Result<(), String> {
+pub(super) fn remove_dir(dir: &Path) -> Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed
@@ -44,7 +47,7 @@ pub(super) fn remove_dir(dir: &Path) -> Result<(), String> {
     }
 }
 
-pub(super) fn rename(from: &Path, to: &Path) -> Result<(), String> {
+pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
     let renamed = fs::rename(from, to).and_then(|()| sync_parent(to));
     renamed
         .and_then(|()| sync_parent(from))
@@ -52,13 +55,13 @@ pub(super) fn rename(from: &Path, to: &Path) -> Result<(), String> {
 }
 
 /// Moves a file or directory into `dir`, which is created if necessary.
-pub(super) fn move_into(path: &Path, dir: &Path) -> Result<(), String> {
+pub(super) fn move_into(path: &Path, dir: &Path) -> Result<()> {
     create_dir(dir)?;
     rename(path, &dir.join(path.file_name().unwrap_or_default()))
 }
 
 /// Creates or replaces a file atomically, with its directory.
-pub(super) fn write(path: &Path, content: &[u8]) -> Result<(), String> {
+pub(super) fn write(path: &Path, content: &[u8]) -> Result<()> {
     path.parent().map_or(Ok(()), create_dir)?;
     let new = path.with_extension("tmp");
     let write = |mut file: File| file.write_all(content).and_then(|()| file.sync_all());
@@ -79,14 +82,14 @@ pub(super) fn unused_path(dir: &Path, name: &str) -> PathBuf {
     path
 }
 
-/// Returns the last path that [`unused_path`] has given out, if any exists.
-pub(super) fn newest_path(dir: &Path, name: &str) -> Option<PathBuf> {
+/// Returns the most recent existing path in the sequence of [`unused_path`].
+pub(super) fn latest_path(dir: &Path, name: &str) -> Option<PathBuf> {
     let numbered = (2..).map(|number: u64| dir.join(format!("{name}.{number}")));
     let paths = [dir.join(name)].into_iter().chain(numbered);
     paths.take_while(|path| path.exists()).last()
 }
 
-pub(super) fn remove_file(path: &Path) -> Result<(), String> {
+pub(super) fn remove_file(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed

@@ -1,8 +1,9 @@
-//! Paths of the layout, and the placeholders for etcd's files.
+//! Paths in etcd's layout, and the placeholders for etcd's files.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Result, bail};
 use kvorum_member::offline::{FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder};
 use kvorum_pki::secret_files::DOMAIN;
 
@@ -12,7 +13,7 @@ use crate::data_dir::files::{MEMBER, PKI};
 const ETCD_OLD: &str = "etcd.old";
 pub(super) const KVORUM_OLD: &str = "kvorum.old";
 
-/// Returns the directory with the files of the member in `dir`, whichever layout that has.
+/// Returns kvorum's data directory for `dir`, in either layout.
 pub(crate) fn member_data_dir(dir: &Path) -> PathBuf {
     let nested = EtcdDir::new(dir, None).data_dir();
     if nested.is_dir() {
@@ -60,32 +61,34 @@ impl EtcdDir {
         self.snap_dir().join("db")
     }
 
-    /// Creates the directory `member`, and keeps other starts and conversions out until the result is dropped.
-    pub(super) fn lock(&self) -> Result<File, String> {
+    /// Creates the `member` directory and locks out other starts and conversions until the result is dropped.
+    pub(super) fn lock(&self) -> Result<File> {
         let dir = self.member_dir();
         files::create_dir(&dir)?;
         let file = File::open(&dir).map_err(failed("open", &dir))?;
         match file.try_lock() {
-            Err(std::fs::TryLockError::WouldBlock) => Err(format!(
-                "another kvorum is converting {}: wait until it has finished",
+            Err(std::fs::TryLockError::WouldBlock) => bail!(
+                "another kvorum process is converting {}; wait for it to finish",
                 self.root.display()
-            )),
+            ),
             // Some network file systems cannot lock a directory. The data directory has a lock of its own.
             _ => Ok(file),
         }
     }
 
-    /// Returns `true` if there is a member, of etcd or kvorum, in any layout.
+    /// Returns `true` if there is an etcd or kvorum member, in any layout.
     pub(crate) fn has_member(&self) -> bool {
-        let own = [self.data_dir(), self.root.clone(), self.root.join("kvorum")];
-        own.iter().any(|dir| dir.join(MEMBER).exists())
+        let candidates = [self.data_dir(), self.root.clone(), self.root.join("kvorum")];
+        candidates.iter().any(|dir| dir.join(MEMBER).exists())
             || self.etcd_wal_files().is_ok_and(|files| !files.is_empty())
     }
 
-    /// Returns `true` if the member has certificates of a cluster CA, in any layout.
+    /// Returns `true` if the member has certificates from a cluster CA, in any layout.
     pub(crate) fn has_cluster_ca(&self) -> bool {
-        let own = [self.data_dir(), self.root.clone(), self.root.join("kvorum")];
-        own.iter().any(|dir| dir.join(PKI).join(DOMAIN).exists())
+        let candidates = [self.data_dir(), self.root.clone(), self.root.join("kvorum")];
+        candidates
+            .iter()
+            .any(|dir| dir.join(PKI).join(DOMAIN).exists())
     }
 
     /// Returns the directory of a self-signed certificate, `client` or `peer`. Scripts read it there.
@@ -93,13 +96,13 @@ impl EtcdDir {
         self.root.join("fixtures").join(kind)
     }
 
-    /// Returns `true` if `member/snap/db` is a database.
-    pub(super) fn has_etcd_database(&self) -> Result<bool, String> {
+    /// Returns `true` if `member/snap/db` is a real database rather than a placeholder.
+    pub(super) fn has_etcd_database(&self) -> Result<bool> {
         is_etcd_file(&self.database())
     }
 
-    /// Returns the WAL files that are no placeholders.
-    pub(super) fn etcd_wal_files(&self) -> Result<Vec<PathBuf>, String> {
+    /// Returns the WAL files, excluding placeholders.
+    pub(super) fn etcd_wal_files(&self) -> Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         for path in files::list(&self.wal_dir())? {
             if path.extension().is_some_and(|kind| kind == "wal") && is_etcd_file(&path)? {
@@ -109,8 +112,8 @@ impl EtcdDir {
         Ok(found)
     }
 
-    /// Moves the files of an etcd aside, the database first.
-    pub(super) fn set_etcd_files_aside(&self) -> Result<(), String> {
+    /// Moves etcd's files aside, starting with the database.
+    pub(super) fn set_etcd_files_aside(&self) -> Result<()> {
         let aside = files::unused_path(&self.member_dir(), ETCD_OLD);
         if self.has_etcd_database()? {
             files::create_dir(&aside)?;
@@ -118,7 +121,7 @@ impl EtcdDir {
             self.write_database_placeholder()?;
         }
 
-        // Files cannot leave a WAL directory that is a mount point.
+        // Files cannot be renamed out of a WAL directory that is a mount point.
         let within = files::unused_path(&self.wal_dir(), ETCD_OLD);
         for file in self.etcd_wal_files()? {
             if self.wal_dir.is_some() || files::move_into(&file, &aside.join("wal")).is_err() {
@@ -136,21 +139,21 @@ impl EtcdDir {
     }
 
     /// Undoes [`Self::set_etcd_files_aside`], the database last.
-    pub(super) fn bring_etcd_files_back(&self) -> Result<(), String> {
-        let aside = files::newest_path(&self.member_dir(), ETCD_OLD).unwrap_or_default();
-        let wal_aside = match files::newest_path(&self.wal_dir(), ETCD_OLD) {
+    pub(super) fn restore_etcd_files(&self) -> Result<()> {
+        let aside = files::latest_path(&self.member_dir(), ETCD_OLD).unwrap_or_default();
+        let wal_aside = match files::latest_path(&self.wal_dir(), ETCD_OLD) {
             Some(within) if files::list(&aside.join("wal"))?.is_empty() => within,
             _ => aside.join("wal"),
         };
 
-        // Those of an earlier takeover would lack entries that this member has acknowledged.
+        // Files from an earlier takeover would lack entries that this member has acknowledged.
         let etcd = StoppedEtcd::open(&aside.join("snap"), &wal_aside);
         if !etcd.is_ok_and(|etcd| matches!(etcd.is_origin_of(&self.data_dir()), Ok(true))) {
-            return Err(format!(
-                "this member has not reached its cluster since the takeover, and {ETCD_OLD} is gone\nIf the other members \
-                 run etcd, replace this one with `etcdctl member remove` and `member add`. Otherwise start it beside \
-                 them once more"
-            ));
+            bail!(
+                "this member has not reached its cluster since the takeover, and {ETCD_OLD} is missing\nIf the other \
+                 members run etcd, replace this one with `etcdctl member remove` and `member add`. Otherwise, start it \
+                 once more together with them"
+            );
         }
 
         files::remove_file(&self.wal_placeholder())?;
@@ -167,18 +170,18 @@ impl EtcdDir {
         self.wal_dir().join(FIRST_WAL_FILE)
     }
 
-    pub(super) fn write_database_placeholder(&self) -> Result<(), String> {
+    pub(super) fn write_database_placeholder(&self) -> Result<()> {
         write_placeholder(&self.database())
     }
 
-    /// Writes both placeholders. Scripts take the one for the WAL as proof that the member belongs to a cluster.
-    pub(crate) fn write_placeholders(&self) -> Result<(), String> {
+    /// Writes both placeholders. Scripts treat the WAL placeholder as proof that the member belongs to a cluster.
+    pub(crate) fn write_placeholders(&self) -> Result<()> {
         self.write_database_placeholder()?;
         write_placeholder(&self.wal_placeholder())
     }
 }
 
-fn is_etcd_file(path: &Path) -> Result<bool, String> {
+fn is_etcd_file(path: &Path) -> Result<bool> {
     if !files::exists(path)? {
         return Ok(false);
     }
@@ -186,7 +189,7 @@ fn is_etcd_file(path: &Path) -> Result<bool, String> {
     Ok(!is_placeholder(&file))
 }
 
-fn write_placeholder(path: &Path) -> Result<(), String> {
+fn write_placeholder(path: &Path) -> Result<()> {
     if files::exists(path)? {
         Ok(())
     } else {

@@ -1,38 +1,37 @@
-//! Restore of a snapshot in etcd's layout.
+//! Restores a snapshot into etcd's layout.
 
 use std::fs;
 use std::path::PathBuf;
 
+use anyhow::{Result, bail};
 use kvorum_member::offline::{RESTORING, RestoreOptions, RestoredMember, restore};
 
 use super::files;
 use super::layout::EtcdDir;
 use crate::data_dir::files::MEMBER;
 
-/// File with the id of the restored cluster, both beside the placeholder of the database and in the data directory.
+/// File with the restored cluster's ID, written both next to the database placeholder and in the data directory.
 const RESTORED_AS: &str = "restored-as";
-/// File in the data directory until the first start after a restore.
+/// Marker in the data directory from a restore until the first start.
 const NOT_STARTED: &str = "not-started";
 
 impl EtcdDir {
     /// Restores a snapshot. `options.data_dir` must be [`Self::data_dir`].
     ///
-    /// # Errors
-    /// Returns an error if the directory has a member, or the restore fails. That leaves no directory `member`, by
-    /// which scripts tell that there is data.
-    pub(crate) fn restore(&self, options: &RestoreOptions) -> Result<RestoredMember, String> {
+    /// A failed restore leaves no `member` directory behind, because scripts treat its existence as a sign of data.
+    pub(crate) fn restore(&self, options: &RestoreOptions) -> Result<RestoredMember> {
         let is_used = !files::list(&self.member_dir())?.is_empty()
             || !self.etcd_wal_files()?.is_empty()
             || self.root.join(MEMBER).exists();
         if is_used && !self.data_dir().join(RESTORING).exists() {
-            return Err(format!(
+            bail!(
                 "data-dir {:?} not empty or could not be read",
                 self.root.display().to_string()
-            ));
+            );
         }
 
         let is_new = !self.root.exists();
-        let restored = restore(options).map_err(|error| error.to_string());
+        let restored = restore(options);
         if let Ok(member) = &restored {
             let id = format!("{:x}\n", member.cluster_id.0);
             files::write(&self.data_dir().join(NOT_STARTED), b"")?;
@@ -45,11 +44,11 @@ impl EtcdDir {
             let _ = is_new.then(|| fs::remove_dir(&self.root));
         }
 
-        restored
+        Ok(restored?)
     }
 
-    /// Rejects a restored member of which only `snap` and `wal` were moved here, or which was copied over another.
-    pub(super) fn check_restore_is_whole(&self) -> Result<(), String> {
+    /// Rejects a restored member if only its `snap` and `wal` were moved here, or if it was copied over another member.
+    pub(super) fn check_restore_is_complete(&self) -> Result<()> {
         let id_in = |dir: PathBuf| fs::read(dir.join(RESTORED_AS)).ok();
         let lacks_data =
             id_in(self.snap_dir()).is_some_and(|id| Some(id) != id_in(self.data_dir()));
@@ -57,18 +56,18 @@ impl EtcdDir {
             && !files::list(&self.data_dir().join("log"))?.is_empty();
 
         if lacks_data || has_older_log {
-            return Err(format!(
-                "{} has only a part of a restored member, or files of two members\nMove it away, and put the whole \
-                 restored directory `member` in its place",
+            bail!(
+                "{} contains a partially restored member, or files of two members\nMove it away and replace it with \
+                 the complete restored `member` directory",
                 self.member_dir().display()
-            ));
+            );
         }
 
         Ok(())
     }
 
     /// Must precede the first start after a restore, which creates the log.
-    pub(super) fn accept_restore(&self) -> Result<(), String> {
+    pub(super) fn accept_restore(&self) -> Result<()> {
         files::remove_file(&self.data_dir().join(NOT_STARTED))
     }
 }

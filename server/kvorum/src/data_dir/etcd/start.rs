@@ -1,5 +1,6 @@
-//! What a start does with the directory before the member opens it.
+//! Prepares the directory at startup, before the member opens it.
 
+use anyhow::{Context as _, Result, bail};
 use kvorum_member::offline::{StoppedEtcd, snapshot_status};
 
 use super::files;
@@ -10,12 +11,11 @@ use crate::data_dir::files::MEMBER;
 const TAKING_OVER: &str = "kvorum.new";
 
 impl EtcdDir {
-    /// Leaves the member's data, if there is any, in [`Self::data_dir`]: takes over the files of an etcd, or moves those
-    /// of an earlier kvorum version. `lease_ttl_min_s` is the TTL to which that etcd raised shorter ones.
+    /// Ensures that the member's data, if any, is in [`Self::data_dir`], by taking over etcd's files or migrating those
+    /// of an earlier kvorum version. `lease_ttl_min_s` is the minimum lease TTL that etcd enforced.
     ///
-    /// # Errors
-    /// Returns an error if the files are in use or corrupt, or if it is not clear which data is meant.
-    pub(crate) fn prepare(&self, lease_ttl_min_s: i64) -> Result<(), String> {
+    /// Fails if the files are in use or corrupt, or if there are two sets of data.
+    pub(crate) fn prepare(&self, lease_ttl_min_s: i64) -> Result<()> {
         let _lock = self.lock()?;
         self.finish_conversion()?;
         self.migrate_earlier_layout()?;
@@ -33,10 +33,10 @@ impl EtcdDir {
         self.write_database_placeholder()
     }
 
-    fn take_over(&self, lease_ttl_min_s: i64) -> Result<(), String> {
+    fn take_over(&self, lease_ttl_min_s: i64) -> Result<()> {
         let root = self.root.display();
-        let failed = |error| format!("failed to take over the etcd in {root}: {error}");
-        let etcd = StoppedEtcd::open(&self.snap_dir(), &self.wal_dir()).map_err(failed)?;
+        let context = || format!("failed to take over etcd's data in {root}");
+        let etcd = StoppedEtcd::open(&self.snap_dir(), &self.wal_dir()).with_context(context)?;
 
         if !etcd.has_wal() {
             // etcd creates an empty database before it bootstraps.
@@ -45,34 +45,36 @@ impl EtcdDir {
             return if is_empty && etcd.auth_revision() <= 1 {
                 self.set_etcd_files_aside()
             } else {
-                Err(format!(
-                    "{root} has a database file, but {} has no WAL\nGive the --wal-dir that etcd used, or create a \
+                bail!(
+                    "{root} has a database file, but {} has no WAL\nSpecify the --wal-dir that etcd used, or create a \
                      member from the file: etcdutl snapshot restore --skip-hash-check {}",
                     self.wal_dir().display(),
                     self.database().display()
-                ))
+                )
             };
         }
 
         let staging = self.member_dir().join(TAKING_OVER);
         files::remove_dir(&staging)?;
-        if let Some(previous) = files::newest_path(&self.member_dir(), KVORUM_OLD)
-            && etcd.is_unchanged_conversion_of(&previous).map_err(failed)?
+        if let Some(previous) = files::latest_path(&self.member_dir(), KVORUM_OLD)
+            && etcd
+                .is_unchanged_conversion_of(&previous)
+                .with_context(context)?
         {
             files::rename(&previous, &staging)?;
-            tracing::warn!(data_dir = %root, "etcd has not used the converted files; undid the conversion");
+            tracing::warn!(data_dir = %root, "etcd never used the converted files; reverted the conversion");
             return self.finish_takeover();
         }
 
         if let Err(error) = etcd.take_over(&staging, lease_ttl_min_s) {
             files::remove_dir(&staging)?;
-            return Err(failed(error));
+            return Err(error).with_context(context);
         }
 
         self.finish_takeover()?;
 
         let members = etcd.members().len();
-        tracing::info!(data_dir = %root, members, "took over the data of etcd; its files are in member/etcd.old");
+        tracing::info!(data_dir = %root, members, "took over etcd's data; the original files are in member/etcd.old");
         if members > 1 {
             tracing::warn!(
                 "kvorum and etcd members cannot form one cluster; switch all members to kvorum"
@@ -82,11 +84,11 @@ impl EtcdDir {
         Ok(())
     }
 
-    fn finish_takeover(&self) -> Result<(), String> {
+    fn finish_takeover(&self) -> Result<()> {
         self.set_etcd_files_aside()?;
         self.write_placeholders()?;
 
-        // A start that failed before its bootstrap has left a directory without a member.
+        // An earlier start failed before bootstrapping and left a directory without a member.
         if files::exists(&self.data_dir())? {
             files::rename(
                 &self.data_dir(),
@@ -97,8 +99,8 @@ impl EtcdDir {
         files::rename(&self.member_dir().join(TAKING_OVER), &self.data_dir())
     }
 
-    /// Rejects the result of a restore or wipe that replaced only the files that etcd has.
-    pub(super) fn check_unambiguous(&self) -> Result<(), String> {
+    /// Detects a restore or wipe by a script that touched only etcd's files and left kvorum's in place.
+    pub(super) fn check_unambiguous(&self) -> Result<()> {
         let own = self.data_dir();
         let snap = self.snap_dir();
         let wal = self.wal_dir();
@@ -110,20 +112,20 @@ impl EtcdDir {
         let snap = snap.display();
         let wal = wal.display();
         match (has_member, has_etcd_files) {
-            (true, true) => Err(format!(
-                "{} has data of both etcd and kvorum\nTo use etcd's, move {own} away. To keep kvorum's, empty {snap} \
-                 and {wal}, then: mkdir {snap}/keep",
+            (true, true) => bail!(
+                "{} contains both etcd and kvorum data\nTo use etcd's, move {own} away. To keep kvorum's, empty {snap} \
+                 and {wal}, then run: mkdir {snap}/keep",
                 self.root.display()
-            )),
-            (false, true) => Err(format!(
-                "{wal} has the WAL of an etcd, but {snap}/db is missing\nRestore that file. To start without data, \
-                 empty {wal}"
-            )),
-            (true, false) if is_wiped => Err(format!(
-                "{snap} and {wal} were emptied, but the data is in {own}\nTo wipe the member, remove that, too. To keep \
-                 it: mkdir -p {snap}/keep"
-            )),
-            _ => self.check_restore_is_whole(),
+            ),
+            (false, true) => bail!(
+                "{wal} contains an etcd WAL, but {snap}/db is missing\nRestore that file. To start without data, empty \
+                 {wal}"
+            ),
+            (true, false) if is_wiped => bail!(
+                "{snap} and {wal} were emptied, but the data is in {own}\nTo wipe the member, remove that too. To keep \
+                 it, run: mkdir -p {snap}/keep"
+            ),
+            _ => self.check_restore_is_complete(),
         }
     }
 }

@@ -1,13 +1,13 @@
-//! Tests of the settings that the console shows.
+//! Tests of the effective settings shown in the console.
 
 use kvorum_console_api::SettingReport;
 
-use super::{Scratch, with};
+use super::{TempDir, parse};
 
 #[test]
-fn each_value_in_force_has_its_source() {
-    let scratch = Scratch::new("in-force");
-    let file = scratch.write("kvorum.toml", "\nmax-txn-ops = 7\n");
+fn reports_value_and_source() {
+    let dir = TempDir::new("effective");
+    let file = dir.write("kvorum.toml", "\nmax-txn-ops = 7\n");
     let acme = "https://user:canary@ca.example/acme/directory";
     let flags = [
         ("config", &*file),
@@ -19,10 +19,10 @@ fn each_value_in_force_has_its_source() {
         ("console-acme-directory", acme),
         ("welcome", "true"),
     ];
-    let config = with(&flags, &[("KVORUM_HEARTBEAT_INTERVAL", "50ms")]).expect("is accepted");
+    let config = parse(&flags, &[("KVORUM_HEARTBEAT_INTERVAL", "50ms")]).expect("valid settings");
 
-    let settings = config.in_force();
-    assert_eq!(settings.len(), crate::config::KEYS.len());
+    let settings = config.effective();
+    assert_eq!(settings.len(), crate::config::OPTIONS.len());
     let find = |name: &str| -> &SettingReport {
         let found = settings.iter().find(|setting| setting.name == name);
         found.expect("it is in the table")
@@ -42,7 +42,7 @@ fn each_value_in_force_has_its_source() {
             "https://10.0.0.1:2379,https://127.0.0.1:2379",
             "derived",
         ),
-        // For people at a terminal.
+        // `welcome` lowers the default log level.
         ("log-level", "warn", "derived"),
         (
             "console-acme-directory",

@@ -1,0 +1,131 @@
+//! Checks of the host and the running cluster.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{anyhow, bail};
+use kvorum_console::admin_socket::{self, AdminSocketError};
+use kvorum_console_api::BackupReport;
+use kvorum_console_api::health::{HealthSummary, Severity};
+
+use super::finding::{Finding, Verdict};
+use crate::commands::service::{check_ports, failure};
+use crate::config::Config;
+
+/// Number of writes that are timed.
+const WRITES: usize = 64;
+/// Size of each write, similar to a small Raft log entry.
+const WRITE_BYTES: usize = 4096;
+/// Highest acceptable median latency of a synced write. etcd's documentation recommends the same limit.
+const WRITE_LATENCY_MAX: Duration = Duration::from_millis(10);
+
+pub(super) fn check(settings: &Config) -> Vec<Finding> {
+    let finding = |subject: &str, verdict| Finding {
+        subject: subject.to_owned(),
+        verdict,
+    };
+    let mut findings = vec![
+        finding("disk", disk(&settings.data_dir)),
+        finding("clock", clock()),
+    ];
+
+    match admin_socket::status(&settings.data_dir) {
+        Ok(report) => {
+            findings.push(finding("cluster", cluster(&report.health)));
+            findings.extend(
+                report
+                    .backups
+                    .map(|report| finding("backups", backups(&report))),
+            );
+        }
+        Err(AdminSocketError::NotRunning { .. }) => {
+            let ports =
+                check_ports(settings).map(|()| "available; no member is running".to_owned());
+            findings.push(finding("ports", ports));
+            findings.extend(failure().map(|reason| finding("service", Err(anyhow!(reason)))));
+        }
+        Err(error) => findings.push(finding("cluster", Err(error.into()))),
+    }
+
+    findings
+}
+
+/// Measures the latency of small synced writes in the data directory.
+fn disk(data_dir: &Path) -> Verdict {
+    if !data_dir.exists() {
+        bail!(
+            "{} does not exist; create it with `kvorum init` or `kvorum join`, or specify --data-dir",
+            data_dir.display()
+        );
+    }
+
+    let path = data_dir.join("doctor.tmp");
+    let measured = median_write(&path);
+    let removed = fs::remove_file(&path);
+    let median = measured
+        .and_then(|median| removed.map(|()| median))
+        .map_err(|error| {
+            let remedy = match error.kind() {
+                ErrorKind::StorageFull => "free up space on this file system",
+                _ => "run this command as root or as the member's user",
+            };
+            anyhow!("{}: {error}; {remedy}", path.display())
+        })?;
+
+    let summary = format!(
+        "median fsync latency is {:.1} ms",
+        median.as_secs_f64() * 1000.0
+    );
+    if median <= WRITE_LATENCY_MAX {
+        Ok(summary)
+    } else {
+        bail!("{summary}, which delays every write; use a dedicated SSD")
+    }
+}
+
+fn median_write(path: &Path) -> io::Result<Duration> {
+    let mut file = File::create(path)?;
+    let mut times = Vec::with_capacity(WRITES);
+    for _ in 0..WRITES {
+        let started = Instant::now();
+        file.write_all(&[0; WRITE_BYTES])?;
+        file.sync_data()?;
+        times.push(started.elapsed());
+    }
+
+    times.sort_unstable();
+    Ok(times.get(WRITES / 2).copied().unwrap_or_default())
+}
+
+/// Checks that the system clock is synchronized, because certificates and leases depend on it.
+fn clock() -> Verdict {
+    let args = ["show", "--property=NTPSynchronized", "--value"];
+    let output = Command::new("timedatectl").args(args).output();
+    match output.as_ref().map(|output| output.stdout.trim_ascii()) {
+        Ok(b"yes") => Ok("synchronized".to_owned()),
+        Ok(b"no") => bail!("not synchronized; run `timedatectl set-ntp true` or install chrony"),
+        _ => Ok("skipped; timedatectl is unavailable".to_owned()),
+    }
+}
+
+fn cluster(health: &HealthSummary) -> Verdict {
+    let text = format!("{}: {}", health.title, health.reason);
+    match health.severity {
+        Severity::Good => Ok(text),
+        Severity::Warning | Severity::Critical => bail!(text),
+    }
+}
+
+fn backups(report: &BackupReport) -> Verdict {
+    match &report.problem {
+        Some(problem) => bail!("{}: {problem}", report.place),
+        None if report.is_old => bail!(
+            "the latest backup in {} is overdue; check the log",
+            report.place
+        ),
+        None => Ok(format!("saved to {}", report.place)),
+    }
+}
