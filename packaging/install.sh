@@ -1,7 +1,7 @@
 #!/bin/sh
-# Installs kvorum as a systemd service, or a newer version of it. Starts and restarts nothing, and keeps a configuration
-# that exists. With --uninstall, stops and removes it, but keeps the configuration and the data.
-# With DESTDIR set, only lays out the files below that directory.
+# Installs or upgrades kvorum as a systemd service. Does not start or restart it, and keeps an existing configuration.
+# With --uninstall, stops and removes the service but keeps the configuration and data.
+# If DESTDIR is set, only copies the files into that directory.
 set -eu
 
 root=${DESTDIR:-}
@@ -35,9 +35,9 @@ case "${1:-}" in
     chgrp kvorum "$config"
     reload
     if systemctl --quiet is-active kvorum 2>/dev/null; then
-        echo 'The old kvorum still runs. One member after the other: systemctl restart kvorum'
+        echo 'The previous kvorum version is still running. Restart one member at a time: systemctl restart kvorum'
     else
-        echo 'kvorum is installed. To create a cluster, run: kvorum init. To join one, run the line that "kvorum token create" prints on one of its members.'
+        echo 'kvorum is installed. To create a cluster, run: kvorum init. To join one, run "kvorum token create" on a member, then run the printed command here.'
     fi
     ;;
 --uninstall)

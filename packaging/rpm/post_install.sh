@@ -4,5 +4,5 @@ if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
 fi
 if systemctl --quiet is-active kvorum 2>/dev/null; then
-    echo 'The old kvorum still runs. One member after the other: systemctl restart kvorum'
+    echo 'The previous kvorum version is still running. Restart one member at a time: systemctl restart kvorum'
 fi
