@@ -117,7 +117,15 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-backup",
-        workspace: &["kvorum-core", "kvorum-proto"],
+        workspace: &[
+            "kvorum-console-api",
+            "kvorum-core",
+            "kvorum-etcd-files",
+            "kvorum-member",
+            "kvorum-pki",
+            "kvorum-proto",
+            "kvorum-storage",
+        ],
         only: None,
         deny_direct: &["raft", "redb"],
         // No second HTTP client or TLS library in addition to the server's.

@@ -1,18 +1,17 @@
-//! Files of one cluster, and the choices among them.
+//! The catalog of one cluster's backup files: restore planning, snapshot scheduling and retention.
 
 use std::collections::BTreeSet;
 
-use crate::backup_file::{Access, BackupFile, Changes, Snapshot, format_time};
-use crate::change_log::ChangeLog;
+use crate::format::{Access, BackupFile, ChangeLog, Changes, Snapshot, format_time};
 
-/// Moment to restore.
+/// Point in time to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestorePoint {
-    /// The newest state.
+    /// The latest state.
     Latest,
     /// The state at this revision.
     Revision(i64),
-    /// The state at this time, milliseconds since 1970.
+    /// The state at this time, in Unix milliseconds.
     Time(i64),
 }
 
@@ -28,12 +27,12 @@ impl RestorePoint {
     }
 }
 
-/// Files that lead to a moment.
+/// Files needed to reach a restore point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestorePlan {
-    /// Snapshot to begin with.
+    /// Base snapshot.
     pub snapshot: Snapshot,
-    /// Files with the changes after it, in order. They overlap if a leader has repeated what another had archived.
+    /// Change logs to replay, in order. They overlap if a new leader archived some revisions again.
     pub changes: Vec<Changes>,
 }
 
@@ -41,33 +40,31 @@ impl RestorePlan {
     /// Returns `true` if a private key is needed.
     #[must_use]
     pub fn is_encrypted(&self) -> bool {
-        self.snapshot.is_encrypted || self.changes.iter().any(|it| it.is_encrypted)
+        self.snapshot.is_encrypted || self.changes.iter().any(|file| file.is_encrypted)
     }
 }
 
-/// Reason for which a moment cannot be restored.
+/// Reason why a restore point is not reachable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// There is no snapshot.
-    #[error("there is no snapshot")]
+    #[error("no snapshot found")]
     Empty,
-    /// All snapshots are newer.
-    #[error("the oldest snapshot is of revision {}, {}: choose that moment or a later one", .0.revision, format_time(.0.unix_ms))]
+    /// All snapshots are newer than the restore point.
+    #[error("the oldest snapshot is at revision {}, {}: choose that point or a later one", .0.revision, format_time(.0.unix_ms))]
     TooEarly(Snapshot),
-    /// Nothing that new was archived.
-    #[error("the newest archived revision is {0}: choose it or an older one")]
+    /// The revision has not been archived.
+    #[error("the latest archived revision is {0}: choose it or an earlier one")]
     TooLate(i64),
     /// The time is after the last file.
     #[error(
-        "the backups end at {}, so what was stored later is not known: choose that time or an earlier one, or leave out \
-         the time to get the newest state",
+        "the backups end at {}: choose that time or an earlier one, or omit the time to restore the latest state",
         format_time(*.0)
     )]
-    Later(i64),
+    AfterLastBackup(i64),
     /// Changes are missing.
     #[error(
-        "the changes of the revisions {first} to {last} are missing, so what was stored then is not known: restore the \
-         state before them with --to-revision {}, or that of a snapshot after them",
+        "revisions {first} to {last} are missing from the backups: restore the preceding state with --to-revision {}, \
+         or restore a later snapshot",
         first - 1
     )]
     Gap {
@@ -78,11 +75,11 @@ pub enum PlanError {
     },
 }
 
-/// Files of one cluster.
+/// Index of one cluster's backup files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     snapshots: BTreeSet<Snapshot>,
-    proven: BTreeSet<Snapshot>,
+    verified: BTreeSet<Snapshot>,
     changes: BTreeSet<Changes>,
     access: BTreeSet<Access>,
 }
@@ -96,76 +93,74 @@ impl FromIterator<BackupFile> for Catalog {
 }
 
 impl Catalog {
-    /// Adds a file.
     pub fn add(&mut self, file: BackupFile) {
         match file {
-            BackupFile::Snapshot(it) => self.snapshots.insert(it),
-            BackupFile::Proof(it) => self.proven.insert(it),
-            BackupFile::Changes(it) => self.changes.insert(it),
-            BackupFile::Access(it) => self.access.insert(it),
+            BackupFile::Snapshot(file) => self.snapshots.insert(file),
+            BackupFile::Verified(file) => self.verified.insert(file),
+            BackupFile::Changes(file) => self.changes.insert(file),
+            BackupFile::Access(file) => self.access.insert(file),
         };
     }
 
-    /// Removes a file.
     pub fn remove(&mut self, file: BackupFile) {
         match file {
-            BackupFile::Snapshot(it) => self.snapshots.remove(&it),
-            BackupFile::Proof(it) => self.proven.remove(&it),
-            BackupFile::Changes(it) => self.changes.remove(&it),
-            BackupFile::Access(it) => self.access.remove(&it),
+            BackupFile::Snapshot(file) => self.snapshots.remove(&file),
+            BackupFile::Verified(file) => self.verified.remove(&file),
+            BackupFile::Changes(file) => self.changes.remove(&file),
+            BackupFile::Access(file) => self.access.remove(&file),
         };
     }
 
-    /// Returns the newest snapshot.
     #[must_use]
     pub fn last_snapshot(&self) -> Option<Snapshot> {
         self.snapshots.last().copied()
     }
 
-    /// Returns the last access control file up to this moment.
+    /// Returns the last access control file at or before the restore point.
     #[must_use]
     pub fn access_at(&self, point: RestorePoint) -> Option<Access> {
-        let is_early = |it: &&Access| match point {
+        let is_eligible = |file: &&Access| match point {
             RestorePoint::Latest => true,
-            RestorePoint::Revision(revision) => it.revision <= revision,
-            RestorePoint::Time(unix_ms) => it.unix_ms <= unix_ms,
+            RestorePoint::Revision(revision) => file.revision <= revision,
+            RestorePoint::Time(unix_ms) => file.unix_ms <= unix_ms,
         };
-        self.access.iter().rfind(is_early).copied()
+        self.access.iter().rfind(is_eligible).copied()
     }
 
-    /// Returns the newest snapshot up to this time that was proven to be restorable. Later ones exist after the clock was set
-    /// back.
+    /// Returns the latest verified snapshot taken at or before this time. Later ones exist if the clock was set back.
     #[must_use]
-    pub fn proven_before(&self, unix_ms: i64) -> Option<Snapshot> {
-        let mut newest_first = self.snapshots.iter().rev();
-        let found = newest_first.find(|it| it.unix_ms <= unix_ms && self.proven.contains(it));
+    pub fn last_verified(&self, unix_ms: i64) -> Option<Snapshot> {
+        let mut latest_first = self.snapshots.iter().rev();
+        let found =
+            latest_first.find(|file| file.unix_ms <= unix_ms && self.verified.contains(file));
         found.copied()
     }
 
-    /// Returns the newest revision that can be restored from the newest snapshot; 0 without one.
+    /// Returns the highest revision that is reachable from the latest snapshot, or 0 without a snapshot.
     #[must_use]
     pub fn archived_to(&self) -> i64 {
         let last = self.last_snapshot();
         last.map_or(0, |snapshot| self.chain(snapshot, |_| false).1)
     }
 
-    /// Returns the last revision in a file with changes, or that of the oldest snapshot; `None` without a snapshot.
+    /// Returns the highest revision in any change log, but at least that of the oldest snapshot. Returns `None` without
+    /// a snapshot.
     #[must_use]
     pub fn changes_to(&self) -> Option<i64> {
         let oldest = self.snapshots.first()?.revision;
-        let newest = self.changes.iter().map(|it| it.last).max();
-        Some(newest.map_or(oldest, |newest| newest.max(oldest)))
+        let latest = self.changes.iter().map(|file| file.last).max();
+        Some(latest.map_or(oldest, |latest| latest.max(oldest)))
     }
 
-    /// Returns the first revision after `after` and after the oldest snapshot that no file with changes has; `None`
-    /// without a snapshot.
+    /// Returns the first revision beyond both `after` and the oldest snapshot that is not in any change log. Returns
+    /// `None` without a snapshot.
     #[must_use]
     pub fn first_missing(&self, after: i64) -> Option<i64> {
-        let begin = self.snapshots.first()?.revision.max(after) + 1;
-        // They are sorted by their first revision.
-        let next = self.changes.iter().fold(begin, |next, it| {
-            if it.first <= next {
-                next.max(it.last + 1)
+        let start = self.snapshots.first()?.revision.max(after) + 1;
+        // Change logs are sorted by their first revision.
+        let next = self.changes.iter().fold(start, |next, file| {
+            if file.first <= next {
+                next.max(file.last + 1)
             } else {
                 next
             }
@@ -173,52 +168,49 @@ impl Catalog {
         Some(next)
     }
 
-    /// Returns the time at which the newest file was written, 0 if there is none, milliseconds since 1970.
+    /// Returns the time of the latest file in Unix milliseconds, or 0 if there are no files.
     #[must_use]
-    pub fn newest_unix_ms(&self) -> i64 {
-        let changes = self.changes.iter().map(|it| it.unix_ms);
-        let snapshots = self.snapshots.iter().map(|it| it.unix_ms);
+    pub fn latest_unix_ms(&self) -> i64 {
+        let changes = self.changes.iter().map(|file| file.unix_ms);
+        let snapshots = self.snapshots.iter().map(|file| file.unix_ms);
 
-        // Such a file shows that no key had changed by then, unless it names a revision that is not archived.
+        // An access file shows that no key had changed by its time, unless its revision is not archived.
         let archived = self.archived_to();
         let access = self
             .access
             .iter()
-            .filter(|it| it.revision <= archived)
-            .map(|it| it.unix_ms);
+            .filter(|file| file.revision <= archived)
+            .map(|file| file.unix_ms);
         changes.chain(snapshots).chain(access).max().unwrap_or(0)
     }
 
-    /// Returns the files that lead to a moment.
-    ///
-    /// # Errors
-    /// Returns an error if there are none.
+    /// Selects the files needed to reach a restore point.
     pub fn plan(&self, point: RestorePoint) -> Result<RestorePlan, PlanError> {
-        let is_early = |snapshot: &&Snapshot| match point {
+        let is_eligible = |snapshot: &&Snapshot| match point {
             RestorePoint::Latest => true,
             RestorePoint::Revision(revision) => snapshot.revision <= revision,
             RestorePoint::Time(unix_ms) => snapshot.unix_ms <= unix_ms,
         };
         let oldest = self.snapshots.first().ok_or(PlanError::Empty)?;
-        let snapshot = self.snapshots.iter().rfind(is_early);
+        let snapshot = self.snapshots.iter().rfind(is_eligible);
         let snapshot = *snapshot.ok_or(PlanError::TooEarly(*oldest))?;
-        let known = self.newest_until(point);
+        let known = self.latest_revision_at(point);
 
         let is_reached = |(revision, unix_ms): (i64, i64)| match point {
             RestorePoint::Latest => false,
-            RestorePoint::Revision(wanted) => revision >= wanted,
-            // A file with a later time is not the end if the clock was ahead for a while.
-            RestorePoint::Time(wanted) => unix_ms >= wanted && revision >= known,
+            RestorePoint::Revision(target) => revision >= target,
+            // A later timestamp alone is not sufficient, as the clock may have been ahead temporarily.
+            RestorePoint::Time(target) => unix_ms >= target && revision >= known,
         };
         let (changes, end) = self.chain(snapshot, is_reached);
-        let end_ms = changes.last().map_or(snapshot.unix_ms, |it| it.unix_ms);
+        let end_ms = changes.last().map_or(snapshot.unix_ms, |file| file.unix_ms);
         if is_reached((end, end_ms)) {
             return Ok(RestorePlan { snapshot, changes });
         }
 
-        // Something newer shows that there were more changes.
-        let next_snapshot = self.snapshots.iter().find(|it| it.revision > end);
-        let next_changes = self.changes.iter().find(|it| it.last > end);
+        // Any newer file means that revisions are missing in between.
+        let next_snapshot = self.snapshots.iter().find(|file| file.revision > end);
+        let next_changes = self.changes.iter().find(|file| file.last > end);
         let last = match (next_snapshot, next_changes) {
             (Some(snapshot), Some(changes)) => Some(snapshot.revision.min(changes.first - 1)),
             (Some(snapshot), None) => Some(snapshot.revision),
@@ -231,33 +223,34 @@ impl Catalog {
                 last,
             }),
             (None, RestorePoint::Revision(_)) => Err(PlanError::TooLate(end)),
-            (None, RestorePoint::Time(wanted)) if wanted > self.newest_unix_ms() => {
-                Err(PlanError::Later(self.newest_unix_ms()))
+            (None, RestorePoint::Time(target)) if target > self.latest_unix_ms() => {
+                Err(PlanError::AfterLastBackup(self.latest_unix_ms()))
             }
             (None, _) => Ok(RestorePlan { snapshot, changes }),
         }
     }
 
-    /// Returns the newest revision that a file has from a time up to this moment.
-    fn newest_until(&self, point: RestorePoint) -> i64 {
-        let RestorePoint::Time(wanted) = point else {
+    /// Returns the highest revision in the change logs dated at or before a restore time; 0 for other restore points.
+    fn latest_revision_at(&self, point: RestorePoint) -> i64 {
+        let RestorePoint::Time(target) = point else {
             return 0;
         };
-        let changes = self.changes.iter().filter(|it| it.unix_ms <= wanted);
-        changes.map(|it| it.last).max().unwrap_or(0)
+        let changes = self.changes.iter().filter(|file| file.unix_ms <= target);
+        changes.map(|file| file.last).max().unwrap_or(0)
     }
 
-    /// Returns `true` if no snapshot from `revision` on was proven within this time, in milliseconds. One from the future
-    /// does not count: the clock was set back.
+    /// Returns `true` unless a verified snapshot at `revision` or later is dated within `interval_ms` of now. Snapshots
+    /// further in the future do not count, as the clock was set back.
     #[must_use]
     pub fn is_snapshot_due(&self, now_ms: i64, interval_ms: i64, revision: i64) -> bool {
-        let proven = self.snapshots.intersection(&self.proven);
-        let mut recent = proven.filter(|it| now_ms.saturating_sub(it.unix_ms).abs() < interval_ms);
-        !recent.any(|it| it.revision >= revision)
+        let verified = self.snapshots.intersection(&self.verified);
+        let mut recent =
+            verified.filter(|file| now_ms.saturating_sub(file.unix_ms).abs() < interval_ms);
+        !recent.any(|file| file.revision >= revision)
     }
 
-    /// Returns the changes that follow a snapshot without a gap, until `is_reached` is true for a revision and its
-    /// time, with the last revision.
+    /// Returns the contiguous change logs after a snapshot, and their last revision. Stops once `is_reached` returns
+    /// `true` for a revision and its time.
     fn chain(
         &self,
         snapshot: Snapshot,
@@ -267,10 +260,15 @@ impl Catalog {
         let mut end = snapshot.revision;
         let mut end_ms = snapshot.unix_ms;
 
-        // They are sorted by their first revision.
+        // Greedy interval cover: the files are sorted by first revision, and `next` is the one that extends furthest
+        // among those that connect to `end`.
         let mut next: Option<Changes> = None;
-        for it in self.changes.iter().filter(|it| it.last > snapshot.revision) {
-            if it.first > end + 1
+        for file in self
+            .changes
+            .iter()
+            .filter(|file| file.last > snapshot.revision)
+        {
+            if file.first > end + 1
                 && let Some(longest) = next.take()
             {
                 if is_reached((end, end_ms)) {
@@ -280,11 +278,11 @@ impl Catalog {
                 chain.push(longest);
             }
 
-            if it.first > end + 1 {
+            if file.first > end + 1 {
                 break;
             }
-            if it.last > next.map_or(end, |next| next.last) {
-                next = Some(*it);
+            if file.last > next.map_or(end, |next| next.last) {
+                next = Some(*file);
             }
         }
 
@@ -296,34 +294,38 @@ impl Catalog {
         (chain, end)
     }
 
-    /// Returns the files that are no longer needed to restore a moment at or after `since_unix_ms`. The newest proven
-    /// snapshot stays, with all that follows.
+    /// Returns the files that are not needed to restore any point at or after `since_unix_ms`. The latest verified
+    /// snapshot and all later files are always kept.
     ///
-    /// A snapshot is not older than its predecessors, whatever a clock that was behind has written into its name. Names
-    /// with a time after `now_unix_ms` are from a clock that was ahead, and say nothing.
+    /// A snapshot never counts as older than its predecessors, even if a slow clock dated it earlier. Snapshots dated
+    /// after `now_unix_ms` come from a fast clock and are ignored.
     #[must_use]
     pub fn expired(&self, since_unix_ms: i64, now_unix_ms: i64) -> Vec<BackupFile> {
-        let dated = self.snapshots.iter().filter(|it| it.unix_ms <= now_unix_ms);
-        let old = dated.take_while(|it| it.unix_ms <= since_unix_ms);
-        let Some(&base) = old.filter(|it| self.proven.contains(it)).last() else {
+        let dated = self
+            .snapshots
+            .iter()
+            .filter(|file| file.unix_ms <= now_unix_ms);
+        let old = dated.take_while(|file| file.unix_ms <= since_unix_ms);
+        let Some(&base) = old.filter(|file| self.verified.contains(file)).last() else {
             return Vec::new();
         };
 
         let old = self.snapshots.range(..base).copied();
-        let old_proofs = self.proven.range(..base).copied();
+        let old_markers = self.verified.range(..base).copied();
         let changes = self.changes.iter().copied();
 
-        // The last one before the base stays: it is valid until the next.
-        let is_old = |it: &&Access| it.revision <= base.revision && it.unix_ms <= base.unix_ms;
+        // Keep the last access file before the base snapshot: it applies until the next one.
+        let is_old =
+            |file: &&Access| file.revision <= base.revision && file.unix_ms <= base.unix_ms;
         let mut access: Vec<Access> = self.access.iter().take_while(is_old).copied().collect();
         access.pop();
 
         old.map(BackupFile::Snapshot)
             .chain(access.into_iter().map(BackupFile::Access))
-            .chain(old_proofs.map(BackupFile::Proof))
+            .chain(old_markers.map(BackupFile::Verified))
             .chain(
                 changes
-                    .filter(|it| it.last <= base.revision)
+                    .filter(|file| file.last <= base.revision)
                     .map(BackupFile::Changes),
             )
             .collect()
@@ -334,11 +336,11 @@ impl Catalog {
 mod tests {
     use super::*;
 
-    /// Snapshots and changes with a time equal to their last revision.
+    /// Builds a catalog in which each file's time equals its last revision.
     fn catalog(snapshots: &[i64], changes: &[(i64, i64)]) -> Catalog {
         let snapshots = snapshots
             .iter()
-            .map(|it| BackupFile::Snapshot(snapshot(*it)));
+            .map(|revision| BackupFile::Snapshot(snapshot(*revision)));
         let changes = changes.iter().map(|(first, last)| {
             BackupFile::Changes(Changes {
                 first: *first,
@@ -358,14 +360,14 @@ mod tests {
         }
     }
 
-    fn chosen(catalog: &Catalog, point: RestorePoint) -> Result<(i64, Vec<i64>), PlanError> {
+    fn planned(catalog: &Catalog, point: RestorePoint) -> Result<(i64, Vec<i64>), PlanError> {
         let plan = catalog.plan(point)?;
-        let changes = plan.changes.iter().map(|it| it.first);
+        let changes = plan.changes.iter().map(|file| file.first);
         Ok((plan.snapshot.revision, changes.collect()))
     }
 
     #[test]
-    fn the_shortest_way_to_a_moment_is_chosen() {
+    fn plans_shortest_chain() {
         use RestorePoint::{Latest, Revision, Time};
 
         let catalog = catalog(
@@ -382,38 +384,41 @@ mod tests {
             (Latest, (30, vec![21, 32])),
             (Time(40), (30, vec![21, 32])),
         ] {
-            assert_eq!(chosen(&catalog, point), Ok(expected), "{point:?}");
+            assert_eq!(planned(&catalog, point), Ok(expected), "{point:?}");
         }
 
         assert_eq!(catalog.archived_to(), 40);
         assert_eq!(
-            chosen(&catalog, Time(9)),
+            planned(&catalog, Time(9)),
             Err(PlanError::TooEarly(snapshot(10)))
         );
-        assert_eq!(chosen(&catalog, Revision(41)), Err(PlanError::TooLate(40)));
-        assert_eq!(chosen(&catalog, Time(41)), Err(PlanError::Later(40)));
-        assert_eq!(chosen(&Catalog::default(), Latest), Err(PlanError::Empty));
+        assert_eq!(planned(&catalog, Revision(41)), Err(PlanError::TooLate(40)));
+        assert_eq!(
+            planned(&catalog, Time(41)),
+            Err(PlanError::AfterLastBackup(40))
+        );
+        assert_eq!(planned(&Catalog::default(), Latest), Err(PlanError::Empty));
     }
 
     #[test]
-    fn missing_changes_are_never_skipped() {
+    fn reports_gaps() {
         use RestorePoint::{Latest, Revision, Time};
 
         let catalog = catalog(&[10, 30], &[(11, 14), (20, 33), (36, 40)]);
         let gap = |first, last| Err(PlanError::Gap { first, last });
-        assert_eq!(chosen(&catalog, Time(14)), Ok((10, vec![11])));
-        assert_eq!(chosen(&catalog, Time(15)), gap(15, 19));
-        assert_eq!(chosen(&catalog, Revision(25)), gap(15, 19));
-        assert_eq!(chosen(&catalog, Revision(33)), Ok((30, vec![20])));
-        assert_eq!(chosen(&catalog, Latest), gap(34, 35));
+        assert_eq!(planned(&catalog, Time(14)), Ok((10, vec![11])));
+        assert_eq!(planned(&catalog, Time(15)), gap(15, 19));
+        assert_eq!(planned(&catalog, Revision(25)), gap(15, 19));
+        assert_eq!(planned(&catalog, Revision(33)), Ok((30, vec![20])));
+        assert_eq!(planned(&catalog, Latest), gap(34, 35));
 
-        // They are archived later if the store still has them, even those before a snapshot.
+        // Missing revisions are archived later if the store still has them, even those before a snapshot.
         let missing = [0, 14, 16, 20, 34, 40].map(|after| catalog.first_missing(after));
         assert_eq!(missing, [15, 15, 17, 34, 35, 41].map(Some));
     }
 
     #[test]
-    fn a_clock_that_was_ahead_for_a_while_hides_nothing() {
+    fn tolerates_temporarily_fast_clock() {
         let mut catalog = catalog(&[10], &[(11, 20), (26, 30), (31, 40)]);
         catalog.add(BackupFile::Changes(Changes {
             first: 21,
@@ -422,17 +427,17 @@ mod tests {
             is_encrypted: false,
         }));
 
-        let plan = chosen(&catalog, RestorePoint::Time(35));
+        let plan = planned(&catalog, RestorePoint::Time(35));
         assert_eq!(plan, Ok((10, vec![11, 21, 26, 31])));
         let ahead = Snapshot {
             unix_ms: 1000,
             ..snapshot(10)
         };
         catalog.add(BackupFile::Snapshot(ahead));
-        catalog.add(BackupFile::Proof(ahead));
+        catalog.add(BackupFile::Verified(ahead));
         assert!(catalog.is_snapshot_due(40, 100, 0));
 
-        catalog.add(BackupFile::Proof(snapshot(10)));
+        catalog.add(BackupFile::Verified(snapshot(10)));
         assert!(!catalog.is_snapshot_due(40, 100, 0));
         assert!(
             catalog.is_snapshot_due(40, 100, 11),
@@ -442,17 +447,17 @@ mod tests {
     }
 
     #[test]
-    fn what_the_retention_needs_is_kept() {
+    fn keeps_files_needed_for_retention() {
         let mut catalog = catalog(&[10, 20, 30], &[(5, 15), (16, 21), (22, 40)]);
-        assert_eq!(catalog.expired(99, 99), [], "nothing is proven");
-        catalog.add(BackupFile::Proof(snapshot(10)));
-        catalog.add(BackupFile::Proof(snapshot(20)));
+        assert_eq!(catalog.expired(99, 99), [], "nothing is verified");
+        catalog.add(BackupFile::Verified(snapshot(10)));
+        catalog.add(BackupFile::Verified(snapshot(20)));
         for file in catalog.expired(25, 99) {
             catalog.remove(file);
         }
 
         assert_eq!(
-            chosen(&catalog, RestorePoint::Time(25)),
+            planned(&catalog, RestorePoint::Time(25)),
             Ok((20, vec![16, 22]))
         );
         assert_eq!(catalog.snapshots.first(), Some(&snapshot(20)));
@@ -461,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misdated_snapshot_neither_deletes_recent_backups_nor_keeps_old_ones() {
+    fn retention_tolerates_misdated_snapshots() {
         let expired = |times: [i64; 3]| {
             let snapshots = (1..).zip(times).map(|(revision, unix_ms)| Snapshot {
                 revision,
@@ -469,7 +474,7 @@ mod tests {
                 is_encrypted: false,
             });
             let catalog: Catalog = snapshots
-                .flat_map(|it| [BackupFile::Snapshot(it), BackupFile::Proof(it)])
+                .flat_map(|file| [BackupFile::Snapshot(file), BackupFile::Verified(file)])
                 .collect();
             catalog.expired(900, 1000).len() / 2
         };

@@ -1,29 +1,44 @@
-//! Backups of a cluster in a directory or an S3 bucket: snapshots in etcd's format, and the changes between them.
+//! Backup and restore, and all other operations on the files of a stopped member.
 //!
-//! | module | content |
+//! A backup consists of snapshots in etcd's format and logs of the changes between them, stored in a directory or an S3
+//! bucket. Start reading at `service` for backups, and at `restore` for restores.
+//!
+//! | Module | Content |
 //! |---|---|
-//! | `access_rows` | format of the files with users, roles, certificates and revocations |
-//! | `backup_file` | names of the files, which say what is in them |
-//! | `catalog` | choice of files: for a restore, for deletion, and when the next snapshot is due |
-//! | `change_log` | format of the files with changes |
-//! | `encryption` | encryption of files to public keys |
-//! | `target` | access to the directory or bucket |
-//!
-//! All except `target` and `s3_connector` are free of clocks and I/O; `encryption` needs random numbers.
+//! | `service` | the backup service of a running member |
+//! | `restore` | restore from a snapshot or to a point in time, and automatic restore after corruption |
+//! | `etcd` | conversion of a member's files from and to etcd's |
+//! | `offline` | inspection of a stopped member, and recovery from quorum loss |
+//! | `target` | access to the directory or bucket, and the local spool |
+//! | `catalog` | restore planning, snapshot scheduling and retention, without I/O |
+//! | `format` | file names, file formats and encryption |
 
-mod access_rows;
-mod backup_file;
 mod catalog;
-mod change_log;
-mod encryption;
-mod s3_connector;
+mod etcd;
+mod format;
+mod offline;
+mod restore;
+mod service;
 mod target;
 
-pub use access_rows::encode_access_rows;
-pub use backup_file::{Access, BackupFile, Changes, Snapshot, format_time, parse_time};
+pub use kvorum_member::{SnapshotStatus, StoreHash};
+
 pub use catalog::{Catalog, PlanError, RestorePlan, RestorePoint};
-pub use change_log::{ChangeLog, ChangeLogError, Mark};
-pub use encryption::{
-    DecryptionKeys, EncryptionError, Encryptor, FileKey, KeyError, PrivateKey, PublicKey, encrypt,
+pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
+pub use format::{
+    Access, BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError,
+    Encryptor, KeyError, Mark, ParseTimeError, PrivateKey, PublicKey, Snapshot, format_time,
+    parse_time,
 };
+pub use offline::{
+    ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, OfflineError,
+    PLACEHOLDER, ParseLogPositionError, VerifyReport, check_snapshot, file_hash, force_new_cluster,
+    has_cluster_ca, initial_metadata, inspect, is_placeholder, remove_other_members, snapshot_hash,
+    snapshot_status, temp_file, verify,
+};
+pub use restore::{
+    InitialCluster, RESTORING, RestoreError, RestoreOptions, RestoredCluster, RestoredMember,
+    SnapshotCopy, auto_restore, check_empty, parse_initial_cluster, restore, restore_backup,
+};
+pub use service::{BackupConfig, BackupStatus, Backups, start_backups};
 pub use target::{BackupTarget, LocalFile, TargetError, Upload};

@@ -33,7 +33,6 @@ mod traces;
 mod units;
 mod url;
 
-pub(crate) use backup::BackupConfig;
 pub(crate) use certificates::tls::{TlsFilePaths, check_leaf, names_in};
 pub(crate) use error::{ConfigError, InvalidValue};
 pub(crate) use logging::{LogConfig, LogFormat};

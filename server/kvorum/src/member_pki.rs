@@ -10,9 +10,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use kvorum_core::MemberId;
 use kvorum_member::ca::{self, CaOptions};
-use kvorum_member::{
-    ClusterState, PlannedIdentity, StartError, WallClock, offline, self_replacement,
-};
+use kvorum_member::{ClusterState, PlannedIdentity, StartError, WallClock, self_replacement};
 use kvorum_pki::TrustDomain;
 use kvorum_pki::secret_files::{self, JOINING_KEY, PENDING_CA, SecretFileError};
 use sd_notify::NotifyState;
@@ -217,7 +215,7 @@ fn check_no_leftovers(dir: &Path) -> Result<()> {
 
 /// Rejects a second CA for a cluster that has one, as no member would trust both.
 fn check_no_existing_ca(settings: &Config) -> Result<()> {
-    if offline::has_cluster_ca(&settings.data_dir)? {
+    if kvorum_backup::has_cluster_ca(&settings.data_dir)? {
         bail!(
             "this cluster has a CA, but {}/{PKI} with its keys is missing; restore it from a backup. If there are \
              other members, run `kvorum token create --role rejoin` on one of them and `kvorum rejoin` here. \

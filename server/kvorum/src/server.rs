@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_backup::{BackupStatus, Backups, auto_restore};
 use kvorum_console::{ProgramAccess, admin_socket};
 use kvorum_console_api::BackupReport;
 use kvorum_member::ca::CertificateManager;
@@ -18,7 +19,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
-use crate::backup::{self, BackupStatus, Backups, auto_restore};
+use crate::backup::prepare_auto_restore;
 use crate::config::Config;
 use crate::console_server::{self, ConsoleServer};
 use crate::error_chain::error_chain;
@@ -64,7 +65,7 @@ pub(crate) fn run(settings: Config, read: ReadSettings<'_>) -> ProcessExit {
 }
 
 fn serve(settings: Config, read: ReadSettings<'_>) -> Result<ProcessExit, EarlyExit> {
-    auto_restore::prepare(&settings)?;
+    prepare_auto_restore(&settings)?;
     let runtime = runtime().map_err(|error| system_error("start the async runtime", &error))?;
     let listeners = bind(&settings)?;
     own_address::check_advertised_name(&settings);
@@ -344,7 +345,7 @@ fn start_backups(
     let status = BackupStatus::new(&config, &handle);
     let reports = status.subscribe();
     let data_dir = settings.data_dir.clone();
-    let backups = backup::start(handle, config, data_dir, status)
+    let backups = kvorum_backup::start_backups(handle, config, data_dir, status)
         .map_err(|error| system_error("start a thread", &error))?;
     Ok((Some(backups), reports))
 }

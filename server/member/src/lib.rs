@@ -18,12 +18,12 @@ mod cluster;
 mod exit_reason;
 mod handle;
 mod inspect;
+pub mod internals;
 mod kv;
 mod lifecycle;
 mod member_status;
 mod metrics;
 mod net;
-pub mod offline;
 mod options;
 pub mod peer;
 mod runtime;
@@ -31,6 +31,7 @@ mod snapshot;
 mod start_error;
 mod version;
 
+pub use auth::access_rows::AccessRows;
 pub use auth::authentication::AuthenticateError;
 pub use auth::password_hasher::PasswordError;
 pub use auth::shared_store::AuthListener;
@@ -52,6 +53,7 @@ pub use inspect::prefix_listing;
 pub use inspect::slow_requests::{AnsweredRequest, SLOW_REQUEST};
 pub use inspect::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};
 pub use kv::auto_compaction;
+pub use kv::hash::StoreHash;
 pub use kv::history::KeyVersion;
 pub use kv::large_range::{EncodedRange, RangeOutput};
 pub use kv::range_stream::{RangeChunk, RangeStream, RangeSummary};
@@ -76,5 +78,6 @@ pub use runtime::memory_budget::{
     MemoryBudget, MemoryBudgetUsage, MemoryReservation, REPLY_FREE_BYTES,
 };
 pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
+pub use snapshot::status::SnapshotStatus;
 pub use snapshot::upload_check::{SnapshotUpload, SnapshotUploadError};
 pub use start_error::StartError;

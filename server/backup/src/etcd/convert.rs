@@ -1,7 +1,7 @@
-//! Conversion of a kvorum member into an etcd member with the same ids and terms.
+//! Converts a kvorum member into an etcd member with the same IDs and terms.
 //!
-//! An entry of kvorum has many commands, and one of etcd has one request. Log indexes are therefore spread out by a rule
-//! that gives the same index on every member, and the gaps are filled with empty entries.
+//! A kvorum entry holds many commands, but an etcd entry holds one request. Log indexes are therefore spread out by a
+//! rule that yields the same index on every member, and the gaps are filled with empty entries.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,35 +18,30 @@ use kvorum_etcd_files::bbolt::{ConfState, EtcdSnapshotWriter, SnapshotTables};
 use kvorum_etcd_files::wal::{
     EtcdWal, FIRST_WAL_FILE, WalEntry, WalSnapshot, encode_snap_file, encode_wal,
 };
+use kvorum_member::internals::etcd_tables;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_proto::leasepb::Lease;
 use kvorum_storage::{Disk as _, OpenMode, RealDisk, StorageError};
 use prost::Message as _;
 
-use super::handover::{CONVERTED_AT, LogEnd, TAKEN_OVER_AT};
+use super::log_end::{CONVERTED_AT, LogEnd, TAKEN_OVER_AT};
 use super::requests::{RaftRequest, Request, RequestHeader};
-use crate::offline::initial_state::conf_state;
-use crate::offline::inspect::OfflineMember;
-use crate::offline::replay::Replay;
-use crate::offline::{OfflineError, refused};
-use crate::snapshot::etcd_tables::etcd_tables;
+use crate::offline::{OfflineError, OfflineMember, Replay, conf_state, rejected};
 
 /// etcd entries per kvorum entry, in addition to one for each revision that it creates.
 const SPREAD: u64 = 64;
 
-/// Member whose files were converted. It cannot start before this is dropped.
+/// A converted member. Its data directory stays locked until this is dropped.
 pub struct ConvertedMember {
-    /// Id of the member.
     pub member_id: MemberId,
-    /// Id of the cluster.
     pub cluster_id: ClusterId,
-    /// Number of members of the cluster.
+    /// Number of cluster members.
     pub members: usize,
-    /// Newest revision that is known to be committed.
+    /// Latest revision known to be committed.
     pub revision: i64,
-    /// The member has not taken part in its cluster since its takeover. No files were written: it must get back those
-    /// of the etcd.
+    /// Whether the member's log is unchanged since its takeover. If so, no files were written, and the original etcd
+    /// files must be moved back.
     pub is_unchanged: bool,
     _files: OfflineMember,
 }
@@ -58,11 +53,10 @@ impl std::fmt::Debug for ConvertedMember {
 }
 
 /// Writes the files of an etcd member into the empty directory `to`: `db`, a `.snap` file and [`FIRST_WAL_FILE`].
-/// They name no version, so that etcd 3.5 and later accept them. The data in `data_dir` does not change.
+/// The files carry no storage version, so that etcd 3.5 and later accept them. The data in `data_dir` is unchanged.
 ///
 /// # Errors
-/// Returns an error if the member is running, its files are corrupt, or it stopped in the middle of a change of users
-/// or members.
+/// Fails if the member is running, its files are corrupt, or it stopped during an auth or membership change.
 pub fn convert_to_etcd(data_dir: &Path, to: &Path) -> Result<ConvertedMember, OfflineError> {
     let files = OfflineMember::open(data_dir)?;
     let member_id = files.identity.member_id;
@@ -152,7 +146,7 @@ fn etcd_index(replay: &Replay) -> Result<u64, OfflineError> {
     let spread = replay.store.applied().0.0.checked_mul(SPREAD);
     let index = spread.and_then(|index| index.checked_add(replay.store.current().cast_unsigned()));
     index.filter(|index| *index < 1 << 62).ok_or_else(|| {
-        refused("the log index is out of range after many conversions: restore a snapshot with etcdutl instead")
+        rejected("the log index is out of range after many conversions: restore a snapshot with etcdutl instead")
     })
 }
 
@@ -214,7 +208,7 @@ fn write_database(
     file.sync().map_err(failed)
 }
 
-/// With its default settings etcd never clears a checkpoint, and would renew the lease by the remaining TTL only.
+/// By default etcd never clears a checkpoint, and would renew the lease only by its remaining TTL.
 fn without_checkpoint(lease: Bytes) -> Result<Bytes, prost::DecodeError> {
     let lease = Lease {
         remaining_ttl: 0,
@@ -247,16 +241,16 @@ fn translate(replay: &mut Replay, entry: &Entry) -> Result<Vec<WalEntry>, Offlin
     let entries = entries.collect();
 
     if is_administrative || requests.next().is_some() {
-        return Err(refused(
-            "the member stopped during a change of users, roles, members or many leases: start the cluster once more, \
-             wait until it is healthy, and stop it again",
+        return Err(rejected(
+            "the member stopped during a change to users, roles, members or many leases: start the cluster, wait until it \
+             is healthy, and stop it again",
         ));
     }
 
     Ok(entries)
 }
 
-/// Returns etcd's request for a command, unless that was rejected, a duplicate, or changed nothing that etcd has.
+/// Returns the etcd request for a command, unless the command was rejected, a duplicate, or has no effect in etcd.
 fn request(op: Op, applied: &ApplyResult) -> Option<Request> {
     Some(match (op, applied.result.as_ref().ok()?) {
         (_, CommandResult::Done) => return None,
@@ -272,7 +266,7 @@ fn request(op: Op, applied: &ApplyResult) -> Option<Request> {
     })
 }
 
-/// The permissions have been checked. The user root has them all, and exists whenever authentication is enabled.
+/// Permissions have already been checked. The root user has all of them, and exists whenever authentication is enabled.
 fn encode_as_root(request: Request) -> Bytes {
     let request = RaftRequest {
         header: Some(RequestHeader {

@@ -1,8 +1,8 @@
-//! Records of where a member's log ended when it changed its program.
+//! Records where a member's log ended when it switched between etcd and kvorum.
 //!
-//! A conversion to etcd raises the log indexes, which is safe only if all members are converted. A member that has
-//! changed its program alone has met no peer since, so its log is unchanged. It gets its previous files back: with raised
-//! indexes it would win the next election, and roll back what the others have written meanwhile.
+//! Converting to etcd raises the log indexes, which is safe only if all members are converted. A member that was
+//! switched alone has not reached any peer since, so its log is unchanged, and it gets its previous files back instead.
+//! With raised indexes, it would win the next election and roll back what the other members have written since.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
@@ -11,12 +11,12 @@ use std::path::Path;
 use kvorum_core::ClusterId;
 use kvorum_storage::StorageError;
 
-/// File in the data directory with the end of the log after a takeover.
+/// File in the data directory that records the end of the log after a takeover.
 pub(super) const TAKEN_OVER_AT: &str = "taken-over-at";
-/// File in the data directory with the end of the WAL that a conversion has written.
+/// File in the data directory that records the end of the WAL written by a conversion.
 pub(super) const CONVERTED_AT: &str = "converted-at";
 
-/// Changes with every election that a member votes in, and with every entry that it receives.
+/// End of a member's log. It changes whenever the member votes in an election or receives an entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogEnd {
     pub(super) cluster_id: ClusterId,

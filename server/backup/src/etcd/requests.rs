@@ -16,6 +16,21 @@ const REMOVE_NODE: i32 = 1;
 const UPDATE_NODE: i32 = 2;
 pub(super) const ADD_LEARNER: i32 = 3;
 
+/// Error translating a WAL entry.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TranslateError {
+    #[error(transparent)]
+    Protobuf(#[from] prost::DecodeError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Base64(#[from] base64::DecodeError),
+    #[error("unknown configuration change {0}")]
+    UnknownConfChange(i32),
+    #[error("the entry contains an unhashed password")]
+    UnhashedPassword,
+}
+
 /// `InternalRaftRequest`, without the requests that change no data.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct RaftRequest {
@@ -96,7 +111,7 @@ struct MemberAttributes {
     client_urls: Vec<String>,
 }
 
-/// Request to the v2 store, by which members before version 3.6 publish their attributes. Only these have a method.
+/// v2 store request, which members before version 3.6 use to publish their attributes. Only v2 requests have a method.
 #[derive(Clone, PartialEq, prost::Message)]
 struct V2Request {
     #[prost(bytes = "bytes", optional, tag = "2")]
@@ -107,9 +122,9 @@ struct V2Request {
     value: Bytes,
 }
 
-/// Returns the entry that has the same effect here as `entry` has in etcd, at the same index and term.
-/// `lease_ttl_min_s` is the TTL to which etcd raises shorter ones.
-pub(super) fn translate(entry: &WalEntry, lease_ttl_min_s: i64) -> Result<Entry, String> {
+/// Translates an etcd entry into an equivalent kvorum entry with the same index and term.
+/// `lease_ttl_min_s` is etcd's minimum lease TTL.
+pub(super) fn translate(entry: &WalEntry, lease_ttl_min_s: i64) -> Result<Entry, TranslateError> {
     let (kind, data) = if entry.is_conf_change {
         conf_change(&entry.data)?
     } else {
@@ -138,16 +153,15 @@ fn internal(op: Op) -> kv::Command {
     }
 }
 
-fn conf_change(data: &[u8]) -> Result<(EntryKind, Bytes), String> {
-    let change = kv::ConfChange::decode(data).map_err(|error| error.to_string())?;
+fn conf_change(data: &[u8]) -> Result<(EntryKind, Bytes), TranslateError> {
+    let change = kv::ConfChange::decode(data)?;
     let id = change.node_id;
     let op = if change.change_type == REMOVE_NODE {
         member_op::Op::Remove(id)
     } else {
-        let context: serde_json::Value =
-            serde_json::from_slice(&change.context).map_err(|e| e.to_string())?;
+        let context: serde_json::Value = serde_json::from_slice(&change.context)?;
         let is_promotion = context.get("isPromote").is_some_and(|value| value == true);
-        let member: EtcdMember = serde_json::from_value(context).map_err(|e| e.to_string())?;
+        let member: EtcdMember = serde_json::from_value(context)?;
         let new = kv::NewMember {
             id,
             peer_urls: member.peer_urls,
@@ -165,7 +179,7 @@ fn conf_change(data: &[u8]) -> Result<(EntryKind, Bytes), String> {
                 };
                 return Ok(batch(Some(internal(Op::MemberUpdate(update)))));
             }
-            other => return Err(format!("unknown configuration change {other}")),
+            other => return Err(TranslateError::UnknownConfChange(other)),
         }
     };
 
@@ -176,13 +190,13 @@ fn conf_change(data: &[u8]) -> Result<(EntryKind, Bytes), String> {
     Ok((EntryKind::ConfChangeV2, encode_member_change(&change)))
 }
 
-fn request(data: &[u8], lease_ttl_min_s: i64) -> Result<Option<kv::Command>, String> {
-    let v2 = V2Request::decode(data).map_err(|error| error.to_string())?;
+fn request(data: &[u8], lease_ttl_min_s: i64) -> Result<Option<kv::Command>, TranslateError> {
+    let v2 = V2Request::decode(data)?;
     if v2.method.is_some() {
         return Ok(v2_attributes(&v2).map(publish).map(internal));
     }
 
-    let RaftRequest { header, request } = RaftRequest::decode(data).map_err(|e| e.to_string())?;
+    let RaftRequest { header, request } = RaftRequest::decode(data)?;
     let Some(request) = request else {
         return Ok(None);
     };
@@ -206,7 +220,7 @@ fn request(data: &[u8], lease_ttl_min_s: i64) -> Result<Option<kv::Command>, Str
     }))
 }
 
-fn operation(request: Request, lease_ttl_min_s: i64) -> Result<Op, String> {
+fn operation(request: Request, lease_ttl_min_s: i64) -> Result<Op, TranslateError> {
     use auth_op::Op as Auth;
 
     let user_role = |user, role| kv::UserRole { user, role };
@@ -253,13 +267,13 @@ fn operation(request: Request, lease_ttl_min_s: i64) -> Result<Op, String> {
     Ok(Op::Auth(kv::AuthOp { op: Some(auth) }))
 }
 
-fn password_hash(password: &str, hash_base64: &str) -> Result<Bytes, String> {
-    // etcd 3.4 logs the password, and each member hashes it with a salt of its own.
+fn password_hash(password: &str, hash_base64: &str) -> Result<Bytes, TranslateError> {
+    // etcd 3.4 logs the plaintext password, and each member hashes it with its own salt.
     if hash_base64.is_empty() && !password.is_empty() {
-        return Err("it has a password that is not hashed yet".to_owned());
+        return Err(TranslateError::UnhashedPassword);
     }
     let hash = base64::engine::general_purpose::STANDARD.decode(hash_base64);
-    hash.map(Bytes::from).map_err(|error| error.to_string())
+    Ok(hash?.into())
 }
 
 fn publish(request: SetMemberAttributes) -> Op {

@@ -13,10 +13,9 @@ use prost::Message as _;
 use rustix::fs::{FlockOperation, flock};
 
 use super::requests::{ADD_LEARNER, ADD_NODE};
-use crate::offline::status::open;
-use crate::offline::{OfflineError, refused};
+use crate::offline::{OfflineError, open, rejected};
 
-/// Files of a stopped etcd. The etcd cannot start before this is dropped.
+/// Files of a stopped etcd. They stay locked, so that etcd cannot start, until this is dropped.
 #[derive(Debug)]
 pub struct StoppedEtcd {
     /// Database file with the applied state.
@@ -27,18 +26,18 @@ pub struct StoppedEtcd {
 }
 
 impl StoppedEtcd {
-    /// Reads the directories `member/snap` and `member/wal`, or the one of `--wal-dir`. Changes nothing.
+    /// Reads `member/snap` and `member/wal` (or `--wal-dir`) without modifying them.
     ///
     /// # Errors
-    /// Returns an error if the etcd is running, or a file is missing or corrupt.
+    /// Fails if etcd is running, or a file is missing or corrupt.
     pub fn open(snap_dir: &Path, wal_dir: &Path) -> Result<Self, OfflineError> {
         let mut file = snap_dir.join("db");
         let lock = open(&file)?;
 
         // etcd locks the file for as long as it runs.
         flock(&lock, FlockOperation::NonBlockingLockShared).map_err(|_| {
-            refused(format!(
-                "{} is in use by a running etcd: stop it, or give the URL at which it serves clients",
+            rejected(format!(
+                "{} is in use by a running etcd: stop it, or specify its client URL",
                 file.display()
             ))
         })?;
@@ -49,7 +48,7 @@ impl StoppedEtcd {
         let mut tables = read(&file)?;
         let wal = read_wal(wal_dir, tables.consistent_index)?;
 
-        // The etcd crashed after it had received a snapshot, and before it replaced its database with it.
+        // etcd crashed after receiving a snapshot but before replacing its database with it.
         let received = snap_dir.join(format!("{:016x}.snap.db", wal.snapshot.index));
         if tables.consistent_index < wal.snapshot.index && received.exists() {
             tables = read(&received)?;
@@ -70,13 +69,13 @@ impl StoppedEtcd {
         &self.file
     }
 
-    /// Returns the number of changes of users and roles in the database file.
+    /// Returns the auth revision stored in the database file.
     #[must_use]
     pub fn auth_revision(&self) -> u64 {
         self.tables.auth_revision
     }
 
-    /// Returns `false` if there is no log: the member never got beyond its bootstrap, or only the database was copied.
+    /// Returns `false` if there is no WAL: the member never finished bootstrapping, or only the database was copied.
     #[must_use]
     pub fn has_wal(&self) -> bool {
         self.wal.member_id.0 != 0
@@ -84,8 +83,8 @@ impl StoppedEtcd {
 
     /// Returns the members at the applied index.
     ///
-    /// Up to version 3.5 the database file is not what etcd goes by. It may list members from before a restore, and
-    /// promoted members as learners. Raft's configuration in the log corrects both.
+    /// Up to etcd 3.5, the database file is not authoritative. It may list members from before a restore, and promoted
+    /// members as learners. The Raft configuration in the WAL corrects both.
     #[must_use]
     pub fn members(&self) -> Vec<pb::Member> {
         let snapshot = &self.wal.snapshot;
@@ -118,11 +117,11 @@ impl StoppedEtcd {
 
     /// Returns the index of the last entry in the database file.
     pub(super) fn applied(&self) -> u64 {
-        // etcd 3.4 stores the index with changes of keys only. The first entry always adds a member.
+        // etcd 3.4 updates the index only on key changes. The first entry always adds a member.
         self.tables.consistent_index.max(1)
     }
 
-    /// Returns the term of that entry, if the files have it.
+    /// Returns the term of the last applied entry, if the files record it.
     pub(super) fn applied_term(&self) -> Option<u64> {
         let applied = self.applied();
         let wal = &self.wal;
@@ -133,13 +132,14 @@ impl StoppedEtcd {
         let logged = wal.entries.iter().find(|entry| entry.index == applied);
         let logged = logged.map(|entry| entry.term);
 
-        // etcd applies an entry while it writes it, so beyond the commit index the log may still have another.
+        // etcd applies entries concurrently with writing them, so beyond the commit index the WAL may hold a stale
+        // entry.
         let committed = logged.filter(|_| applied <= wal.hard_state.commit);
         let stored = Some(self.tables.term).filter(|term| *term > 0);
         committed.or(stored).or(logged)
     }
 
-    /// Returns the entries after the applied one.
+    /// Returns the entries after the applied index.
     pub(super) fn unapplied(&self) -> &[WalEntry] {
         let entries = &self.wal.entries;
         let (_, later) = entries.split_at(entries.partition_point(|e| e.index <= self.applied()));
@@ -152,7 +152,7 @@ impl StoppedEtcd {
 }
 
 fn read_wal(dir: &Path, applied: u64) -> Result<EtcdWal, OfflineError> {
-    let failed = |error| refused(format!("failed to read {}: {error}", dir.display()));
+    let failed = |error| rejected(format!("failed to read {}: {error}", dir.display()));
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(EtcdWal::default()),
         entries => entries.map_err(failed)?,
@@ -161,7 +161,7 @@ fn read_wal(dir: &Path, applied: u64) -> Result<EtcdWal, OfflineError> {
     let mut paths = paths.map_err(failed)?;
     paths.retain(|path| path.extension().is_some_and(|kind| kind == "wal"));
 
-    // The names begin with a sequence number of fixed width.
+    // File names start with a fixed-width sequence number.
     paths.sort_unstable();
 
     let mut reader = WalReader::new(applied);

@@ -1,4 +1,4 @@
-//! Conversion of an etcd member into a kvorum member with the same ids, log indexes and terms.
+//! Converts an etcd member into a kvorum member with the same IDs, log indexes and terms.
 
 use std::path::Path;
 
@@ -7,29 +7,28 @@ use kvorum_core::backend::{FlushMetadata, MetadataWrite};
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 use kvorum_core::state_machine::META_IMPORTED;
 use kvorum_core::{Index, MemberId, Term};
+use kvorum_member::MemberOptions;
+use kvorum_member::internals::known_member;
 use kvorum_proto::kvorumpb::{EntryBatch, command::Op};
 use kvorum_storage::{DataDir, RaftLog, RaftLogOptions, StoredIdentity};
 use prost::Message as _;
 
-use super::handover::{CONVERTED_AT, LogEnd, TAKEN_OVER_AT};
+use super::log_end::{CONVERTED_AT, LogEnd, TAKEN_OVER_AT};
 use super::requests::translate;
 use super::stopped::StoppedEtcd;
-use crate::cluster::identity::known_member;
-use crate::offline::initial_state::initial_metadata;
-use crate::offline::restore::import_database;
-use crate::offline::{OfflineError, random, refused};
-use crate::options::MemberOptions;
+use crate::offline::{OfflineError, initial_metadata, random, rejected};
+use crate::restore::import_database;
 
 /// Entries per write to the log.
 const BATCH_ENTRIES: usize = 16;
-const RESTART_ETCD: &str = "start that etcd once more, and stop it with SIGTERM";
+const RESTART_ETCD: &str = "start etcd again, then stop it with SIGTERM";
 
 impl StoppedEtcd {
-    /// Writes the member into an empty directory. It is complete once `member.json` exists. `lease_ttl_min_s` is the
-    /// TTL to which the etcd raised shorter ones.
+    /// Writes the member into an empty directory. It is complete once `member.json` exists. `lease_ttl_min_s` is etcd's
+    /// minimum lease TTL.
     ///
     /// # Errors
-    /// Returns an error if the member was removed, its files do not fit together, or a write fails.
+    /// Fails if the member was removed, its files are inconsistent, or a write fails.
     pub fn take_over(&self, data_dir: &Path, lease_ttl_min_s: i64) -> Result<(), OfflineError> {
         let members = self.members();
         let member_id = self.wal.member_id;
@@ -40,14 +39,14 @@ impl StoppedEtcd {
             .map(|id| MemberId(*id))
             .collect();
         if removed.contains(&member_id) {
-            return Err(refused(
-                "the member has been permanently removed from the cluster: remove its directory `member`",
+            return Err(rejected(
+                "the member has been permanently removed from the cluster: delete its `member` directory",
             ));
         }
 
         let Some(term) = self.applied_term().filter(|_| !members.is_empty()) else {
-            return Err(refused(format!(
-                "its database does not belong to its WAL, or it has never joined its cluster: {RESTART_ETCD}"
+            return Err(rejected(format!(
+                "the database does not match the WAL, or the member has never joined its cluster: {RESTART_ETCD}"
             )));
         };
 
@@ -78,18 +77,12 @@ impl StoppedEtcd {
     }
 
     /// Returns `true` if these files were converted from the kvorum member in `data_dir`, and etcd has added nothing.
-    ///
-    /// # Errors
-    /// Returns an error if that directory is not readable.
     pub fn is_unchanged_conversion_of(&self, data_dir: &Path) -> Result<bool, OfflineError> {
         let is_converted_database = self.applied() == self.wal.snapshot.index;
         Ok(is_converted_database && self.log_end().is_saved_in(&data_dir.join(CONVERTED_AT))?)
     }
 
     /// Returns `true` if the kvorum member in `data_dir` was taken over from these files.
-    ///
-    /// # Errors
-    /// Returns an error if that directory is not readable.
     pub fn is_origin_of(&self, data_dir: &Path) -> Result<bool, OfflineError> {
         Ok(self.log_end().is_saved_in(&data_dir.join(TAKEN_OVER_AT))?)
     }
@@ -108,10 +101,7 @@ impl StoppedEtcd {
         }
     }
 
-    /// Returns the number of changes of data that are in the log only.
-    ///
-    /// # Errors
-    /// Returns an error if the log is not readable.
+    /// Returns the number of entries that change data and are only in the WAL.
     pub fn unapplied_changes(&self) -> Result<usize, OfflineError> {
         let changes_data = |entry: &&Entry| {
             let commands = EntryBatch::decode(&*entry.data)
@@ -135,15 +125,15 @@ impl StoppedEtcd {
             .any(|(index, entry)| entry.index != index);
         let last = unapplied.last().map_or(applied, |entry| entry.index);
         if has_gap || last < self.wal.hard_state.commit {
-            return Err(refused(format!(
-                "its database ends at entry {applied}, and its WAL lacks entries after that: restore a snapshot"
+            return Err(rejected(format!(
+                "the database ends at entry {applied}, and later entries are missing from the WAL: restore a snapshot"
             )));
         }
 
         let entries = unapplied.iter().map(|entry| {
             translate(entry, lease_ttl_min_s).map_err(|reason| {
                 let index = entry.index;
-                refused(format!(
+                rejected(format!(
                     "failed to convert WAL entry {index}: {reason}: {RESTART_ETCD}"
                 ))
             })
@@ -161,7 +151,7 @@ impl StoppedEtcd {
         };
         let (mut log, _) = RaftLog::open(dir.log_disk(), options)?;
 
-        // etcd writes entries before the hard state, so a torn write can leave them with a newer term than it.
+        // etcd writes entries before the hard state, so after a torn write their term can be higher than the saved one.
         let saved = self.wal.hard_state;
         let last_term = entries.last().map_or(term, |entry| entry.term);
         let hard_state = HardState {

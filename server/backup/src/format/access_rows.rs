@@ -20,8 +20,7 @@ struct Rows {
 }
 
 /// Encodes rows of the meta table, each a key and a value.
-#[must_use]
-pub fn encode_access_rows(rows: Vec<(String, Bytes)>) -> Bytes {
+pub(crate) fn encode_access_rows(rows: Vec<(String, Bytes)>) -> Bytes {
     let rows = rows
         .into_iter()
         .map(|(key, value)| Row { key, value })
@@ -32,7 +31,7 @@ pub fn encode_access_rows(rows: Vec<(String, Bytes)>) -> Bytes {
     file.into()
 }
 
-/// Returns the rows of a file; `None` if it is corrupt or of another format.
+/// Decodes the rows. Returns `None` if the file is corrupt or has another format.
 pub(crate) fn decode_access_rows(file: &[u8]) -> Option<Vec<(String, Bytes)>> {
     let (content, checksum) = file.split_last_chunk()?;
     let body = content.strip_prefix(MAGIC)?;
@@ -48,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_back_exactly_or_rejected() {
+    fn round_trips_and_rejects_corruption() {
         let rows = vec![("auth/user/ada".to_owned(), Bytes::from("row"))];
         let file = encode_access_rows(rows.clone());
         assert_eq!(decode_access_rows(&file), Some(rows));

@@ -1,4 +1,4 @@
-//! Files with changes: a magic number, a checksum, and one protobuf message.
+//! Change log format: a magic number, a CRC-32C and one protobuf message.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use kvorum_core::Revision;
@@ -6,7 +6,7 @@ use kvorum_core::backend::Record;
 use kvorum_proto::leasepb::Lease;
 use prost::Message;
 
-use crate::backup_file::Changes;
+use super::file_name::Changes;
 
 const MAGIC: &[u8; 8] = b"kvorumC1";
 const HEADER_BYTES: usize = MAGIC.len() + 4;
@@ -14,7 +14,7 @@ const HEADER_BYTES: usize = MAGIC.len() + 4;
 /// Changes of consecutive revisions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChangeLog {
-    /// Revisions at certain times, oldest first.
+    /// Revision timestamps, oldest first.
     pub marks: Vec<Mark>,
     /// Leases of the changed keys, as they were when the file was written.
     pub leases: Vec<Lease>,
@@ -22,13 +22,11 @@ pub struct ChangeLog {
     pub records: Vec<Record>,
 }
 
-/// Revision of the store at a time.
+/// The store revision observed at a given time.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Mark {
-    /// Revision.
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// Milliseconds since 1970.
     #[prost(int64, tag = "2")]
     pub unix_ms: i64,
 }
@@ -43,7 +41,7 @@ struct Body {
     changes: Vec<Change>,
 }
 
-/// Change of a key. Its `sub` is its place among the changes of the same revision.
+/// Change to one key. Its sub-revision is implied by its position among the changes of the same revision.
 #[derive(Clone, PartialEq, Message)]
 struct Change {
     #[prost(int64, tag = "1")]
@@ -55,22 +53,18 @@ struct Change {
     kv: Bytes,
 }
 
-/// Reason for which a file with changes cannot be used.
+/// Error decoding a change log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeLogError {
-    /// It does not begin like one.
-    #[error("it is not a file with archived changes, or its beginning is damaged")]
-    Unknown,
-    /// The checksum is wrong.
-    #[error("it is damaged or incomplete: its checksum is wrong")]
-    Damaged,
-    /// It contains other revisions than its name says.
-    #[error("it does not contain the revisions in its name: was it renamed?")]
+    #[error("not a change log, or its header is corrupt")]
+    UnknownFormat,
+    #[error("checksum mismatch: the file is corrupt or truncated")]
+    Corrupt,
+    #[error("the revisions in the file do not match its name; it may have been renamed")]
     Misnamed,
 }
 
 impl ChangeLog {
-    /// Encodes the file.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let changes = self.records.iter().map(|record| Change {
@@ -93,18 +87,17 @@ impl ChangeLog {
         file.freeze()
     }
 
-    /// Decodes the file with the name of `expected`.
-    ///
-    /// # Errors
-    /// Returns an error if the file is damaged, or contains other revisions.
+    /// Decodes a file and checks that it contains the revisions of `expected`.
     pub fn decode(file: &Bytes, expected: Changes) -> Result<Self, ChangeLogError> {
-        let rest = file.strip_prefix(MAGIC).ok_or(ChangeLogError::Unknown)?;
-        let (checksum, body) = rest.split_first_chunk().ok_or(ChangeLogError::Damaged)?;
+        let rest = file
+            .strip_prefix(MAGIC)
+            .ok_or(ChangeLogError::UnknownFormat)?;
+        let (checksum, body) = rest.split_first_chunk().ok_or(ChangeLogError::Corrupt)?;
         if crc32c::crc32c(body) != u32::from_be_bytes(*checksum) {
-            return Err(ChangeLogError::Damaged);
+            return Err(ChangeLogError::Corrupt);
         }
 
-        let body = Body::decode(file.slice(HEADER_BYTES..)).map_err(|_| ChangeLogError::Damaged)?;
+        let body = Body::decode(file.slice(HEADER_BYTES..)).map_err(|_| ChangeLogError::Corrupt)?;
         let mut records: Vec<Record> = Vec::with_capacity(body.changes.len());
         for change in body.changes {
             let revision = match records.last().map(|last| last.revision) {
@@ -124,8 +117,9 @@ impl ChangeLog {
             });
         }
 
-        let ends = [records.first(), records.last()].map(|it| it.map(|it| it.revision.main));
-        if ends != [Some(expected.first), Some(expected.last)] {
+        let bounds = [records.first(), records.last()]
+            .map(|record| record.map(|record| record.revision.main));
+        if bounds != [Some(expected.first), Some(expected.last)] {
             return Err(ChangeLogError::Misnamed);
         }
 
@@ -136,7 +130,7 @@ impl ChangeLog {
         })
     }
 
-    /// Returns the last revision that the store is known to have had at a time; 0 if that is before this file.
+    /// Returns the last revision known to exist at a given time, or 0 if that time precedes this file.
     #[must_use]
     pub fn revision_at(&self, unix_ms: i64) -> i64 {
         let past = self.marks.iter().take_while(|mark| mark.unix_ms <= unix_ms);
@@ -176,22 +170,22 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_and_every_flipped_byte_is_found() {
+    fn detects_truncation_and_bit_flips() {
         let (log, name) = log();
         let file = log.encode();
         assert_eq!(ChangeLog::decode(&file, name), Ok(log));
 
-        for at in 0..file.len() {
+        for offset in 0..file.len() {
             assert!(
-                ChangeLog::decode(&file.slice(..at), name).is_err(),
-                "cut at {at}"
+                ChangeLog::decode(&file.slice(..offset), name).is_err(),
+                "truncated at {offset}"
             );
             for bit in 0..8 {
                 let mut flipped = file.to_vec();
-                flipped[at] ^= 1 << bit;
+                flipped[offset] ^= 1 << bit;
                 assert!(
                     ChangeLog::decode(&flipped.into(), name).is_err(),
-                    "flipped at {at}"
+                    "flipped at {offset}"
                 );
             }
         }
@@ -204,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_leads_to_the_last_revision_before_it() {
+    fn maps_time_to_preceding_revision() {
         let (log, _) = log();
         let found = [999, 1000, 1999, 2000, i64::MAX].map(|time| log.revision_at(time));
         assert_eq!(found, [0, 5, 5, 6, 6]);

@@ -1,4 +1,4 @@
-//! Names of backup files. They contain all that the choice of files needs, so that a listing suffices.
+//! Backup file names. They encode everything needed to plan a restore, so a directory listing is sufficient.
 
 use std::fmt::{self, Display};
 
@@ -7,54 +7,51 @@ use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, TimeZone, Utc};
 const SNAPSHOT: &str = "snapshot";
 const CHANGES: &str = "changes";
 const ACCESS: &str = "access";
-/// Last part of the name of an encrypted file, as `age` has it.
+/// Suffix of encrypted files, by the convention of `age`.
 const ENCRYPTED: &str = ".age";
-const STAMP: &str = "%Y%m%dT%H%M%S%.3fZ";
+const TIMESTAMP_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 /// Snapshot in etcd's format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Snapshot {
-    /// Revision of the store in it.
+    /// Store revision of the snapshot.
     pub revision: i64,
-    /// Time at which the store had at least this revision, milliseconds since 1970.
+    /// Time at which the store had reached this revision, in Unix milliseconds.
     pub unix_ms: i64,
-    /// The file is encrypted, and its proof.
+    /// Whether the snapshot and its verification marker are encrypted.
     pub is_encrypted: bool,
 }
 
-/// File with all changes of consecutive revisions.
+/// File with all changes in a range of revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Changes {
-    /// First revision.
     pub first: i64,
-    /// Last revision.
+    /// Last revision, inclusive.
     pub last: i64,
-    /// Time at which the store had at least the last revision, milliseconds since 1970.
+    /// Time at which the store had reached the last revision, in Unix milliseconds.
     pub unix_ms: i64,
-    /// The file is encrypted.
     pub is_encrypted: bool,
 }
 
-/// File with all users, roles, certificates and revocations at one moment.
+/// File with all users, roles, certificates and revocations at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Access {
     /// Applied log index. Orders the files, as these changes have no revision and clocks may be wrong.
     pub index: u64,
-    /// Revision of the store at that moment.
+    /// Store revision when the file was written.
     pub revision: i64,
-    /// Time, milliseconds since 1970.
+    /// Time of writing, in Unix milliseconds.
     pub unix_ms: i64,
-    /// The file is encrypted.
     pub is_encrypted: bool,
 }
 
-/// File of a backup. The names of encrypted files end in `.age`.
+/// A backup file. The names of encrypted files end in `.age`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupFile {
     /// `snapshot-REVISION-TIME.db`
     Snapshot(Snapshot),
-    /// `snapshot-REVISION-TIME.proven`: the snapshot was read back and had the digest of the store.
-    Proof(Snapshot),
+    /// `snapshot-REVISION-TIME.proven`: marks a snapshot that was read back and matched the store's hash.
+    Verified(Snapshot),
     /// `changes-FIRST-LAST-TIME.log`
     Changes(Changes),
     /// `access-INDEX-REVISION-TIME.rows`
@@ -62,7 +59,7 @@ pub enum BackupFile {
 }
 
 impl BackupFile {
-    /// Parses a file name; `None` if it is not that of a backup file.
+    /// Parses a file name. Returns `None` if it is not the name of a backup file.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let plain = name.strip_suffix(ENCRYPTED);
@@ -73,40 +70,39 @@ impl BackupFile {
             [SNAPSHOT, revision, time] => {
                 let snapshot = Snapshot {
                     revision: revision.parse().ok()?,
-                    unix_ms: parse_stamp(time)?,
+                    unix_ms: parse_timestamp(time)?,
                     is_encrypted,
                 };
                 match extension {
                     "db" => Self::Snapshot(snapshot),
-                    _ => Self::Proof(snapshot),
+                    _ => Self::Verified(snapshot),
                 }
             }
             [CHANGES, first, last, time] => Self::Changes(Changes {
                 first: first.parse().ok()?,
                 last: last.parse().ok()?,
-                unix_ms: parse_stamp(time)?,
+                unix_ms: parse_timestamp(time)?,
                 is_encrypted,
             }),
             [ACCESS, index, revision, time] => Self::Access(Access {
                 index: index.parse().ok()?,
                 revision: revision.parse().ok()?,
-                unix_ms: parse_stamp(time)?,
+                unix_ms: parse_timestamp(time)?,
                 is_encrypted,
             }),
             _ => return None,
         };
 
-        // Other spellings of a number or extension are other files.
+        // Accept only the canonical spelling of numbers and extensions.
         (file.to_string() == name).then_some(file)
     }
 
-    /// Returns `true` if the file is encrypted.
     #[must_use]
     pub const fn is_encrypted(&self) -> bool {
         match self {
-            Self::Snapshot(it) | Self::Proof(it) => it.is_encrypted,
-            Self::Changes(it) => it.is_encrypted,
-            Self::Access(it) => it.is_encrypted,
+            Self::Snapshot(file) | Self::Verified(file) => file.is_encrypted,
+            Self::Changes(file) => file.is_encrypted,
+            Self::Access(file) => file.is_encrypted,
         }
     }
 }
@@ -114,18 +110,22 @@ impl BackupFile {
 impl Display for BackupFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Snapshot(it) => write_snapshot(f, it, "db"),
-            Self::Proof(it) => write_snapshot(f, it, "proven"),
-            Self::Changes(it) => {
-                let time = stamp(it.unix_ms);
-                write!(f, "{CHANGES}-{:019}-{:019}-{time}.log", it.first, it.last)
+            Self::Snapshot(file) => write_snapshot(f, file, "db"),
+            Self::Verified(file) => write_snapshot(f, file, "proven"),
+            Self::Changes(file) => {
+                let time = format_timestamp(file.unix_ms);
+                write!(
+                    f,
+                    "{CHANGES}-{:019}-{:019}-{time}.log",
+                    file.first, file.last
+                )
             }
-            Self::Access(it) => {
-                let time = stamp(it.unix_ms);
+            Self::Access(file) => {
+                let time = format_timestamp(file.unix_ms);
                 write!(
                     f,
                     "{ACCESS}-{:020}-{:019}-{time}.rows",
-                    it.index, it.revision
+                    file.index, file.revision
                 )
             }
         }?;
@@ -133,17 +133,17 @@ impl Display for BackupFile {
     }
 }
 
-fn write_snapshot(f: &mut fmt::Formatter<'_>, it: &Snapshot, extension: &str) -> fmt::Result {
-    let time = stamp(it.unix_ms);
-    write!(f, "{SNAPSHOT}-{:019}-{time}.{extension}", it.revision)
+fn write_snapshot(f: &mut fmt::Formatter<'_>, snapshot: &Snapshot, extension: &str) -> fmt::Result {
+    let time = format_timestamp(snapshot.unix_ms);
+    write!(f, "{SNAPSHOT}-{:019}-{time}.{extension}", snapshot.revision)
 }
 
-fn stamp(unix_ms: i64) -> String {
-    utc(unix_ms).format(STAMP).to_string()
+fn format_timestamp(unix_ms: i64) -> String {
+    utc(unix_ms).format(TIMESTAMP_FORMAT).to_string()
 }
 
-fn parse_stamp(text: &str) -> Option<i64> {
-    let time = NaiveDateTime::parse_from_str(text, STAMP).ok()?;
+fn parse_timestamp(text: &str) -> Option<i64> {
+    let time = NaiveDateTime::parse_from_str(text, TIMESTAMP_FORMAT).ok()?;
     Some(time.and_utc().timestamp_millis())
 }
 
@@ -151,18 +151,25 @@ fn utc(unix_ms: i64) -> DateTime<Utc> {
     DateTime::from_timestamp_millis(unix_ms).unwrap_or_default()
 }
 
-/// Formats a time for people: in UTC, to the second.
+/// Formats a time for display, in UTC with second precision.
 #[must_use]
 pub fn format_time(unix_ms: i64) -> String {
     utc(unix_ms).format("%Y-%m-%d %H:%M:%SZ").to_string()
 }
 
-/// Parses a time such as `2026-12-01 14:05`, in the time zone of this machine, or with a `Z` for UTC or an offset such
-/// as `+02:00` at its end. Returns milliseconds since 1970.
-///
-/// # Errors
-/// Returns an error if the text is no time, or the clock of this time zone never showed it.
-pub fn parse_time(text: &str) -> Result<i64, String> {
+/// Error returned by [`parse_time`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseTimeError {
+    #[error("expected a time such as 2026-12-01 14:05, followed by Z for UTC")]
+    InvalidFormat,
+    /// The time falls into a daylight saving gap.
+    #[error("this time does not exist in the local time zone")]
+    Nonexistent,
+}
+
+/// Parses a time such as `2026-12-01 14:05` into Unix milliseconds. The local time zone applies unless the text ends in
+/// `Z` or an offset such as `+02:00`.
+pub fn parse_time(text: &str) -> Result<i64, ParseTimeError> {
     let text = text.trim().replace('T', " ");
     let with_zone = ["%Y-%m-%d %H:%M:%S%.f%#z", "%Y-%m-%d %H:%M%#z"];
     let zoned = text.replace('Z', "+00:00");
@@ -181,11 +188,11 @@ pub fn parse_time(text: &str) -> Result<i64, String> {
             let day = NaiveDate::parse_from_str(&text, "%Y-%m-%d").ok()?;
             day.and_hms_opt(0, 0, 0)
         })
-        .ok_or("write a time as 2026-12-01 14:05, with a Z at its end if it is in UTC")?;
+        .ok_or(ParseTimeError::InvalidFormat)?;
 
-    // Of an hour that the clock showed twice, the first.
+    // A local time is ambiguous when daylight saving time ends; use the earlier one.
     let time = Local.from_local_datetime(&local).earliest();
-    let time = time.ok_or("the clocks of this time zone skipped this time: choose another")?;
+    let time = time.ok_or(ParseTimeError::Nonexistent)?;
     Ok(time.timestamp_millis())
 }
 
@@ -194,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_read_as_written() {
+    fn file_names_round_trip() {
         for is_encrypted in [false, true] {
             let snapshot = Snapshot {
                 revision: 12,
@@ -210,7 +217,7 @@ mod tests {
 
             for file in [
                 BackupFile::Snapshot(snapshot),
-                BackupFile::Proof(snapshot),
+                BackupFile::Verified(snapshot),
                 BackupFile::Changes(changes),
             ] {
                 assert_eq!(BackupFile::parse(&file.to_string()), Some(file));
@@ -235,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_with_and_without_a_zone() {
+    fn parses_times_with_and_without_zone() {
         let utc = 1_796_133_900_000;
         for text in [
             "2026-12-01 14:05Z",

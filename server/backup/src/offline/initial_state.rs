@@ -1,4 +1,4 @@
-//! Initial metadata of a new cluster: members, voters and removed ids.
+//! Initial metadata of a new cluster: members, voters and removed IDs.
 
 use bytes::Bytes;
 use kvorum_core::MemberId;
@@ -9,8 +9,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ConfState;
 use prost::Message as _;
 
-/// Returns the metadata writes for a cluster that consists of `members`, all voters except for learners, and that
-/// never accepts the `removed` ones.
+/// Returns the metadata writes for a cluster that consists of `members` and permanently excludes the `removed` IDs.
 #[must_use]
 pub fn initial_metadata(members: &[pb::Member], removed: &[MemberId]) -> Vec<MetadataWrite> {
     let mut table = ClusterMembership::initial(members.iter().cloned());
@@ -25,7 +24,7 @@ pub fn initial_metadata(members: &[pb::Member], removed: &[MemberId]) -> Vec<Met
 }
 
 /// Returns the Raft configuration of a member list.
-pub(super) fn conf_state(members: &ClusterMembership) -> ConfState {
+pub(crate) fn conf_state(members: &ClusterMembership) -> ConfState {
     ConfState {
         voters: members.voters().map(|member| member.id).collect(),
         learners: members.learners().map(|member| member.id).collect(),

@@ -1,4 +1,4 @@
-//! Summary of a stopped member's files: end of its log and voters of its cluster.
+//! Opens a stopped member's files and summarizes its log position and membership.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,19 +11,17 @@ use kvorum_core::raft_node::decode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::state_machine::restored_compact_revision;
 use kvorum_core::{ClusterId, MemberId};
+use kvorum_member::MemberOptions;
 use kvorum_storage::{
     DataDir, RaftLog, RaftLogOptions, StateStore, StateStoreOptions, StoredIdentity,
 };
 
-use super::{OfflineError, random, refused};
-use crate::options::MemberOptions;
+use super::{OfflineError, random, rejected};
 
-/// Last entry of a log. The greater position is the more recent log in raft's order, by term first.
+/// Position of the last log entry. Ordered by term, then index, as in Raft's up-to-date check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
-    /// Term of the last entry.
     pub term: u64,
-    /// Index of the last entry.
     pub index: u64,
 }
 
@@ -33,40 +31,40 @@ impl fmt::Display for LogPosition {
     }
 }
 
-impl FromStr for LogPosition {
-    type Err = String;
+/// Error parsing a [`LogPosition`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not INDEX.TERM, such as 1042.7")]
+pub struct ParseLogPositionError(String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for LogPosition {
+    type Err = ParseLogPositionError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let numbers = text.split_once('.').and_then(|(index, term)| {
             Some(Self {
                 index: index.parse().ok()?,
                 term: term.parse().ok()?,
             })
         });
-        numbers.ok_or_else(|| format!("{text:?} is not INDEX.TERM, as in 1042.7"))
+        numbers.ok_or_else(|| ParseLogPositionError(text.to_owned()))
     }
 }
 
-/// Contents of a member's files.
+/// Summary of a member's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberFilesSummary {
-    /// Data directory.
     pub data_dir: PathBuf,
-    /// Id of the member.
     pub member_id: MemberId,
-    /// Name of the member.
     pub name: String,
-    /// Id of the cluster.
     pub cluster_id: ClusterId,
-    /// Last entry of the log.
+    /// Last log entry.
     pub last: LogPosition,
     /// Highest index known to be committed.
     pub commit: u64,
-    /// Last entry in the state store.
+    /// Applied index of the state store.
     pub applied: u64,
-    /// Revision of the state store, without later entries of the log.
+    /// Revision of the state store, excluding unapplied log entries.
     pub revision: i64,
-    /// Voters of the cluster.
     pub voters: Vec<MemberId>,
 }
 
@@ -89,35 +87,35 @@ impl fmt::Display for MemberFilesSummary {
 }
 
 /// Opened and locked files of a stopped member.
-pub(super) struct OfflineMember {
-    pub(super) dir: DataDir,
-    pub(super) identity: StoredIdentity,
-    pub(super) state: Arc<StateStore>,
-    pub(super) restored: RecoveredState,
-    pub(super) hard_state: HardState,
+pub(crate) struct OfflineMember {
+    pub(crate) dir: DataDir,
+    pub(crate) identity: StoredIdentity,
+    pub(crate) state: Arc<StateStore>,
+    pub(crate) restored: RecoveredState,
+    pub(crate) hard_state: HardState,
     /// Log entries that are not in the state store.
-    pub(super) entries: Vec<Entry>,
-    pub(super) voters: Vec<MemberId>,
-    pub(super) learners: Vec<MemberId>,
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) voters: Vec<MemberId>,
+    pub(crate) learners: Vec<MemberId>,
 }
 
 impl OfflineMember {
     /// Opens the data directory of a stopped member.
     ///
     /// # Errors
-    /// Returns an error if it holds no member, the member is running, or its files are damaged.
-    pub(super) fn open(data_dir: &Path) -> Result<Self, OfflineError> {
+    /// Fails if it holds no member, the member is running, or its files are corrupt.
+    pub(crate) fn open(data_dir: &Path) -> Result<Self, OfflineError> {
         // Checked first, as opening would create the directory.
         if !data_dir.join("member.json").exists() {
-            return Err(refused(format!(
-                "--data-dir {} holds no member of a cluster",
+            return Err(rejected(format!(
+                "--data-dir {} does not contain a cluster member",
                 data_dir.display()
             )));
         }
 
         let dir = DataDir::open(data_dir)?;
         let identity = dir.identity().cloned();
-        let identity = identity.ok_or_else(|| refused("the data directory has no identity"))?;
+        let identity = identity.ok_or_else(|| rejected("the data directory has no identity"))?;
         let (state, restored) = StateStore::open(dir.state_disk(), StateStoreOptions::default())?;
         let base = state.base()?;
         let log_options = RaftLogOptions {
@@ -132,15 +130,15 @@ impl OfflineMember {
         let mut entries = recovered.entries;
         entries.retain(|entry| entry.index > applied);
         if let Some(first) = entries.first().filter(|first| first.index != applied + 1) {
-            return Err(refused(format!(
-                "the log begins at entry {}, but the state store ends at entry {applied}: restore this member",
+            return Err(rejected(format!(
+                "the log starts at entry {}, but the state store ends at entry {applied}: restore this member",
                 first.index
             )));
         }
 
         let stored = restored.meta.iter().find(|(key, _)| key == META_CONF_STATE);
         let (_, stored) = stored.ok_or(OfflineError::NeverStarted)?;
-        let conf_state = decode_conf_state(stored).map_err(|error| refused(error.to_string()))?;
+        let conf_state = decode_conf_state(stored).map_err(|error| rejected(error.to_string()))?;
         let members = |ids: &[u64]| ids.iter().map(|id| MemberId(*id)).collect();
         Ok(Self {
             voters: members(&conf_state.voters),
@@ -154,8 +152,8 @@ impl OfflineMember {
         })
     }
 
-    /// Returns the last entry of the log, or that of the state store if the log has no later one.
-    pub(super) fn last(&self) -> LogPosition {
+    /// Returns the last log entry, or the last applied entry if the log has none after it.
+    pub(crate) fn last(&self) -> LogPosition {
         let state = LogPosition {
             term: self.restored.term.0,
             index: self.restored.applied.0,
@@ -170,16 +168,16 @@ impl OfflineMember {
 /// Returns a summary of a stopped member's files.
 ///
 /// # Errors
-/// Returns an error if the directory holds no member, the member is running, or its files are damaged.
+/// Fails if the directory holds no member, the member is running, or its files are corrupt.
 pub fn inspect(data_dir: &Path) -> Result<MemberFilesSummary, OfflineError> {
     let files = OfflineMember::open(data_dir)?;
     let compact = restored_compact_revision(&files.restored).unwrap_or(0);
     let mut revision = compact.max(1);
 
-    // Reads everything, so that damage is found before this member is used for recovery.
+    // Scan everything to detect corruption before this member is chosen for recovery.
     files
         .state
-        .scan_all(|at, _, _| revision = revision.max(at.main))?;
+        .scan_all(|record_revision, _, _| revision = revision.max(record_revision.main))?;
 
     Ok(MemberFilesSummary {
         data_dir: data_dir.to_path_buf(),

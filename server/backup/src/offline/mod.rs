@@ -1,69 +1,64 @@
-//! Work on the files of a stopped member: restoring snapshots, inspecting files, forcing a new cluster,
-//! converting from and to the files of etcd.
+//! Operations on snapshot files and on the files of a stopped member: inspection, hashing, and recovery from the loss
+//! of quorum.
 //!
-//! Every operation locks the data directory first.
+//! Every operation on a member locks its data directory first. Start reading at [`OfflineMember`] in `inspect`;
+//! `replay` applies its log in memory, and `recover` forces a new cluster.
 
-mod access_control;
 mod ca;
-mod etcd;
-mod initial_cluster;
 mod initial_state;
 mod inspect;
 mod recover;
 mod replay;
-mod restore;
 mod snapshot_hash;
 mod status;
 
-pub use kvorum_etcd_files::wal::FIRST_WAL_FILE;
-pub use kvorum_storage::data_dir::RESTORING;
 pub use kvorum_storage::temp_file::new_path as temp_file;
 pub use kvorum_storage::verify::{VerifyReport, verify};
 
-pub use access_control::{AccessRows, LaterAccess};
 pub use ca::has_cluster_ca;
-pub use etcd::{ConvertedMember, StoppedEtcd, convert_to_etcd};
-pub use initial_cluster::{InitialCluster, parse_initial_cluster};
+pub(crate) use initial_state::conf_state;
 pub use initial_state::initial_metadata;
-pub use inspect::{LogPosition, MemberFilesSummary, inspect};
+pub(crate) use inspect::OfflineMember;
+pub use inspect::{LogPosition, MemberFilesSummary, ParseLogPositionError, inspect};
 pub use recover::{ForceNewClusterOptions, ForcedCluster, force_new_cluster, remove_other_members};
-pub use restore::{
-    LaterChanges, NextChanges, RestoreOptions, RestoredMember, abandon_restore, begin_restore,
-    check_empty, restore, restore_with,
-};
-pub use snapshot_hash::{StoreHash, file_hash, snapshot_hash};
-pub(crate) use status::read_status;
-pub use status::{PLACEHOLDER, SnapshotStatus, check_snapshot, is_placeholder, snapshot_status};
+pub(crate) use replay::Replay;
+pub(crate) use snapshot_hash::canonical_record;
+pub use snapshot_hash::{file_hash, snapshot_hash};
+pub(crate) use status::open;
+pub use status::{PLACEHOLDER, check_snapshot, is_placeholder, snapshot_status};
 
 use kvorum_storage::{DataDirError, StorageError};
 
-/// Reason for which an offline operation failed.
+/// Error of an offline operation.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
-    /// The data was written by a version that this build cannot replace.
+    /// The data requires a feature level that this build does not support.
     #[error(transparent)]
     Unsupported(#[from] kvorum_core::feature_level::Unsupported),
     /// The data directory is unusable.
     #[error(transparent)]
     Directory(#[from] DataDirError),
-    /// The disk failed or its data is damaged.
+    /// An I/O error occurred, or the data is corrupt.
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The request is invalid or would lose data.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
+    /// Reading the changes after a snapshot failed.
+    #[error(transparent)]
+    Changes(Box<dyn std::error::Error + Send + Sync>),
     /// The directory contains no state.
-    #[error("the state store contains no voters: this member has never been part of its cluster")]
+    #[error("the state store contains no voters: this member has never joined its cluster")]
     NeverStarted,
 }
 
-fn refused(why: impl Into<String>) -> OfflineError {
-    OfflineError::Refused(why.into())
+pub(crate) fn rejected(reason: impl Into<String>) -> OfflineError {
+    OfflineError::Rejected(reason.into())
 }
 
-fn random() -> Result<u64, OfflineError> {
+pub(crate) fn random() -> Result<u64, OfflineError> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes)
-        .map_err(|e| refused(format!("the system provides no random numbers: {e}")))?;
+        .map_err(|e| rejected(format!("failed to generate random bytes: {e}")))?;
     Ok(u64::from_be_bytes(bytes))
 }

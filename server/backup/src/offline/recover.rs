@@ -1,12 +1,11 @@
-//! Recovery from the loss of a majority: one survivor becomes the only member of a new cluster.
+//! Recovery from quorum loss: one surviving member becomes the only member of a new cluster.
 //!
-//! All entries in its log count as committed, as the survivors may not know that an entry acknowledged by the lost
-//! leader was committed. Entries missing from its log are lost, but clients may have seen their revisions: the
-//! revision is therefore raised beyond all of them. The cluster gets a new id, so that no member of the old one
-//! connects to it.
+//! All entries in its log are treated as committed, as it may not have learned that an entry acknowledged by the lost
+//! leader was committed. Entries missing from its log are lost, but clients may have seen their revisions, so the
+//! revision is bumped beyond them. The cluster gets a new ID, so that no member of the old cluster connects to it.
 //!
 //! The new identity is written first, then the state in one transaction. After a crash between the two, the member
-//! starts in a cluster without its peers, waits, and can be recovered again.
+//! starts without reachable peers, waits, and can be recovered again.
 
 use std::path::{Path, PathBuf};
 
@@ -14,64 +13,60 @@ use kvorum_core::alarm::META_PREFIX as META_ALARM;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::raft_log::EntryKind;
 use kvorum_core::{ClusterId, MemberId, StateMachine};
+use kvorum_member::internals::known_member;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{MemberOrigin, StoredIdentity};
 
 use super::initial_state::initial_metadata;
 use super::inspect::{LogPosition, OfflineMember};
 use super::replay::Replay;
-use super::{OfflineError, random, refused};
-use crate::cluster::identity::known_member;
+use super::{OfflineError, random, rejected};
 
-/// Options of a forced new cluster.
+/// Options for [`force_new_cluster`].
 #[derive(Clone, Debug)]
 pub struct ForceNewClusterOptions {
     /// Data directory of the survivor.
     pub data_dir: PathBuf,
     /// Last log entries of the other survivors.
     pub known_last: Vec<LogPosition>,
-    /// No other members survived.
+    /// Confirms that no other member survived.
     pub sole_survivor: bool,
-    /// Number added to the newest revision; all history before is marked as compacted.
+    /// Amount added to the latest revision. All earlier history is marked as compacted.
     pub bump_revision: i64,
 }
 
 /// Result of a forced new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForcedCluster {
-    /// Id of the member, now the only voter.
+    /// ID of the surviving member, now the only voter.
     pub member_id: MemberId,
-    /// Id of the new cluster.
+    /// ID of the new cluster.
     pub cluster_id: ClusterId,
-    /// Id of the old cluster.
     pub old_cluster_id: ClusterId,
-    /// Removed member ids, which are never used again.
+    /// Removed member IDs, which are never reused.
     pub removed: Vec<MemberId>,
     /// Number of applied log entries that were not known to be committed.
     pub entries_kept: u64,
-    /// Newest revision in the recovered data.
+    /// Latest revision in the recovered data.
     pub revision: i64,
     /// Revision at which the member continues.
     pub next_revision: i64,
 }
 
-/// Makes a survivor the only member of a new cluster with all its data.
+/// Makes a survivor the only member of a new cluster, keeping all its data.
 ///
 /// # Errors
-/// Returns an error if another survivor has a more recent log, the state of the others is unknown, a quorum exists, or
-/// the files are damaged.
+/// Fails if another survivor has a more recent log, the state of the others is unknown, this member is already the only
+/// voter, or the files are corrupt.
 pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedCluster, OfflineError> {
     let files = OfflineMember::open(&options.data_dir)?;
-    check(options, &files)?;
+    check_options(options, &files)?;
 
     make_sole_member(files, ClusterId(random()?.max(1)), options.bump_revision)
 }
 
-/// Does what etcd's `--force-new-cluster` does: removes all other members, and keeps the ids and the revision. Unlike
-/// etcd, it keeps entries that were not known to be committed. Returns `None` if the member is alone already.
-///
-/// # Errors
-/// Returns an error if the member is running or its files are corrupt.
+/// Implements etcd's `--force-new-cluster`: removes all other members and keeps the IDs and the revision. Unlike etcd,
+/// it keeps entries that were not known to be committed. Returns `None` if this is already the only member.
 pub fn remove_other_members(data_dir: &Path) -> Result<Option<ForcedCluster>, OfflineError> {
     let files = OfflineMember::open(data_dir)?;
     let is_alone = files.voters == [files.identity.member_id] && files.learners.is_empty();
@@ -112,9 +107,9 @@ fn make_sole_member(
     let revision = replay.store.current();
     let next_revision = revision
         .checked_add(bump_revision)
-        .ok_or_else(|| refused("--bump-revision: too large for this member"))?;
+        .ok_or_else(|| rejected("--bump-revision: too large for this member"))?;
 
-    let removed = others(&files, &replay.machine);
+    let removed = other_members(&files, &replay.machine);
     let own = replay.machine.members().get(member_id).map(known_member);
     files.dir.replace_identity(StoredIdentity {
         cluster_id,
@@ -133,7 +128,7 @@ fn make_sole_member(
     let (records, mut metadata) = replay.take_unflushed();
     metadata
         .writes
-        .extend(sole_member(&files, &replay.machine, &removed));
+        .extend(sole_member_writes(&files, &replay.machine, &removed));
     files.state.flush(records.into_iter(), &metadata)?;
 
     Ok(ForcedCluster {
@@ -148,36 +143,39 @@ fn make_sole_member(
 }
 
 /// Returns an error if data would be lost unnecessarily.
-fn check(options: &ForceNewClusterOptions, files: &OfflineMember) -> Result<(), OfflineError> {
+fn check_options(
+    options: &ForceNewClusterOptions,
+    files: &OfflineMember,
+) -> Result<(), OfflineError> {
     let own = files.last();
-    if let Some(further) = options.known_last.iter().max().filter(|last| **last > own) {
-        return Err(refused(format!(
-            "another survivor has a more recent log: it ends at {further}, this one at {own} (INDEX.TERM); recover \
+    if let Some(most_recent) = options.known_last.iter().max().filter(|last| **last > own) {
+        return Err(rejected(format!(
+            "another survivor has a more recent log: it ends at {most_recent}, this one at {own} (INDEX.TERM); recover \
              that one, or its additional entries are lost"
         )));
     }
     if files.voters == [files.identity.member_id] {
-        return Err(refused(
-            "this member is the only voter of its cluster: there is nothing to recover, start it",
+        return Err(rejected(
+            "this member is the only voter of its cluster: there is nothing to recover; start it normally",
         ));
     }
 
     if options.known_last.is_empty() && !options.sole_survivor {
-        return Err(refused(format!(
-            "this cluster has {} voters. Run `kvorum recover inspect --data-dir …` on every other one whose disk is \
-             still readable, and give its output with --known-last; if there is none, add --sole-survivor",
+        return Err(rejected(format!(
+            "this cluster has {} voters. Run `kvorum recover inspect --data-dir …` on every other voter with a readable \
+             disk, and pass the output with --known-last; if there is none, add --sole-survivor",
             files.voters.len()
         )));
     }
     if options.bump_revision < 0 {
-        return Err(refused("--bump-revision: must not be negative"));
+        return Err(rejected("--bump-revision: must not be negative"));
     }
 
     Ok(())
 }
 
-/// Returns all other members of the cluster.
-fn others(files: &OfflineMember, machine: &StateMachine) -> Vec<MemberId> {
+/// Returns the IDs of all other current and former members.
+fn other_members(files: &OfflineMember, machine: &StateMachine) -> Vec<MemberId> {
     let members = machine.members();
     let mut ids: Vec<MemberId> = members.iter().map(|m| MemberId(m.id)).collect();
     ids.extend(members.removed());
@@ -189,7 +187,7 @@ fn others(files: &OfflineMember, machine: &StateMachine) -> Vec<MemberId> {
 }
 
 /// Returns the metadata writes that make the survivor the only member.
-fn sole_member(
+fn sole_member_writes(
     files: &OfflineMember,
     machine: &StateMachine,
     removed: &[MemberId],
@@ -211,10 +209,10 @@ fn sole_member(
     let alarms = alarms
         .filter(|alarm| alarm.member_id != own)
         .map(|alarm| format!("{META_ALARM}{:016x}/{}", alarm.member_id, alarm.alarm));
-    let mut side: Vec<MetadataWrite> = members
+    let mut writes: Vec<MetadataWrite> = members
         .chain(alarms)
         .map(MetadataWrite::MetaDelete)
         .collect();
-    side.extend(initial_metadata(&[member], removed));
-    side
+    writes.extend(initial_metadata(&[member], removed));
+    writes
 }

@@ -1,4 +1,4 @@
-//! State of a stopped member in memory, to which the entries of its log are applied. No file changes.
+//! Applies a stopped member's log entries to its state in memory, without modifying any file.
 
 use kvorum_core::backend::{FlushMetadata, Record};
 use kvorum_core::feature_level::{SupportedLevels, decode_batch};
@@ -7,32 +7,32 @@ use kvorum_core::raft_log::{Entry, EntryKind};
 use kvorum_core::raft_node::decode_member_change;
 use kvorum_core::state_machine::ApplyResult;
 use kvorum_core::{ApplyContext, Index, StateMachine, Term};
+use kvorum_member::MemberOptions;
+use kvorum_member::internals::{recover_machine, recover_store};
 use kvorum_proto::kvorumpb::Command;
 
 use super::inspect::OfflineMember;
-use super::{OfflineError, refused};
-use crate::options::MemberOptions;
-use crate::runtime::store_recovery;
+use super::{OfflineError, rejected};
 
 /// Records read from memory per page.
 const PAGE_RECORDS: usize = 4096;
 
 /// Keys and tables of a stopped member.
-pub(super) struct Replay {
-    pub(super) store: MvccStore,
-    pub(super) machine: StateMachine,
+pub(crate) struct Replay {
+    pub(crate) store: MvccStore,
+    pub(crate) machine: StateMachine,
 }
 
 impl Replay {
     /// Loads the state store. The quota is off, as acknowledged entries must be applied.
-    pub(super) fn new(files: &OfflineMember) -> Result<Self, OfflineError> {
+    pub(crate) fn new(files: &OfflineMember) -> Result<Self, OfflineError> {
         let options = MemberOptions {
             quota_backend_bytes: -1,
             value_cache_bytes: usize::MAX / 4,
             ..MemberOptions::default()
         };
-        let store = store_recovery::store(&files.state, &files.restored, &options)?;
-        let machine = store_recovery::machine(&store, &files.restored, &options);
+        let store = recover_store(&files.state, &files.restored, &options)?;
+        let machine = recover_machine(&store, &files.restored, &options);
 
         SupportedLevels::THIS_BUILD.check(machine.feature_level().level)?;
         Ok(Self { store, machine })
@@ -40,7 +40,7 @@ impl Replay {
 
     /// Applies the next entry, and returns its commands with their results. A configuration change updates the member
     /// list, but not the stored Raft configuration.
-    pub(super) fn apply(
+    pub(crate) fn apply(
         &mut self,
         entry: &Entry,
     ) -> Result<Vec<(Command, ApplyResult)>, OfflineError> {
@@ -55,7 +55,7 @@ impl Replay {
         if entry.kind == EntryKind::Normal {
             for command in decode_batch(entry, SupportedLevels::THIS_BUILD)?.commands {
                 let applied = machine.apply(store, context, &command);
-                results.push((command, applied.map_err(|e| refused(e.to_string()))?));
+                results.push((command, applied.map_err(|e| rejected(e.to_string()))?));
             }
         } else if let Some(change) = decode_member_change(entry)? {
             // A rejected change has no effect, as on a running member.
@@ -69,8 +69,8 @@ impl Replay {
         Ok(results)
     }
 
-    /// Returns what the applied entries have added to the state store's content.
-    pub(super) fn take_unflushed(&mut self) -> (Vec<Record>, FlushMetadata) {
+    /// Returns the records and metadata that the applied entries have added.
+    pub(crate) fn take_unflushed(&mut self) -> (Vec<Record>, FlushMetadata) {
         // One below the applied index, so that metadata without records is included.
         let (applied, term) = self.store.applied();
         let Some(plan) = self.store.begin_flush(Index(applied.0.saturating_sub(1))) else {

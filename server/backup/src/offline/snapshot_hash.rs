@@ -1,4 +1,4 @@
-//! Hash of a snapshot file, comparable with that of a running store. It proves that the file contains what the store did.
+//! Hashes a snapshot file for comparison with a running store, which verifies that both have the same contents.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -10,27 +10,15 @@ use kvorum_core::backend::Record;
 use kvorum_core::mvcc::encoding::{self, KeyValueRef};
 use kvorum_core::mvcc::hash::KvHasher;
 use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, read_snapshot};
+use kvorum_member::StoreHash;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::StorageError;
 
 use super::status::open;
-use super::{OfflineError, refused};
+use super::{OfflineError, rejected};
 
-/// Hash of the store at a revision, with what it depends on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StoreHash {
-    /// Revision.
-    pub revision: i64,
-    /// Compact revision when the hash was computed, −1 without one.
-    pub compact_revision: i64,
-    /// True if any key existed at the revision.
-    pub has_keys: bool,
-    /// The hash.
-    pub hash: u32,
-}
-
-/// Returns the record of an entry of a snapshot.
-pub(super) fn canonical_record(
+/// Converts a snapshot entry to the record that a running store would hold.
+pub(crate) fn canonical_record(
     arena: &mut BytesMut,
     revision: Revision,
     tombstone: bool,
@@ -62,14 +50,11 @@ pub(super) fn canonical_record(
     }
 }
 
-/// Returns the hash that etcd computes for the contents of a file at a revision, or at the newest one.
-///
-/// # Errors
-/// Returns an error if the file is unreadable or damaged, or the revision is not in it.
+/// Returns etcd's hash of a file's contents at a revision, by default the latest.
 pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, OfflineError> {
     let name = path.display().to_string();
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    let mut alive = HashSet::new();
+    let mut live_keys = HashSet::new();
     let end = revision.unwrap_or(i64::MAX);
     let summary = read_snapshot(open(path)?, &name, ChecksumPolicy::Optional, |item| {
         match item {
@@ -79,9 +64,9 @@ pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, Offlin
                 kv,
             } if revision.main <= end => {
                 if tombstone {
-                    drop(alive.remove(&hasher.hash_one(&kv.key[..])))
+                    live_keys.remove(&hasher.hash_one(&kv.key[..]));
                 } else {
-                    drop(alive.insert(hasher.hash_one(&kv.key[..])))
+                    live_keys.insert(hasher.hash_one(&kv.key[..]));
                 }
             }
             _ => {}
@@ -94,12 +79,12 @@ pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, Offlin
     let mut store = StoreHash {
         revision: revision.unwrap_or(summary.revision),
         compact_revision: compacted.unwrap_or(-1),
-        has_keys: !alive.is_empty(),
+        has_keys: !live_keys.is_empty(),
         hash: 0,
     };
     if !(store.compact_revision.max(1)..=summary.revision).contains(&store.revision) {
-        return Err(refused(format!(
-            "{name} has no revision {}: its history goes from {} to {}",
+        return Err(rejected(format!(
+            "{name} has no revision {}: its history ranges from {} to {}",
             store.revision,
             store.compact_revision.max(1),
             summary.revision
@@ -110,11 +95,8 @@ pub fn file_hash(path: &Path, revision: Option<i64>) -> Result<StoreHash, Offlin
     Ok(store)
 }
 
-/// Reads a snapshot as a restore does, and returns its hash at the revision of `store`, which equals that of the store if
-/// the contents do. Memory grows with the number of keys, not with their values.
-///
-/// # Errors
-/// Returns an error if the file is unreadable or damaged.
+/// Reads a snapshot as a restore would, and returns its hash at the revision of `store`. Memory use grows with the
+/// number of keys, not with the size of their values.
 pub fn snapshot_hash(path: &Path, store: &StoreHash) -> Result<u32, OfflineError> {
     hash_records(path, store, ChecksumPolicy::Required)
 }

@@ -1,59 +1,38 @@
 //! Users, roles and certificates in a restore from continuous backups.
 //!
-//! Users and roles are those of the restored moment. The CA state is always the newest known one: a certificate that
-//! was revoked later must not become valid again, and one that was issued later is valid anyway and must be listed.
+//! Users and roles are restored as of the restore point. The CA state is always the latest known one: a certificate
+//! revoked later must not become valid again, and one issued later is valid anyway and must be listed.
 
 use bytes::Bytes;
 use kvorum_core::auth::AuthStore;
-use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
+use kvorum_member::AccessRows;
 use kvorum_proto::authpb::Permission;
 
-use crate::handle::MemberHandle;
-
-/// Rows of the meta table with users, roles and the CA state.
-pub type AccessRows = Vec<(String, Bytes)>;
-
-/// Access control state that the backups have besides the snapshot.
+/// Access control state that was backed up separately from the snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct LaterAccess {
-    /// Last state up to the restored moment, if there is one.
-    pub at_moment: Option<AccessRows>,
-    /// Newest state.
-    pub newest: AccessRows,
-}
-
-impl MemberHandle {
-    /// Returns the current users, roles and CA state, as far as a restored cluster uses them.
-    #[must_use]
-    pub fn access_rows(&self) -> AccessRows {
-        let ca = self.shared.ca_state.borrow().clone();
-        let mut writes = self.auth().to_metadata_writes();
-        writes.extend(ca.for_restored_cluster().to_metadata_writes());
-
-        let row = |write| match write {
-            MetadataWrite::MetaPut(key, value) => Some((key, value)),
-            _ => None,
-        };
-        writes.into_iter().filter_map(row).collect()
-    }
+pub(super) struct LaterAccess {
+    /// Last state at or before the restore point, if any.
+    pub(super) at_restore_point: Option<AccessRows>,
+    pub(super) latest: AccessRows,
 }
 
 impl LaterAccess {
-    /// Updates the state from the snapshot. Returns a description of each access right that this brings back.
+    /// Overrides the snapshot's state. Returns a description of each later-removed access right that the restore
+    /// revives.
     pub(super) fn apply(&self, auth: &mut AuthStore, ca: &mut CaState) -> Vec<String> {
-        let at_moment = self.at_moment.as_deref().map(|rows| decode(rows).0);
-        if let Some(later) = at_moment.filter(|it| it.revision() >= auth.revision()) {
+        let at_restore_point = self.at_restore_point.as_deref().map(|rows| decode(rows).0);
+        if let Some(later) = at_restore_point.filter(|store| store.revision() >= auth.revision()) {
             *auth = later;
         }
 
-        let (newest_auth, newest_ca) = decode(&self.newest);
-        if newest_ca.is_initialized() {
-            *ca = newest_ca;
+        let (latest_auth, latest_ca) = decode(&self.latest);
+        if latest_ca.is_initialized() {
+            *ca = latest_ca;
         }
 
-        if newest_auth.revision() >= auth.revision() {
-            removed_later(auth, &newest_auth)
+        if latest_auth.revision() >= auth.revision() {
+            removed_later(auth, &latest_auth)
         } else {
             Vec::new()
         }
@@ -71,28 +50,28 @@ fn decode(rows: &[(String, Bytes)]) -> (AuthStore, CaState) {
     (auth, ca)
 }
 
-/// Describes what `restored` permits and `newest` does not.
-fn removed_later(restored: &AuthStore, newest: &AuthStore) -> Vec<String> {
-    let mut found = Vec::new();
-    if newest.is_enabled() && !restored.is_enabled() {
-        found.push("authentication is disabled; it was enabled later".to_owned());
+/// Describes the access that `restored` grants and `latest` does not.
+fn removed_later(restored: &AuthStore, latest: &AuthStore) -> Vec<String> {
+    let mut revived = Vec::new();
+    if latest.is_enabled() && !restored.is_enabled() {
+        revived.push("authentication is disabled; it was enabled later".to_owned());
     }
 
     for user in restored.users() {
         let name = String::from_utf8_lossy(&user.name);
-        let Some(later) = newest.user(&name) else {
-            found.push(format!("user {name:?}, who was deleted later"));
+        let Some(later) = latest.user(&name) else {
+            revived.push(format!("user {name:?}, who was deleted later"));
             continue;
         };
 
         if later.password != user.password {
-            found.push(format!(
+            revived.push(format!(
                 "the password of user {name:?}, which was changed later"
             ));
         }
 
         for role in user.roles.iter().filter(|role| !later.roles.contains(role)) {
-            found.push(format!(
+            revived.push(format!(
                 "role {role:?} of user {name:?}, which was revoked later"
             ));
         }
@@ -100,24 +79,24 @@ fn removed_later(restored: &AuthStore, newest: &AuthStore) -> Vec<String> {
 
     for role in restored.roles() {
         let name = String::from_utf8_lossy(&role.name);
-        let Some(later) = newest.role(&name) else {
-            found.push(format!("role {name:?}, which was deleted later"));
+        let Some(later) = latest.role(&name) else {
+            revived.push(format!("role {name:?}, which was deleted later"));
             continue;
         };
 
         for permission in role
             .key_permission
             .iter()
-            .filter(|it| !later.key_permission.contains(it))
+            .filter(|permission| !later.key_permission.contains(permission))
         {
             let permission = describe(permission);
-            found.push(format!(
+            revived.push(format!(
                 "permission {permission} of role {name:?}, which was revoked or changed later"
             ));
         }
     }
 
-    found
+    revived
 }
 
 fn describe(permission: &Permission) -> String {

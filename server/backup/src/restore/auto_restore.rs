@@ -1,88 +1,49 @@
-//! Automatic restore: the only member of a cluster replaces its corrupt files by the newest verified backup.
+//! Automatic restore: a single-member cluster replaces its corrupt files with the latest verified backup.
 //!
-//! A start that finds corruption restarts the process (see `process::restart_for_restore`), which then comes here
-//! before it opens any file. Paths below the data directory:
+//! When startup detects corruption, the process restarts and calls [`restore`] and [`swap_in`] before opening any file.
+//! Paths are relative to the data directory:
 //!
-//! | path | content |
+//! | Path | Content |
 //! |---|---|
 //! | `backup/source` | name of the cluster's folder in the backup target; exists only while there is one member |
-//! | `damaged/restoring/` | restore in progress; discarded after a crash |
-//! | `damaged/restored/` | complete restore, whose files are being swapped in; continued after a crash |
-//! | `damaged/` | the corrupt files |
+//! | `corrupt/restoring/` | restore in progress; discarded after a crash |
+//! | `corrupt/restored/` | complete restore, whose files are being swapped in; resumed after a crash |
+//! | `corrupt/` | the corrupt files |
 //! | `restore-report` | what was lost; shown by `kvorum status` until the file is removed |
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use kvorum_backup::{
-    BackupFile, BackupTarget, Catalog, ChangeLog, DecryptionKeys, PlanError, RestorePoint,
-    format_time,
-};
-use kvorum_member::offline::RestoreOptions;
 use kvorum_pki::secret_files;
+use kvorum_storage::data_dir::IDENTITY;
 use rustix::fs::{FlockOperation, flock};
-use tracing::{error, warn};
+use tracing::warn;
 
-use super::restore::{first_member, restore_from};
-use super::spool::{DIRECTORY, Spool};
-use crate::config::Config;
-use crate::data_dir::files::{MEMBER, PKI};
-use crate::exit::ProcessExit;
-use crate::host::{process, systemd};
+use super::point_in_time::{RestoreError, plan, restore_from};
+use super::snapshot::{PKI, RestoreOptions};
+use crate::catalog::{Catalog, PlanError, RestorePoint};
+use crate::format::{BackupFile, ChangeLog, DecryptionKeys, format_time};
+use crate::target::BackupTarget;
+use crate::target::spool::{DIRECTORY, Spool};
 
 const SOURCE: &str = "source";
-const DAMAGED: &str = "damaged";
+const CORRUPT: &str = "damaged";
 const RESTORING: &str = "damaged/restoring";
 const RESTORED: &str = "damaged/restored";
 const REPORT: &str = "restore-report";
 /// Entries of the data directory that a restore replaces, besides certificates.
-const REPLACED: [&str; 4] = ["log", "state.redb", MEMBER, REPORT];
+const REPLACED: [&str; 4] = ["log", "state.redb", IDENTITY, REPORT];
 /// Added to the revision, so that no revision is reused and watchers notice the gap.
 const REVISION_BUMP: i64 = 1_000_000_000;
 
-/// Restores the member if the last start has found corruption, and otherwise arms the restore for this start.
-///
-/// # Errors
-/// Returns an exit code after which systemd starts the member again, as the backup target may come back.
-pub(crate) fn prepare(settings: &Config) -> Result<(), ProcessExit> {
-    let data_dir = &settings.data_dir;
-    let failed = |error: &dyn std::fmt::Display| {
-        error!(%error, "failed to restore the newest backup; the corrupt files are kept");
-        ProcessExit::DiskFailed
-    };
-    swap_in(data_dir).map_err(|error| failed(&error))?;
-
-    let backup = settings
-        .backup
-        .as_ref()
-        .filter(|backup| backup.auto_restore);
-    let source = fs::read_to_string(data_dir.join(DIRECTORY).join(SOURCE));
-    let (Some(backup), Ok(source)) = (backup, source) else {
-        return Ok(());
-    };
-
-    // If the member list itself is corrupt, the existence of the source file tells that there is one member.
-    let identity = kvorum_member::planned_identity(data_dir, &[], "");
-    if identity.as_ref().map_or_else(
-        |error| !error.is_corruption(),
-        |identity| !identity.is_alone,
-    ) {
-        return Ok(());
-    }
-
-    let Some(reason) = process::found_corruption() else {
-        process::enable_restore();
-        return Ok(());
-    };
-
-    let _progress = systemd::extend_start();
-    restore(settings, &backup.place, &source, &reason).map_err(|error| failed(&error))?;
-    swap_in(data_dir).map_err(|error| failed(&error))
+/// Returns the backup folder to restore from. It is recorded only while the cluster has a single member.
+pub fn source(data_dir: &Path) -> Option<String> {
+    fs::read_to_string(data_dir.join(DIRECTORY).join(SOURCE)).ok()
 }
 
-/// Returns what the last automatic restore has lost, until an administrator dismisses it.
-pub(crate) fn report(data_dir: &Path) -> Option<String> {
+/// Returns the data loss report of the last automatic restore, until an administrator dismisses it.
+pub fn report(data_dir: &Path) -> Option<String> {
     let path = data_dir.join(REPORT);
     let text = fs::read_to_string(&path).ok()?;
     Some(format!(
@@ -92,8 +53,8 @@ pub(crate) fn report(data_dir: &Path) -> Option<String> {
     ))
 }
 
-/// Records the folder with the backups of a cluster of one; `None` once there are more members.
-pub(super) fn set_source(data_dir: &Path, folder: Option<&str>) -> io::Result<()> {
+/// Records the backup folder of a single-member cluster. Pass `None` once there are more members.
+pub(crate) fn set_source(data_dir: &Path, folder: Option<&str>) -> io::Result<()> {
     let dir = data_dir.join(DIRECTORY);
     let path = data_dir.join(DIRECTORY).join(SOURCE);
     match folder {
@@ -109,25 +70,26 @@ pub(super) fn set_source(data_dir: &Path, folder: Option<&str>) -> io::Result<()
     sync(&dir)
 }
 
-/// Restores the newest verified state into [`RESTORED`]. The files of the member are not changed.
-fn restore(
-    settings: &Config,
-    place: &str,
+/// Restores the latest verified state of the member described by `options` into a staging directory, for [`swap_in`].
+/// The member's own files are not changed. `reason` is the corruption to log.
+pub fn restore(
+    options: RestoreOptions,
+    location: &str,
     source: &str,
     reason: &str,
-) -> Result<(), Box<dyn std::error::Error>> {
-    let data_dir = &settings.data_dir;
-    let staging = settings.data_dir.join(RESTORING);
+) -> Result<(), RestoreError> {
+    let data_dir = &options.data_dir.clone();
+    let staging = data_dir.join(RESTORING);
     let _lock = lock(data_dir)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let folder = BackupTarget::open(place)?.cluster(source);
+    let folder = BackupTarget::open(location)?.cluster(source);
     let spool = Spool::open(data_dir, source.split('-').next().unwrap_or_default());
 
     let catalog = runtime.block_on(async {
-        folder.check_present().await?;
-        // Changes that the target had not accepted yet. Nothing has verified them, so they must decode.
+        folder.check_exists().await?;
+        // Upload the spooled changes first. They have not been verified, so skip any that fail to decode.
         for file in spool.changes() {
             if let Some(content) = spool
                 .read(file)
@@ -138,31 +100,31 @@ fn restore(
             }
         }
 
-        folder.list().await.map(verified)
+        folder.list().await.map(drop_unverified)
     })?;
 
     let point = match catalog.plan(RestorePoint::Latest) {
         Err(PlanError::Gap { first, .. }) => RestorePoint::Revision(first - 1),
         _ => RestorePoint::Latest,
     };
-    let plan = catalog.plan(point)?;
+    let plan = plan(&catalog, &folder, point)?;
 
     remove(&staging)?;
     let pki = data_dir.join(PKI);
     let options = RestoreOptions {
         data_dir: staging.clone(),
-        // A new cluster id gives the backups a new folder.
+        // A new cluster ID gives the backups a new folder.
         token: format!(
             "restored from {source} at {:?}",
             std::time::SystemTime::now()
         ),
         bump_revision: REVISION_BUMP,
         pki_dir: pki.join(secret_files::DOMAIN).exists().then_some(pki),
-        ..first_member(settings)
+        ..options
     };
 
-    let keys = DecryptionKeys::Private(Vec::new());
-    let restored = restore_from(&runtime, (&catalog, folder), point, &keys, options)?.member;
+    let keys = DecryptionKeys::default();
+    let restored = restore_from(&runtime, &catalog, folder, point, &keys, options)?.member;
 
     let snapshot = (plan.snapshot.revision, plan.snapshot.unix_ms);
     let (revision, saved_ms) = plan
@@ -178,32 +140,32 @@ fn restore(
          corrupt files are in {}.",
         format_time(saved_ms),
         restored.revision,
-        data_dir.join(DAMAGED).display()
+        data_dir.join(CORRUPT).display()
     );
     write_synced(&staging.join(REPORT), &report)?;
     sync(&staging)?;
 
     fs::rename(&staging, data_dir.join(RESTORED))?;
-    sync(&data_dir.join(DAMAGED))?;
-    warn!(reason, report, "restored the newest backup");
+    sync(&data_dir.join(CORRUPT))?;
+    warn!(reason, report, "restored the latest backup");
     Ok(())
 }
 
-/// Removes the snapshots that were not verified, as after a crash while one was saved.
-fn verified(mut catalog: Catalog) -> Catalog {
+/// Drops trailing unverified snapshots, such as one left by a crash during a backup.
+fn drop_unverified(mut catalog: Catalog) -> Catalog {
     while let Some(last) = catalog
         .last_snapshot()
-        .filter(|last| Some(*last) != catalog.proven_before(i64::MAX))
+        .filter(|last| Some(*last) != catalog.last_verified(i64::MAX))
     {
         catalog.remove(BackupFile::Snapshot(last));
     }
     catalog
 }
 
-/// Exchanges the files of the member for those of a complete restore, if there is one. Safe to repeat after a crash.
-fn swap_in(data_dir: &Path) -> io::Result<()> {
+/// Replaces the member's files with those of a completed restore, if there is one. Safe to repeat after a crash.
+pub fn swap_in(data_dir: &Path) -> io::Result<()> {
     let restored = data_dir.join(RESTORED);
-    let damaged = data_dir.join(DAMAGED);
+    let corrupt = data_dir.join(CORRUPT);
     if !restored.exists() {
         return Ok(());
     }
@@ -215,13 +177,13 @@ fn swap_in(data_dir: &Path) -> io::Result<()> {
         .filter(|name| restored.join(name).exists())
     {
         if data_dir.join(name).exists() {
-            remove(&damaged.join(name))?;
-            fs::rename(data_dir.join(name), damaged.join(name))?;
+            remove(&corrupt.join(name))?;
+            fs::rename(data_dir.join(name), corrupt.join(name))?;
         }
         fs::rename(restored.join(name), data_dir.join(name))?;
     }
 
-    // The member has a new id, and a certificate for it.
+    // The member has a new ID and therefore a new certificate.
     if restored.join(PKI).exists() {
         for entry in fs::read_dir(restored.join(PKI))? {
             let entry = entry?;
@@ -233,10 +195,10 @@ fn swap_in(data_dir: &Path) -> io::Result<()> {
     sync(data_dir)?;
 
     remove(&restored)?;
-    sync(&damaged)
+    sync(&corrupt)
 }
 
-/// Takes the lock of the data directory, which cannot be opened in the usual way while it is corrupt.
+/// Locks the data directory directly, as `DataDir::open` may fail on corrupt files.
 fn lock(data_dir: &Path) -> io::Result<File> {
     let file = File::open(data_dir.join("lock"))?;
     flock(&file, FlockOperation::NonBlockingLockExclusive)?;
@@ -246,7 +208,7 @@ fn lock(data_dir: &Path) -> io::Result<File> {
 fn remove(path: &Path) -> io::Result<()> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir_all(path),
         _ => fs::remove_file(path),
     }
 }
@@ -266,12 +228,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_swap_continues_after_a_crash_at_any_rename() {
+    fn swap_resumes_after_crash_at_any_rename() {
         for renames in 0..=2 * REPLACED.len() {
             let dir =
                 std::env::temp_dir().join(format!("kvorum-swap-{}-{renames}", std::process::id()));
             let restored = dir.join(RESTORED);
-            let damaged = dir.join(DAMAGED);
+            let corrupt = dir.join(CORRUPT);
             fs::create_dir_all(&restored).expect("writes");
             fs::write(dir.join("lock"), "").expect("writes");
             for name in REPLACED {
@@ -281,7 +243,7 @@ mod tests {
 
             let steps = REPLACED.map(|name| {
                 [
-                    (dir.join(name), damaged.join(name)),
+                    (dir.join(name), corrupt.join(name)),
                     (restored.join(name), dir.join(name)),
                 ]
             });
@@ -293,7 +255,7 @@ mod tests {
 
             for name in REPLACED {
                 assert_eq!(fs::read(dir.join(name)).expect("exists"), b"restored");
-                assert_eq!(fs::read(damaged.join(name)).expect("exists"), b"corrupt");
+                assert_eq!(fs::read(corrupt.join(name)).expect("exists"), b"corrupt");
             }
 
             assert!(!restored.exists());

@@ -4,18 +4,15 @@ use std::collections::BTreeMap;
 
 use kvorum_core::membership::PeerUrl;
 use kvorum_core::{ClusterId, MemberId};
+use kvorum_member::internals::{cluster_id, member_id};
 use kvorum_proto::etcdserverpb as pb;
 
-use super::{OfflineError, refused};
-use crate::cluster::identity::{cluster_id, member_id};
+use crate::offline::{OfflineError, rejected};
 
 /// Member names with their peer URLs.
 pub type InitialCluster = BTreeMap<String, Vec<String>>;
 
-/// Parses `name=url` pairs; a name may occur more than once.
-///
-/// # Errors
-/// Returns an error if a part is not such a pair or a URL is repeated.
+/// Parses `name=url` pairs. A name may be repeated, but a URL may not.
 pub fn parse_initial_cluster(text: &str) -> Result<InitialCluster, OfflineError> {
     let mut cluster = InitialCluster::new();
     for part in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
@@ -23,13 +20,13 @@ pub fn parse_initial_cluster(text: &str) -> Result<InitialCluster, OfflineError>
             .split_once('=')
             .filter(|(name, url)| !name.is_empty() && PeerUrl::parse(url).is_ok());
         let Some((name, url)) = pair else {
-            return Err(refused(format!(
-                "--initial-cluster: {part:?} is not name=url: write a=http://10.0.0.1:2380,b=http://10.0.0.2:2380"
+            return Err(rejected(format!(
+                "--initial-cluster: {part:?} is not name=url; example: a=http://10.0.0.1:2380,b=http://10.0.0.2:2380"
             )));
         };
         if cluster.values().flatten().any(|known| known == url) {
-            return Err(refused(format!(
-                "--initial-cluster: {url} is given twice: each member has its own"
+            return Err(rejected(format!(
+                "--initial-cluster: {url} is listed twice: peer URLs must be unique"
             )));
         }
 
@@ -40,12 +37,12 @@ pub fn parse_initial_cluster(text: &str) -> Result<InitialCluster, OfflineError>
     }
 
     if cluster.is_empty() {
-        return Err(refused("--initial-cluster contains no member"));
+        return Err(rejected("--initial-cluster contains no member"));
     }
     Ok(cluster)
 }
 
-/// Members of a new cluster with their ids.
+/// Members of a new cluster with their IDs.
 #[derive(Debug)]
 pub(super) struct InitialMembers {
     pub(super) cluster_id: ClusterId,
@@ -53,8 +50,7 @@ pub(super) struct InitialMembers {
 }
 
 impl InitialMembers {
-    /// Derives the ids of all members. `salt` makes them differ from those of any cluster with the same URLs and
-    /// token.
+    /// Derives the member IDs. `salt` distinguishes them from those of other clusters with the same URLs and token.
     pub(super) fn new(cluster: &InitialCluster, token: &str, salt: &str) -> Self {
         let token = format!("{token}{salt}");
         let mut list: Vec<pb::Member> = cluster
@@ -80,9 +76,6 @@ impl InitialMembers {
     }
 
     /// Returns the member called `name`, which must have exactly these peer URLs.
-    ///
-    /// # Errors
-    /// Returns an error if there is no such member or its URLs differ.
     pub(super) fn own(
         &self,
         name: &str,
@@ -91,8 +84,8 @@ impl InitialMembers {
         let member = self.list.iter().find(|member| member.name == name);
         let member = member.ok_or_else(|| {
             let names: Vec<&str> = self.list.iter().map(|m| m.name.as_str()).collect();
-            refused(format!(
-                "--initial-cluster has no member called {name:?}, only {}: give this member's --name",
+            rejected(format!(
+                "--initial-cluster has no member named {name:?}, only {}: set --name to this member's name",
                 names.join(", ")
             ))
         })?;
@@ -100,8 +93,8 @@ impl InitialMembers {
         let mut peer_urls = peer_urls.to_vec();
         peer_urls.sort();
         if member.peer_ur_ls != peer_urls {
-            return Err(refused(format!(
-                "--initial-cluster has {name}={}, and --initial-advertise-peer-urls is {}: they must be the same",
+            return Err(rejected(format!(
+                "--initial-cluster has {name}={}, but --initial-advertise-peer-urls is {}: they must match",
                 member.peer_ur_ls.join(","),
                 peer_urls.join(",")
             )));

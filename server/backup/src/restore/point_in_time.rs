@@ -1,91 +1,102 @@
-//! Restore of any moment from the backups.
+//! Point-in-time restore from a backup target.
 
-use std::path::PathBuf;
+use std::cmp::Reverse;
+use std::io;
 
-use kvorum_backup::{
-    BackupFile, BackupTarget, Catalog, DecryptionKeys, EncryptionError, RestorePlan, RestorePoint,
-    Snapshot, format_time,
-};
-use kvorum_member::offline::{
-    LaterAccess, LaterChanges, OfflineError, RestoreOptions, RestoredMember, restore_with,
-};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::config::Config;
-use crate::data_dir::files::SnapshotCopy;
-use crate::member_pki;
+use super::access_control::LaterAccess;
+use super::snapshot::{LaterChanges, RestoreOptions, RestoredMember, restore_with};
+use super::snapshot_copy::SnapshotCopy;
+use crate::catalog::{Catalog, PlanError, RestorePlan, RestorePoint};
+use crate::format::{BackupFile, DecryptionKeys, EncryptionError, Snapshot, format_time};
+use crate::offline::OfflineError;
+use crate::target::{BackupTarget, TargetError};
 
-/// Peer URL of a cluster of one, which is corrected when others can reach it.
-const PEER_URL: &str = "http://localhost:2380";
-
-/// Cluster that was restored from backups.
-pub(crate) struct RestoredCluster {
-    /// Folder with the backups.
-    pub(crate) folder: BackupTarget,
-    /// Snapshot that the restore began with.
-    pub(crate) snapshot: Snapshot,
-    /// False if users, roles and revocations are known only from the snapshot.
-    pub(crate) has_access_files: bool,
-    /// First member.
-    pub(crate) member: RestoredMember,
+/// Error restoring from a backup target.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    #[error(transparent)]
+    Offline(#[from] OfflineError),
+    #[error("{location}: {cause}")]
+    Plan { location: String, cause: PlanError },
+    #[error("{0}: no kvorum backups found")]
+    NoBackups(String),
+    /// `choices` has one `--from` argument per cluster, most recent first.
+    #[error("{location} contains backups of {} clusters; choose one:\n  {}", choices.len(), choices.join("\n  "))]
+    MultipleClusters {
+        location: String,
+        choices: Vec<String>,
+    },
+    #[error(
+        "{0}\nNothing was restored. If this snapshot is corrupt, move it away to use the previous one."
+    )]
+    Snapshot(OfflineError),
+    #[error(
+        "{cause}\nNothing was restored. To restore the state before this file, use --to-revision {previous_revision}"
+    )]
+    ChangeLog {
+        cause: TargetError,
+        previous_revision: i64,
+    },
+    #[error(
+        "{0}\nNothing was restored. If this file is corrupt, move it away to use the previous one, which lacks later \
+         revocations."
+    )]
+    AccessFile(TargetError),
 }
 
-/// Returns the options to restore a file as the only member of a new cluster, with these settings.
-pub(crate) fn first_member(settings: &Config) -> RestoreOptions {
-    let peer_urls = match member_pki::peer_urls(settings) {
-        none if none.is_empty() => vec![PEER_URL.to_owned()],
-        some => some,
-    };
-    RestoreOptions {
-        file: PathBuf::new(),
-        data_dir: settings.data_dir.clone(),
-        name: settings.name.clone(),
-        initial_cluster: [(settings.name.clone(), peer_urls.clone())].into(),
-        peer_urls,
-        token: settings.cluster.token.clone(),
-        skip_hash_check: false,
-        bump_revision: 0,
-        pki_dir: None,
-    }
+/// Result of a point-in-time restore.
+pub struct RestoredCluster {
+    /// Folder that the backups were read from.
+    pub folder: BackupTarget,
+    /// Base snapshot.
+    pub snapshot: Snapshot,
+    /// If `false`, users, roles and revocations come from the snapshot only.
+    pub has_access_files: bool,
+    pub member: RestoredMember,
 }
 
-/// Restores a moment. The file in `options` is chosen here. Must not be called in an async context.
+/// Restores the state at `point` from the backups at `location`. `options.file` is ignored.
 ///
-/// # Errors
-/// Returns an error if the backups do not have the moment, a file is damaged, or the options are wrong.
-pub(crate) fn restore(
-    place: &str,
+/// Must not be called in an async context.
+pub fn restore_backup(
+    location: &str,
     point: RestorePoint,
     keys: &DecryptionKeys,
     options: RestoreOptions,
-) -> Result<RestoredCluster, String> {
-    let runtime = Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("cannot start a runtime: {error}"))?;
-    let (catalog, folder) = runtime.block_on(choose(place))?;
-    restore_from(&runtime, (&catalog, folder), point, keys, options)
+) -> Result<RestoredCluster, RestoreError> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let (catalog, folder) = runtime.block_on(find_cluster(location))?;
+    restore_from(&runtime, &catalog, folder, point, keys, options)
 }
 
-/// Restores a moment from the folder of a cluster, with the files in `catalog`.
+/// Restores the state at `point` from a cluster's folder, using only the files in `catalog`.
 pub(super) fn restore_from(
     runtime: &Runtime,
-    (catalog, folder): (&Catalog, BackupTarget),
+    catalog: &Catalog,
+    folder: BackupTarget,
     point: RestorePoint,
     keys: &DecryptionKeys,
     options: RestoreOptions,
-) -> Result<RestoredCluster, String> {
-    let plan = catalog
-        .plan(point)
-        .map_err(|error| format!("{folder}: {error}"))?;
-    if plan.is_encrypted()
-        && let DecryptionKeys::Private(keys) = keys
-        && keys.is_empty()
-    {
-        return Err(format!("{folder}: {}", EncryptionError::NoKey));
+) -> Result<RestoredCluster, RestoreError> {
+    let plan = plan(catalog, &folder, point)?;
+    if plan.is_encrypted() && keys.is_empty() {
+        return Err(RestoreError::Target(TargetError::Encryption {
+            location: folder.to_string(),
+            cause: EncryptionError::NoKey,
+        }));
     }
 
-    let access = runtime.block_on(read_access(&folder, catalog, point, keys))?;
+    let access = runtime.block_on(read_access(&folder, catalog, point, keys));
+    let access = access.map_err(RestoreError::AccessFile)?;
     let has_access_files = access.is_some();
-    let member = restore_files(runtime, &folder, keys, (&plan, point), access, options)?;
+
+    let member = restore_files(runtime, &folder, keys, &plan, point, access, options)?;
     Ok(RestoredCluster {
         folder,
         snapshot: plan.snapshot,
@@ -94,67 +105,69 @@ pub(super) fn restore_from(
     })
 }
 
-/// Returns the folder of the only cluster in a place, with its files.
-async fn choose(place: &str) -> Result<(Catalog, BackupTarget), String> {
-    let target = BackupTarget::open(place).map_err(|error| error.to_string())?;
-    let clusters = target.clusters().await.map_err(|error| error.to_string())?;
+/// Plans a restore, naming the folder in any error.
+pub(super) fn plan(
+    catalog: &Catalog,
+    folder: &BackupTarget,
+    point: RestorePoint,
+) -> Result<RestorePlan, RestoreError> {
+    catalog.plan(point).map_err(|cause| RestoreError::Plan {
+        location: folder.to_string(),
+        cause,
+    })
+}
+
+/// Returns the catalog and folder of the only cluster with backups at `location`.
+async fn find_cluster(location: &str) -> Result<(Catalog, BackupTarget), RestoreError> {
+    let target = BackupTarget::open(location)?;
+    let clusters = target.clusters().await?;
     let folders = clusters.iter().map(|name| target.cluster(name));
 
-    // It may also be the folder of a cluster.
-    let folders: Vec<_> = [target.clone()].into_iter().chain(folders).collect();
-    let mut found = Vec::new();
-    for folder in folders {
-        let catalog = folder.list().await.map_err(|error| error.to_string())?;
-        if catalog.newest_unix_ms() > 0 {
-            found.push((catalog, folder));
+    // The location itself may be a cluster's folder.
+    let mut candidates = Vec::new();
+    for folder in std::iter::once(target.clone()).chain(folders) {
+        let catalog = folder.list().await?;
+        if catalog.latest_unix_ms() > 0 {
+            candidates.push((catalog, folder));
         }
     }
 
-    if found.len() > 1 {
-        found.sort_by_key(|(catalog, _)| std::cmp::Reverse(catalog.newest_unix_ms()));
-        let lines = found.iter().map(|(catalog, folder)| {
-            let newest = format_time(catalog.newest_unix_ms());
-            format!("\n  --from {folder}   last saved {newest}")
+    if candidates.len() > 1 {
+        candidates.sort_by_key(|(catalog, _)| Reverse(catalog.latest_unix_ms()));
+        let choices = candidates.iter().map(|(catalog, folder)| {
+            let latest = format_time(catalog.latest_unix_ms());
+            format!("--from {folder}   last saved {latest}")
         });
 
-        return Err(format!(
-            "{place} has the backups of {} clusters: choose one of them{}",
-            found.len(),
-            lines.collect::<String>()
-        ));
+        return Err(RestoreError::MultipleClusters {
+            location: location.to_owned(),
+            choices: choices.collect(),
+        });
     }
 
-    found
+    candidates
         .pop()
-        .ok_or_else(|| format!("{place}: there are no backups of kvorum"))
+        .ok_or_else(|| RestoreError::NoBackups(location.to_owned()))
 }
 
-/// Reads the access control state of the moment and the newest one; `None` if the backups have no such files.
+/// Reads the access control state at the restore point and the latest one. Returns `None` without access files.
 async fn read_access(
     folder: &BackupTarget,
     catalog: &Catalog,
     point: RestorePoint,
     keys: &DecryptionKeys,
-) -> Result<Option<LaterAccess>, String> {
-    let read = async |file| {
-        folder.access_rows(file, keys).await.map_err(|error| {
-            format!(
-                "{error}\nNothing was restored. If this file is corrupt, move it away: then the one before it is used, \
-                 which lacks later revocations."
-            )
-        })
-    };
-    let Some(newest) = catalog.access_at(RestorePoint::Latest) else {
+) -> Result<Option<LaterAccess>, TargetError> {
+    let Some(latest) = catalog.access_at(RestorePoint::Latest) else {
         return Ok(None);
     };
 
-    let at_moment = match catalog.access_at(point) {
-        Some(file) => Some(read(file).await?),
+    let at_restore_point = match catalog.access_at(point) {
+        Some(file) => Some(folder.access_rows(file, keys).await?),
         None => None,
     };
     Ok(Some(LaterAccess {
-        at_moment,
-        newest: read(newest).await?,
+        at_restore_point,
+        latest: folder.access_rows(latest, keys).await?,
     }))
 }
 
@@ -162,18 +175,18 @@ fn restore_files(
     runtime: &Runtime,
     folder: &BackupTarget,
     keys: &DecryptionKeys,
-    (plan, point): (&RestorePlan, RestorePoint),
+    plan: &RestorePlan,
+    point: RestorePoint,
     mut access: Option<LaterAccess>,
     mut options: RestoreOptions,
-) -> Result<RestoredMember, String> {
-    let place = SnapshotCopy::new(&options.data_dir)?;
+) -> Result<RestoredMember, RestoreError> {
+    let download = SnapshotCopy::new(&options.data_dir)?;
     let file = BackupFile::Snapshot(plan.snapshot);
-    let copy = folder.local_copy(file, place.path.clone(), keys);
-    let copy = runtime.block_on(copy).map_err(|error| error.to_string())?;
+    let copy = runtime.block_on(folder.local_copy(file, download.path.clone(), keys))?;
     options.file = copy.path().to_owned();
 
     let mut files = plan.changes.iter();
-    let mut done = plan.snapshot.revision;
+    let mut applied = plan.snapshot.revision;
     let mut next = || {
         let Some(file) = files.next() else {
             let access = access.take();
@@ -184,17 +197,19 @@ fn restore_files(
         };
 
         let log = runtime.block_on(folder.changes(*file, keys));
-        let log = log.map_err(|error| {
-            let before = file.first - 1;
-            format!("{error}\nNothing was restored. The moments before this file can be: --to-revision {before}")
+        let log = log.map_err(|cause| RestoreError::ChangeLog {
+            cause,
+            previous_revision: file.first - 1,
         })?;
         let end = match files.len() {
             0 => point.end_in(*file, &log),
             _ => file.last,
         };
+
+        // Change logs may overlap each other and the snapshot.
         let mut records = log.records;
-        records.retain(|it| it.revision.main > done && it.revision.main <= end);
-        done = done.max(end);
+        records.retain(|record| record.revision.main > applied && record.revision.main <= end);
+        applied = applied.max(end);
 
         Ok(Some(LaterChanges {
             records,
@@ -204,9 +219,7 @@ fn restore_files(
     };
 
     restore_with(&options, &mut next).map_err(|error| match error {
-        OfflineError::Storage(_) => format!(
-            "{error}\nNothing was restored. If this snapshot is damaged, move it away: then the one before it is used."
-        ),
-        _ => error.to_string(),
+        OfflineError::Storage(_) => RestoreError::Snapshot(error),
+        _ => error.into(),
     })
 }

@@ -1,7 +1,7 @@
-//! Restore of an etcd or kvorum snapshot as the initial state of a new cluster.
+//! Restores an etcd or kvorum snapshot as the initial state of a new cluster.
 //!
-//! Each member is restored from the same file with the same options, so that everything except for the member's own
-//! name must come out equal. The identity is written last: a member refuses to start from a partial restore.
+//! Each member is restored separately from the same file, so the result must be deterministic. The identity is written
+//! last, which prevents a member from starting on a partial restore.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -21,6 +21,7 @@ use kvorum_core::{ClusterId, Index, LeaseId, MemberId, Revision, Term};
 use kvorum_etcd_files::bbolt::{
     ChecksumPolicy, SnapshotItem, SnapshotSummary, SnapshotTables, read_snapshot,
 };
+use kvorum_member::internals::{known_member, migrate_ca};
 use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
 use kvorum_proto::leasepb::Lease;
 use kvorum_proto::mvccpb::KeyValue;
@@ -32,29 +33,24 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::access_control::LaterAccess;
 use super::initial_cluster::{InitialCluster, InitialMembers};
-use super::initial_state::initial_metadata;
-use super::snapshot_hash::canonical_record;
-use super::status::open;
-use super::{OfflineError, refused};
-use crate::ca::migrate_ca;
-use crate::cluster::identity::known_member;
+use crate::offline::{OfflineError, canonical_record, initial_metadata, open, rejected};
 
 /// Bytes of records per transaction.
 const BATCH_BYTES: usize = 16 << 20;
 /// First log index of a new cluster.
 const FIRST_INDEX: Index = Index(1);
 const FIRST_TERM: Term = Term(1);
-/// TTL of a lease that is known from its keys only, seconds.
-const ENDED_LEASE_TTL_S: i64 = 60;
+/// TTL in seconds for a lease that is known only from its keys.
+const EXPIRED_LEASE_TTL_S: i64 = 60;
 /// Subdirectory of a data directory with keys and certificates.
-const PKI: &str = "pki";
-const AUTHORITY_LEFT: &str = "the certificate authority was left out: the new cluster creates one, and rejects \
-                              certificates of the old one; to keep it, restore with --pki-dir and the directory pki \
-                              of any member of the old cluster";
-/// Entry that file systems create in an empty directory.
-const NOT_OURS: &str = "lost+found";
+pub(super) const PKI: &str = "pki";
+const CA_NOT_RESTORED: &str = "the cluster CA was not restored: the new cluster creates its own and rejects \
+                               certificates of the old one; to keep the CA, restore with --pki-dir set to the pki \
+                               directory of any member of the old cluster";
+/// Created by file systems at the root of a volume.
+const LOST_AND_FOUND: &str = "lost+found";
 
-/// Options of a restore.
+/// Options for [`restore`].
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
     /// Snapshot file.
@@ -67,11 +63,11 @@ pub struct RestoreOptions {
     pub initial_cluster: InitialCluster,
     /// Peer URLs of this member.
     pub peer_urls: Vec<String>,
-    /// Cluster token, from which ids are derived.
+    /// Cluster token, from which the IDs are derived.
     pub token: String,
-    /// Do not verify the SHA-256: the file was copied from a data directory.
+    /// Skip the SHA-256 check, for a file that was copied from a data directory.
     pub skip_hash_check: bool,
-    /// Number added to the newest revision, with all history before marked as compacted; 0 for neither.
+    /// Amount added to the latest revision. If nonzero, all earlier history is marked as compacted.
     pub bump_revision: i64,
     /// `pki` directory of any member of the old cluster, to keep its CA.
     pub pki_dir: Option<PathBuf>,
@@ -80,57 +76,54 @@ pub struct RestoreOptions {
 /// Result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredMember {
-    /// Id of the new cluster.
+    /// ID of the new cluster.
     pub cluster_id: ClusterId,
-    /// Id of the member.
     pub member_id: MemberId,
     /// First revision of the new cluster.
     pub revision: i64,
-    /// Restored changes of keys.
+    /// Number of restored key changes.
     pub records: u64,
-    /// Restored leases.
+    /// Number of restored leases.
     pub leases: u64,
-    /// Notes about data that was left out.
+    /// Notes about data that was not restored.
     pub notes: Vec<String>,
-    /// Users, roles and permissions that are restored although they were removed after the restored moment.
+    /// Restored users, roles and permissions that had been removed after the restore point.
     pub revived_access: Vec<String>,
 }
 
 /// Changes that were made after a snapshot.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct LaterChanges {
-    /// Changes in revision order. The first revision follows that of the snapshot or of the last changes.
-    pub records: Vec<Record>,
+pub(super) struct LaterChanges {
+    /// Changes in revision order, continuing from the snapshot or the previous batch.
+    pub(super) records: Vec<Record>,
     /// Leases of the changed keys.
-    pub leases: Vec<Lease>,
-    /// Users, roles and CA state, if they are known after the snapshot.
-    pub access: Option<LaterAccess>,
+    pub(super) leases: Vec<Lease>,
+    /// Users, roles and CA state, if they were backed up after the snapshot.
+    pub(super) access: Option<LaterAccess>,
 }
 
-/// Returns the next changes, or `None` after the last. An error ends the restore.
-pub type NextChanges<'a> = dyn FnMut() -> Result<Option<LaterChanges>, String> + 'a;
+/// Returns the next batch of changes, or `None` after the last one. An error aborts the restore.
+pub(super) type NextChanges<'a> =
+    dyn FnMut() -> Result<Option<LaterChanges>, Box<dyn std::error::Error + Send + Sync>> + 'a;
 
 /// Restores a snapshot into an empty directory.
 ///
 /// # Errors
-/// Returns an error if the directory is not empty, the file is damaged, or names and URLs do not match. A failed
-/// restore leaves no files.
+/// Fails if the directory is not empty, the file is corrupt, or the name and URLs do not match the initial cluster. A
+/// failed restore leaves no files.
 pub fn restore(options: &RestoreOptions) -> Result<RestoredMember, OfflineError> {
     restore_with(options, &mut || Ok(None))
 }
 
 /// Restores a snapshot and the changes after it into an empty directory.
-///
-/// # Errors
-/// Returns the errors of `restore`, and those of `later`.
-pub fn restore_with(
+pub(super) fn restore_with(
     options: &RestoreOptions,
     later: &mut NextChanges<'_>,
 ) -> Result<RestoredMember, OfflineError> {
     let dir = &options.data_dir;
     let existed = check_empty(dir)?;
     check_names(options)?;
-    let _running = begin_restore(dir)?;
+    let _lock = begin_restore(dir)?;
     let restored = RestoreJob::run(options, later);
     if restored.is_err() {
         clear(dir);
@@ -138,60 +131,57 @@ pub fn restore_with(
 
     remove(&dir.join(RESTORING));
     if restored.is_err() && !existed {
-        // Remaining files have been reported.
+        // Files that could not be removed have already been logged.
         let _ = fs::remove_dir(dir);
     }
 
     restored
 }
 
-/// Marks a new directory, so that it becomes no empty member if this process dies, and removes the files of an interrupted
-/// restore. The directory is locked until the result is dropped.
+/// Marks a directory as being restored, so that it does not start as an empty member if this process dies, and removes
+/// the files of an interrupted restore. The directory is locked until the result is dropped.
 ///
 /// # Errors
-/// Returns an error if the directory has a member, cannot be written, or another restore into it is running.
-pub fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
-    let failed = |error| refused(format!("{}: {error}", dir.display()));
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    made.map_err(failed)?;
-    let running = File::create(dir.join(RESTORING)).map_err(failed)?;
-    flock(&running, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
-        refused(format!(
-            "another restore into {} is running: wait for its end",
+/// Fails if the directory contains a member, is not writable, or is locked by another restore.
+pub(super) fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
+    let failed = |error| rejected(format!("{}: {error}", dir.display()));
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
+    created.map_err(failed)?;
+    let lock = File::create(dir.join(RESTORING)).map_err(failed)?;
+    flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+        rejected(format!(
+            "another restore into {} is in progress: wait for it to finish",
             dir.display()
         ))
     })?;
 
-    // The other one may have ended since the directory was looked at.
+    // A concurrent restore may have completed since the directory was checked.
     if dir.join(IDENTITY).exists() {
         remove(&dir.join(RESTORING));
-        return check_empty(dir).map(|_| running);
+        return check_empty(dir).map(|_| lock);
     }
 
     clear(dir);
-    // An interrupted restore without this mark could not be told from a damaged member.
+    // Without a durable marker, an interrupted restore would be indistinguishable from a corrupt member.
     let synced = File::open(dir).and_then(|dir| dir.sync_all());
     synced.map_err(failed)?;
-    Ok(running)
+    Ok(lock)
 }
 
-/// Removes the mark of `begin_restore`, unless another restore is running.
-pub fn abandon_restore(dir: &Path) {
-    let mark = dir.join(RESTORING);
-    let running = File::open(&mark);
-    if running.is_ok_and(|file| flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok()) {
-        remove(&mark);
+/// Removes the marker of [`begin_restore`], unless another restore is running.
+pub(super) fn abandon_restore(dir: &Path) {
+    let marker = dir.join(RESTORING);
+    let lock = File::open(&marker);
+    if lock.is_ok_and(|file| flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok()) {
+        remove(&marker);
     }
 }
 
-/// Returns `true` for an empty directory, or one with an interrupted restore, and `false` for a missing one.
-///
-/// # Errors
-/// Returns an error if the directory has entries or cannot be read.
+/// Checks that a directory is missing, empty, or holds an interrupted restore. Returns whether it exists.
 pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
     let entries = match fs::read_dir(dir) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(false),
-        Err(e) => return Err(refused(format!("list {}: {e}", dir.display()))),
+        Err(e) => return Err(rejected(format!("failed to list {}: {e}", dir.display()))),
         Ok(entries) => entries,
     };
     if dir.join(RESTORING).exists() && !dir.join(IDENTITY).exists() {
@@ -199,10 +189,11 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
     }
 
     for entry in entries {
-        let entry = entry.map_err(|e| refused(format!("list {}: {e}", dir.display())))?;
+        let entry =
+            entry.map_err(|e| rejected(format!("failed to list {}: {e}", dir.display())))?;
         if !is_kept(&entry.file_name()) {
-            return Err(refused(format!(
-                "--data-dir {} is not empty (it holds {:?}): give a new directory",
+            return Err(rejected(format!(
+                "--data-dir {} is not empty (it contains {:?}): specify a new directory",
                 dir.display(),
                 entry.file_name()
             )));
@@ -212,15 +203,15 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
     Ok(true)
 }
 
-/// Checks names and URLs before the file is read. The ids do not matter here.
+/// Checks names and URLs before the file is read. The IDs do not matter here.
 fn check_names(options: &RestoreOptions) -> Result<(), OfflineError> {
     let members = InitialMembers::new(&options.initial_cluster, &options.token, "");
     members.own(&options.name, &options.peer_urls).map(drop)
 }
 
-/// Returns `true` for entries that are no result of a restore, such as the snapshot that it reads.
+/// Returns `true` for entries that a restore does not produce, such as the snapshot being read.
 fn is_kept(name: &OsStr) -> bool {
-    name == NOT_OURS || name == RESTORING || is_temp_file(&name.to_string_lossy())
+    name == LOST_AND_FOUND || name == RESTORING || is_temp_file(&name.to_string_lossy())
 }
 
 /// Removes the files of a failed or interrupted restore; the directory was empty before.
@@ -238,7 +229,7 @@ fn remove(path: &Path) {
         fs::remove_file(path)
     };
     if let Err(error) = removed {
-        tracing::warn!(path = %path.display(), %error, "it must be removed by hand");
+        tracing::warn!(path = %path.display(), %error, "failed to remove file; remove it manually");
     }
 }
 
@@ -248,12 +239,12 @@ struct RestoreJob {
     batch: Vec<Record>,
     batch_bytes: usize,
     arena: BytesMut,
-    side: Vec<MetadataWrite>,
+    metadata_writes: Vec<MetadataWrite>,
     auth: AuthStore,
-    /// Revision that was raised without a change of a key.
-    bare_revision: i64,
-    newest_record: i64,
-    /// Newest revision before a gap in the records. Gaps come from compaction, or from a revision raised by hand.
+    /// Highest revision that was bumped without a key change.
+    bumped_revision: i64,
+    last_record_revision: i64,
+    /// Last revision of the latest gap in the records. Gaps result from compaction or from a revision bump.
     gap_to: i64,
     leases: BTreeSet<i64>,
 }
@@ -265,10 +256,10 @@ impl RestoreJob {
             batch: Vec::new(),
             batch_bytes: 0,
             arena: BytesMut::new(),
-            side: Vec::new(),
+            metadata_writes: Vec::new(),
             auth: AuthStore::default(),
-            bare_revision: 0,
-            newest_record: 0,
+            bumped_revision: 0,
+            last_record_revision: 0,
             gap_to: 0,
             leases: BTreeSet::new(),
         }
@@ -281,18 +272,18 @@ impl RestoreJob {
         let source = open(&options.file)?;
         let mut dir = DataDir::open(&options.data_dir)?;
         let (state, _) = StateStore::open(dir.state_disk(), StateStoreOptions::default())?;
-        let mut restoring = Self::new(state);
+        let mut job = Self::new(state);
         let name = options.file.display().to_string();
-        let trailer = if options.skip_hash_check {
+        let checksum = if options.skip_hash_check {
             ChecksumPolicy::Ignored
         } else {
             ChecksumPolicy::Required
         };
-        let mut summary = read_snapshot(source, &name, trailer, |item| restoring.take(item))?;
+        let mut summary = read_snapshot(source, &name, checksum, |item| job.add_item(item))?;
         let mut access = None;
-        while let Some(mut changes) = later().map_err(refused)? {
+        while let Some(mut changes) = later().map_err(OfflineError::Changes)? {
             access = changes.access.take().or(access);
-            restoring.take_later(changes, &mut summary)?;
+            job.add_changes(changes, &mut summary)?;
         }
 
         let mut notes = notes(&summary);
@@ -301,31 +292,31 @@ impl RestoreJob {
             auth_revision,
             ..
         } = summary.tables;
-        restoring.auth.import_state(auth_enabled, auth_revision);
+        job.auth.import_state(auth_enabled, auth_revision);
 
-        let revision = restoring.end_history(&summary, options.bump_revision)?;
+        let revision = job.finish_history(&summary, options.bump_revision)?;
         let salt = format!("/{:08x}/{}", summary.hash, summary.revision);
         let members = InitialMembers::new(&options.initial_cluster, &options.token, &salt);
         let own = members.own(&options.name, &options.peer_urls)?;
         let member_id = MemberId(own.id);
-        let mut first = initial_metadata(&members.list, &[]);
-        let mut trust = authority(&summary);
-        let revived_access = access.map(|access| access.apply(&mut restoring.auth, &mut trust));
+        let mut writes = initial_metadata(&members.list, &[]);
+        let mut ca = restored_ca(&summary);
+        let revived_access = access.map(|access| access.apply(&mut job.auth, &mut ca));
 
         match &options.pki_dir {
             Some(pki_dir) => {
-                migrate_ca(pki_dir, &options.data_dir.join(PKI), &trust, own)
-                    .map_err(|e| refused(format!("--pki-dir {}: {e}", pki_dir.display())))?;
-                first.extend(trust.to_metadata_writes());
+                migrate_ca(pki_dir, &options.data_dir.join(PKI), &ca, own)
+                    .map_err(|e| rejected(format!("--pki-dir {}: {e}", pki_dir.display())))?;
+                writes.extend(ca.to_metadata_writes());
             }
-            None if trust.is_initialized() => notes.push(AUTHORITY_LEFT.to_owned()),
+            None if ca.is_initialized() => notes.push(CA_NOT_RESTORED.to_owned()),
             None => {}
         }
 
-        restoring.finish(FlushMetadata {
+        job.finish(FlushMetadata {
             applied: FIRST_INDEX,
             term: FIRST_TERM,
-            writes: first,
+            writes: writes,
         })?;
 
         let restored = RestoredMember {
@@ -347,7 +338,7 @@ impl RestoreJob {
         Ok(restored)
     }
 
-    fn take(&mut self, item: SnapshotItem) -> Result<(), StorageError> {
+    fn add_item(&mut self, item: SnapshotItem) -> Result<(), StorageError> {
         match item {
             SnapshotItem::Record {
                 revision,
@@ -355,7 +346,7 @@ impl RestoreJob {
                 kv,
             } => self.record(revision, tombstone, &kv),
             SnapshotItem::RevisionBump(main) => {
-                self.bare_revision = self.bare_revision.max(main);
+                self.bumped_revision = self.bumped_revision.max(main);
                 Ok(())
             }
             SnapshotItem::Lease(lease) => {
@@ -376,10 +367,10 @@ impl RestoreJob {
     fn lease(&mut self, lease: &Lease) {
         self.leases.insert(lease.id);
         let change = MetadataWrite::LeasePut(LeaseId(lease.id), lease.encode_to_vec().into());
-        self.side.push(change);
+        self.metadata_writes.push(change);
     }
 
-    fn take_later(
+    fn add_changes(
         &mut self,
         changes: LaterChanges,
         summary: &mut SnapshotSummary,
@@ -388,18 +379,18 @@ impl RestoreJob {
         for record in changes.records {
             let main = record.revision.main;
             if main != summary.revision && main != summary.revision + 1 {
-                return Err(refused(format!(
-                    "the changes after revision {} are missing: the next ones are of revision {main}",
+                return Err(rejected(format!(
+                    "changes after revision {} are missing: the next available revision is {main}",
                     summary.revision
                 )));
             }
 
             let lease = decode_meta(&record.kv).map_or(0, |meta| meta.lease);
             if lease != 0 && !self.leases.contains(&lease) {
-                // It ended before its TTL could be archived, so its keys would soon have been deleted.
+                // The lease ended before its TTL was archived, so its keys were about to be deleted.
                 self.lease(&Lease {
                     id: lease,
-                    ttl: ENDED_LEASE_TTL_S,
+                    ttl: EXPIRED_LEASE_TTL_S,
                     remaining_ttl: 0,
                 });
             }
@@ -425,11 +416,11 @@ impl RestoreJob {
 
     fn push(&mut self, record: Record) -> Result<(), StorageError> {
         let revision = record.revision;
-        if revision.main > self.newest_record + 1 {
+        if revision.main > self.last_record_revision + 1 {
             self.gap_to = revision.main - 1;
         }
 
-        self.newest_record = revision.main;
+        self.last_record_revision = revision.main;
         self.batch_bytes += record.kv.len();
         self.batch.push(record);
         if self.batch_bytes < BATCH_BYTES {
@@ -439,43 +430,49 @@ impl RestoreJob {
         self.flush(&FlushMetadata::default())
     }
 
-    fn flush(&mut self, mark: &FlushMetadata) -> Result<(), StorageError> {
+    fn flush(&mut self, metadata: &FlushMetadata) -> Result<(), StorageError> {
         self.batch_bytes = 0;
-        self.state.flush(self.batch.drain(..), mark)?;
+        self.state.flush(self.batch.drain(..), metadata)?;
         Ok(())
     }
 
-    /// Sets the compact revisions, and raises the revision if requested. Returns the first revision of the cluster.
-    fn end_history(&mut self, summary: &SnapshotSummary, bump: i64) -> Result<i64, OfflineError> {
+    /// Sets the compact revisions, and bumps the revision if requested. Returns the first revision of the cluster.
+    fn finish_history(
+        &mut self,
+        summary: &SnapshotSummary,
+        bump: i64,
+    ) -> Result<i64, OfflineError> {
         let SnapshotTables {
             scheduled_compact,
             finished_compact,
             ..
         } = summary.tables;
         let mut compact = scheduled_compact.max(finished_compact);
-        if self.bare_revision > self.newest_record.max(compact.unwrap_or(0)) {
+        if self.bumped_revision > self.last_record_revision.max(compact.unwrap_or(0)) {
             // No record has the newest revision, so only the compact revision can preserve it.
-            compact = Some(self.bare_revision);
+            compact = Some(self.bumped_revision);
         }
 
-        // Missing changes cannot be watched, so the history begins after them.
+        // Missing changes cannot be watched, so the history starts after them.
         compact = compact.max(Some(self.gap_to).filter(|gap_to| *gap_to > 1));
         let mut revision = summary.revision;
         if bump > 0 {
             revision = revision
                 .checked_add(bump)
-                // Leaves room for all future revisions.
+                // Leave headroom for future revisions.
                 .filter(|revision| *revision <= i64::MAX / 2)
-                .ok_or_else(|| refused("--bump-revision: too large for this snapshot"))?;
+                .ok_or_else(|| rejected("--bump-revision: too large for this snapshot"))?;
             compact = Some(revision);
         }
 
-        for (name, at) in [
+        for (name, compact_revision) in [
             (META_SCHEDULED_COMPACT, compact),
             (META_FINISHED_COMPACT, finished_compact),
         ] {
-            let mark = at.map(|at| MetadataWrite::MetaPut(name.into(), encode_meta_i64(at)));
-            self.side.extend(mark);
+            let write = compact_revision.map(|compact_revision| {
+                MetadataWrite::MetaPut(name.into(), encode_meta_i64(compact_revision))
+            });
+            self.metadata_writes.extend(write);
         }
 
         Ok(revision)
@@ -483,15 +480,15 @@ impl RestoreJob {
 
     /// Writes the last batch with this metadata, which makes the state the base of the log.
     fn finish(mut self, mut metadata: FlushMetadata) -> Result<StateStore, StorageError> {
-        metadata.writes.append(&mut self.side);
+        metadata.writes.append(&mut self.metadata_writes);
         metadata.writes.extend(self.auth.to_metadata_writes());
         self.state.flush_base(self.batch.drain(..), &metadata)?;
         Ok(self.state)
     }
 }
 
-/// Fills an empty state store with the keys, leases, users and alarms of an etcd's database file, and with `metadata`.
-pub(super) fn import_database(
+/// Fills an empty state store with `metadata` and the keys, leases, users and alarms of an etcd database file.
+pub(crate) fn import_database(
     dir: &DataDir,
     file: &Path,
     mut metadata: FlushMetadata,
@@ -500,12 +497,12 @@ pub(super) fn import_database(
     let mut job = RestoreJob::new(state);
     let name = file.display().to_string();
     let summary = read_snapshot(open(file)?, &name, ChecksumPolicy::Ignored, |item| {
-        job.take(item)
+        job.add_item(item)
     })?;
 
     job.auth
         .import_state(summary.tables.auth_enabled, summary.tables.auth_revision);
-    job.end_history(&summary, 0)?;
+    job.finish_history(&summary, 0)?;
     let mut alarms = AlarmStore::default();
     for &(member_id, alarm) in &summary.tables.alarms {
         let request = AlarmRequest {
@@ -519,12 +516,12 @@ pub(super) fn import_database(
     Ok(job.finish(metadata)?)
 }
 
-/// Returns notes about data that was left out.
+/// Returns notes about data that is not restored.
 fn notes(summary: &SnapshotSummary) -> Vec<String> {
     let mut notes = Vec::new();
     if !summary.tables.alarms.is_empty() {
         notes.push(format!(
-            "{} alarms were left out: they belong to members that are not in this cluster",
+            "{} alarms were not restored: they belong to members that are not in this cluster",
             summary.tables.alarms.len()
         ));
     }
@@ -532,11 +529,11 @@ fn notes(summary: &SnapshotSummary) -> Vec<String> {
 }
 
 /// Returns the CA state of a snapshot without the parts that belong to the old cluster.
-fn authority(summary: &SnapshotSummary) -> CaState {
-    let mut trust = CaState::default();
+fn restored_ca(summary: &SnapshotSummary) -> CaState {
+    let mut ca = CaState::default();
     for (name, row) in &summary.tables.ca_rows {
-        // Keys of later versions are ignored.
-        trust.restore(name, row);
+        // Unknown keys from later versions are ignored.
+        ca.restore(name, row);
     }
-    trust.for_restored_cluster()
+    ca.for_restored_cluster()
 }

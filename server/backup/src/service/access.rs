@@ -1,13 +1,14 @@
-//! Backups of users, roles, certificates and revocations. They have no revisions, so each change saves all of them.
+//! Backups of users, roles, certificates and revocations. These have no revisions, so each change saves the full state.
 
 use std::time::Instant;
 
-use kvorum_backup::{Access, BackupFile, RestorePoint, encode_access_rows};
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::console_changes::digest;
 
 use super::status::BackupStep;
 use super::{BackupTask, CHANGES_INTERVAL};
+use crate::catalog::RestorePoint;
+use crate::format::{Access, BackupFile, encode_access_rows};
 
 /// Last access control file that this member has saved.
 #[derive(Debug)]
@@ -20,16 +21,17 @@ pub(super) struct SavedAccess {
 impl BackupTask {
     /// Saves the access control state if it has changed. Checks at most once per interval, unless `is_last` is set.
     pub(super) async fn save_access(&mut self, is_last: bool) {
-        // An earlier version would not continue these files, and a restore would take the last one for current.
+        // Older versions do not write these files, so after a downgrade a restore would mistake the last one for
+        // current.
         if self.handle.feature_level().level < FeatureLevel::INCARNATIONS {
             return;
         }
         let Some(target) = &self.target else { return };
-        let newest = target.catalog.access_at(RestorePoint::Latest);
+        let latest = target.catalog.access_at(RestorePoint::Latest);
         let mut saved = self
             .saved_access
             .as_mut()
-            .filter(|saved| Some(saved.file) == newest);
+            .filter(|saved| Some(saved.file) == latest);
         if !is_last
             && saved
                 .as_ref()
@@ -47,7 +49,7 @@ impl BackupTask {
 
         let status = self.handle.status();
         // A deposed leader has nothing newer to save.
-        if newest.is_some_and(|newest| newest.index > status.applied) {
+        if latest.is_some_and(|latest| latest.index > status.applied) {
             return;
         }
 

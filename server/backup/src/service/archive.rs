@@ -1,34 +1,36 @@
-//! Changes on their way into files.
+//! Tracks which revisions are archived and builds change logs.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kvorum_backup::{Catalog, ChangeLog, Changes, Mark};
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::mvcc::encoding::decode_meta;
 use kvorum_member::{Error, MemberHandle};
 use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use kvorum_proto::leasepb::Lease;
 
-/// Size from which a file ends at the next revision, bytes.
-pub(super) const FILE_BYTES: usize = 4 << 20;
-/// Changes that are read at once.
-const PAGE_RECORDS: usize = 16;
-/// Time after which the responsible member has archived a change, or has kept it: several times its interval.
-const ARCHIVED_AFTER_MS: i64 = 60_000;
-/// Maximum number of marks. There is one a second for as long as changes cannot be saved.
-const MARKS_MAX: usize = 4096;
+use crate::catalog::Catalog;
+use crate::format::{ChangeLog, Changes, Mark};
 
-/// Position in the history: all revisions before `next` are in a file.
+/// Target size of a change log in bytes. Files always end at a revision boundary.
+pub(super) const FILE_BYTES: usize = 4 << 20;
+/// Records read per page.
+const PAGE_RECORDS: usize = 16;
+/// Age after which a change is assumed to be archived or spooled by the responsible member.
+const ARCHIVED_AFTER_MS: i64 = 60_000;
+/// Maximum number of marks. One accumulates per second while changes cannot be saved.
+const MAX_MARKS: usize = 4096;
+
+/// Position in the history: all revisions before `next` are archived.
 #[derive(Debug)]
 pub(super) struct Archive {
     next: i64,
-    /// Revisions at certain times, oldest first. Those before `next` are not needed.
+    /// Revision timestamps, oldest first. Those before `next` are no longer needed.
     marks: Vec<Mark>,
 }
 
 impl Archive {
-    /// Begins after `revision`, with the marks of before a restart.
+    /// Starts after `revision`, reusing the marks saved before a restart.
     pub(super) fn new(revision: i64, now_ms: i64, mut marks: Vec<Mark>) -> Self {
         marks.retain(|mark| mark.revision < revision);
         marks.push(Mark {
@@ -45,22 +47,25 @@ impl Archive {
         &self.marks
     }
 
-    /// Returns the first revision that is in no file yet.
+    /// Returns the first unarchived revision.
     pub(super) const fn next(&self) -> i64 {
         self.next
     }
 
-    /// Notes the revision of the store at this time. Returns `true` if it is a new one.
-    pub(super) fn look(&mut self, revision: i64, now_ms: i64) -> bool {
+    /// Records the store's current revision. Returns `true` if it has advanced.
+    pub(super) fn record_revision(&mut self, revision: i64, now_ms: i64) -> bool {
         // The clock may have been set back.
         for mark in &mut self.marks {
             mark.unix_ms = mark.unix_ms.min(now_ms);
         }
 
-        let is_new = self.marks.last().is_none_or(|it| it.revision < revision);
+        let is_new = self
+            .marks
+            .last()
+            .is_none_or(|mark| mark.revision < revision);
         if is_new {
-            // Only the precision of a restore to a time suffers.
-            if self.marks.len() >= MARKS_MAX {
+            // Dropping every other mark only reduces the precision of a point-in-time restore.
+            if self.marks.len() >= MAX_MARKS {
                 self.marks = self.marks.iter().copied().step_by(2).collect();
             }
             self.marks.push(Mark {
@@ -72,7 +77,7 @@ impl Archive {
         is_new
     }
 
-    /// Follows the member that saves the backups, so that this one can take over without a gap.
+    /// Trails the responsible member, so that this member can take over without a gap.
     pub(super) fn follow(&mut self, now_ms: i64) {
         let old = self
             .marks
@@ -83,16 +88,16 @@ impl Archive {
         }
     }
 
-    /// Continues with the first changes that are in no file and that the store still has. A newer snapshot does not
-    /// replace them, as it has only the state at its end. Changes up to `removed_to` were compacted. Returns the first and
-    /// the last revision that are lost, if any.
+    /// Resumes at the first unarchived revision that the store still has; those up to `removed_to` were compacted.
+    /// Revisions before a newer snapshot are archived too, as a snapshot provides only its final state. Returns the
+    /// inclusive range of lost revisions, if any.
     pub(super) fn resume(&mut self, files: &Catalog, removed_to: i64) -> Option<(i64, i64)> {
         self.next = files.first_missing(removed_to)?;
         let archived = files.changes_to()?;
         (archived < removed_to).then_some((archived + 1, removed_to))
     }
 
-    /// Returns the next file, or `None` if there are no new changes.
+    /// Builds the next change log, or returns `None` if there are no new changes.
     ///
     /// # Errors
     /// Returns `Compacted` if changes are lost, and another error if the member is stopping.
@@ -110,7 +115,11 @@ impl Archive {
                 break;
             }
             next = page.complete_to + 1;
-            bytes += page.records.iter().map(|it| it.kv.len()).sum::<usize>();
+            bytes += page
+                .records
+                .iter()
+                .map(|record| record.kv.len())
+                .sum::<usize>();
             log.records.extend(page.records);
             tokio::task::yield_now().await;
         }
@@ -137,13 +146,13 @@ impl Archive {
         Ok(Some((file, log.encode())))
     }
 
-    /// Continues after a file.
+    /// Advances past an archived file.
     pub(super) fn advance(&mut self, file: Changes) {
         self.next = file.last + 1;
         self.marks.retain(|mark| mark.revision > file.last);
     }
 
-    /// Continues after the compacted changes. Returns the first and the last lost revision.
+    /// Skips compacted revisions and returns their inclusive range.
     pub(super) fn skip_compacted(&mut self, handle: &MemberHandle) -> (i64, i64) {
         let first = self.next;
         let last = handle.removed_to();
@@ -152,16 +161,16 @@ impl Archive {
     }
 }
 
-/// Returns the leases of the changed keys that still exist.
+/// Returns the unexpired leases attached to the changed keys.
 async fn leases(handle: &MemberHandle, log: &ChangeLog) -> Result<Vec<Lease>, Error> {
     let lease = |kv| decode_meta(kv).map_or(0, |meta| meta.lease);
-    let ids: BTreeSet<i64> = log.records.iter().map(|it| lease(&it.kv)).collect();
+    let ids: BTreeSet<i64> = log.records.iter().map(|record| lease(&record.kv)).collect();
     let caller = AuthInfo::internal();
     let mut leases = Vec::new();
     for id in ids.into_iter().filter(|id| *id != 0) {
         let request = LeaseTimeToLiveRequest { id, keys: false };
-        let found = handle.lease_time_to_live(&caller, request).await?;
-        let ttl = found.granted_ttl;
+        let response = handle.lease_time_to_live(&caller, request).await?;
+        let ttl = response.granted_ttl;
         if ttl > 0 {
             leases.push(Lease {
                 id,

@@ -1,25 +1,24 @@
-//! Backups of the cluster: one member saves a snapshot at intervals, and all changes within seconds.
+//! The backup service. One member saves a snapshot at intervals and archives all changes within seconds.
 //!
-//! | module | content |
+//! Start reading at [`BackupTask::tick`].
+//!
+//! | Module | Content |
 //! |---|---|
 //! | `access` | saves users, roles, certificates and revocations when they change |
-//! | `archive` | which changes are in a file already, and the next file |
-//! | `auto_restore` | restores the only member of a cluster when its files are corrupt |
-//! | `clock` | pauses after failures |
-//! | `paused` | what is reported while no member can save backups |
-//! | `restore` | a new cluster with the data of any moment |
-//! | `saved_snapshot` | saves a snapshot, reads it back and compares its hash with that of the store |
-//! | `spool` | files that the target has not accepted yet |
-//! | `status` | what `kvorum status` and the metrics say |
+//! | `archive` | tracks the archived revisions and builds the next change log |
+//! | `backoff` | retry delays |
+//! | `config`, `error` | settings and errors |
+//! | `paused` | status reporting while no member can save backups |
+//! | `saved_snapshot` | saves a snapshot, reads it back and compares its hash with the store's |
+//! | `status` | state for `kvorum status` and the metrics |
 
 mod access;
 mod archive;
-pub(crate) mod auto_restore;
-mod clock;
+mod backoff;
+mod config;
+mod error;
 mod paused;
-mod restore;
 mod saved_snapshot;
-mod spool;
 mod status;
 
 use std::io;
@@ -27,9 +26,6 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use kvorum_backup::{
-    BackupFile, BackupTarget, Catalog, Changes, EncryptionError, PublicKey, TargetError, encrypt,
-};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::console_changes::{self, ConsoleRequestError};
 use kvorum_member::{Error, MemberHandle};
@@ -38,40 +34,44 @@ use tokio::task::JoinHandle;
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, info, warn};
 
-use crate::config::BackupConfig;
+use crate::catalog::Catalog;
+use crate::format::{BackupFile, Changes, EncryptionError, PublicKey, encrypt};
+use crate::restore::auto_restore;
+use crate::target::spool::Spool;
+use crate::target::{BackupTarget, TargetError};
 use access::SavedAccess;
 use archive::Archive;
-use clock::{Backoff, millis};
-pub(crate) use restore::{RestoredCluster, first_member, restore};
+use backoff::{Backoff, millis};
+pub use config::BackupConfig;
+use error::BackupError;
 use saved_snapshot::SavedSnapshot;
-use spool::Spool;
-pub(crate) use status::BackupStatus;
+pub use status::BackupStatus;
 use status::BackupStep;
 
-/// Time between two looks at the revision, which is the precision of a restore to a time.
+/// Revision polling interval, and therefore the precision of a point-in-time restore.
 const TICK: Duration = Duration::from_secs(1);
-/// Time between two files with changes.
+/// Interval between change logs.
 const CHANGES_INTERVAL: Duration = Duration::from_secs(10);
-/// Time until the name of the responsible member is checked first, as others may still join, and between two checks.
+/// Delay before the first check that `backup-member` names an existing member, as that member may still be joining.
 const FIRST_NAME_CHECK: Duration = Duration::from_secs(60);
 const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
-/// Time between two listings of the target, as somebody may have deleted files there.
+/// Interval between listings of the target, which detect externally deleted files.
 const LISTING_INTERVAL: Duration = Duration::from_secs(3600);
-/// Time limit for writing and reading a file with changes.
+/// Timeout for listing the target, or for writing a small file and reading it back.
 const FILE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time limit for the last changes when the member stops.
+/// Timeout for saving the final changes at shutdown.
 const LAST_CHANGES_TIMEOUT: Duration = Duration::from_secs(15);
-/// Calls to a directory that may hang at once.
-const HANGING_MAX: usize = 8;
+/// Limits the threads that a stalled network share can tie up.
+const MAX_BLOCKING_THREADS: usize = 8;
 
-/// Target that has answered, with its files.
+/// A reachable target and its files.
 struct OpenTarget {
     folder: BackupTarget,
     catalog: Catalog,
     listed: Instant,
 }
 
-/// Backups of one member.
+/// State of the backup service on one member.
 struct BackupTask {
     handle: MemberHandle,
     config: BackupConfig,
@@ -80,55 +80,51 @@ struct BackupTask {
     archive: Archive,
     saved_access: Option<SavedAccess>,
     target: Option<OpenTarget>,
-    /// The folder of the cluster exists. If it is missing later, its disk may not be mounted.
+    /// Whether the cluster's folder has been opened before. It is then never recreated: its disk may be unmounted.
     is_folder_known: bool,
-    /// For the target as a whole.
     target_backoff: Backoff,
-    /// For snapshots, which fail for other reasons, too.
+    /// Separate from `target_backoff`, as snapshots can fail while the target works.
     snapshot_backoff: Backoff,
-    snapshot: Option<JoinHandle<Result<SavedSnapshot, String>>>,
-    /// This member saved the backups at the last look.
+    snapshot: Option<JoinHandle<Result<SavedSnapshot, BackupError>>>,
+    /// Whether this member was responsible for backups at the last tick.
     was_responsible: bool,
-    /// New changes can be saved, or kept on this machine: compactions wait for that.
-    can_keep: bool,
-    /// Last revision that was compacted before it was archived; 0 for none. Only a newer snapshot covers it.
+    /// Whether new changes can be saved or spooled. Compaction is held back only while this is true.
+    can_persist: bool,
+    /// Last revision that was lost before it was archived, or 0. Only a newer snapshot covers it.
     lost_to: i64,
-    /// Last listing of the target while the backups are paused.
+    /// Time of the last target listing while backups are paused.
     paused_listing: Option<Instant>,
     next_changes: Instant,
     next_name_check: Instant,
 }
 
-/// Running backups. They end with the member.
-pub(crate) struct Backups {
-    /// One message when the member begins to stop, and one when clients can write no more.
+/// Handle to the running backup service, which stops with the member.
+pub struct Backups {
+    /// Carries two messages: one when shutdown starts, and one when clients can no longer write.
     stop: mpsc::Sender<()>,
 }
 
 impl Backups {
-    /// Begins no more work, whoever leads from now on.
-    pub(crate) async fn pause(&self) {
+    /// Stops starting new work, regardless of later leader changes.
+    pub async fn pause(&self) {
         let _ = self.stop.send(()).await;
     }
 
-    /// Saves the last changes, as this may have been the last member that runs. To be called after `pause`, once clients can
-    /// write no more.
-    pub(crate) async fn finish(self) {
+    /// Saves the final changes, as this may be the last running member. Call it after `pause`, once clients can no
+    /// longer write.
+    pub async fn finish(self) {
         let _ = self.stop.send(()).await;
-        let ended = tokio::time::timeout(LAST_CHANGES_TIMEOUT, self.stop.closed()).await;
-        if ended.is_err() {
+        let result = tokio::time::timeout(LAST_CHANGES_TIMEOUT, self.stop.closed()).await;
+        if result.is_err() {
             warn!(
-                "the last changes are not in the backups yet: they are saved after the next start"
+                "timed out saving the final changes; they will be backed up after the next start"
             );
         }
     }
 }
 
-/// Starts the backups on a thread of their own, as a hanging network share must not stop anything else.
-///
-/// # Errors
-/// Returns an error if the thread cannot be started.
-pub(crate) fn start(
+/// Starts the backup service on its own thread, so that a stalled network share blocks nothing else.
+pub fn start_backups(
     handle: MemberHandle,
     config: BackupConfig,
     data_dir: PathBuf,
@@ -137,7 +133,7 @@ pub(crate) fn start(
     let (stop, stopping) = mpsc::channel(2);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        .max_blocking_threads(HANGING_MAX)
+        .max_blocking_threads(MAX_BLOCKING_THREADS)
         .build()?;
     let thread = std::thread::Builder::new().name("backup".into());
     thread.spawn(move || runtime.block_on(run(handle, config, &data_dir, status, stopping)))?;
@@ -151,7 +147,7 @@ async fn run(
     status: BackupStatus,
     mut stopping: mpsc::Receiver<()>,
 ) {
-    let mut carried = tokio::spawn(handle.run());
+    let mut handle_task = tokio::spawn(handle.run());
     let cluster = format!("{:016x}", handle.identity().cluster_id.0);
     let spool = Spool::open(data_dir, &cluster);
     let mut task = BackupTask {
@@ -171,7 +167,7 @@ async fn run(
         snapshot_backoff: Backoff::new(),
         snapshot: None,
         was_responsible: false,
-        can_keep: true,
+        can_persist: true,
         lost_to: 0,
         paused_listing: None,
         next_changes: Instant::now() + CHANGES_INTERVAL,
@@ -182,7 +178,7 @@ async fn run(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            _ = &mut carried => return,
+            _ = &mut handle_task => return,
             _ = ticks.tick() => task.tick().await,
             Some(()) = stopping.recv() => break,
         }
@@ -199,7 +195,7 @@ impl Drop for BackupTask {
     }
 }
 
-/// Returns the content of a small file as it leaves this machine: encrypted, if there are public keys.
+/// Encrypts a small file, or returns it unchanged if there are no public keys.
 fn encrypt_for(public_keys: &[PublicKey], content: Bytes) -> Result<Bytes, EncryptionError> {
     match public_keys {
         [] => Ok(content),
@@ -211,25 +207,24 @@ fn warn_lost(first: i64, last: i64) {
     warn!(
         first,
         last,
-        "these revisions were compacted before they could be saved: they cannot be restored; the backups go on with a new \
-         snapshot"
+        "revisions were compacted before being backed up and cannot be restored; taking a new snapshot"
     );
 }
 
 impl BackupTask {
-    /// Notes which revision the store has now.
-    fn look(&mut self) {
+    /// Records the current revision with a timestamp.
+    fn record_revision(&mut self) {
         if self
             .archive
-            .look(self.handle.status().revision, self.handle.time().now_ms)
+            .record_revision(self.handle.status().revision, self.handle.time().now_ms)
         {
             self.spool.save_marks(self.archive.marks());
         }
     }
 
-    /// Saves what has changed since the last file.
+    /// Saves the changes since the last file.
     async fn finish(&mut self) {
-        self.look();
+        self.record_revision();
         if self.was_responsible {
             self.save_access(true).await;
             self.archive_changes().await;
@@ -238,13 +233,13 @@ impl BackupTask {
     }
 
     async fn tick(&mut self) {
-        self.look();
+        self.record_revision();
         self.update_restore_source();
         let is_responsible = self.is_responsible();
         if is_responsible != self.was_responsible {
             self.was_responsible = is_responsible;
-            // Others may have saved something meanwhile, or may have left something. Nothing is compacted until that is
-            // known.
+            // Another member may have added files or left a gap, so list the target again. Until then, hold back all
+            // compaction.
             self.target = None;
             self.target_backoff = Backoff::new();
             self.handle.keep_changes(i64::from(is_responsible));
@@ -272,23 +267,23 @@ impl BackupTask {
 
         self.target
             .take_if(|target| target.listed.elapsed() > LISTING_INTERVAL);
-        if self.target.is_none() && self.target_backoff.is_over() {
+        if self.target.is_none() && self.target_backoff.has_elapsed() {
             match self.folder_name().await {
                 Ok(name) => self.connect(name).await,
-                // The changes stay in the store until there is a quorum again.
-                Err(error) => debug!(%error, "the backups wait for the cluster"),
+                // The changes stay in the store until quorum is restored.
+                Err(error) => debug!(%error, "backups are waiting for quorum"),
             }
         }
 
         if is_responsible {
             let compacted = self.handle.status().compact_revision;
-            let is_awaited = self.can_keep && self.archive.next() <= compacted;
-            if is_awaited || self.next_changes <= Instant::now() {
+            let blocks_compaction = self.can_persist && self.archive.next() <= compacted;
+            if blocks_compaction || self.next_changes <= Instant::now() {
                 self.next_changes = Instant::now() + CHANGES_INTERVAL;
                 self.archive_changes().await;
             }
 
-            let needed_from = if self.can_keep {
+            let needed_from = if self.can_persist {
                 self.archive.next()
             } else {
                 0
@@ -305,10 +300,10 @@ impl BackupTask {
     }
 
     /// Records where an automatic restore finds the backups. The folder of an earlier cluster in this data directory
-    /// stays on record until the new one has a verified snapshot.
+    /// remains recorded until the new one has a verified snapshot.
     fn update_restore_source(&self) {
-        let is_verified = |target: &OpenTarget| target.catalog.proven_before(i64::MAX).is_some();
-        let data_dir = self.spool.scratch();
+        let is_verified = |target: &OpenTarget| target.catalog.last_verified(i64::MAX).is_some();
+        let data_dir = self.spool.data_dir();
         let updated = match self.known_folder_name() {
             _ if self.handle.members().len() > 1 => auto_restore::set_source(data_dir, None),
             Some(name) if self.target.as_ref().is_some_and(is_verified) => {
@@ -321,7 +316,7 @@ impl BackupTask {
         }
     }
 
-    /// Warns if the settings name a member that does not exist, as then no member saves backups.
+    /// Warns if `backup-member` names a nonexistent member, in which case no backups are saved.
     async fn check_name(&mut self) {
         let Some(name) = &self.config.member else {
             return;
@@ -335,13 +330,13 @@ impl BackupTask {
         if found.is_ok_and(|list| list.iter().all(|member| member.name != *name)) {
             warn!(
                 name,
-                "no member has the name in the setting backup-member: no backups are saved"
+                "backup-member does not match any member; no backups are being saved"
             );
         }
     }
 
-    /// Returns `true` if this member saves the backups now. While nobody leads, that is the last leader: if the others have
-    /// been stopped, nobody else has its changes.
+    /// Returns `true` if this member is responsible for backups. Without a leader, the last leader remains responsible:
+    /// the other members may have been stopped, leaving it to save the final changes.
     fn is_responsible(&self) -> bool {
         let identity = self.handle.identity();
         match &self.config.member {
@@ -353,28 +348,29 @@ impl BackupTask {
         }
     }
 
-    fn target_failed(&mut self, step: BackupStep, error: &dyn std::fmt::Display) {
+    fn target_failed(&mut self, step: BackupStep, error: &BackupError) {
         self.target = None;
         self.target_backoff.failed();
         self.status.failed(step, error.to_string());
         warn!(
-            place = self.config.place,
+            location = self.config.target,
             %error,
-            retry_s = self.target_backoff.left().as_secs(),
-            "the backups cannot be written; this is tried again"
+            retry_s = self.target_backoff.remaining().as_secs(),
+            "failed to write backup; retrying"
         );
     }
 
-    /// Returns a name that no other cluster has. Ids do not suffice: clusters with equal settings have equal ones.
+    /// Returns the cluster's unique folder name. The cluster ID is not sufficient, as identical settings yield the same
+    /// ID.
     async fn folder_name(&self) -> Result<String, ConsoleRequestError> {
-        // This member may have been elected before it has applied everything.
+        // Linearizable read: a newly elected leader may not have applied all entries yet.
         self.handle.member_list(&AuthInfo::internal(), true).await?;
-        // All members have this random key, and a digest does not reveal it.
+        // The session key is random and shared by all members, and its digest does not reveal it.
         self.handle.create_session_key().await?;
         Ok(self.known_folder_name().ok_or(Error::Timeout)?)
     }
 
-    /// Returns that name according to this member's own state; `None` before it has the key.
+    /// Returns the folder name based on local state, or `None` if this member does not have the session key yet.
     fn known_folder_name(&self) -> Option<String> {
         let digest = console_changes::digest(self.handle.console().session_key()?);
         let random = digest.iter().take(4).map(|byte| format!("{byte:02x}"));
@@ -382,13 +378,13 @@ impl BackupTask {
         Some(format!("{cluster:016x}-{}", random.collect::<String>()))
     }
 
-    /// Opens the target, and continues where the last responsible member has stopped.
+    /// Opens the target and resumes where the previously responsible member stopped.
     async fn connect(&mut self, name: String) {
-        let place = self.config.place.clone();
+        let location = self.config.target.clone();
         let is_known = self.is_folder_known;
         let opening = async {
             let open = move || {
-                let target = BackupTarget::open(&place)?;
+                let target = BackupTarget::open(&location)?;
                 let folder = if is_known {
                     target.cluster(&name)
                 } else {
@@ -397,15 +393,12 @@ impl BackupTask {
                 folder.remove_partial_files();
                 Ok::<_, TargetError>(folder)
             };
-            let opened = tokio::task::spawn_blocking(open).await;
-            let folder = opened.map_err(|error| error.to_string())?;
-            let folder = folder.map_err(|error| error.to_string())?;
-            let present = folder.check_present().await;
-            present.map_err(|error| error.to_string())?;
+            let folder = tokio::task::spawn_blocking(open).await??;
+            folder.check_exists().await?;
 
-            let catalog = folder.list().await.map_err(|error| error.to_string())?;
+            let catalog = folder.list().await?;
             let listed = Instant::now();
-            Ok::<_, String>(OpenTarget {
+            Ok::<_, BackupError>(OpenTarget {
                 folder,
                 catalog,
                 listed,
@@ -415,15 +408,12 @@ impl BackupTask {
         let opened = match tokio::time::timeout(FILE_TIMEOUT, opening).await {
             Ok(Ok(opened)) => opened,
             Ok(Err(error)) => return self.target_failed(BackupStep::Connect, &error),
-            Err(_) => return self.target_failed(BackupStep::Connect, &"it does not answer"),
+            Err(_) => return self.target_failed(BackupStep::Connect, &BackupError::Timeout),
         };
         let archived = opened.catalog.archived_to();
         let revision = self.handle.status().revision;
         if archived > revision {
-            let error = format!(
-                "it has revision {archived} of this cluster already, and this member only {revision}: is this an old \
-                 copy of its data directory?"
-            );
+            let error = BackupError::TargetAhead { archived, revision };
             return self.target_failed(BackupStep::Connect, &error);
         }
 
@@ -437,7 +427,7 @@ impl BackupTask {
         }
 
         info!(
-            place = self.config.place,
+            location = self.config.target,
             archived_revision = archived,
             "saving backups"
         );
@@ -447,7 +437,7 @@ impl BackupTask {
         self.target = Some(opened);
     }
 
-    /// Puts all new changes into files.
+    /// Writes all new changes to change logs.
     async fn archive_changes(&mut self) {
         loop {
             let next = match self
@@ -471,26 +461,26 @@ impl BackupTask {
                 && let Err(error) = self.spool.add(file, &content)
             {
                 // The store still has the changes, until they are compacted.
-                self.can_keep = false;
+                self.can_persist = false;
                 let problem =
-                    format!("changes can be neither saved nor kept on this machine: {error}");
-                self.status.failed(BackupStep::Keep, problem);
-                warn!(%error, "changes cannot be kept on this machine either; this is tried again");
+                    format!("failed to save changes to the target or the local spool: {error}");
+                self.status.failed(BackupStep::Spool, problem);
+                warn!(%error, "failed to spool changes locally; retrying");
                 return;
             }
 
-            self.can_keep = true;
-            self.status.succeeded(BackupStep::Keep);
+            self.can_persist = true;
+            self.status.succeeded(BackupStep::Spool);
             self.archive.advance(file);
 
-            // What has come meanwhile is in the next file.
+            // A file below the size limit means that the archive has caught up.
             if content.len() < archive::FILE_BYTES {
                 return;
             }
         }
     }
 
-    /// Writes a file with changes. Returns `false` if the target has not accepted it.
+    /// Writes a change log. Returns `false` on failure.
     async fn write(&mut self, file: Changes, content: &Bytes) -> bool {
         let name = BackupFile::Changes(Changes {
             is_encrypted: !self.config.public_keys.is_empty(),
@@ -499,7 +489,7 @@ impl BackupTask {
         self.write_file(name, content, BackupStep::Changes).await
     }
 
-    /// Writes a small file and reads it back. Returns `false` if the target has not accepted it.
+    /// Writes a small file and reads it back. Returns `false` on failure.
     async fn write_file(&mut self, name: BackupFile, content: &Bytes, step: BackupStep) -> bool {
         let Some(target) = &mut self.target else {
             return false;
@@ -509,7 +499,7 @@ impl BackupTask {
         let content = match encrypt_for(public_keys, content.clone()) {
             Ok(content) => content,
             Err(error) => {
-                self.target_failed(step, &error);
+                self.target_failed(step, &error.into());
                 return false;
             }
         };
@@ -521,23 +511,20 @@ impl BackupTask {
             Ok(Ok(read)) if read == content => {
                 target.catalog.add(name);
                 self.status.set_files(&target.catalog);
-                // Not earlier, as a full disk can be opened, too.
+                // Reset only after a successful write, as a full disk can still be opened.
                 self.target_backoff = Backoff::new();
                 self.status.succeeded(step);
                 return true;
             }
-            Ok(Ok(_)) => format!(
-                "{} has another content than was written",
-                target.folder.shown(name)
-            ),
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "it does not answer".to_owned(),
+            Ok(Ok(_)) => BackupError::ContentMismatch(target.folder.location(name)),
+            Ok(Err(error)) => error.into(),
+            Err(_) => BackupError::Timeout,
         };
         self.target_failed(step, &error);
         false
     }
 
-    /// Writes the files that were kept while the target was away.
+    /// Uploads the files that were spooled while the target was unavailable.
     async fn send_spooled(&mut self) {
         while self.target.is_some()
             && let Some(file) = self.spool.first()
@@ -545,7 +532,7 @@ impl BackupTask {
             let sent = match self.spool.read(file) {
                 Ok(content) => self.write(file, &content).await,
                 Err(error) => {
-                    warn!(%error, "kept changes are lost; the backups go on with a new snapshot");
+                    warn!(%error, "failed to read spooled changes; taking a new snapshot");
                     self.lost_to = self.lost_to.max(file.last);
                     true
                 }
@@ -556,15 +543,15 @@ impl BackupTask {
 
             self.spool.remove(file);
             if self.spool.is_empty() {
-                info!("all changes that were kept on this machine are in the backups");
+                info!("all spooled changes have been backed up");
             }
         }
     }
 
-    /// Saves a snapshot if one is due, and takes the result of the last.
+    /// Collects the result of a finished snapshot job, and starts a new one if it is due.
     async fn save_snapshots(&mut self) {
         if let Some(job) = self.snapshot.take_if(|job| job.is_finished()) {
-            let saved = job.await.unwrap_or_else(|error| Err(error.to_string()));
+            let saved = job.await.unwrap_or_else(|error| Err(error.into()));
             match saved {
                 Ok(saved) => {
                     self.snapshot_backoff = Backoff::new();
@@ -576,11 +563,8 @@ impl BackupTask {
                 }
                 Err(error) => {
                     self.snapshot_backoff.failed();
-                    self.status.failed(BackupStep::Snapshot, error.clone());
-                    warn!(
-                        error,
-                        "a snapshot for the backups failed; it is tried again"
-                    );
+                    self.status.failed(BackupStep::Snapshot, error.to_string());
+                    warn!(%error, "failed to save backup snapshot; retrying");
                 }
             }
         }
@@ -589,16 +573,16 @@ impl BackupTask {
         let interval_ms = millis(self.config.interval);
         let catalog = &target.catalog;
         let is_due = catalog.is_snapshot_due(self.handle.time().now_ms, interval_ms, self.lost_to);
-        if self.snapshot.is_none() && self.snapshot_backoff.is_over() && is_due {
+        if self.snapshot.is_none() && self.snapshot_backoff.has_elapsed() && is_due {
             let handle = self.handle.clone();
             let folder = target.folder.clone();
             let catalog = target.catalog.clone();
-            let scratch = self.spool.scratch().to_owned();
+            let data_dir = self.spool.data_dir().to_owned();
             let config = self.config.clone();
             let work = async move {
                 let retention_ms = millis(config.retention);
                 let keys = &config.public_keys;
-                saved_snapshot::save(handle, folder, catalog, scratch, retention_ms, keys).await
+                saved_snapshot::save(handle, folder, catalog, data_dir, retention_ms, keys).await
             };
             self.snapshot = Some(tokio::spawn(work));
         }

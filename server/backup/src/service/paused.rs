@@ -1,25 +1,25 @@
-//! State of the backups while no member can save them. That is when an administrator needs to know what can be
-//! restored, so each member reads the target by itself.
+//! Status reporting while no member can save backups. That is when an administrator most needs to know what can be
+//! restored, so each member lists the target itself.
 
 use std::time::{Duration, Instant};
 
-use kvorum_backup::{BackupTarget, Catalog};
-
+use super::error::BackupError;
 use super::status::BackupStep;
 use super::{BackupTask, FILE_TIMEOUT};
+use crate::catalog::Catalog;
+use crate::target::BackupTarget;
 
-/// Time between two listings of the target.
 const LISTING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl BackupTask {
-    /// Returns the reason for which no member saves backups now, if this member knows one.
+    /// Returns the reason why backups are paused, if this member knows of one.
     pub(super) fn pause_reason(&self) -> Option<String> {
         if self.handle.leader() == 0 && self.target.is_none() {
             return Some("backups are paused: the cluster has no leader".to_owned());
         }
 
         let name = self.config.member.as_ref()?;
-        let saver = self
+        let responsible = self
             .handle
             .members()
             .into_iter()
@@ -29,7 +29,7 @@ impl BackupTask {
             .handle
             .peers()
             .iter()
-            .any(|peer| peer.id.0 == saver.id && !peer.is_connected);
+            .any(|peer| peer.id.0 == responsible.id && !peer.is_connected);
         is_down
             .then(|| format!("backups are paused: member {name} saves them and is not connected"))
     }
@@ -43,7 +43,7 @@ impl BackupTask {
             self.paused_listing = Some(Instant::now());
             self.status.failed(BackupStep::Cluster, reason.clone());
             let listed = tokio::time::timeout(FILE_TIMEOUT, self.list_target()).await;
-            match listed.unwrap_or_else(|_| Err("timed out".to_owned())) {
+            match listed.unwrap_or(Err(BackupError::Timeout)) {
                 Ok(catalog) => self.status.set_files(&catalog),
                 Err(error) => {
                     let problem = format!("{reason}; failed to read the backup target: {error}");
@@ -54,14 +54,10 @@ impl BackupTask {
         self.status.update(self.spool.len(), self.config.interval);
     }
 
-    async fn list_target(&self) -> Result<Catalog, String> {
-        let name = self
-            .known_folder_name()
-            .ok_or("this member does not know the cluster's folder")?;
-        let place = self.config.place.clone();
-        let opened = tokio::task::spawn_blocking(move || BackupTarget::open(&place)).await;
-        let target = opened.map_err(|error| error.to_string())?;
-        let folder = target.map_err(|error| error.to_string())?.cluster(&name);
-        folder.list().await.map_err(|error| error.to_string())
+    async fn list_target(&self) -> Result<Catalog, BackupError> {
+        let name = self.known_folder_name().ok_or(BackupError::UnknownFolder)?;
+        let location = self.config.target.clone();
+        let target = tokio::task::spawn_blocking(move || BackupTarget::open(&location)).await??;
+        Ok(target.cluster(&name).list().await?)
     }
 }

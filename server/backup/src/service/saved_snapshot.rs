@@ -1,18 +1,19 @@
-//! Snapshots for the backups, each proven to be restorable.
+//! Saves and verifies backup snapshots.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use kvorum_backup::{
-    BackupFile, BackupTarget, Catalog, DecryptionKeys, Encryptor, PublicKey, Snapshot,
-};
 use kvorum_core::auth::AuthInfo;
-use kvorum_member::offline::{StoreHash, snapshot_hash, temp_file};
-use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream};
+use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream, StoreHash};
 use tracing::{info, warn};
 
-use super::{encrypt_for, spool};
+use super::encrypt_for;
+use super::error::BackupError;
+use crate::catalog::Catalog;
+use crate::format::{BackupFile, DecryptionKeys, Encryptor, PrivateKey, PublicKey, Snapshot};
+use crate::offline::{snapshot_hash, temp_file};
+use crate::target::{BackupTarget, Upload, spool};
 
-/// Proven snapshot, and the files that are no longer needed since it exists.
+/// A verified snapshot, and the expired files that were deleted after saving it.
 #[derive(Debug)]
 pub(super) struct SavedSnapshot {
     snapshot: Snapshot,
@@ -20,34 +21,31 @@ pub(super) struct SavedSnapshot {
 }
 
 impl SavedSnapshot {
-    /// Enters the changes into the list of files.
+    /// Updates the catalog accordingly.
     pub(super) fn apply(self, catalog: &mut Catalog) {
         catalog.add(BackupFile::Snapshot(self.snapshot));
-        catalog.add(BackupFile::Proof(self.snapshot));
-        self.deleted.into_iter().for_each(|it| catalog.remove(it));
+        catalog.add(BackupFile::Verified(self.snapshot));
+        self.deleted
+            .into_iter()
+            .for_each(|file| catalog.remove(file));
     }
 }
 
-/// Saves a snapshot, proves it, and deletes what is older than the retention.
-///
-/// # Errors
-/// Returns the reason for which there is no new snapshot.
+/// Saves a snapshot, verifies it, and deletes the files that are past retention.
 pub(super) async fn save(
     handle: MemberHandle,
     folder: BackupTarget,
     mut catalog: Catalog,
-    scratch: PathBuf,
+    temp_dir: PathBuf,
     retention_ms: i64,
     public_keys: &[PublicKey],
-) -> Result<SavedSnapshot, String> {
-    let stream = handle.snapshot(&AuthInfo::internal()).await;
-    let mut stream = stream.map_err(|error| error.to_string())?;
-    let first = stream.next().await.map_err(|error| error.to_string())?;
-    let first = first.ok_or("the member ended the snapshot")?;
+) -> Result<SavedSnapshot, BackupError> {
+    let mut stream = handle.snapshot(&AuthInfo::internal()).await?;
+    let first = stream.next().await?.ok_or(BackupError::EmptySnapshot)?;
 
-    // At once, before a compaction makes it impossible.
+    // Hash the store immediately, before a compaction can remove this revision.
     let store = handle.store_hash(first.revision).await;
-    let store = store.map_err(|error| format!("the store cannot be hashed: {error}"))?;
+    let store = store.map_err(BackupError::StoreHash)?;
     let snapshot = Snapshot {
         revision: first.revision,
         unix_ms: handle.time().now_ms,
@@ -56,25 +54,22 @@ pub(super) async fn save(
     let file = BackupFile::Snapshot(snapshot);
     if folder.needs_copy(file) {
         let bytes = first.remaining_bytes + first.blob.len() as u64;
-        let checked = spool::check_room(&scratch, bytes);
-        checked.map_err(|error| format!("a snapshot cannot be read back: {error}"))?;
+        spool::check_free_space(&temp_dir, bytes).map_err(BackupError::NoSpace)?;
     }
 
     let key = upload(&folder, file, public_keys, first, &mut stream).await?;
-    if let Err(error) = prove(&folder, file, &key, scratch, store).await {
-        // It must not be taken for a good one. If this fails, it still has no proof.
+    if let Err(error) = verify(&folder, file, &key, &temp_dir, store).await {
+        // Best effort: if the deletion fails, the snapshot still lacks its verification marker.
         let _ = folder.delete(&[file]).await;
         return Err(error);
     }
 
-    let proof = encrypt_for(public_keys, format!("{:08x}\n", store.hash).into());
-    let proof = proof.map_err(|error| error.to_string())?;
-    let proven = folder.put(BackupFile::Proof(snapshot), proof).await;
-    proven.map_err(|error| error.to_string())?;
+    let marker = encrypt_for(public_keys, format!("{:08x}\n", store.hash).into())?;
+    folder.put(BackupFile::Verified(snapshot), marker).await?;
     info!(
-        file = folder.shown(file),
+        file = folder.location(file),
         revision = snapshot.revision,
-        "a snapshot is saved, and proven to be restorable"
+        "saved and verified backup snapshot"
     );
 
     let saved = SavedSnapshot {
@@ -86,72 +81,71 @@ pub(super) async fn save(
     let time = handle.time();
     let mut deleted = catalog.expired(time.settled_ms - retention_ms, time.now_ms);
     if let Err(error) = folder.delete(&deleted).await {
-        warn!(%error, "old backups cannot be deleted; this is tried again after the next snapshot");
+        warn!(%error, "failed to delete expired backups; retrying after the next snapshot");
         deleted.clear();
     }
 
     Ok(SavedSnapshot { snapshot, deleted })
 }
 
-/// Writes a snapshot, and returns the key of this file.
+/// Uploads a snapshot and returns the keys needed to read it back.
 async fn upload(
     folder: &BackupTarget,
     file: BackupFile,
     public_keys: &[PublicKey],
     first: SnapshotChunk,
     stream: &mut SnapshotStream,
-) -> Result<DecryptionKeys, String> {
+) -> Result<DecryptionKeys, BackupError> {
     let mut encryptor = None;
-    let mut key = DecryptionKeys::Private(Vec::new());
+    let mut keys = Vec::new();
     if file.is_encrypted() {
-        let new = Encryptor::new(public_keys).map_err(|e| e.to_string())?;
-        key = DecryptionKeys::File(new.file_key());
-        encryptor = Some(new);
+        // Members have no private backup key, so add a one-time recipient whose key is dropped after verification.
+        let one_time_key = PrivateKey::generate();
+        let recipients = [public_keys, &[one_time_key.public_key()]].concat();
+        encryptor = Some(Encryptor::new(&recipients)?);
+        keys.push(one_time_key);
     }
 
-    let upload = folder.upload(file, encryptor).await;
-    let mut upload = upload.map_err(|e| e.to_string())?;
-    let mut next = Some(first);
-    while let Some(chunk) = next {
-        let written = upload.write(chunk.blob).await.map_err(|e| e.to_string());
-        let read = match written {
-            Ok(()) => stream.next().await.map_err(|e| e.to_string()),
-            Err(error) => Err(error),
-        };
-        next = match read {
-            Ok(next) => next,
-            Err(error) => {
-                upload.abort().await;
-                return Err(error);
-            }
-        };
+    let mut upload = folder.upload(file, encryptor).await?;
+    if let Err(error) = write_chunks(&mut upload, first, stream).await {
+        upload.abort().await;
+        return Err(error);
     }
 
-    let finished = upload.finish().await;
-    finished.map(|()| key).map_err(|error| error.to_string())
+    upload.finish().await?;
+    Ok(DecryptionKeys::new(keys))
 }
 
-/// Reads a snapshot back as a restore does, and compares its hash with that of the store.
-async fn prove(
+async fn write_chunks(
+    upload: &mut Upload<'_>,
+    first: SnapshotChunk,
+    stream: &mut SnapshotStream,
+) -> Result<(), BackupError> {
+    upload.write(first.blob).await?;
+    while let Some(chunk) = stream.next().await? {
+        upload.write(chunk.blob).await?;
+    }
+    Ok(())
+}
+
+/// Reads a snapshot back as a restore would, and compares its hash with the store's.
+async fn verify(
     folder: &BackupTarget,
     file: BackupFile,
     key: &DecryptionKeys,
-    scratch: PathBuf,
+    temp_dir: &Path,
     store: StoreHash,
-) -> Result<(), String> {
-    let copy = folder.local_copy(file, temp_file(&scratch), key).await;
-    let copy = copy.map_err(|error| error.to_string())?;
+) -> Result<(), BackupError> {
+    let copy = folder.local_copy(file, temp_file(temp_dir), key).await?;
     let hashing = tokio::task::spawn_blocking(move || snapshot_hash(copy.path(), &store));
-    let hash = hashing.await.map_err(|error| error.to_string())?;
-    let hash = hash.map_err(|error| format!("it cannot be read back: {error}"))?;
-    if hash == store.hash {
-        Ok(())
-    } else {
-        Err(format!(
-            "{} has the hash {hash:08x}, and the store had {:08x} at revision {}: it was deleted",
-            folder.shown(file),
-            store.hash,
-            store.revision
-        ))
+    let hash = hashing.await?.map_err(BackupError::ReadBack)?;
+
+    if hash != store.hash {
+        return Err(BackupError::HashMismatch {
+            location: folder.location(file),
+            hash,
+            store,
+        });
     }
+    Ok(())
 }

@@ -1,9 +1,8 @@
-//! State of the backups for `kvorum status`, the log and the metrics.
+//! Backup status for `kvorum status`, the log and the metrics.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use kvorum_backup::{Catalog, format_time};
 use kvorum_console_api::BackupReport;
 use kvorum_member::metric_families::gauge;
 use kvorum_member::{MemberHandle, WallClock};
@@ -11,148 +10,153 @@ use prometheus::IntGauge;
 use tokio::sync::watch;
 use tracing::error;
 
-use super::clock::millis;
-use crate::config::BackupConfig;
+use super::backoff::millis;
+use super::config::BackupConfig;
+use crate::catalog::Catalog;
+use crate::format::format_time;
 
-/// Time that a snapshot may take, in addition to two intervals.
+/// Backups count as stale after two snapshot intervals plus this grace period.
 const GRACE: Duration = Duration::from_secs(600);
-/// Time between two lines in the log about old backups.
-const ALARM_INTERVAL: Duration = Duration::from_secs(3600);
+/// Interval between log messages about stale backups.
+const STALE_LOG_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Step of the backups that can fail while others work. The most important problem is shown first.
+/// A step that can fail independently of the others. Ordered by priority: the first failing step is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum BackupStep {
-    /// Keep changes on this machine while the target does not accept them.
-    Keep,
-    /// Reach the quorum, or the member that saves the backups.
+    /// Spool changes locally while the target is unavailable.
+    Spool,
+    /// Reach a quorum, or the responsible member.
     Cluster,
     /// Open the target and list its files.
     Connect,
-    /// Write a file with changes.
+    /// Write a change log.
     Changes,
     /// Write users, roles, certificates and revocations.
     Access,
-    /// Write and prove a snapshot.
+    /// Write and verify a snapshot.
     Snapshot,
 }
 
-/// State of the backups, written by the member that saves them.
-pub(crate) struct BackupStatus {
+/// Backup status, updated by the responsible member.
+pub struct BackupStatus {
     report: watch::Sender<Option<BackupReport>>,
-    proven: IntGauge,
+    verified: IntGauge,
     archived: IntGauge,
-    waiting: IntGauge,
-    place: String,
+    spooled: IntGauge,
+    location: String,
     clock: WallClock,
-    /// Last failure of each step that has not worked since.
+    /// Last error of each step that is currently failing.
     problems: BTreeMap<BackupStep, String>,
-    /// Since when this member saves backups, milliseconds since 1970.
+    /// When this member became responsible for backups, in Unix milliseconds.
     since_ms: Option<i64>,
-    alarmed: Option<Instant>,
+    last_logged: Option<Instant>,
 }
 
 impl BackupStatus {
     /// Registers the metrics.
-    pub(crate) fn new(config: &BackupConfig, handle: &MemberHandle) -> Self {
+    pub fn new(config: &BackupConfig, handle: &MemberHandle) -> Self {
         let registry = handle.registry();
-        let proven = gauge(
+        let verified = gauge(
             registry,
             "kvorum_backup_last_proven_timestamp_seconds",
-            "Time of the last snapshot that was proven to be restorable, 0 on members that save no backups.",
+            "Unix time of the last verified backup snapshot; 0 on members that do not save backups.",
         );
 
         let archived = gauge(
             registry,
             "kvorum_backup_archived_revision",
-            "Newest revision that can be restored from the backups, 0 on members that save none.",
+            "Latest revision that can be restored from the backups; 0 on members that do not save backups.",
         );
-        let waiting = gauge(
+        let spooled = gauge(
             registry,
             "kvorum_backup_waiting_files",
-            "Files with changes that wait on this member until the backups can be written.",
+            "Number of change logs spooled on this member until the backup target is writable.",
         );
 
         Self {
             report: watch::channel(None).0,
-            proven,
+            verified,
             archived,
-            waiting,
-            place: config.place.clone(),
+            spooled,
+            location: config.target.clone(),
             clock: handle.wall_clock().clone(),
             problems: BTreeMap::new(),
             since_ms: None,
-            alarmed: None,
+            last_logged: None,
         }
     }
 
-    /// Returns the state for readers; `None` on members that save no backups.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<BackupReport>> {
+    /// Subscribes to the status. The value is `None` on members that do not save backups.
+    pub fn subscribe(&self) -> watch::Receiver<Option<BackupReport>> {
         self.report.subscribe()
     }
 
-    /// Records that this member saves no backups now.
+    /// Records that this member is not saving backups.
     pub(super) fn set_idle(&mut self) {
         self.since_ms = None;
         self.problems.clear();
-        for gauge in [&self.proven, &self.archived, &self.waiting] {
+        for gauge in [&self.verified, &self.archived, &self.spooled] {
             gauge.set(0);
         }
-        self.report.send_if_modified(|it| it.take().is_some());
+        self.report
+            .send_if_modified(|report| report.take().is_some());
     }
 
-    fn fill<'a>(&self, report: &'a mut Option<BackupReport>) -> &'a mut BackupReport {
+    fn get_or_init<'a>(&self, report: &'a mut Option<BackupReport>) -> &'a mut BackupReport {
         report.get_or_insert_with(|| BackupReport {
-            place: self.place.clone(),
+            place: self.location.clone(),
             ..BackupReport::default()
         })
     }
 
-    /// Records a failure, which is shown until the same step has worked.
+    /// Records a failure, which is reported until the same step succeeds.
     pub(super) fn failed(&mut self, step: BackupStep, problem: String) {
         self.problems.insert(step, problem);
-        self.show_problem();
+        self.publish_problem();
     }
 
     pub(super) fn succeeded(&mut self, step: BackupStep) {
         self.problems.remove(&step);
-        self.show_problem();
+        self.publish_problem();
     }
 
-    fn show_problem(&self) {
+    fn publish_problem(&self) {
         let problem = self.problems.values().next().cloned();
         self.report.send_modify(|report| {
-            let report = self.fill(report);
+            let report = self.get_or_init(report);
             report.problem = problem;
             report.is_paused = self.problems.contains_key(&BackupStep::Cluster);
         });
     }
 
-    /// Records the files in the place.
+    /// Updates the status from the target's catalog.
     pub(super) fn set_files(&self, catalog: &Catalog) {
-        let proven = catalog
-            .proven_before(self.clock.time().now_ms)
-            .map(|it| it.unix_ms);
+        let verified = catalog
+            .last_verified(self.clock.time().now_ms)
+            .map(|snapshot| snapshot.unix_ms);
         self.report.send_modify(|report| {
-            let report = self.fill(report);
-            report.proven_unix_ms = proven.and_then(|it| u64::try_from(it).ok());
+            let report = self.get_or_init(report);
+            report.proven_unix_ms = verified.and_then(|unix_ms| u64::try_from(unix_ms).ok());
             report.archived_revision = catalog.archived_to();
         });
     }
 
-    /// Records how many files wait, and looks at the age of the backups.
-    pub(super) fn update(&mut self, waiting: usize, interval: Duration) {
+    /// Records the number of spooled files and checks whether the backups are stale.
+    pub(super) fn update(&mut self, spooled: usize, interval: Duration) {
         let now_ms = self.clock.time().now_ms;
         let since_ms = *self.since_ms.get_or_insert(now_ms);
-        let mut report = self.fill(&mut self.report.borrow().clone()).clone();
-        report.waiting_files = waiting as u64;
+        let mut report = self.get_or_init(&mut self.report.borrow().clone()).clone();
+        report.waiting_files = spooled as u64;
 
-        let proven_ms = report.proven_unix_ms.and_then(|it| i64::try_from(it).ok());
-        let age_ms = now_ms - proven_ms.unwrap_or(since_ms);
+        let verified_ms = report
+            .proven_unix_ms
+            .and_then(|unix_ms| i64::try_from(unix_ms).ok());
+        let age_ms = now_ms - verified_ms.unwrap_or(since_ms);
         report.is_old = age_ms > millis(interval * 2 + GRACE);
-        self.proven.set(proven_ms.unwrap_or(0) / 1000);
+        self.verified.set(verified_ms.unwrap_or(0) / 1000);
         self.archived.set(report.archived_revision);
-        self.waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
-        self.alarm(&report, proven_ms);
+        self.spooled.set(i64::try_from(spooled).unwrap_or(i64::MAX));
+        self.log_if_stale(&report, verified_ms);
 
         self.report.send_if_modified(|old| {
             let is_new = old.as_ref() != Some(&report);
@@ -161,17 +165,19 @@ impl BackupStatus {
         });
     }
 
-    fn alarm(&mut self, report: &BackupReport, proven_ms: Option<i64>) {
-        let is_silent = self.alarmed.is_some_and(|at| at.elapsed() < ALARM_INTERVAL);
+    fn log_if_stale(&mut self, report: &BackupReport, verified_ms: Option<i64>) {
+        let is_throttled = self
+            .last_logged
+            .is_some_and(|at| at.elapsed() < STALE_LOG_INTERVAL);
         if !report.is_old {
-            self.alarmed = None;
-        } else if !is_silent {
-            self.alarmed = Some(Instant::now());
+            self.last_logged = None;
+        } else if !is_throttled {
+            self.last_logged = Some(Instant::now());
             error!(
-                place = report.place,
-                last_proven = proven_ms.map_or_else(|| "never".to_owned(), format_time),
-                problem = report.problem.as_deref().unwrap_or("none is known"),
-                "the last backup that is known to be restorable is old"
+                location = report.place,
+                last_verified = verified_ms.map_or_else(|| "never".to_owned(), format_time),
+                problem = report.problem.as_deref().unwrap_or("unknown"),
+                "last verified backup is stale"
             );
         }
     }

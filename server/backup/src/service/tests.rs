@@ -1,11 +1,10 @@
-//! Backups of a running member under random writes, and restores of random moments.
+//! Backs up a running member under random writes, and restores random revisions.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use kvorum_core::auth::AuthInfo;
-use kvorum_member::offline::RestoreOptions;
 use kvorum_member::peer::{PeerOptions, Peers};
 use kvorum_member::{Member, MemberOptions};
 use kvorum_proto::etcdserverpb::request_op::Request;
@@ -17,15 +16,15 @@ use kvorum_proto::etcdserverpb::{
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::*;
-use kvorum_backup::{DecryptionKeys, PrivateKey, RestorePoint};
+use crate::{DecryptionKeys, PrivateKey, RestoreOptions, RestorePoint, restore_backup};
 
 const PEER_URL: &str = "http://localhost:2380";
 const LEASE: i64 = 7;
 
 /// Directory that is removed on drop.
-struct Scratch(PathBuf);
+struct TempDir(PathBuf);
 
-impl Scratch {
+impl TempDir {
     fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -35,12 +34,12 @@ impl Scratch {
         Self(dir)
     }
 
-    fn place(&self) -> String {
+    fn location(&self) -> String {
         self.0.join("backups").display().to_string()
     }
 
     fn restore(&self, point: RestorePoint, keys: &[PrivateKey]) -> Result<PathBuf, String> {
-        let keys = DecryptionKeys::Private(keys.to_vec());
+        let keys = DecryptionKeys::new(keys.to_vec());
         let data_dir = self.0.join("restored");
         let options = RestoreOptions {
             file: PathBuf::new(),
@@ -53,10 +52,11 @@ impl Scratch {
             bump_revision: 0,
             pki_dir: None,
         };
-        restore(&self.place(), point, &keys, options).map(|_| data_dir)
+        let result = restore_backup(&self.location(), point, &keys, options);
+        result.map(|_| data_dir).map_err(|error| error.to_string())
     }
 
-    /// Returns the newest backup file whose name has this part.
+    /// Returns the latest backup file whose name contains `part`.
     fn file(&self, part: &str) -> PathBuf {
         let clusters = fs::read_dir(self.0.join("backups")).expect("exists");
         let cluster = clusters.flatten().next().expect("has backups").path();
@@ -67,11 +67,11 @@ impl Scratch {
             .filter(|path| path.to_string_lossy().contains(part))
             .collect();
         files.sort();
-        files.pop().expect("there is one")
+        files.pop().expect("a matching file")
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -101,9 +101,9 @@ async fn commit(handle: &MemberHandle, ops: Vec<RequestOp>) -> Vec<Response> {
         success: ops,
         ..Default::default()
     };
-    let done = handle.txn(&AuthInfo::internal(), txn).await;
-    let responses = done.expect("is valid").responses.into_iter();
-    responses.filter_map(|it| it.response).collect()
+    let result = handle.txn(&AuthInfo::internal(), txn).await;
+    let responses = result.expect("is valid").responses.into_iter();
+    responses.filter_map(|op| op.response).collect()
 }
 
 /// Returns all keys with their values, revisions and leases.
@@ -122,7 +122,7 @@ async fn content(handle: &MemberHandle) -> Vec<KeyValue> {
     }
 }
 
-/// Returns numbers below a limit, the same for the same seed.
+/// Returns a seeded generator of numbers below a given limit.
 fn random(seed: u64) -> impl FnMut(u64) -> u64 {
     let mut state = seed;
     move |below| {
@@ -141,8 +141,8 @@ fn put(key: &str, size: u64) -> RequestOp {
     }))
 }
 
-fn change(place: &str, random: &mut impl FnMut(u64) -> u64) -> RequestOp {
-    let key = format!("{place}{:02}", random(40));
+fn change(prefix: &str, random: &mut impl FnMut(u64) -> u64) -> RequestOp {
+    let key = format!("{prefix}{:02}", random(40));
     let mut change = put(&key, random(2000));
     match (random(4), &mut change.request) {
         (0, request) => {
@@ -158,42 +158,45 @@ fn change(place: &str, random: &mut impl FnMut(u64) -> u64) -> RequestOp {
     change
 }
 
-/// Member with its backups, driven by hand instead of by the clock.
-struct Rig {
+/// A member and its backups, driven manually instead of by a timer.
+struct Fixture {
     handle: MemberHandle,
     folder: BackupTarget,
     archive: Archive,
-    scratch: PathBuf,
+    temp_dir: PathBuf,
     key: PrivateKey,
-    /// The public key while files are encrypted.
+    /// Contains the public key while encryption is enabled.
     public_keys: Vec<PublicKey>,
     /// Revisions of the snapshots.
     snapshots: Vec<i64>,
-    /// Changes that were compacted before they were archived, from the first to the last revision.
+    /// Inclusive ranges of revisions that were compacted before being archived.
     lost: Vec<(i64, i64)>,
 }
 
-impl Rig {
+impl Fixture {
     async fn save_snapshot(&mut self) {
         let folder = self.folder.clone();
         let catalog = folder.list().await.expect("exists");
         let handle = self.handle.clone();
-        let scratch = self.scratch.clone();
+        let temp_dir = self.temp_dir.clone();
         let keys = &self.public_keys;
-        let saved = saved_snapshot::save(handle, folder, catalog, scratch, i64::MAX / 2, keys);
-        saved.await.expect("is saved and proven");
+        let saved = saved_snapshot::save(handle, folder, catalog, temp_dir, i64::MAX / 2, keys);
+        saved.await.expect("saves and verifies");
         self.snapshots.push(self.handle.status().revision);
     }
 
-    /// Returns `true` if changes between the last snapshot before a revision and this revision are lost.
+    /// Returns `true` if any changes between `revision` and the preceding snapshot are lost.
     fn is_lost(&self, revision: i64) -> bool {
-        let before = self.snapshots.iter().filter(|it| **it <= revision);
+        let before = self
+            .snapshots
+            .iter()
+            .filter(|snapshot| **snapshot <= revision);
         let base = before.max().expect("the first has no changes before it");
         let mut lost = self.lost.iter();
         lost.any(|(first, last)| *first.max(&(base + 1)) <= revision.min(*last))
     }
 
-    /// Continues as a member does that starts, or that begins to lead.
+    /// Resumes archiving like a member that has just started or become leader.
     async fn take_over(&mut self) {
         self.archive = Archive::new(
             self.handle.status().revision,
@@ -233,14 +236,14 @@ impl Rig {
     }
 }
 
-/// Writes for a while, with snapshots, archived changes, compactions and restarts of the backups at random moments. Returns the contents at some
-/// revisions.
+/// Writes random changes, interleaved with snapshots, archiving, compactions and backup restarts. Returns the contents
+/// at some revisions.
 async fn write_and_save(
-    scratch: &Scratch,
+    temp_dir: &TempDir,
     random: &mut impl FnMut(u64) -> u64,
-) -> (Vec<(i64, Vec<KeyValue>)>, Rig) {
-    let (member, handle) = start(&scratch.0.join("data")).await;
-    let folder = BackupTarget::open(&scratch.place()).expect("exists");
+) -> (Vec<(i64, Vec<KeyValue>)>, Fixture) {
+    let (member, handle) = start(&temp_dir.0.join("data")).await;
+    let folder = BackupTarget::open(&temp_dir.location()).expect("exists");
     let folder = folder.create_cluster("0123").expect("writes");
     let lease = LeaseGrantRequest {
         id: LEASE,
@@ -249,27 +252,27 @@ async fn write_and_save(
     let granted = handle.lease_grant(&AuthInfo::internal(), lease).await;
     granted.expect("is new");
 
-    let mut rig = Rig {
+    let mut fixture = Fixture {
         archive: Archive::new(handle.status().revision, handle.time().now_ms, Vec::new()),
         handle: handle.clone(),
         folder,
-        scratch: scratch.0.clone(),
-        key: PrivateKey::generate().expect("random numbers"),
+        temp_dir: temp_dir.0.clone(),
+        key: PrivateKey::generate(),
         public_keys: Vec::new(),
         snapshots: Vec::new(),
         lost: Vec::new(),
     };
-    rig.save_snapshot().await;
+    fixture.save_snapshot().await;
 
-    let mut moments = Vec::new();
+    let mut checkpoints = Vec::new();
     for _ in 0..600 {
         match random(100) {
-            0 => rig.save_snapshot().await,
-            1..=4 => rig.archive_changes().await,
-            5 => rig.take_over().await,
+            0 => fixture.save_snapshot().await,
+            1..=4 => fixture.archive_changes().await,
+            5 => fixture.take_over().await,
             6 => {
-                rig.save_snapshot().await;
-                rig.take_over().await;
+                fixture.save_snapshot().await;
+                fixture.take_over().await;
             }
             7 => {
                 let compact = CompactionRequest {
@@ -280,37 +283,37 @@ async fn write_and_save(
                 let _ = handle.compact(&AuthInfo::internal(), compact).await;
             }
             8 => {
-                // The setting was changed, and another member continues.
-                rig.public_keys = if rig.public_keys.is_empty() {
-                    vec![rig.key.public_key()]
+                // The encryption setting changes, and another member takes over.
+                fixture.public_keys = if fixture.public_keys.is_empty() {
+                    vec![fixture.key.public_key()]
                 } else {
                     Vec::new()
                 };
-                rig.take_over().await;
+                fixture.take_over().await;
             }
-            9..=12 => moments.push((handle.status().revision, content(&handle).await)),
+            9..=12 => checkpoints.push((handle.status().revision, content(&handle).await)),
             kind => {
-                let places = if kind < 90 { &["a"][..] } else { &["a", "b"] };
-                let ops = places.iter().map(|place| change(place, random));
+                let prefixes = if kind < 90 { &["a"][..] } else { &["a", "b"] };
+                let ops = prefixes.iter().map(|prefix| change(prefix, random));
                 commit(&handle, ops.collect()).await;
             }
         }
     }
 
-    rig.public_keys = vec![rig.key.public_key()];
-    rig.save_snapshot().await;
+    fixture.public_keys = vec![fixture.key.public_key()];
+    fixture.save_snapshot().await;
 
-    // The last changes are in a file, not in a snapshot.
-    rig.archive_changes().await;
+    // Put the last changes in a change log rather than a snapshot.
+    fixture.archive_changes().await;
     commit(&handle, vec![put("last", 1)]).await;
-    rig.archive_changes().await;
+    fixture.archive_changes().await;
     member.stop();
-    (moments, rig)
+    (checkpoints, fixture)
 }
 
 #[test]
-fn every_archived_moment_comes_back_with_all_it_held() {
-    let scratch = Scratch::new();
+fn restores_any_archived_revision() {
+    let temp_dir = TempDir::new();
     let seed =
         u64::try_from(kvorum_member::WallClock::default().time().now_ms).expect("after 1970");
     eprintln!("seed {seed}");
@@ -320,66 +323,70 @@ fn every_archived_moment_comes_back_with_all_it_held() {
         .enable_all()
         .build()
         .expect("a runtime");
-    let (moments, rig) = runtime.block_on(write_and_save(&scratch, &mut random));
-    let files = runtime.block_on(rig.folder.list()).expect("exists");
-    for revision in rig.snapshots[0]..=rig.handle.status().revision {
+    let (checkpoints, fixture) = runtime.block_on(write_and_save(&temp_dir, &mut random));
+    let files = runtime.block_on(fixture.folder.list()).expect("exists");
+    for revision in fixture.snapshots[0]..=fixture.handle.status().revision {
         let plan = files.plan(RestorePoint::Revision(revision));
-        assert_eq!(plan.is_err(), rig.is_lost(revision), "{revision}: {plan:?}");
+        assert_eq!(
+            plan.is_err(),
+            fixture.is_lost(revision),
+            "{revision}: {plan:?}"
+        );
     }
 
     for _ in 0..10 {
-        let at = usize::try_from(random(moments.len() as u64)).expect("fits");
-        let (revision, expected) = &moments[at];
-        let keys = [rig.key.clone()];
-        let restored = scratch.restore(RestorePoint::Revision(*revision), &keys);
-        if rig.is_lost(*revision) {
+        let at = usize::try_from(random(checkpoints.len() as u64)).expect("fits");
+        let (revision, expected) = &checkpoints[at];
+        let keys = [fixture.key.clone()];
+        let restored = temp_dir.restore(RestorePoint::Revision(*revision), &keys);
+        if fixture.is_lost(*revision) {
             let error = restored.expect_err("its changes are lost");
             assert!(error.contains("are missing"), "{error}");
             continue;
         }
 
         let data_dir = restored.unwrap_or_else(|error| panic!("revision {revision}: {error}"));
-        let found = runtime.block_on(async {
+        let actual = runtime.block_on(async {
             let (member, handle) = start(&data_dir).await;
-            let found = (handle.status().revision, content(&handle).await);
+            let actual = (handle.status().revision, content(&handle).await);
             let leases = handle.lease_leases(&AuthInfo::internal()).await;
             member.stop();
-            assert_eq!(leases.expect("answers").leases.len(), 1);
-            found
+            assert_eq!(leases.expect("lists leases").leases.len(), 1);
+            actual
         });
-        assert_eq!(found, (*revision, expected.clone()));
+        assert_eq!(actual, (*revision, expected.clone()));
         fs::remove_dir_all(data_dir).expect("exists");
     }
 
-    refuses_without_the_key(&scratch);
-    refuses_damage(&scratch, &rig.key);
+    assert_requires_key(&temp_dir);
+    assert_rejects_corruption(&temp_dir, &fixture.key);
 }
 
-fn refuses_without_the_key(scratch: &Scratch) {
-    let other = PrivateKey::generate().expect("random numbers");
-    for (keys, advice) in [(&[][..], "--private-key"), (&[other], "another key")] {
-        let refused = scratch.restore(RestorePoint::Latest, keys);
-        let error = refused.expect_err("it is encrypted");
+fn assert_requires_key(temp_dir: &TempDir) {
+    let other = PrivateKey::generate();
+    for (keys, advice) in [(&[][..], "--private-key"), (&[other], "different key")] {
+        let result = temp_dir.restore(RestorePoint::Latest, keys);
+        let error = result.expect_err("it is encrypted");
         assert!(error.contains(advice), "{error}");
-        assert!(!scratch.0.join("restored").exists());
+        assert!(!temp_dir.0.join("restored").exists());
     }
 }
 
-/// A damaged file is named, and leaves nothing behind.
-fn refuses_damage(scratch: &Scratch, key: &PrivateKey) {
+/// Checks that the error names the corrupt file and that nothing is left behind.
+fn assert_rejects_corruption(temp_dir: &TempDir, key: &PrivateKey) {
     for part in [".log", ".db"] {
-        let file = scratch.file(part);
+        let file = temp_dir.file(part);
         let content = fs::read(&file).expect("exists");
-        for damaged in [
+        for corrupt in [
             &content[..content.len() / 2],
             &[&content[..], b"x"].concat(),
         ] {
-            fs::write(&file, damaged).expect("writes");
-            let refused = scratch.restore(RestorePoint::Latest, std::slice::from_ref(key));
-            let error = refused.expect_err("is damaged");
+            fs::write(&file, corrupt).expect("writes");
+            let result = temp_dir.restore(RestorePoint::Latest, std::slice::from_ref(key));
+            let error = result.expect_err("is corrupt");
             let name = file.file_name().and_then(|name| name.to_str());
             assert!(error.contains(name.expect("a name")), "{error}");
-            assert!(!scratch.0.join("restored").exists());
+            assert!(!temp_dir.0.join("restored").exists());
         }
 
         fs::write(&file, content).expect("writes");

@@ -1,9 +1,14 @@
-//! Directory or S3 bucket with backups. Each cluster has a folder of its own in it: after a restore, the new cluster gives
-//! the same revisions to other changes.
+//! Backup targets: a directory or an S3 bucket.
+//!
+//! Each cluster has its own folder in the target, because a restored cluster reuses revisions for different changes.
+//! Start reading at [`BackupTarget`]. `spool` buffers change logs locally while the target is unavailable.
+
+mod s3_connector;
+pub(crate) mod spool;
 
 use std::error::Error as _;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path as FilePath, PathBuf};
 use std::sync::Arc;
@@ -17,90 +22,73 @@ use object_store::path::Path;
 use object_store::{
     GetResultPayload, ObjectStore, ObjectStoreExt as _, RetryConfig, WriteMultipart,
 };
-use tokio::io::AsyncWriteExt as _;
+use tokio::sync::mpsc;
 
-use crate::access_rows::decode_access_rows;
-use crate::backup_file::{Access, BackupFile, Changes};
 use crate::catalog::Catalog;
-use crate::change_log::{ChangeLog, ChangeLogError};
-use crate::encryption::{DecryptionKeys, Decryptor, EncryptionError, Encryptor, decrypt};
-use crate::s3_connector::{S3ConnectError, S3Connector};
+use crate::format::{
+    Access, BackupFile, ChangeLog, ChangeLogError, Changes, DecryptionKeys, EncryptionError,
+    Encryptor, decode_access_rows, decrypt, decrypt_to,
+};
+use s3_connector::{S3ConnectError, S3Connector};
 
 const S3: &str = "s3://";
-/// Parts of an upload that are sent at once. Each has 5 MiB.
-const PARTS_MAX: usize = 2;
-/// Longest time for an upload.
-const UPLOAD_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Maximum number of 5 MiB parts in flight per upload.
+const MAX_PARTS_IN_FLIGHT: usize = 2;
+/// Age after which a partial upload is considered abandoned.
+const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
 
-/// Reason for which a target cannot be used.
+/// Error accessing a backup target.
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
-    /// The access control file with this name is corrupt.
     #[error("{0}: the file is corrupt")]
     CorruptAccess(String),
-    /// The directory does not exist, or this user may not use it.
-    #[error("{}: {source}: {}", dir.display(), advice(source))]
-    Directory {
-        /// Directory.
-        dir: PathBuf,
-        /// Error of the system.
-        source: std::io::Error,
-    },
-    /// The backups were there when this process began, and are not any more.
-    #[error("{}: the backups are gone: is it mounted? If you have deleted them, create this directory again", .0.display())]
-    Gone(PathBuf),
-    /// The address has no bucket.
-    #[error("{0:?} has no bucket: write s3://BUCKET/PREFIX")]
+    /// The directory does not exist or is not accessible.
+    #[error("{}: {cause}: {}", dir.display(), advice(cause))]
+    Directory { dir: PathBuf, cause: io::Error },
+    /// The cluster's folder has disappeared since this process opened it.
+    #[error(
+        "{}: the backup directory no longer exists: check that it is mounted, or recreate it if you deleted it",
+        .0.display()
+    )]
+    Missing(PathBuf),
+    #[error("{0:?} has no bucket: use s3://BUCKET/PREFIX")]
     NoBucket(String),
-    /// The store has refused the request, or does not answer.
-    #[error("{shown}: {}", describe(source))]
+    /// An object store request failed.
+    #[error("{location}: {}", describe(cause))]
     Store {
-        /// Place of the file.
-        shown: String,
-        /// Error of the client.
-        source: object_store::Error,
+        location: String,
+        cause: object_store::Error,
     },
-    /// A file with changes cannot be used.
-    #[error("{shown}: {source}")]
+    #[error("{location}: {cause}")]
     Changes {
-        /// Place of the file.
-        shown: String,
-        /// What is wrong.
-        source: ChangeLogError,
+        location: String,
+        cause: ChangeLogError,
     },
-    /// A file cannot be encrypted or opened.
-    #[error("{shown}: {source}")]
+    #[error("{location}: {cause}")]
     Encryption {
-        /// Place of the file.
-        shown: String,
-        /// What is wrong.
-        source: EncryptionError,
+        location: String,
+        cause: EncryptionError,
     },
-    /// A copy cannot be written.
-    #[error("{}: {source}", path.display())]
-    Copy {
-        /// Path of the copy.
-        path: PathBuf,
-        /// Error of the system.
-        source: std::io::Error,
-    },
+    /// Writing the local copy of a file failed.
+    #[error("{}: {cause}", path.display())]
+    Copy { path: PathBuf, cause: io::Error },
 }
 
-/// Returns what an administrator can do about a directory that cannot be used.
-fn advice(error: &std::io::Error) -> &'static str {
+/// Returns the remedy for an unusable directory.
+fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        ErrorKind::PermissionDenied => "make the user of the member the owner of the directory",
-        ErrorKind::ReadOnlyFilesystem => "add the directory to ReadWritePaths of the service",
-        _ => "create it, or mount it, for the user of the member",
+        ErrorKind::PermissionDenied => "make the member's user the owner of the directory",
+        ErrorKind::ReadOnlyFilesystem => "add the directory to the service's ReadWritePaths",
+        _ => "create or mount it, writable by the member's user",
     }
 }
 
-/// Returns what an administrator can act on: the reason for which there is no connection, or the message of the S3 server
-/// without the request and the XML around it.
+/// Extracts the actionable part of an error: the connection failure, or the S3 server's message without the surrounding
+/// XML.
 fn describe(error: &object_store::Error) -> String {
     let sources = std::iter::successors(error.source(), |error| (*error).source());
     if let Some(error) = sources
-        .filter_map(|it| it.downcast_ref::<S3ConnectError>())
+        .filter_map(|inner| inner.downcast_ref::<S3ConnectError>())
         .last()
     {
         return error.to_string();
@@ -115,30 +103,27 @@ fn describe(error: &object_store::Error) -> String {
     }
 }
 
-/// Folder of one cluster, or the place with the folders of all.
+/// The root of a backup target, or one cluster's folder in it.
 #[derive(Clone, Debug)]
 pub struct BackupTarget {
     store: Arc<dyn ObjectStore>,
     folder: Path,
-    /// Directory of the folder, unless it is in a bucket.
+    /// Local path of the folder; `None` for S3.
     directory: Option<PathBuf>,
-    shown: String,
+    display_name: String,
 }
 
 impl BackupTarget {
-    /// Opens a directory, or `s3://BUCKET/PREFIX` with the settings of the `AWS_` variables.
-    ///
-    /// # Errors
-    /// Returns an error if the directory does not exist, or the settings are invalid.
+    /// Opens an existing directory, or `s3://BUCKET/PREFIX` as configured by the `AWS_*` environment variables.
     pub fn open(location: &str) -> Result<Self, TargetError> {
-        let shown = location.trim_end_matches('/').to_owned();
-        let invalid = |source| TargetError::Store {
-            shown: shown.clone(),
-            source,
+        let display_name = location.trim_end_matches('/').to_owned();
+        let invalid = |cause| TargetError::Store {
+            location: display_name.clone(),
+            cause,
         };
 
-        if let Some(place) = location.strip_prefix(S3) {
-            let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
+        if let Some(path) = location.strip_prefix(S3) {
+            let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
             if bucket.is_empty() {
                 return Err(TargetError::NoBucket(location.to_owned()));
             }
@@ -158,20 +143,20 @@ impl BackupTarget {
                 store: Arc::new(store),
                 folder: Path::from(prefix),
                 directory: None,
-                shown,
+                display_name,
             });
         }
 
-        let directory = fs::canonicalize(location).map_err(|source| TargetError::Directory {
+        let directory = fs::canonicalize(location).map_err(|cause| TargetError::Directory {
             dir: location.into(),
-            source,
+            cause,
         })?;
         let store = LocalFileSystem::new_with_prefix(&directory).map_err(invalid)?;
         Ok(Self {
             store: Arc::new(store.with_fsync(true)),
             folder: Path::default(),
             directory: Some(directory),
-            shown,
+            display_name,
         })
     }
 
@@ -182,60 +167,50 @@ impl BackupTarget {
             store: Arc::clone(&self.store),
             folder: self.folder.clone().join(name),
             directory: self.directory.as_ref().map(|dir| dir.join(name)),
-            shown: format!("{}/{name}", self.shown),
+            display_name: format!("{}/{name}", self.display_name),
         }
     }
 
-    /// Returns the folder of a cluster. Creates it if it does not exist, readable by its owner only, as backups contain
-    /// all data.
-    ///
-    /// # Errors
-    /// Returns an error if this user may not.
+    /// Returns a cluster's folder, creating it if necessary. Only the owner gets access, as backups contain all data.
     pub fn create_cluster(&self, name: &str) -> Result<Self, TargetError> {
         let folder = self.cluster(name);
         if let Some(dir) = folder.directory.as_ref().filter(|dir| !dir.exists()) {
-            let made = fs::DirBuilder::new().mode(0o700).create(dir);
-            made.map_err(|source| TargetError::Directory {
+            let created = fs::DirBuilder::new().mode(0o700).create(dir);
+            created.map_err(|cause| TargetError::Directory {
                 dir: dir.clone(),
-                source,
+                cause,
             })?;
         }
         Ok(folder)
     }
 
-    /// Deletes what interrupted uploads have left in a directory: the client writes a large file under a temporary name. An
-    /// upload of the last day may still go on.
+    /// Deletes the temporary files of interrupted uploads from a directory target. Recent ones are kept, as their
+    /// upload may still be in progress.
     pub fn remove_partial_files(&self) {
         let entries = self.directory.iter().flat_map(fs::read_dir).flatten();
         for entry in entries.flatten() {
             let name = entry.file_name();
             let partial = name.to_str().and_then(|name| name.split_once('#'));
             let is_partial = partial.is_some_and(|(name, _)| BackupFile::parse(name).is_some());
-            let written = entry.metadata().and_then(|it| it.modified());
+            let written = entry.metadata().and_then(|metadata| metadata.modified());
             let age = written.ok().and_then(|written| written.elapsed().ok());
-            if is_partial && age.is_some_and(|age| age > UPLOAD_MAX) {
-                // The next connection tries it again.
+            if is_partial && age.is_some_and(|age| age > MAX_UPLOAD_AGE) {
+                // Retried on the next connection.
                 let _ = fs::remove_file(entry.path());
             }
         }
     }
 
-    /// Returns the names of the folders of clusters.
-    ///
-    /// # Errors
-    /// Returns an error if the target does not answer.
+    /// Lists the cluster folders.
     pub async fn clusters(&self) -> Result<Vec<String>, TargetError> {
-        let found = self.store.list_with_delimiter(Some(&self.folder)).await;
-        let found = found.map_err(|source| self.failed(source))?;
-        let names = found.common_prefixes.iter();
+        let response = self.store.list_with_delimiter(Some(&self.folder)).await;
+        let response = response.map_err(|cause| self.store_error(cause))?;
+        let names = response.common_prefixes.iter();
         let names = names.filter_map(|folder| folder.filename().map(str::to_owned));
         Ok(names.collect())
     }
 
-    /// Returns all files of this folder.
-    ///
-    /// # Errors
-    /// Returns an error if the target does not answer.
+    /// Lists the backup files in this folder.
     pub async fn list(&self) -> Result<Catalog, TargetError> {
         let files = self.store.list(Some(&self.folder));
         let names = files.try_filter_map(|file| {
@@ -246,73 +221,61 @@ impl BackupTarget {
         let files: Vec<BackupFile> = names
             .try_collect()
             .await
-            .map_err(|source| self.failed(source))?;
+            .map_err(|cause| self.store_error(cause))?;
         Ok(files.into_iter().collect())
     }
 
     /// Writes a small file.
-    ///
-    /// # Errors
-    /// Returns an error if the target does not accept it.
     pub async fn put(&self, file: BackupFile, content: Bytes) -> Result<(), TargetError> {
-        self.check_present().await?;
+        self.check_exists().await?;
         let written = self.store.put(&self.path(file), content.into()).await;
         written
             .map(drop)
-            .map_err(|source| self.file_failed(file, source))
+            .map_err(|cause| self.file_error(file, cause))
     }
 
-    /// Begins to write a large file, which exists once `Upload::finish` has returned. It is encrypted if `encryptor` is
-    /// given.
-    ///
-    /// # Errors
-    /// Returns an error if the target does not accept it.
+    /// Starts a multipart upload, encrypted if `encryptor` is given. The file becomes visible on [`Upload::finish`].
     pub async fn upload(
         &self,
         file: BackupFile,
         encryptor: Option<Encryptor>,
     ) -> Result<Upload<'_>, TargetError> {
-        self.check_present().await?;
-        let begun = self.store.put_multipart(&self.path(file)).await;
-        let begun = begun.map_err(|source| self.file_failed(file, source))?;
+        self.check_exists().await?;
+        let upload = self.store.put_multipart(&self.path(file)).await;
+        let upload = upload.map_err(|cause| self.file_error(file, cause))?;
         Ok(Upload {
             target: self,
             file,
             encryptor,
-            parts: WriteMultipart::new(begun),
+            parts: WriteMultipart::new(upload),
         })
     }
 
-    /// Deletes files, as far as they exist.
-    ///
-    /// # Errors
-    /// Returns an error if the target refuses.
+    /// Deletes files, ignoring those that do not exist.
     pub async fn delete(&self, files: &[BackupFile]) -> Result<(), TargetError> {
         let paths: Vec<_> = files.iter().map(|file| Ok(self.path(*file))).collect();
         let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());
-        while let Some(outcome) = deleted.next().await {
-            match outcome {
+        while let Some(result) = deleted.next().await {
+            match result {
                 Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(source) => return Err(self.failed(source)),
+                Err(cause) => return Err(self.store_error(cause)),
             }
         }
         Ok(())
     }
 
     /// Reads a small file.
-    ///
-    /// # Errors
-    /// Returns an error if it does not exist or the target does not answer.
     pub async fn get(&self, file: BackupFile) -> Result<Bytes, TargetError> {
-        let failed = |source| self.file_failed(file, source);
-        let found = self.store.get(&self.path(file)).await.map_err(failed)?;
-        found.bytes().await.map_err(failed)
+        let store_error = |cause| self.file_error(file, cause);
+        let response = self
+            .store
+            .get(&self.path(file))
+            .await
+            .map_err(store_error)?;
+        response.bytes().await.map_err(store_error)
     }
 
-    /// Reads a file with changes.
-    ///
-    /// # Errors
-    /// Returns an error if it does not exist, is damaged, no key opens it, or the target does not answer.
+    /// Reads, decrypts and decodes a change log.
     pub async fn changes(
         &self,
         file: Changes,
@@ -321,26 +284,23 @@ impl BackupTarget {
         let name = BackupFile::Changes(file);
         let mut content = self.get(name).await?;
         if file.is_encrypted {
-            let opened = decrypt(&content, keys);
-            content = opened.map_err(|source| self.not_opened(name, source))?;
+            let decrypted = decrypt(&content, keys);
+            content = decrypted.map_err(|cause| self.encryption_error(name, cause))?;
         }
 
-        ChangeLog::decode(&content, file).map_err(|source| TargetError::Changes {
-            shown: self.shown(name),
-            source,
+        ChangeLog::decode(&content, file).map_err(|cause| TargetError::Changes {
+            location: self.location(name),
+            cause,
         })
     }
 
-    /// Returns `true` if a file must be copied or decrypted before it can be read as a local one.
+    /// Returns `true` if a file must be downloaded or decrypted before it can be read locally.
     #[must_use]
     pub const fn needs_copy(&self, file: BackupFile) -> bool {
         self.directory.is_none() || file.is_encrypted()
     }
 
     /// Reads an access control file, and returns its rows of the meta table.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read or decrypted, or is corrupt.
     pub async fn access_rows(
         &self,
         file: Access,
@@ -349,27 +309,27 @@ impl BackupTarget {
         let name = BackupFile::Access(file);
         let mut content = self.get(name).await?;
         if file.is_encrypted {
-            let opened = decrypt(&content, keys);
-            content = opened.map_err(|source| self.not_opened(name, source))?;
+            let decrypted = decrypt(&content, keys);
+            content = decrypted.map_err(|cause| self.encryption_error(name, cause))?;
         }
-        decode_access_rows(&content).ok_or_else(|| TargetError::CorruptAccess(self.shown(name)))
+        decode_access_rows(&content).ok_or_else(|| TargetError::CorruptAccess(self.location(name)))
     }
 
-    /// Returns a path at which a file can be read: its own, or `copy` for a decrypted copy, which is removed when the
-    /// result is dropped.
-    ///
-    /// # Errors
-    /// Returns an error if the file does not exist, no key opens it, the target does not answer, or the copy cannot be
-    /// written.
+    /// Makes a file readable locally. An unencrypted file in a directory is used in place. Any other file is downloaded
+    /// and decrypted to `copy`, which is removed when the result is dropped.
     pub async fn local_copy(
         &self,
         file: BackupFile,
         copy: PathBuf,
         keys: &DecryptionKeys,
     ) -> Result<LocalFile, TargetError> {
-        let failed = |source| self.file_failed(file, source);
-        let found = self.store.get(&self.path(file)).await.map_err(failed)?;
-        if let GetResultPayload::File(_, path) = &found.payload
+        let store_error = |cause| self.file_error(file, cause);
+        let response = self
+            .store
+            .get(&self.path(file))
+            .await
+            .map_err(store_error)?;
+        if let GetResultPayload::File(_, path) = &response.payload
             && !file.is_encrypted()
         {
             return Ok(LocalFile {
@@ -378,89 +338,94 @@ impl BackupTarget {
             });
         }
 
-        let mut decryptor = file.is_encrypted().then(|| Decryptor::new(keys));
-        let not_opened = |source| self.not_opened(file, source);
-        let mut content = found.into_stream();
         let copy = LocalFile {
             path: copy,
             is_copy: true,
         };
-        let unwritten = |source| TargetError::Copy {
+        let write_error = |cause| TargetError::Copy {
             path: copy.path.clone(),
-            source,
+            cause,
         };
         let mut options = tokio::fs::OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
+        let output = options.open(&copy.path).await.map_err(write_error)?;
+        let mut output = output.into_std().await;
 
-        let mut out = options.open(&copy.path).await.map_err(unwritten)?;
-        while let Some(mut part) = content.try_next().await.map_err(failed)? {
-            if let Some(decryptor) = &mut decryptor {
-                part = decryptor.update(&part).map_err(not_opened)?;
+        // Decryption needs a blocking reader, so the download is piped to a blocking task.
+        let (sender, receiver) = mpsc::channel(1);
+        let keys = file.is_encrypted().then(|| keys.clone());
+        let writer = tokio::task::spawn_blocking(move || {
+            let mut input = ChannelReader::new(receiver);
+            match keys {
+                Some(keys) => decrypt_to(input, &keys, &mut output),
+                None => io::copy(&mut input, &mut output).map(|_| Ok(())),
             }
-            out.write_all(&part).await.map_err(unwritten)?;
-        }
+        });
 
-        if let Some(decryptor) = decryptor {
-            let last = decryptor.finish().map_err(not_opened)?;
-            out.write_all(&last).await.map_err(unwritten)?;
+        let mut content = response.into_stream();
+        while let Some(part) = content.try_next().await.map_err(store_error)? {
+            if sender.send(part).await.is_err() {
+                // The writer has failed; its error is returned below.
+                break;
+            }
         }
+        drop(sender);
 
-        out.flush().await.map_err(unwritten)?;
+        let result = writer.await.unwrap_or_else(|error| Err(error.into()));
+        let decrypted = result.map_err(write_error)?;
+        decrypted.map_err(|cause| self.encryption_error(file, cause))?;
         Ok(copy)
     }
 
-    /// Returns the place of a file, for messages.
+    /// Returns the full path or URL of a file, for messages.
     #[must_use]
-    pub fn shown(&self, file: BackupFile) -> String {
-        format!("{}/{file}", self.shown)
+    pub fn location(&self, file: BackupFile) -> String {
+        format!("{}/{file}", self.display_name)
     }
 
     fn path(&self, file: BackupFile) -> Path {
         self.folder.clone().join(file.to_string())
     }
 
-    /// Checks that the directory exists. The client would create a missing one, such as one on a disk that is not mounted.
-    ///
-    /// # Errors
-    /// Returns an error if it is gone.
-    pub async fn check_present(&self) -> Result<(), TargetError> {
+    /// Checks that the directory exists. `object_store` would create a missing one, even if its disk is not mounted.
+    pub async fn check_exists(&self) -> Result<(), TargetError> {
         match &self.directory {
             Some(dir) if tokio::fs::metadata(dir).await.is_err() => {
-                Err(TargetError::Gone(dir.clone()))
+                Err(TargetError::Missing(dir.clone()))
             }
             _ => Ok(()),
         }
     }
 
-    fn failed(&self, source: object_store::Error) -> TargetError {
+    fn store_error(&self, cause: object_store::Error) -> TargetError {
         TargetError::Store {
-            shown: self.shown.clone(),
-            source,
+            location: self.display_name.clone(),
+            cause,
         }
     }
 
-    fn not_opened(&self, file: BackupFile, source: EncryptionError) -> TargetError {
+    fn encryption_error(&self, file: BackupFile, cause: EncryptionError) -> TargetError {
         TargetError::Encryption {
-            shown: self.shown(file),
-            source,
+            location: self.location(file),
+            cause,
         }
     }
 
-    fn file_failed(&self, file: BackupFile, source: object_store::Error) -> TargetError {
+    fn file_error(&self, file: BackupFile, cause: object_store::Error) -> TargetError {
         TargetError::Store {
-            shown: self.shown(file),
-            source,
+            location: self.location(file),
+            cause,
         }
     }
 }
 
 impl std::fmt::Display for BackupTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.shown)
+        f.write_str(&self.display_name)
     }
 }
 
-/// Large file that is being written.
+/// Multipart upload in progress.
 pub struct Upload<'a> {
     target: &'a BackupTarget,
     file: BackupFile,
@@ -469,44 +434,38 @@ pub struct Upload<'a> {
 }
 
 impl Upload<'_> {
-    /// Appends bytes. Waits while many are on their way.
-    ///
-    /// # Errors
-    /// Returns an error if the target has not accepted earlier ones.
+    /// Appends bytes, waiting while too many parts are in flight. May return the error of an earlier part.
     pub async fn write(&mut self, mut bytes: Bytes) -> Result<(), TargetError> {
         if let Some(encryptor) = &mut self.encryptor {
             let encrypted = encryptor.update(&bytes);
-            bytes = encrypted.map_err(|source| self.target.not_opened(self.file, source))?;
+            bytes = encrypted.map_err(|cause| self.target.encryption_error(self.file, cause))?;
         }
-        let sent = self.parts.wait_for_capacity(PARTS_MAX).await;
-        sent.map_err(|source| self.target.file_failed(self.file, source))?;
+        let sent = self.parts.wait_for_capacity(MAX_PARTS_IN_FLIGHT).await;
+        sent.map_err(|cause| self.target.file_error(self.file, cause))?;
         self.parts.put(bytes);
         Ok(())
     }
 
-    /// Completes the file.
-    ///
-    /// # Errors
-    /// Returns an error if the target has not accepted all of it.
+    /// Completes the upload.
     pub async fn finish(mut self) -> Result<(), TargetError> {
         if let Some(encryptor) = self.encryptor.take() {
             let last = encryptor.finish();
-            let last = last.map_err(|source| self.target.not_opened(self.file, source))?;
+            let last = last.map_err(|cause| self.target.encryption_error(self.file, cause))?;
             self.parts.put(last);
         }
         let done = self.parts.finish().await;
         done.map(drop)
-            .map_err(|source| self.target.file_failed(self.file, source))
+            .map_err(|cause| self.target.file_error(self.file, cause))
     }
 
-    /// Removes what was written.
+    /// Discards the uploaded parts.
     pub async fn abort(self) {
-        // What remains is no file of the backup.
+        // Leftover parts are harmless: they are never listed as backup files.
         let _ = self.parts.abort().await;
     }
 }
 
-/// File that can be read on this machine.
+/// A backup file that is readable on this host.
 #[derive(Debug)]
 pub struct LocalFile {
     path: PathBuf,
@@ -514,7 +473,6 @@ pub struct LocalFile {
 }
 
 impl LocalFile {
-    /// Path of the file.
     #[must_use]
     pub fn path(&self) -> &FilePath {
         &self.path
@@ -527,5 +485,35 @@ impl Drop for LocalFile {
             // It may not have been created.
             let _ = fs::remove_file(&self.path);
         }
+    }
+}
+
+/// Blocking reader for the parts received on a channel.
+struct ChannelReader {
+    receiver: mpsc::Receiver<Bytes>,
+    part: Bytes,
+}
+
+impl ChannelReader {
+    fn new(receiver: mpsc::Receiver<Bytes>) -> Self {
+        Self {
+            receiver,
+            part: Bytes::new(),
+        }
+    }
+}
+
+impl io::Read for ChannelReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() {
+            match self.receiver.blocking_recv() {
+                Some(part) => self.part = part,
+                None => return Ok(0),
+            }
+        }
+
+        let length = buffer.len().min(self.part.len());
+        buffer[..length].copy_from_slice(&self.part.split_to(length));
+        Ok(length)
     }
 }

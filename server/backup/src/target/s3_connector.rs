@@ -1,4 +1,4 @@
-//! HTTP connections to S3 with the TLS library of the server, as that of `object_store` would be a second one.
+//! HTTP client for S3. It uses the server's TLS stack, because `object_store`'s own client would add a second one.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use http_body_util::BodyExt as _;
 use hyper::Uri;
 use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue};
+use hyper::http::uri::{Authority, PathAndQuery};
 use hyper_util::rt::TokioIo;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -21,83 +22,64 @@ use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// Variable with the file of a private CA, as Amazon's own programs have it.
+/// Environment variable that names a private CA bundle, as in the AWS CLI.
 const CA_FILE: &str = "AWS_CA_BUNDLE";
-/// Server that tells machines of Amazon their access keys. It is asked if no variable has them.
-const AMAZON_METADATA: &str = "169.254.169.254";
+/// EC2 instance metadata service, which is queried for credentials if the environment has none.
+const INSTANCE_METADATA_HOST: &str = "169.254.169.254";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for sending a part of 5 MiB on a slow line, and for the beginning of the response.
+/// Long enough to send a 5 MiB part over a slow link and receive the response headers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Opens a connection for each request: there are few.
+/// Opens a new connection for each request, as requests are infrequent.
 #[derive(Debug)]
 pub(crate) struct S3Connector;
 
-/// Reason for which there is no connection.
+/// Error connecting to the S3 server.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum S3ConnectError {
-    /// The file of a private CA cannot be used.
     #[error("{CA_FILE}={}: {reason}", path.display())]
-    CaFile {
-        /// File.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// Nothing answers at the address.
-    #[error("the S3 server {host} cannot be reached: {source}")]
+    CaFile { path: PathBuf, reason: String },
+    #[error("failed to connect to S3 server {host}: {source}")]
     Unreachable {
-        /// Name of the server.
         host: String,
-        /// Error of the system.
         source: std::io::Error,
     },
-    /// There are no access keys, and this is no machine of Amazon, which has some.
-    #[error("there are no access keys for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
-    NoAccessKeys,
-    /// The server has the certificate of another CA.
+    /// The environment has no credentials, and the instance metadata service is unreachable.
+    #[error("no S3 credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")]
+    NoCredentials,
     #[error(
-        "the S3 server {host} has a certificate of an unknown authority: set {CA_FILE} to the PEM file with the root \
-         certificate of its authority"
+        "the certificate of S3 server {host} is signed by an unknown authority: set {CA_FILE} to a PEM file with \
+         its root certificate"
     )]
-    UnknownIssuer {
-        /// Name of the server.
-        host: String,
-    },
-    /// The certificate is not valid.
-    #[error("the S3 server {host} has no valid certificate: {source}")]
-    Certificate {
-        /// Name of the server.
-        host: String,
-        /// What is wrong.
-        source: rustls::Error,
-    },
+    UnknownIssuer { host: String },
+    #[error("the certificate of S3 server {host} is invalid: {source}")]
+    Certificate { host: String, source: rustls::Error },
 }
 
 impl S3ConnectError {
-    /// Returns the reason if the handshake failed because of the certificate, and otherwise the error itself.
+    /// Converts a handshake error, giving certificate errors a specific message.
     fn from_handshake(host: &str, error: std::io::Error) -> HttpError {
-        let tls = error.get_ref().and_then(|it| it.downcast_ref());
+        let tls = error.get_ref().and_then(|inner| inner.downcast_ref());
         let host = host.to_owned();
         match tls {
             Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-                unreachable(Self::UnknownIssuer { host })
+                connect_error(Self::UnknownIssuer { host })
             }
             Some(source @ rustls::Error::InvalidCertificate(_)) => {
                 let source = source.clone();
-                unreachable(Self::Certificate { host, source })
+                connect_error(Self::Certificate { host, source })
             }
-            _ => unreachable(error),
+            _ => connect_error(error),
         }
     }
 }
 
-/// Returns the certificates of the file in `AWS_CA_BUNDLE`, or else those of the system.
-fn roots() -> Result<RootCertStore, S3ConnectError> {
-    let mut roots = RootCertStore::empty();
+/// Loads the root certificates from `AWS_CA_BUNDLE` if set, and from the system store otherwise.
+fn root_store() -> Result<RootCertStore, S3ConnectError> {
+    let mut root_store = RootCertStore::empty();
     let Some(path) = std::env::var_os(CA_FILE).filter(|path| !path.is_empty()) else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        return Ok(roots);
+        root_store.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        return Ok(root_store);
     };
 
     let path = PathBuf::from(path);
@@ -107,20 +89,20 @@ fn roots() -> Result<RootCertStore, S3ConnectError> {
     };
     let certificates = CertificateDer::pem_file_iter(&path).map_err(|e| invalid(e.to_string()))?;
     for certificate in certificates {
-        let added = certificate.map(|it| roots.add(it));
+        let added = certificate.map(|certificate| root_store.add(certificate));
         added
             .map_err(|error| invalid(error.to_string()))?
             .map_err(|error| invalid(error.to_string()))?;
     }
 
-    if roots.is_empty() {
-        Err(invalid("it has no certificate in PEM format".to_owned()))
+    if root_store.is_empty() {
+        Err(invalid("no PEM certificate found".to_owned()))
     } else {
-        Ok(roots)
+        Ok(root_store)
     }
 }
 
-fn not_configured(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
+fn config_error(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
     object_store::Error::Generic {
         store: "S3",
         source: Box::new(error),
@@ -132,9 +114,11 @@ impl HttpConnector for S3Connector {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(not_configured)?;
-        let roots = roots().map_err(not_configured)?;
-        let config = config.with_root_certificates(roots).with_no_client_auth();
+            .map_err(config_error)?;
+        let root_store = root_store().map_err(config_error)?;
+        let config = config
+            .with_root_certificates(root_store)
+            .with_no_client_auth();
         Ok(HttpClient::new(S3Client(TlsConnector::from(Arc::new(
             config,
         )))))
@@ -154,44 +138,49 @@ impl HttpService for S3Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let uri = request.uri();
         let connecting = tokio::time::timeout(CONNECT_TIMEOUT, self.open(uri)).await;
-        let mut sender = connecting.map_err(|error| no_connection(uri, error.into()))??;
+        let mut sender = connecting.map_err(|error| dial_error(uri, error.into()))??;
         let sending = sender.send_request(to_origin_form(request)?);
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, sending).await;
-        let response = response.map_err(|e| late(&e))?.map_err(broken)?;
-        Ok(response.map(|body| HttpResponseBody::new(body.map_err(broken))))
+        let response = response
+            .map_err(|e| timeout_error(&e))?
+            .map_err(transport_error)?;
+        Ok(response.map(|body| HttpResponseBody::new(body.map_err(transport_error))))
     }
 }
 
-fn late(error: &tokio::time::error::Elapsed) -> HttpError {
+fn timeout_error(error: &tokio::time::error::Elapsed) -> HttpError {
     HttpError::new(
         HttpErrorKind::Timeout,
         std::io::Error::other(error.to_string()),
     )
 }
 
-fn broken(error: hyper::Error) -> HttpError {
+fn transport_error(error: hyper::Error) -> HttpError {
     HttpError::new(HttpErrorKind::Interrupted, error)
 }
 
-fn unreachable(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
+fn connect_error(error: impl std::error::Error + Send + Sync + 'static) -> HttpError {
     HttpError::new(HttpErrorKind::Connect, error)
 }
 
-fn no_connection(uri: &Uri, source: std::io::Error) -> HttpError {
-    let host = uri.authority().map_or("", |it| it.as_str()).to_owned();
-    unreachable(match uri.host() {
-        Some(AMAZON_METADATA) => S3ConnectError::NoAccessKeys,
+fn dial_error(uri: &Uri, source: std::io::Error) -> HttpError {
+    let host = uri.authority().map_or("", Authority::as_str).to_owned();
+    connect_error(match uri.host() {
+        Some(INSTANCE_METADATA_HOST) => S3ConnectError::NoCredentials,
         _ => S3ConnectError::Unreachable { host, source },
     })
 }
 
-/// Moves the host from the address into a header, as servers expect it.
+/// Moves the host from the URI to the `Host` header, as origin servers expect.
 fn to_origin_form(mut request: HttpRequest) -> Result<HttpRequest, HttpError> {
-    let authority = request.uri().authority().map_or("", |it| it.as_str());
-    let host = HeaderValue::from_str(authority).map_err(unreachable)?;
+    let authority = request.uri().authority().map_or("", Authority::as_str);
+    let host = HeaderValue::from_str(authority).map_err(connect_error)?;
     request.headers_mut().entry(HOST).or_insert(host);
-    let path = request.uri().path_and_query().map_or("/", |it| it.as_str());
-    *request.uri_mut() = path.parse::<Uri>().map_err(unreachable)?;
+    let path = request
+        .uri()
+        .path_and_query()
+        .map_or("/", PathAndQuery::as_str);
+    *request.uri_mut() = path.parse::<Uri>().map_err(connect_error)?;
     Ok(request)
 }
 
@@ -202,24 +191,24 @@ impl S3Client {
         let is_tls = uri.scheme_str() != Some("http");
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let socket = TcpStream::connect((host, port)).await;
-        let socket = socket.map_err(|error| no_connection(uri, error))?;
+        let socket = socket.map_err(|error| dial_error(uri, error))?;
         if !is_tls {
-            return start(socket).await;
+            return handshake(socket).await;
         }
 
-        let name = ServerName::try_from(host.to_owned()).map_err(unreachable)?;
+        let name = ServerName::try_from(host.to_owned()).map_err(connect_error)?;
         let connected = self.0.connect(name, socket).await;
-        start(connected.map_err(|error| S3ConnectError::from_handshake(host, error))?).await
+        handshake(connected.map_err(|error| S3ConnectError::from_handshake(host, error))?).await
     }
 }
 
-async fn start(
+async fn handshake(
     socket: impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 ) -> Result<http1::SendRequest<HttpRequestBody>, HttpError> {
     let (sender, connection) = http1::handshake(TokioIo::new(socket))
         .await
-        .map_err(broken)?;
-    // Its errors also end the request.
+        .map_err(transport_error)?;
+    // Connection errors are also reported to the pending request.
     tokio::spawn(connection);
     Ok(sender)
 }

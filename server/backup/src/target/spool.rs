@@ -1,4 +1,4 @@
-//! Files with changes that the target has not accepted yet, in the data directory.
+//! Local spool, in the data directory, for change logs that could not be written to the target yet.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -6,56 +6,56 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use crate::format::{BackupFile, Changes, Mark};
 use bytes::Bytes;
-use kvorum_backup::{BackupFile, Changes, Mark};
 
 /// Subdirectory of the data directory.
-pub(super) const DIRECTORY: &str = "backup";
-/// File with the revisions at certain times, one per line.
+pub(crate) const DIRECTORY: &str = "backup";
+/// File with one revision and its timestamp per line.
 const MARKS: &str = "marks";
-/// Space that stays free for the member: a tenth of a small disk, and this much of a large one, bytes.
-const FREE_BYTES: u64 = 1 << 30;
-const FREE_PART: u64 = 10;
+/// Disk space reserved for the member: a tenth of the disk, but at most this many bytes.
+const MAX_RESERVED_BYTES: u64 = 1 << 30;
+const RESERVED_DIVISOR: u64 = 10;
 /// Limits of the spool while the target is unavailable. Later changes are covered by a new snapshot.
-const BYTES_MAX: u64 = 1 << 30;
-const FILES_MAX: usize = 100_000;
+const MAX_BYTES: u64 = 1 << 30;
+const MAX_FILES: usize = 100_000;
 
-/// Checks that a disk has room for a file, and that the member can go on afterwards.
-pub(super) fn check_room(dir: &Path, bytes: u64) -> io::Result<()> {
+/// Checks that a file fits on the disk without using the member's reserve.
+pub(crate) fn check_free_space(dir: &Path, bytes: u64) -> io::Result<()> {
     let disk = rustix::fs::statvfs(dir)?;
     let free = disk.f_bavail * disk.f_frsize;
-    let reserved = FREE_BYTES.min(disk.f_blocks * disk.f_frsize / FREE_PART);
+    let reserved = MAX_RESERVED_BYTES.min(disk.f_blocks * disk.f_frsize / RESERVED_DIVISOR);
 
     // Some file systems report no size.
     if disk.f_blocks == 0 || free >= reserved + bytes {
         return Ok(());
     }
 
-    let [free, reserved, needed] = [free, reserved, bytes].map(|it| it >> 20);
+    let [free, reserved, needed] = [free, reserved, bytes].map(|size| size >> 20);
     let error = format!(
-        "the disk of the data directory has {free} MiB free: {needed} MiB are needed, and {reserved} MiB are reserved for \
-         the member"
+        "insufficient space in the data directory: {free} MiB free, {needed} MiB needed, {reserved} MiB reserved for the \
+         member"
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, error))
 }
 
-/// Files of one cluster: after `kvorum recover`, the same directory belongs to another.
+/// Spooled files of one cluster. They are kept per cluster ID, as `kvorum recover` reuses the data directory.
 #[derive(Debug)]
-pub(super) struct Spool {
+pub(crate) struct Spool {
     dir: PathBuf,
-    /// Files with their sizes, bytes.
+    /// File sizes in bytes.
     files: BTreeMap<Changes, u64>,
 }
 
 impl Spool {
-    pub(super) fn open(data_dir: &Path, cluster: &str) -> Self {
+    pub(crate) fn open(data_dir: &Path, cluster: &str) -> Self {
         let dir = data_dir.join(DIRECTORY).join(cluster);
-        let found = fs::read_dir(&dir).into_iter().flatten().flatten();
+        let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
         let files =
-            found.filter_map(
+            entries.filter_map(
                 |entry| match BackupFile::parse(entry.file_name().to_str()?) {
                     Some(BackupFile::Changes(file)) => {
-                        Some((file, entry.metadata().map_or(0, |it| it.len())))
+                        Some((file, entry.metadata().map_or(0, |metadata| metadata.len())))
                     }
                     _ => None,
                 },
@@ -66,28 +66,27 @@ impl Spool {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.files.is_empty()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.files.len()
     }
 
-    pub(super) fn first(&self) -> Option<Changes> {
+    pub(crate) fn first(&self) -> Option<Changes> {
         self.files.keys().next().copied()
     }
 
-    pub(super) fn changes(&self) -> impl Iterator<Item = Changes> {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = Changes> {
         self.files.keys().copied()
     }
 
-    pub(super) fn files(&self) -> impl Iterator<Item = BackupFile> {
+    pub(crate) fn files(&self) -> impl Iterator<Item = BackupFile> {
         self.changes().map(BackupFile::Changes)
     }
 
-    /// Directory for copies of large files.
-    pub(super) fn scratch(&self) -> &Path {
+    pub(crate) fn data_dir(&self) -> &Path {
         self.dir
             .parent()
             .and_then(Path::parent)
@@ -99,22 +98,22 @@ impl Spool {
         dir.recursive(true).mode(0o700).create(&self.dir)
     }
 
-    /// Saves the revisions at certain times, without which a restore to a time just before a restart is imprecise. They
-    /// are not synced, as that would delay writes of the member.
-    pub(super) fn save_marks(&self, marks: &[Mark]) {
+    /// Saves the revision timestamps, which keep point-in-time restores precise across a restart. They are not synced,
+    /// as that would delay the member's writes.
+    pub(crate) fn save_marks(&self, marks: &[Mark]) {
         let lines = marks
             .iter()
-            .map(|it| format!("{} {}\n", it.revision, it.unix_ms));
+            .map(|mark| format!("{} {}\n", mark.revision, mark.unix_ms));
         let saved = self
             .create_dir()
             .and_then(|()| fs::write(self.dir.join(MARKS), lines.collect::<String>()));
         if let Err(error) = saved {
-            tracing::debug!(%error, "the times of the last changes cannot be kept");
+            tracing::debug!(%error, "failed to save revision timestamps");
         }
     }
 
-    /// Returns the marks that were saved last, as far as they can be read.
-    pub(super) fn marks(&self) -> Vec<Mark> {
+    /// Returns the saved marks, up to the first unreadable one.
+    pub(crate) fn marks(&self) -> Vec<Mark> {
         let text = fs::read_to_string(self.dir.join(MARKS)).unwrap_or_default();
         let parse = |line: &str| {
             let (revision, unix_ms) = line.split_once(' ')?;
@@ -126,9 +125,9 @@ impl Spool {
         text.lines().map_while(parse).collect()
     }
 
-    /// Keeps a file, synced to the disk.
-    pub(super) fn add(&mut self, file: Changes, content: &Bytes) -> io::Result<()> {
-        if self.files.len() >= FILES_MAX || self.files.values().sum::<u64>() >= BYTES_MAX {
+    /// Adds a file durably.
+    pub(crate) fn add(&mut self, file: Changes, content: &Bytes) -> io::Result<()> {
+        if self.files.len() >= MAX_FILES || self.files.values().sum::<u64>() >= MAX_BYTES {
             return Err(io::Error::new(
                 io::ErrorKind::QuotaExceeded,
                 "spool limit reached",
@@ -136,7 +135,7 @@ impl Spool {
         }
 
         self.create_dir()?;
-        check_room(&self.dir, content.len() as u64)?;
+        check_free_space(&self.dir, content.len() as u64)?;
         let path = self.path(file);
         let part = path.with_extension("part");
         let mut options = File::options();
@@ -151,14 +150,14 @@ impl Spool {
         Ok(())
     }
 
-    pub(super) fn read(&self, file: Changes) -> io::Result<Bytes> {
+    pub(crate) fn read(&self, file: Changes) -> io::Result<Bytes> {
         fs::read(self.path(file)).map(Bytes::from)
     }
 
-    pub(super) fn remove(&mut self, file: Changes) {
+    pub(crate) fn remove(&mut self, file: Changes) {
         self.files.remove(&file);
         if let Err(error) = fs::remove_file(self.path(file)) {
-            tracing::warn!(path = %self.path(file).display(), %error, "it must be removed by hand");
+            tracing::warn!(path = %self.path(file).display(), %error, "failed to remove spooled file; remove it manually");
         }
     }
 

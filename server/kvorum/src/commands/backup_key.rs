@@ -22,9 +22,9 @@ pub(crate) struct BackupKeyArgs {
 
 impl BackupKeyArgs {
     pub(super) fn run(self) -> Result<String> {
-        let key = PrivateKey::generate()?;
+        let key = PrivateKey::generate();
         let public = key.public_key();
-        let private = key.to_text()?;
+        let private = key.to_text();
 
         let path = self.file.display();
         match write_new(

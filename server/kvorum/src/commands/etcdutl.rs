@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::{Args, CommandFactory as _, Parser, Subcommand, value_parser};
 use clap_complete::Shell;
-use kvorum_member::offline::{StoreHash, file_hash};
+use kvorum_backup::{StoreHash, file_hash};
 use kvorum_v3rpc::SERVER_VERSION;
 
 use super::snapshot::{RestoreFlags, SaveArgs, StatusArgs};

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use kvorum_ctl::{Endpoint, save_snapshot};
-use kvorum_member::offline::{
-    RestoreOptions, RestoredMember, StoppedEtcd, check_empty, check_snapshot, restore,
+use kvorum_backup::{
+    RestoreOptions, RestoredMember, SnapshotCopy, StoppedEtcd, check_empty, check_snapshot, restore,
 };
+use kvorum_ctl::{Endpoint, save_snapshot};
 
 use super::block_on;
 use super::restore::create_first_member;
@@ -17,7 +17,6 @@ use crate::cli_flags::SettingFlags;
 use crate::commands::output::progress::Progress;
 use crate::config::Config;
 use crate::data_dir::etcd::EtcdDir;
-use crate::data_dir::files::SnapshotCopy;
 use crate::data_dir::owner;
 use crate::member_pki;
 
@@ -148,7 +147,7 @@ fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy>
     };
 
     let password = std::env::var("ETCDCTL_PASSWORD").ok();
-    let snapshot = SnapshotCopy::new(data_dir).map_err(|error| anyhow!(error))?;
+    let snapshot = SnapshotCopy::new(data_dir)?;
     let check = |part: &Path| check_snapshot(part).map_err(|error| error.to_string());
     block_on(async {
         save_snapshot(

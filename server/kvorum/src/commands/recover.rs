@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
-use kvorum_member::offline::{
+use kvorum_backup::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, force_new_cluster, inspect,
 };
 

@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::{Args, value_parser};
-use kvorum_backup::{DecryptionKeys, PrivateKey, RestorePoint, format_time, parse_time};
-use kvorum_member::offline::{RestoreOptions, check_empty};
+use kvorum_backup::{
+    DecryptionKeys, PrivateKey, RestoreOptions, RestorePoint, RestoredCluster, check_empty,
+    format_time, parse_time, restore_backup,
+};
 
 use super::{init, read_settings, service};
-use crate::backup::{self, RestoredCluster, first_member};
+use crate::backup::first_member;
 use crate::cli_flags::SettingFlags;
 use crate::config::{Config, Flags};
 use crate::data_dir::owner;
@@ -79,7 +81,7 @@ pub(super) fn create_first_member(
 
 fn restore(args: &RestoreArgs, settings: &Config) -> Result<String> {
     let target = args.from.as_ref();
-    let target = target.or(settings.backup.as_ref().map(|backup| &backup.place));
+    let target = target.or(settings.backup.as_ref().map(|backup| &backup.target));
     let target = target.context("specify the backup directory or bucket with --from")?;
     let point = match (args.to, args.to_revision) {
         (Some(unix_ms), _) => RestorePoint::Time(unix_ms),
@@ -87,7 +89,7 @@ fn restore(args: &RestoreArgs, settings: &Config) -> Result<String> {
         (None, None) => RestorePoint::Latest,
     };
 
-    let keys = DecryptionKeys::Private(match &args.private_key {
+    let keys = DecryptionKeys::new(match &args.private_key {
         Some(file) => {
             private_keys(file).with_context(|| format!("failed to read {}", file.display()))?
         }
@@ -105,8 +107,7 @@ fn restore(args: &RestoreArgs, settings: &Config) -> Result<String> {
         pki_dir: args.pki_dir.clone(),
         ..first_member(settings)
     };
-    let restored =
-        backup::restore(target, point, &keys, options).map_err(|error| anyhow!(error))?;
+    let restored = restore_backup(target, point, &keys, options)?;
     member_pki::save_address(settings);
     Ok(describe(&restored, point, &settings.data_dir))
 }

@@ -9,8 +9,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use kvorum_backup::check_empty;
 use kvorum_console::admin_socket::{self, StatusReport};
-use kvorum_member::offline::check_empty;
 use kvorum_pki::shell_quote;
 
 use crate::commands::output::progress::Progress;

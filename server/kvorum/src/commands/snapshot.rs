@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
-use kvorum_ctl::{Endpoint, save_snapshot};
-use kvorum_member::offline::{
+use kvorum_backup::{
     RestoreOptions, check_snapshot, parse_initial_cluster, restore, snapshot_status,
 };
+use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_pki::shell_quote;
 
 use super::block_on;

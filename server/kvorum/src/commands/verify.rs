@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kvorum_member::offline::verify;
+use kvorum_backup::verify;
 
 use super::{member_dir_parser, print};
 use crate::exit::ProcessExit;

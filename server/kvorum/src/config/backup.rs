@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvorum_backup::PublicKey;
+use kvorum_backup::{BackupConfig, PublicKey};
 
 use super::error::InvalidValue;
 use super::options;
@@ -13,23 +13,6 @@ use super::units;
 /// Bounds of the backup interval and retention.
 const PERIOD_MIN: Duration = Duration::from_secs(10);
 const PERIOD_MAX: Duration = Duration::from_secs(36_500 * 24 * 3600);
-
-/// Settings of the backups.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct BackupConfig {
-    /// Directory, or `s3://BUCKET/PREFIX`.
-    pub(crate) place: String,
-    /// Time between two snapshots.
-    pub(crate) interval: Duration,
-    /// Time that backups are kept.
-    pub(crate) retention: Duration,
-    /// Member that saves the backups; the leader if `None`.
-    pub(crate) member: Option<String>,
-    /// Keys to which the backups are encrypted; not encrypted if empty.
-    pub(crate) public_keys: Vec<PublicKey>,
-    /// The only member of a cluster replaces corrupt files by the newest backup.
-    pub(crate) auto_restore: bool,
-}
 
 /// Parses the settings. The inner `None` means no backups.
 pub(super) fn read(
@@ -89,7 +72,7 @@ pub(super) fn read(
     }
 
     Some(Some(BackupConfig {
-        place: place?,
+        target: place?,
         interval: interval?,
         retention: retention?,
         member,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_backup::BackupConfig;
 use kvorum_console::Login;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
@@ -14,7 +15,7 @@ use kvorum_v3rpc::Access;
 use rustls::ServerConfig;
 
 use super::advertise::AdvertiseAddress;
-use super::backup::{self, BackupConfig};
+use super::backup;
 use super::cluster::{self, ClusterSettings};
 use super::error::ConfigError;
 use super::logging::{self, LogConfig};

@@ -1,7 +1,7 @@
 //! Prepares the data directory before the member opens it.
 
 use anyhow::{Context as _, Result};
-use kvorum_member::offline::remove_other_members;
+use kvorum_backup::remove_other_members;
 use kvorum_pki::secret_files;
 
 use crate::config::{Config, EtcdSettings};

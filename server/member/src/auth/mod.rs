@@ -2,6 +2,7 @@
 //!
 //! Start reading at [`authentication`] for logins and at [`permissions`] for request authorization.
 
+pub(crate) mod access_rows;
 pub(crate) mod authentication;
 pub(crate) mod authenticator;
 pub(crate) mod login_rate_limit;

@@ -63,7 +63,7 @@ pub fn create_ca(options: &CaOptions, member_name: &str) -> Result<TrustDomain, 
 /// `from` and the CA in the snapshot.
 ///
 /// The snapshot contains the CA's keys, encrypted; every member of the old cluster has the seal key.
-pub(crate) fn migrate_ca(
+pub fn migrate_ca(
     from: &Path,
     to: &Path,
     ca_state: &CaState,

@@ -24,7 +24,7 @@ pub(crate) fn u64_prefix(digest: &[u8]) -> u64 {
 }
 
 /// Returns the ID of a member of a new cluster, derived from its peer URLs and the cluster token.
-pub(crate) fn member_id(peer_urls: &[String], token: &str) -> MemberId {
+pub fn member_id(peer_urls: &[String], token: &str) -> MemberId {
     let mut urls = peer_urls.to_vec();
     urls.sort();
     let mut hash = Sha1::new();
@@ -41,7 +41,7 @@ pub(crate) fn added_member_id(peer_urls: &[String], nonce: u128) -> MemberId {
 }
 
 /// Derives a cluster's ID from its initial members.
-pub(crate) fn cluster_id(members: &[MemberId]) -> ClusterId {
+pub fn cluster_id(members: &[MemberId]) -> ClusterId {
     let mut ids: Vec<u64> = members.iter().map(|m| m.0).collect();
     ids.sort_unstable();
     let mut hash = Sha1::new();
@@ -50,7 +50,7 @@ pub(crate) fn cluster_id(members: &[MemberId]) -> ClusterId {
 }
 
 /// Converts a member to its on-disk form.
-pub(crate) fn known_member(member: &pb::Member) -> StoredMember {
+pub fn known_member(member: &pb::Member) -> StoredMember {
     StoredMember {
         id: MemberId(member.id),
         name: member.name.clone(),

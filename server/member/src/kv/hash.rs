@@ -11,11 +11,21 @@ use kvorum_core::watch::HistoryReader;
 
 use crate::handle::MemberHandle;
 use crate::kv::history::StoreHistory;
-use crate::offline::StoreHash;
 
 /// Maximum number of records per page, and the page size above which the next page is made smaller.
 const PAGE_RECORDS: usize = 4096;
 const PAGE_BYTES: usize = 1 << 20;
+
+/// Hash of the store at a revision, with the parameters needed to reproduce it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoreHash {
+    pub revision: i64,
+    /// Compact revision when the hash was computed, or -1 if there was none.
+    pub compact_revision: i64,
+    /// Whether any key existed at the revision.
+    pub has_keys: bool,
+    pub hash: u32,
+}
 
 impl MemberHandle {
     /// Returns the hash of the store at a revision, 0 for the current one. It is equal on all members, and equal to

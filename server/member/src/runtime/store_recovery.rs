@@ -14,7 +14,7 @@ use kvorum_storage::{StateStore, StorageError};
 use crate::options::{CompactionPolicy, MemberOptions};
 
 /// Builds the index from the records of the state store.
-pub(crate) fn store(
+pub fn store(
     state: &Arc<StateStore>,
     restored: &RecoveredState,
     options: &MemberOptions,
@@ -38,7 +38,7 @@ pub(crate) fn store(
 }
 
 /// Restores the state machine.
-pub(crate) fn machine(
+pub fn machine(
     store: &MvccStore,
     restored: &RecoveredState,
     options: &MemberOptions,

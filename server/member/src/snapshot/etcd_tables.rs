@@ -4,7 +4,7 @@ use kvorum_core::StateMachine;
 use kvorum_etcd_files::bbolt::{EtcdMember, SnapshotTables};
 
 /// Returns members, alarms, users and roles. The other fields have their defaults.
-pub(crate) fn etcd_tables(machine: &StateMachine) -> SnapshotTables {
+pub fn etcd_tables(machine: &StateMachine) -> SnapshotTables {
     let members = machine.members().iter().map(|m| EtcdMember {
         id: m.id,
         peer_urls: m.peer_ur_ls.clone(),

@@ -4,4 +4,5 @@
 
 pub(crate) mod download;
 pub(crate) mod etcd_tables;
+pub(crate) mod status;
 pub(crate) mod upload_check;

@@ -12,8 +12,8 @@ use kvorum_storage::{DataDir, DiskFile, RealDisk, StorageError, temp_file};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::handle::MemberHandle;
-use crate::offline::{SnapshotStatus, read_status};
 use crate::snapshot::download::{SPACE_CHECK_BYTES, SnapshotError, check_space};
+use crate::snapshot::status::{SnapshotStatus, read_status};
 
 /// Maximum number of keys that are counted. Each takes up to 18 bytes of memory.
 const KEYS_MAX: usize = 4 << 20;

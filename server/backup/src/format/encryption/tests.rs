@@ -1,45 +1,77 @@
-//! Round trips, every damage of a file, and a file that `age` has written.
+//! Round trips, error reporting, and compatibility with files from other implementations.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::*;
 
+const TAG_BYTES: usize = 16;
+
 const PRIVATE_KEY: &str =
     "AGE-SECRET-KEY-1YYN8N7GEWYCFWPSJYAUH8M5WPJTTE4Q04CJY3DZEWMHZH7G4DJCSJYM3S5";
-/// `printf greeting | age -r OTHER_KEY -r THIS_KEY | base64`, by version 1.3.
-const FILE_OF_AGE: &str = "YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IFgyNTUxOSBVdWVJVEtzc0labithaDkxYi8yNDJZYTBNMU9IWVI\
+/// `printf greeting | age -r OTHER_KEY -r THIS_KEY | base64`, with age 1.3.
+const AGE_TOOL_FILE: &str = "YWdlLWVuY3J5cHRpb24ub3JnL3YxCi0+IFgyNTUxOSBVdWVJVEtzc0labithaDkxYi8yNDJZYTBNMU9IWVI\
     rRHRTVTByQ3d6dkg4CjBpakRFamNhc0I5a2RQM1lMUjdHcmdDWEhNRjhjcUM2M291a0xxdUN2bGcKLT4gWDI1NTE5IHZXQkdhVGN2YmZlekhKKzBu\
     L2k5dCtyMVZuZitTb1pPZlo2N3JERGQ2anMKOEdEV3M2dnVhbTNlbmx4bHo4ZmdCZHkyalhaOFdLU0ZxeHJoSEtsbWlMbwotLS0gd0psV1h4Z3Bq\
     d2hDSFRDcU1RUDZLcklHYWkxdnYvb2MzTU9DbGt0YjNrcwo6p+i08jaHlwLvPOPxGYlbdN+fl7ZE1rtYedCsagUvVK0axWdF3iSL";
 
+/// Files written by kvorum's former implementation of the format, with their plaintext sizes. Each contains
+/// `pattern(size)`, encrypted to a discarded key and to `PRIVATE_KEY`.
+const LEGACY_FILES: [(&[u8], usize); 3] = [
+    (include_bytes!("../../../fixtures/legacy-0.age"), 0),
+    (include_bytes!("../../../fixtures/legacy-100.age"), 100),
+    (
+        include_bytes!("../../../fixtures/legacy-131072.age"),
+        2 * CHUNK_BYTES,
+    ),
+];
+
 fn private(keys: &[&PrivateKey]) -> DecryptionKeys {
-    DecryptionKeys::Private(keys.iter().map(|key| (*key).clone()).collect())
+    DecryptionKeys::new(keys.iter().map(|key| (*key).clone()).collect())
 }
 
-fn new_key() -> PrivateKey {
-    PrivateKey::generate().expect("random numbers")
+fn fixture_keys() -> DecryptionKeys {
+    DecryptionKeys::new(PrivateKey::parse_file(PRIVATE_KEY).expect("a valid key"))
 }
 
-/// Decrypts a file that arrives in parts of this size.
+fn pattern(size: usize) -> Vec<u8> {
+    (0..size).map(|offset| (offset % 251) as u8).collect()
+}
+
+/// Reader that returns at most `max_bytes` per call.
+struct ShortReads<'a> {
+    rest: &'a [u8],
+    max_bytes: usize,
+}
+
+impl Read for ShortReads<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = buffer.len().min(self.max_bytes);
+        self.rest.read(&mut buffer[..length])
+    }
+}
+
+/// Decrypts a file that arrives in parts of at most `max_bytes`.
 fn decrypt_parts(
     file: &[u8],
-    size: usize,
+    max_bytes: usize,
     keys: &DecryptionKeys,
 ) -> Result<Vec<u8>, EncryptionError> {
-    let mut decryptor = Decryptor::new(keys);
+    let input = ShortReads {
+        rest: file,
+        max_bytes,
+    };
     let mut content = Vec::new();
-    for part in file.chunks(size) {
-        content.extend_from_slice(&decryptor.update(part)?);
-    }
-    content.extend_from_slice(&decryptor.finish()?);
+    decrypt_to(input, keys, &mut content).expect("writes to memory")?;
     Ok(content)
 }
 
 #[test]
-fn files_of_any_size_come_back_with_any_of_the_keys() {
-    let keys = [new_key(), new_key()];
+fn round_trips_any_size_with_any_recipient() {
+    let keys = [PrivateKey::generate(), PrivateKey::generate()];
     let public = keys.each_ref().map(PrivateKey::public_key);
+    let other = PrivateKey::generate();
+
     for size in [
         0,
         1,
@@ -48,94 +80,140 @@ fn files_of_any_size_come_back_with_any_of_the_keys() {
         CHUNK_BYTES + 1,
         3 * CHUNK_BYTES,
     ] {
-        let content: Vec<u8> = (0..size).map(|at| (at % 251) as u8).collect();
-        let mut encryptor = Encryptor::new(&public).expect("random numbers");
-        let own = DecryptionKeys::File(encryptor.file_key());
+        let content = pattern(size);
+        let mut encryptor = Encryptor::new(&public).expect("has recipients");
         let mut file = Vec::new();
         for part in content.chunks(40_000) {
             file.extend_from_slice(&encryptor.update(part).expect("encrypts"));
         }
-
         file.extend_from_slice(&encryptor.finish().expect("encrypts"));
-        for keys in [
-            &private(&[&keys[0]]),
-            &private(&[&new_key(), &keys[1]]),
-            &own,
-        ] {
+
+        for keys in [private(&[&keys[0]]), private(&[&other, &keys[1]])] {
             for part in [5000, 70_000, usize::MAX] {
-                let opened = decrypt_parts(&file, part, keys);
+                let decrypted = decrypt_parts(&file, part, &keys);
                 assert!(
-                    opened.as_ref() == Ok(&content),
+                    decrypted.as_ref() == Ok(&content),
                     "{size} bytes in parts of {part}"
                 );
             }
         }
 
-        let refused = [private(&[]), private(&[&new_key()])].map(|keys| decrypt(&file, &keys));
-        let reasons = [EncryptionError::NoKey, EncryptionError::WrongKey];
-        assert_eq!(refused, reasons.map(Err));
+        let results = [private(&[]), private(&[&other])].map(|keys| decrypt(&file, &keys));
+        let expected = [EncryptionError::NoKey, EncryptionError::WrongKey];
+        assert_eq!(results, expected.map(Err));
     }
 }
 
 #[test]
-fn every_cut_and_every_flipped_bit_is_found() {
-    let public = [new_key().public_key()];
-    let seal = |content: &[u8]| {
-        let mut encryptor = Encryptor::new(&public).expect("random numbers");
-        let keys = DecryptionKeys::File(encryptor.file_key());
-        let begin = encryptor.update(content).expect("encrypts");
-        let end = encryptor.finish().expect("encrypts");
-        ([begin, end].concat(), keys)
-    };
-    let (file, keys) = seal(b"greeting");
+fn detects_truncation_and_bit_flips() {
+    let key = PrivateKey::generate();
+    let keys = private(&[&key]);
+    let file = encrypt(b"greeting", &[key.public_key()]).expect("encrypts");
     assert_eq!(decrypt(&file, &keys), Ok(Bytes::from_static(b"greeting")));
 
-    for at in 0..file.len() {
-        assert!(decrypt(&file[..at], &keys).is_err(), "cut at {at}");
+    for offset in 0..file.len() {
+        assert!(
+            decrypt(&file[..offset], &keys).is_err(),
+            "truncated at {offset}"
+        );
         for bit in 0..8 {
-            let mut flipped = file.clone();
-            flipped[at] ^= 1 << bit;
-            assert!(decrypt(&flipped, &keys).is_err(), "flipped at {at}");
+            let mut flipped = file.to_vec();
+            flipped[offset] ^= 1 << bit;
+            assert!(decrypt(&flipped, &keys).is_err(), "flipped at {offset}");
         }
     }
-
-    // A cut between two chunks, which leaves only sound ones.
-    let (file, keys) = seal(&vec![0; 2 * CHUNK_BYTES]);
-    let cut = &file[..file.len() - CHUNK_BYTES - TAG_BYTES];
-    assert_eq!(decrypt(cut, &keys), Err(EncryptionError::Damaged));
 }
 
 #[test]
-fn a_file_of_age_is_opened() {
+fn distinguishes_failure_causes() {
+    use EncryptionError::{Corrupt, Truncated, UnknownFormat};
+
+    let (file, _) = LEGACY_FILES[2];
+    let mut flipped = file.to_vec();
+    flipped[1000] ^= 1;
+    let extended = [file, b"x"].concat();
+    let extended_short = [LEGACY_FILES[1].0, b"x"].concat();
+
+    for (case, file, expected) in [
+        ("empty", &[][..], Truncated),
+        ("partial header", &file[..50], Truncated),
+        (
+            "missing chunk",
+            &file[..file.len() - CHUNK_BYTES - TAG_BYTES],
+            Truncated,
+        ),
+        ("partial chunk", &file[..file.len() - 1], Corrupt),
+        ("flipped bit", &flipped, Corrupt),
+        ("data after a full chunk", &extended, Corrupt),
+        ("data after a short chunk", &extended_short, Corrupt),
+        ("other format", b"this is not an age file\n", UnknownFormat),
+    ] {
+        assert_eq!(
+            decrypt(file, &fixture_keys()).err(),
+            Some(expected),
+            "{case}"
+        );
+        assert_eq!(
+            decrypt_parts(file, 5000, &fixture_keys()).err(),
+            Some(expected),
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn decrypts_legacy_files() {
+    let other = private(&[&PrivateKey::generate()]);
+    for (file, size) in LEGACY_FILES {
+        assert!(
+            decrypt(file, &fixture_keys()) == Ok(pattern(size).into()),
+            "{size} bytes"
+        );
+        assert!(
+            decrypt_parts(file, 5000, &fixture_keys()) == Ok(pattern(size)),
+            "{size} bytes"
+        );
+        assert_eq!(decrypt(file, &other), Err(EncryptionError::WrongKey));
+    }
+}
+
+#[test]
+fn decrypts_file_from_age_tool() {
     let keys = PrivateKey::parse_file(&format!("# created: today\n\n{PRIVATE_KEY}\n"));
-    let file = STANDARD.decode(FILE_OF_AGE).expect("is base64");
-    let opened = decrypt(&file, &DecryptionKeys::Private(keys.expect("a key")));
-    assert_eq!(opened, Ok(Bytes::from_static(b"greeting")));
+    let file = STANDARD.decode(AGE_TOOL_FILE).expect("is base64");
+    let decrypted = decrypt(&file, &DecryptionKeys::new(keys.expect("a key")));
+    assert_eq!(decrypted, Ok(Bytes::from_static(b"greeting")));
 }
 
 #[test]
-fn keys_are_read_as_written_and_others_refused() {
-    let key = new_key();
-    let text = key.to_text().expect("is encoded");
+fn parses_valid_keys_and_rejects_others() {
+    let key = PrivateKey::generate();
+    let text = key.to_text();
     let public = key.public_key().to_string();
     assert_eq!(public.parse(), Ok(key.public_key()));
 
     let read = PrivateKey::parse_file(&text).expect("is a key");
     assert_eq!(read[0].public_key(), key.public_key());
-    assert_eq!(text.parse::<PublicKey>(), Err(KeyError::Private));
+    assert_eq!(
+        text.parse::<PublicKey>(),
+        Err(KeyError::UnexpectedPrivateKey)
+    );
 
     for other in ["", "age1", &public[1..], &public[..61], "age1pq1xyz"] {
         assert_eq!(
             other.parse::<PublicKey>(),
-            Err(KeyError::NotPublic),
+            Err(KeyError::InvalidPublicKey),
             "{other}"
         );
     }
 
     for (file, error) in [
-        ("# nothing\n", KeyError::NoPrivate),
-        (&public, KeyError::NoPrivate),
-        (&format!("\n{}", &text[..70]), KeyError::DamagedPrivate(2)),
+        ("# nothing\n", KeyError::NoPrivateKey),
+        (&public, KeyError::NoPrivateKey),
+        (
+            &format!("\n{}", &text[..70]),
+            KeyError::InvalidPrivateKey(2),
+        ),
     ] {
         assert_eq!(PrivateKey::parse_file(file).err(), Some(error), "{file}");
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use kvorum_member::offline::SnapshotStatus;
+use kvorum_backup::SnapshotStatus;
 use serde_json::Value;
 
 /// Output formats of `etcdutl`.

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, bail};
-use kvorum_member::offline::{ConvertedMember, FIRST_WAL_FILE, convert_to_etcd};
+use kvorum_backup::{ConvertedMember, FIRST_WAL_FILE, convert_to_etcd};
 
 use super::files::{self, failed};
 use super::layout::{EtcdDir, KVORUM_OLD};

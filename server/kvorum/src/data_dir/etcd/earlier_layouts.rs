@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use anyhow::{Result, anyhow, bail};
-use kvorum_member::offline::{StoppedEtcd, snapshot_status};
+use kvorum_backup::{StoppedEtcd, snapshot_status};
 use kvorum_pki::secret_files::DOMAIN;
 
 use super::files::{self, failed};

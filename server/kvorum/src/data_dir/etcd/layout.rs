@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use kvorum_member::offline::{FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder};
+use kvorum_backup::{FIRST_WAL_FILE, PLACEHOLDER, StoppedEtcd, is_placeholder};
 use kvorum_pki::secret_files::DOMAIN;
 
 use super::files::{self, failed};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use kvorum_member::offline::{RESTORING, RestoreOptions, RestoredMember, restore};
+use kvorum_backup::{RESTORING, RestoreOptions, RestoredMember, restore};
 
 use super::files;
 use super::layout::EtcdDir;

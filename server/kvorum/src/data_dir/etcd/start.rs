@@ -1,7 +1,7 @@
 //! Prepares the directory at startup, before the member opens it.
 
 use anyhow::{Context as _, Result, bail};
-use kvorum_member::offline::{StoppedEtcd, snapshot_status};
+use kvorum_backup::{StoppedEtcd, snapshot_status};
 
 use super::files;
 use super::layout::{EtcdDir, KVORUM_OLD};

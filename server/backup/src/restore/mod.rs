@@ -1,0 +1,19 @@
+//! Creates the data directory of a new cluster's member from a snapshot or from backups.
+//!
+//! Start reading at `snapshot`, which writes the state. `point_in_time` feeds it the files of a backup target, and
+//! [`auto_restore`] uses that to replace a member's corrupt files.
+
+mod access_control;
+pub mod auto_restore;
+mod initial_cluster;
+mod point_in_time;
+mod snapshot;
+mod snapshot_copy;
+
+pub use kvorum_storage::data_dir::RESTORING;
+
+pub use initial_cluster::{InitialCluster, parse_initial_cluster};
+pub use point_in_time::{RestoreError, RestoredCluster, restore_backup};
+pub(crate) use snapshot::import_database;
+pub use snapshot::{RestoreOptions, RestoredMember, check_empty, restore};
+pub use snapshot_copy::SnapshotCopy;
