@@ -1,10 +1,16 @@
-//! Generates the clients of etcd's services. Their messages are those of `kvorum-proto`.
+//! Generates the gRPC clients. The message types come from `kvorum-proto`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=../proto/proto");
     let descriptors = protox::compile(
-        ["rpc.proto", "lock.proto", "election.proto"],
+        [
+            "rpc.proto",
+            "lock.proto",
+            "election.proto",
+            "ca.proto",
+            "membership.proto",
+        ],
         ["../proto/proto"],
     )?;
     let mut builder = tonic_prost_build::configure()
@@ -14,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     for package in [
         "authpb",
         "etcdserverpb",
+        "kvorumpb",
         "mvccpb",
         "v3electionpb",
         "v3lockpb",

@@ -30,6 +30,7 @@ const SERVER: &[&str] = &[
     "kvorum-v3rpc",
     "kvorum-console",
     "kvorum-ctl",
+    "kvorum-shadow",
 ];
 /// Crates of the workspace that the tests of any crate may use.
 const TEST_SUPPORT: &[&str] = &["kvorum-tests", "workspace-hack"];
@@ -178,6 +179,13 @@ const RULES: &[Rule] = &[
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],
+    },
+    Rule {
+        krate: "kvorum-shadow",
+        workspace: &["kvorum-ctl", "kvorum-proto"],
+        only: None,
+        direct: &["raft", "redb"],
+        reach: &[],
     },
     Rule {
         krate: "kvorum",

@@ -1,52 +1,60 @@
 //! Errors of a command, with etcdctl's exit codes.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::io;
 
 use tonic::{Code, Status};
 
 /// The command failed.
 pub(crate) const ERROR: u8 = 1;
-/// A lease command failed, or the user could not log in.
+/// A lease command failed, or authentication failed.
 pub(crate) const BAD_CONNECTION: u8 = 2;
-/// Standard input of `txn` or `watch -i` is not understood.
+/// Standard input of `txn` or `watch -i` is invalid.
 pub(crate) const INVALID_INPUT: u8 = 3;
-/// An option has a value that is not supported.
+/// An option has an unsupported value.
 pub(crate) const BAD_FEATURE: u8 = 4;
-/// The server ended a watch, or a snapshot broke off.
+/// The server canceled a watch, or a snapshot was interrupted.
 pub(crate) const INTERRUPTED: u8 = 5;
-/// Arguments are missing or do not fit together.
+/// Arguments are missing or conflicting.
 pub(crate) const BAD_ARGS: u8 = 128;
 
-/// Reason to end with an exit code.
+/// A command error with its exit code.
 #[derive(Debug)]
-pub(crate) struct Failure {
-    pub(crate) code: u8,
-    /// Text after `Error: `; empty if everything is printed already.
-    pub(crate) text: String,
+pub struct Failure {
+    pub code: u8,
+    /// Message printed after `Error: `; empty if the error has already been reported.
+    pub text: String,
 }
 
 impl Failure {
-    pub(crate) fn new(code: u8, text: impl Display) -> Self {
+    pub fn new(code: u8, text: impl Display) -> Self {
         let text = text.to_string();
         Self { code, text }
     }
 
-    pub(crate) fn error(text: impl Display) -> Self {
+    pub fn error(text: impl Display) -> Self {
         Self::new(ERROR, text)
     }
 
-    pub(crate) fn bad_args(text: impl Display) -> Self {
+    pub fn bad_args(text: impl Display) -> Self {
         Self::new(BAD_ARGS, text)
     }
 
     /// Returns the same error with another exit code.
-    pub(crate) fn with_code(self, code: u8) -> Self {
+    pub fn with_code(self, code: u8) -> Self {
         Self { code, ..self }
     }
 }
 
-/// Output that cannot be written. A reader that closes the pipe early is no error.
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// A broken pipe is not an error: the reader has closed standard output early.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
@@ -56,8 +64,8 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// Formats the status of a call as etcdctl does: etcd's own errors without their code.
-pub(crate) fn describe_status(status: &Status) -> String {
+/// Formats a gRPC status as etcdctl does, which omits the code for etcd's own errors.
+pub fn describe_status(status: &Status) -> String {
     let text = status.message();
     if text.starts_with("etcdserver: ") {
         return text.to_owned();

@@ -1,4 +1,4 @@
-//! Options of all commands, and the rules by which etcdctl reads options.
+//! Global options, and etcdctl's rules for parsing options and environment variables.
 
 use std::env;
 use std::path::PathBuf;
@@ -11,10 +11,10 @@ use crate::failure::Failure;
 use crate::output::go_text::parse_duration;
 
 const PREFIX: &str = "ETCDCTL_";
-/// User of the other cluster that `shadow` connects to, and the password, which the list of processes would show.
-pub(crate) const OTHER_USER: &str = "ETCDCTL_OTHER_USER";
-pub(crate) const OTHER_PASSWORD: &str = "ETCDCTL_OTHER_PASSWORD";
-/// Variables that are no options of all commands. The first selected the API of old versions.
+/// Credentials for the other cluster of `shadow`. Unlike flags, variables do not show up in the process list.
+pub const OTHER_USER: &str = "ETCDCTL_OTHER_USER";
+pub const OTHER_PASSWORD: &str = "ETCDCTL_OTHER_PASSWORD";
+/// Known variables that do not correspond to a global option. `ETCDCTL_API` selected the API in old versions.
 const OTHER_VARIABLES: [&str; 5] = [
     OTHER_USER,
     OTHER_PASSWORD,
@@ -23,30 +23,30 @@ const OTHER_VARIABLES: [&str; 5] = [
     "ETCDCTL_WATCH_RANGE_END",
 ];
 
-/// Options of all commands.
+/// Options shared by all commands.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Options of all commands")]
-pub(crate) struct GlobalFlags {
-    /// Client URLs of members, the first reachable one is used; those of the member on this machine if not given
+#[command(next_help_heading = "Global options")]
+pub struct GlobalFlags {
+    /// Client URLs of members; the first reachable one is used [default: the member on this host]
     #[arg(long, global = true, value_name = "URLS", value_delimiter = ',')]
     pub(crate) endpoints: Vec<String>,
-    /// Data directory of the member on this machine, whose URLs and certificate are used if none are given [default:
-    /// $KVORUM_DATA_DIR or /var/lib/kvorum]
+    /// Data directory of the local member, which provides the default URLs and certificate [default: $KVORUM_DATA_DIR
+    /// or /var/lib/kvorum]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// PEM root certificates for verifying the members
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cacert: Option<PathBuf>,
-    /// PEM certificate chain of the client
+    /// PEM client certificate chain
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
-    /// PEM private key that belongs to it
+    /// PEM client private key
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) key: Option<PathBuf>,
-    /// User, with or without :password, which is asked for if missing
+    /// User, as NAME or NAME:PASSWORD; prompts for a missing password
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) user: Option<String>,
-    /// Password of the user; the name then has none
+    /// Password; --user is then taken as the name only
     #[arg(long, global = true, value_name = "TEXT")]
     pub(crate) password: Option<String>,
     /// Output format: simple, json, table, fields or protobuf
@@ -58,22 +58,22 @@ pub(crate) struct GlobalFlags {
         default_value = "simple"
     )]
     pub(crate) write_out: String,
-    /// Print keys, values and ids as hexadecimal numbers
+    /// Print keys, values and IDs in hexadecimal
     #[arg(long, global = true)]
     pub(crate) hex: bool,
-    /// Time limit for connecting
+    /// Connection timeout
     #[arg(long, global = true, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
-    pub(crate) dial_timeout: Duration,
-    /// Time limit for a request
+    pub dial_timeout: Duration,
+    /// Request timeout
     #[arg(long, global = true, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     pub(crate) command_timeout: Duration,
-    /// Interval of pings on an open connection; less than 10s counts as 10s
+    /// Keepalive ping interval; values below 10s are raised to 10s
     #[arg(long, global = true, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
-    pub(crate) keepalive_time: Duration,
-    /// Time in which a ping must be answered
+    pub keepalive_time: Duration,
+    /// Keepalive ping timeout
     #[arg(long, global = true, value_name = "DURATION", default_value = "6s", value_parser = parse_duration)]
-    pub(crate) keepalive_timeout: Duration,
-    /// Size of the largest request that is sent [default: 2 MiB]
+    pub keepalive_timeout: Duration,
+    /// Maximum request size [default: 2 MiB]
     #[arg(
         long,
         global = true,
@@ -82,7 +82,7 @@ pub(crate) struct GlobalFlags {
         hide_default_value = true
     )]
     pub(crate) max_request_bytes: usize,
-    /// Size of the largest response that is received [default: 2 GiB]
+    /// Maximum response size [default: 2 GiB]
     #[arg(
         long,
         global = true,
@@ -91,19 +91,19 @@ pub(crate) struct GlobalFlags {
         hide_default_value = true
     )]
     pub(crate) max_recv_bytes: usize,
-    /// Without certificate files and https:// URLs, connect without TLS
+    /// Connect without TLS unless certificate files or https:// URLs are given
     #[arg(long, global = true, value_name = "BOOL", action = ArgAction::Set, default_value = "true")]
     pub(crate) insecure_transport: bool,
-    /// Accept any certificate of the members: for tests only
+    /// Skip verification of member certificates; for testing only
     #[arg(long, global = true)]
     pub(crate) insecure_skip_tls_verify: bool,
-    /// Print the settings in use
+    /// Print the effective settings
     #[arg(long, global = true)]
     pub(crate) debug: bool,
 }
 
-/// Makes a command read its options as etcdctl does: switches take `=true` and `=false`, values may begin with `-`, the
-/// last one counts, and the options of all commands are variables, too.
+/// Makes a command parse options as etcdctl does: boolean flags accept `=true` and `=false`, values may start with `-`,
+/// the last occurrence wins, and global options can be set by environment variables.
 pub(crate) fn like_etcdctl(command: Command) -> Command {
     command
         .infer_subcommands(true)
@@ -140,24 +140,21 @@ pub(crate) fn like_etcdctl(command: Command) -> Command {
         .mut_subcommands(like_etcdctl)
 }
 
-/// Returns the variable for an option.
+/// Returns the name of an option's environment variable.
 fn variable(id: &str) -> String {
     format!("{PREFIX}{}", id.to_uppercase())
 }
 
-fn parse_bool(text: &str) -> Result<bool, String> {
+fn parse_bool(text: &str) -> Result<bool, &'static str> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("write true or false".to_owned()),
+        _ => Err("expected true or false"),
     }
 }
 
-/// Rejects options that are given twice, on the command line and in a variable, and warns of unknown variables. Prints all
-/// values with `--debug`.
-///
-/// # Errors
-/// Returns an error that names the variable.
+/// Rejects options that are set both by flag and by variable, and warns about unknown variables. With `--debug`, prints
+/// all values.
 pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result<(), Failure> {
     let known: Vec<(&str, String)> = command
         .get_arguments()
@@ -168,7 +165,7 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
         let is_flag = matches.value_source(id) == Some(ValueSource::CommandLine);
         if is_flag && env::var_os(variable).is_some() {
             return Err(Failure::error(format!(
-                "the variable {variable} and the option --{} are both set: leave one of them out",
+                "environment variable {variable} conflicts with --{}: set only one of them",
                 id.replace('_', "-")
             )));
         }
@@ -187,17 +184,14 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
         let is_known = known.iter().any(|(_, known)| *known == name)
             || OTHER_VARIABLES.contains(&name.as_ref());
         if name.starts_with(PREFIX) && !is_known {
-            eprintln!("Warning: no option has the variable {name}");
+            eprintln!("Warning: unrecognized environment variable {name}");
         }
     }
 
     Ok(())
 }
 
-/// Parses words as these commands or options.
-///
-/// # Errors
-/// Returns the parser's error.
+/// Parses a line of interactive input by etcdctl's rules.
 pub(crate) fn parse<P: clap::Parser>(
     words: impl Iterator<Item = std::ffi::OsString>,
 ) -> Result<P, clap::Error> {

@@ -1,7 +1,8 @@
-//! etcdctl's commands for kvorum's binary, and the connection that all its commands use.
+//! etcdctl-compatible commands, and the gRPC client used by all kvorum commands.
 //!
-//! Commands, options, output and exit codes are those of etcdctl 3.6. `assets/manual/clients.md` lists what differs, and
-//! `tests/it/etcdctl` compares the two.
+//! Commands, options, output and exit codes match etcdctl 3.6. `assets/manual/clients.md` lists the differences, and
+//! `tests/it/etcdctl` compares the two. Start reading at `commands::dispatch`; `session` connects to the members, and
+//! `output` formats responses.
 
 mod client;
 mod commands;
@@ -9,13 +10,16 @@ mod failure;
 mod flags;
 mod output;
 mod session;
-mod shadow;
+mod unary;
 
-/// Clients of etcd's services.
-#[allow(unreachable_pub, clippy::all, reason = "it is generated")]
+/// Generated gRPC clients.
+#[allow(unreachable_pub, clippy::all, reason = "generated code")]
 mod generated {
     pub mod etcdserverpb {
         tonic::include_proto!("etcdserverpb");
+    }
+    pub mod kvorumpb {
+        tonic::include_proto!("kvorumpb");
     }
     pub mod v3electionpb {
         tonic::include_proto!("v3electionpb");
@@ -25,8 +29,21 @@ mod generated {
     }
 }
 
-pub use client::connection::{CallError, call};
+/// Building blocks for implementing an [`Extension`](extension::Extension).
+pub mod extension {
+    pub use crate::commands::dispatch::Extension;
+    pub use crate::commands::keys::ZERO;
+    pub use crate::failure::describe_status;
+    pub use crate::flags::{GlobalFlags, OTHER_PASSWORD, OTHER_USER};
+    pub use crate::output::go_text::{parse_duration, quote};
+    pub use crate::output::printer::print;
+    pub use crate::session::{Credentials, Session, credentials};
+}
+
 pub use client::endpoint::Endpoint;
+pub use client::error::{CallError, ConnectError, TlsConfigError};
 pub use commands::dispatch::{command, run};
 pub use commands::snapshot::save_snapshot;
-pub use session::{FindEndpoints, GivenAccess};
+pub use failure::Failure;
+pub use session::{Client, EndpointOptions, FindEndpoints};
+pub use unary::{RpcResult, call};

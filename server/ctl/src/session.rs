@@ -1,4 +1,4 @@
-//! Context of a command: its options, and connections to the members.
+//! Context of a command: its options and its connections to the members.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -9,7 +9,7 @@ use kvorum_proto::etcdserverpb::AuthenticateRequest;
 use prost::Message;
 use tonic::{Code, Response, Status, Streaming};
 
-use crate::client::connection::{Connection, Sender};
+use crate::client::connection::{Connection, Transport};
 use crate::client::endpoint::Endpoint;
 use crate::failure::{BAD_ARGS, BAD_CONNECTION, Failure, describe_status};
 use crate::flags::GlobalFlags;
@@ -19,54 +19,52 @@ use crate::generated::etcdserverpb::kv_client::KvClient;
 use crate::generated::etcdserverpb::lease_client::LeaseClient;
 use crate::generated::etcdserverpb::maintenance_client::MaintenanceClient;
 use crate::generated::etcdserverpb::watch_client::WatchClient;
+use crate::generated::kvorumpb::membership_client::MembershipClient;
+use crate::generated::kvorumpb::trust_client::TrustClient;
 use crate::generated::v3electionpb::election_client::ElectionClient;
 use crate::generated::v3lockpb::lock_client::LockClient;
 use crate::output::printer::Printer;
 
-/// Size of the largest request, as in etcd's client.
-const REQUEST_BYTES_MAX: usize = 2 << 20;
-/// Time limit of a request, as in etcdctl.
-const REQUEST_TIME: Duration = Duration::from_secs(5);
+/// Default request size limit, as in etcd's client.
+const MAX_REQUEST_BYTES: usize = 2 << 20;
+/// Default request timeout, as in etcdctl.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Advice for a command that was given no endpoints and found no member.
-const NOBODY_HERE: &str =
-    "; is a member running here? Start it, or give the URL of a running one with --endpoints";
+/// Advice for when no endpoints were specified and no local member is reachable.
+const NO_LOCAL_MEMBER: &str =
+    "; is a member running here? Start it, or specify a running member with --endpoints";
 
-/// Where to find the members, as given by the user.
+/// Endpoints and certificates as specified by the user.
 #[derive(Clone, Debug, Default)]
-pub struct GivenAccess {
+pub struct EndpointOptions {
     /// Addresses or URLs.
     pub endpoints: Vec<String>,
-    /// Data directory of a member on this machine.
+    /// Data directory of a member on this host.
     pub data_dir: Option<PathBuf>,
-    /// Roots that the members' certificates are verified with.
+    /// Root certificates for verifying the members.
     pub trusted_ca: Option<PathBuf>,
     /// Client certificate chain.
     pub cert: Option<PathBuf>,
-    /// Private key of the client.
+    /// Client private key.
     pub key: Option<PathBuf>,
 }
 
-/// Completes what the user has given, from the files of the member on this machine.
-pub type FindEndpoints = fn(&GivenAccess) -> Result<Vec<Endpoint>, String>;
+/// Resolves the endpoints, taking defaults from the files of the member on this host.
+pub type FindEndpoints = fn(&EndpointOptions) -> Result<Vec<Endpoint>, Box<dyn std::error::Error>>;
 
-/// Name and password of a user.
-pub(crate) type Credentials = (String, String);
+/// User name and password.
+pub type Credentials = (String, String);
 
 /// Context of a command.
-pub(crate) struct Session {
-    pub(crate) flags: GlobalFlags,
+pub struct Session {
+    pub flags: GlobalFlags,
     pub(crate) printer: Printer,
     find: FindEndpoints,
-    /// Name and password, once a command has needed them.
+    /// Cached so that the password prompt appears at most once.
     user: OnceLock<Option<Credentials>>,
 }
 
 impl Session {
-    /// Creates the context.
-    ///
-    /// # Errors
-    /// Returns an error if the output format does not exist.
     pub(crate) fn new(flags: GlobalFlags, find: FindEndpoints) -> Result<Self, Failure> {
         let printer = Printer::new(&flags.write_out, flags.hex)?;
         Ok(Self {
@@ -77,13 +75,10 @@ impl Session {
         })
     }
 
-    /// Returns all endpoints with their certificates.
-    ///
-    /// # Errors
-    /// Returns an error if the files of the member on this machine are unreadable, or there is no endpoint.
-    pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+    /// Resolves the endpoints. The result is never empty.
+    pub fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         let flags = &self.flags;
-        let given = GivenAccess {
+        let options = EndpointOptions {
             endpoints: flags
                 .endpoints
                 .iter()
@@ -94,20 +89,20 @@ impl Session {
             cert: flags.cert.clone(),
             key: flags.key.clone(),
         };
-        let found = (self.find)(&given).map_err(Failure::bad_args)?;
-        if found.is_empty() {
+        let resolved = (self.find)(&options).map_err(Failure::bad_args)?;
+        if resolved.is_empty() {
             return Err(Failure::bad_args(
-                "--endpoints: give the URL of a running member",
+                "--endpoints: specify the URL of a running member",
             ));
         }
 
-        Ok(found
+        Ok(resolved
             .into_iter()
-            .map(|found| self.with_options(found))
+            .map(|resolved| self.with_options(resolved))
             .collect())
     }
 
-    /// Returns the endpoint with the options for connections.
+    /// Applies the connection options to an endpoint.
     fn with_options(&self, endpoint: Endpoint) -> Endpoint {
         let flags = &self.flags;
         let address = if flags.insecure_transport || endpoint.address.contains("://") {
@@ -124,29 +119,23 @@ impl Session {
         }
     }
 
-    /// Connects to the first reachable member, and logs the user in.
-    ///
-    /// # Errors
-    /// Returns an error if no member is reachable, or the password is wrong.
-    pub(crate) async fn connect(&self) -> Result<Client, Failure> {
+    /// Connects to the first reachable member and authenticates.
+    pub async fn connect(&self) -> Result<Client, Failure> {
         let client = self.first_reachable(&self.endpoints()?).await;
         let client = client.map_err(|failure| match self.flags.endpoints.as_slice() {
-            [] => Failure::error(failure.text + NOBODY_HERE),
+            [] => Failure::error(failure.text + NO_LOCAL_MEMBER),
             _ => failure,
         })?;
         client.log_in(self.user()?).await
     }
 
-    /// Connects to this member, and logs the user in.
-    ///
-    /// # Errors
-    /// Returns an error if it is not reachable, or the password is wrong.
-    pub(crate) async fn connect_to(&self, endpoint: &Endpoint) -> Result<Client, Failure> {
+    /// Connects to a specific member and authenticates.
+    pub async fn connect_to(&self, endpoint: &Endpoint) -> Result<Client, Failure> {
         let client = self.first_reachable(std::slice::from_ref(endpoint)).await?;
         client.log_in(self.user()?).await
     }
 
-    /// Returns the user of all connections, who is asked for a missing password once.
+    /// Returns the credentials, prompting once for a missing password.
     fn user(&self) -> Result<Option<Credentials>, Failure> {
         if let Some(user) = self.user.get() {
             return Ok(user.clone());
@@ -157,11 +146,8 @@ impl Session {
         Ok(self.user.get_or_init(|| user).clone())
     }
 
-    /// Connects to the first reachable of these endpoints.
-    ///
-    /// # Errors
-    /// Returns an error if none is reachable.
-    pub(crate) async fn first_reachable(&self, endpoints: &[Endpoint]) -> Result<Client, Failure> {
+    /// Connects to the first reachable of these endpoints, without authenticating.
+    pub async fn first_reachable(&self, endpoints: &[Endpoint]) -> Result<Client, Failure> {
         let limit = |bytes: usize, default| if bytes == 0 { default } else { bytes };
         let mut unreachable = Vec::new();
         for endpoint in endpoints {
@@ -170,12 +156,12 @@ impl Session {
                     let flags = &self.flags;
                     return Ok(Client {
                         timeout: flags.command_timeout,
-                        request_bytes_max: limit(flags.max_request_bytes, REQUEST_BYTES_MAX),
-                        response_bytes_max: limit(flags.max_recv_bytes, usize::MAX),
+                        max_request_bytes: limit(flags.max_request_bytes, MAX_REQUEST_BYTES),
+                        max_response_bytes: limit(flags.max_recv_bytes, usize::MAX),
                         ..Client::new(connection)
                     });
                 }
-                Err(error) => unreachable.push(error),
+                Err(error) => unreachable.push(error.to_string()),
             }
         }
 
@@ -183,11 +169,8 @@ impl Session {
     }
 }
 
-/// Returns name and password of a user, who is asked for a missing password.
-///
-/// # Errors
-/// Returns an error if nobody can be asked.
-pub(crate) fn credentials(
+/// Parses `NAME` or `NAME:PASSWORD`, prompting for a missing password.
+pub fn credentials(
     user: Option<&str>,
     password: Option<&str>,
     prompt: &str,
@@ -198,28 +181,25 @@ pub(crate) fn credentials(
     let (name, password) = match (password, user.split_once(':')) {
         (Some(password), _) => (user, password.to_owned()),
         (None, Some((name, password))) => (name, password.to_owned()),
-        (None, None) => (user, ask_password(prompt)?),
+        (None, None) => (user, prompt_password(prompt)?),
     };
     Ok(Some((name.to_owned(), password)))
 }
 
-/// Asks for a password on the terminal.
-///
-/// # Errors
-/// Returns an error if there is no terminal.
-pub(crate) fn ask_password(prompt: &str) -> Result<String, Failure> {
+/// Prompts for a password on the terminal.
+pub(crate) fn prompt_password(prompt: &str) -> Result<String, Failure> {
     rpassword::prompt_password(prompt)
         .map_err(|e| Failure::new(BAD_ARGS, format!("failed to ask password: {e}")))
 }
 
 macro_rules! services {
     ($($name:ident $client:ident)*) => {
-        /// Clients of the services.
+        /// Accessors for the generated service clients.
         impl Client {
-            $(pub(crate) fn $name(&self) -> $client<Sender> {
+            $(pub fn $name(&self) -> $client<Transport> {
                 $client::new(self.connection.service())
-                    .max_encoding_message_size(self.request_bytes_max)
-                    .max_decoding_message_size(self.response_bytes_max)
+                    .max_encoding_message_size(self.max_request_bytes)
+                    .max_decoding_message_size(self.max_response_bytes)
             })*
         }
     };
@@ -234,50 +214,49 @@ services! {
     auth AuthClient
     lock LockClient
     election ElectionClient
+    trust TrustClient
+    membership MembershipClient
 }
 
-/// Connection to a member, with the token of the user.
+/// Authenticated connection to a member.
 #[derive(Clone)]
-pub(crate) struct Client {
+pub struct Client {
     connection: Connection,
     timeout: Duration,
-    request_bytes_max: usize,
-    response_bytes_max: usize,
+    max_request_bytes: usize,
+    max_response_bytes: usize,
 }
 
 impl Client {
-    /// Creates a client without a user, with the default limits.
+    /// Creates an unauthenticated client with the default limits.
     pub(crate) fn new(connection: Connection) -> Self {
         Self {
             connection,
-            timeout: REQUEST_TIME,
-            request_bytes_max: REQUEST_BYTES_MAX,
-            response_bytes_max: usize::MAX,
+            timeout: REQUEST_TIMEOUT,
+            max_request_bytes: MAX_REQUEST_BYTES,
+            max_response_bytes: usize::MAX,
         }
     }
 
-    /// Leaves it to the server to refuse large requests.
-    pub(crate) fn with_requests_of_any_size(self) -> Self {
+    /// Removes the client-side request size limit.
+    pub fn without_request_limit(self) -> Self {
         Self {
-            request_bytes_max: usize::MAX,
+            max_request_bytes: usize::MAX,
             ..self
         }
     }
 
-    /// Logs a user in. Without one, or while authentication is disabled, nobody needs a token.
-    ///
-    /// # Errors
-    /// Returns an error if the password is wrong.
-    pub(crate) async fn log_in(mut self, user: Option<Credentials>) -> Result<Self, Failure> {
+    /// Authenticates. No token is needed without credentials, or while authentication is disabled.
+    pub async fn log_in(mut self, user: Option<Credentials>) -> Result<Self, Failure> {
         let Some((name, password)) = user.filter(|(_, password)| !password.is_empty()) else {
             return Ok(self);
         };
 
         let request = AuthenticateRequest { name, password };
-        let answer = self.limited(self.auth().authenticate(request)).await;
-        match answer.map_err(|failure| failure.with_code(BAD_CONNECTION))? {
-            Ok(answer) => {
-                let token = HeaderValue::try_from(answer.into_inner().token);
+        let response = self.with_timeout(self.auth().authenticate(request)).await;
+        match response.map_err(|failure| failure.with_code(BAD_CONNECTION))? {
+            Ok(response) => {
+                let token = HeaderValue::try_from(response.into_inner().token);
                 let token = token.map_err(|e| Failure::new(BAD_CONNECTION, e))?;
                 self.connection.token = Some(token);
                 Ok(self)
@@ -287,13 +266,10 @@ impl Client {
         }
     }
 
-    /// Checks the size of a request. tonic ends the stream if it is too large, and the error does not say why.
-    ///
-    /// # Errors
-    /// Returns an error if the request exceeds the limit.
+    /// Checks the request size in advance, as tonic resets the stream for an oversized request without saying why.
     pub(crate) fn check_size(&self, request: &impl Message) -> Result<(), Failure> {
         let bytes = request.encoded_len();
-        let max = self.request_bytes_max;
+        let max = self.max_request_bytes;
         if bytes <= max {
             Ok(())
         } else {
@@ -305,43 +281,34 @@ impl Client {
         }
     }
 
-    /// Returns the response of a call within the time limit for requests.
-    ///
-    /// # Errors
-    /// Returns an error if the call fails or takes longer.
+    /// Awaits a call, subject to the request timeout.
     pub(crate) async fn call<T>(
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
-        match self.limited(call).await? {
-            Ok(answer) => Ok(answer.into_inner()),
+        match self.with_timeout(call).await? {
+            Ok(response) => Ok(response.into_inner()),
             Err(status) => Err(self.failure(&status).await),
         }
     }
 
-    /// Returns the response of a call, however long it takes.
-    ///
-    /// # Errors
-    /// Returns an error if the call fails.
+    /// Awaits a call without a timeout.
     pub(crate) async fn wait<T>(
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
         match call.await {
-            Ok(answer) => Ok(answer.into_inner()),
+            Ok(response) => Ok(response.into_inner()),
             Err(status) => Err(self.failure(&status).await),
         }
     }
 
-    async fn limited<T>(&self, call: impl Future<Output = T>) -> Result<T, Failure> {
-        let answer = tokio::time::timeout(self.timeout, call).await;
-        answer.map_err(|_| Failure::error("context deadline exceeded"))
+    async fn with_timeout<T>(&self, call: impl Future<Output = T>) -> Result<T, Failure> {
+        let response = tokio::time::timeout(self.timeout, call).await;
+        response.map_err(|_| Failure::error("context deadline exceeded"))
     }
 
-    /// Returns the next message of a stream; `None` at its end.
-    ///
-    /// # Errors
-    /// Returns an error if the stream breaks off.
+    /// Returns the next message of a stream, or `None` at its end.
     pub(crate) async fn next<T>(&self, stream: &mut Streaming<T>) -> Result<Option<T>, Failure> {
         match stream.message().await {
             Ok(message) => Ok(message),
@@ -349,10 +316,10 @@ impl Client {
         }
     }
 
-    /// Describes the failure of a call.
+    /// Converts a status to a failure, preferring the connection's close reason.
     pub(crate) async fn failure(&self, status: &Status) -> Failure {
-        Failure::error(match self.connection.broken(status).await {
-            Some(reason) => reason,
+        Failure::error(match self.connection.transport_error(status).await {
+            Some(reason) => reason.to_string(),
             None => describe_status(status),
         })
     }

@@ -1,55 +1,53 @@
-//! Calls that tell a lost connection from a refusal.
+//! RPC helpers that distinguish transient failures from rejections.
 
 use std::error::Error as _;
 use std::io;
 use std::time::Duration;
 
+use kvorum_ctl::Failure;
+use kvorum_ctl::extension::describe_status;
 use tonic::{Code, Response, Status};
 
-use crate::failure::{Failure, describe_status};
+/// Generous, as hashing a large store takes several seconds.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Time limit of a call. A hash over a large store takes some seconds.
-const CALL_TIME: Duration = Duration::from_secs(60);
+/// Error message that etcd's clients also match to detect a token that predates an auth change.
+pub(crate) const OLD_TOKEN: &str = "etcdserver: revision of auth store is old";
 
-/// Message by which etcd's clients, too, know that users or roles have changed since the token was issued.
-pub(super) const OLD_TOKEN: &str = "etcdserver: revision of auth store is old";
-
-/// Reason for which copying has stopped.
+/// Reason why replication has stopped.
 #[derive(Debug)]
-pub(super) enum Interruption {
-    /// No member answers; another attempt may work.
+pub(crate) enum Interruption {
+    /// A cluster is unavailable; a retry may succeed.
     Connection(String),
     /// The source has compacted changes that the target lacks.
     Compacted,
-    /// It cannot go on.
+    /// A permanent failure.
     Failed(Failure),
 }
 
 impl Interruption {
-    /// Tells a lost connection or leader from a refusal. A new connection gets a new token, as the old one expires.
-    pub(super) fn of(status: &Status) -> Self {
+    /// Classifies a status. Expired and outdated tokens count as transient, as reconnecting gets a new one.
+    pub(crate) fn of(status: &Status) -> Self {
         let text = describe_status(status);
-        let is_lost = status.source().is_some()
+        let is_transient = status.source().is_some()
             || matches!(
                 status.code(),
                 Code::Unavailable | Code::DeadlineExceeded | Code::Unauthenticated
             )
             || (status.code() == Code::InvalidArgument && status.message() == OLD_TOKEN);
-        if is_lost {
+        if is_transient {
             Self::Connection(text)
         } else {
             Self::Failed(Failure::error(text))
         }
     }
-}
 
-impl Interruption {
-    /// Adds what a refusal means.
-    pub(super) fn explain(self, meaning: &str) -> Self {
+    /// Adds context to a permanent failure.
+    pub(crate) fn context(self, context: &str) -> Self {
         match self {
             Self::Failed(failure) => Self::Failed(Failure::new(
                 failure.code,
-                format!("{meaning} ({})", failure.text),
+                format!("{context} ({})", failure.text),
             )),
             other => other,
         }
@@ -73,27 +71,27 @@ impl From<Interruption> for Failure {
         match interruption {
             Interruption::Connection(reason) => Self::error(reason),
             Interruption::Compacted => Self::error(
-                "the source has compacted its history, before the target had it all: import the source again",
+                "the source compacted its history before the target caught up: import the source again",
             ),
             Interruption::Failed(failure) => failure,
         }
     }
 }
 
-/// Returns the response of a call.
-pub(super) async fn call<T>(
+/// Awaits a call with a timeout.
+pub(crate) async fn call<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Interruption> {
-    answer(call)
+    try_call(call)
         .await?
         .map_err(|status| Interruption::of(&status))
 }
 
-/// Returns the response of a call, or the status with which the cluster has refused it.
-pub(super) async fn answer<T>(
+/// Awaits a call with a timeout, leaving the interpretation of an error status to the caller.
+pub(crate) async fn try_call<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<Result<T, Status>, Interruption> {
-    let answer = tokio::time::timeout(CALL_TIME, call).await;
-    let answer = answer.map_err(|_| Interruption::Connection("no response in time".to_owned()))?;
-    Ok(answer.map(Response::into_inner))
+    let result = tokio::time::timeout(CALL_TIMEOUT, call).await;
+    let result = result.map_err(|_| Interruption::Connection("request timed out".to_owned()))?;
+    Ok(result.map(Response::into_inner))
 }

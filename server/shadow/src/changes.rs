@@ -1,33 +1,32 @@
-//! Changes of the source, as its watch tells them.
+//! Watches the source for changes.
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::ReadyChunks;
+use kvorum_ctl::extension::ZERO;
+use kvorum_ctl::{Client, Failure};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use kvorum_proto::mvccpb::Event;
 use kvorum_proto::mvccpb::event::EventType;
 use tonic::Streaming;
 
-use super::call::{Interruption, OLD_TOKEN, call};
-use crate::commands::keys::ZERO;
-use crate::failure::Failure;
-use crate::session::Client;
+use crate::call::{Interruption, OLD_TOKEN, call};
 
-/// Responses that are taken at once, if so many have arrived.
-const RESPONSES_AT_ONCE: usize = 256;
+/// Maximum number of buffered responses to process as one batch.
+const MAX_BATCH_RESPONSES: usize = 256;
 
-/// Watch of all keys.
-pub(super) struct Changes {
+/// Watch on the entire keyspace.
+pub(crate) struct Changes {
     responses: ReadyChunks<Streaming<WatchResponse>>,
-    /// Changes that have arrived, and how many of them belong to responses whose last part has, too.
     events: Vec<Event>,
+    /// Number of leading `events` that belong to responses whose last fragment has arrived.
     complete: usize,
 }
 
 impl Changes {
-    /// Watches from the revision after this one on.
-    pub(super) async fn after(revision: i64, source: &Client) -> Result<Self, Interruption> {
+    /// Starts watching after `revision`.
+    pub(crate) async fn after(revision: i64, source: &Client) -> Result<Self, Interruption> {
         let create = WatchCreateRequest {
             key: ZERO,
             range_end: ZERO,
@@ -40,23 +39,23 @@ impl Changes {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
 
-        // The request stream stays open as long as the watch.
+        // Keep the request stream open for the lifetime of the watch.
         let requests =
             tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
         Ok(Self {
             responses: call(source.watch().watch(requests))
                 .await?
-                .ready_chunks(RESPONSES_AT_ONCE),
+                .ready_chunks(MAX_BATCH_RESPONSES),
             events: Vec::new(),
             complete: 0,
         })
     }
 
-    /// Waits for changes, and returns all that have arrived. Whole revisions only. No change is lost if this is canceled.
-    pub(super) async fn next(&mut self) -> Result<Vec<Event>, Interruption> {
+    /// Waits for changes and returns all complete revisions received so far. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<Vec<Event>, Interruption> {
         let Some(responses) = self.responses.next().await else {
             return Err(Interruption::Connection(
-                "the source has ended the watch".to_owned(),
+                "the source closed the watch".to_owned(),
             ));
         };
 
@@ -89,15 +88,15 @@ impl Changes {
     }
 }
 
-pub(super) fn mod_revision(event: &Event) -> i64 {
+pub(crate) fn mod_revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-pub(super) fn lease(event: &Event) -> i64 {
+pub(crate) fn lease(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.lease)
 }
 
-pub(super) fn key(event: &Event) -> Bytes {
+pub(crate) fn key(event: &Event) -> Bytes {
     event
         .kv
         .as_ref()
@@ -105,6 +104,6 @@ pub(super) fn key(event: &Event) -> Bytes {
         .unwrap_or_default()
 }
 
-pub(super) fn is_deletion(event: &Event) -> bool {
+pub(crate) fn is_deletion(event: &Event) -> bool {
     event.r#type() == EventType::Delete
 }

@@ -6,18 +6,16 @@ use std::slice::from_ref;
 
 use clap::Args;
 use futures_util::future::join_all;
+use kvorum_ctl::extension::{Credentials, OTHER_PASSWORD, OTHER_USER, Session, credentials};
+use kvorum_ctl::{Client, Endpoint, Failure};
 use kvorum_proto::etcdserverpb::{MemberListRequest, StatusRequest};
 
-use super::call::{Interruption, call};
-use crate::client::endpoint::Endpoint;
-use crate::failure::Failure;
-use crate::flags::{OTHER_PASSWORD, OTHER_USER};
-use crate::session::{Client, Credentials, Session, credentials};
+use crate::call::{Interruption, call};
 
-/// Flags for the cluster that is not the one of `--endpoints`.
+/// Flags for the cluster that `--endpoints` does not refer to.
 #[derive(Args, Debug)]
-pub(super) struct OtherCluster {
-    /// Client URLs of the cluster to follow; this one gets its changes
+pub(crate) struct OtherCluster {
+    /// Client URLs of the source cluster; the local cluster is the target
     #[arg(
         long,
         value_name = "URLS",
@@ -25,32 +23,32 @@ pub(super) struct OtherCluster {
         conflicts_with = "to"
     )]
     from: Vec<String>,
-    /// Client URLs of a cluster that gets the changes of this one
+    /// Client URLs of the target cluster; the local cluster is the source
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     to: Vec<String>,
     /// PEM root certificates of the other cluster
     #[arg(long, value_name = "FILE")]
     other_cacert: Option<PathBuf>,
-    /// PEM certificate chain for the other cluster
+    /// PEM client certificate chain for the other cluster
     #[arg(long, value_name = "FILE")]
     other_cert: Option<PathBuf>,
-    /// PEM private key that belongs to it
+    /// PEM client private key for the other cluster
     #[arg(long, value_name = "FILE")]
     other_key: Option<PathBuf>,
-    /// User of the other cluster, with or without :password
+    /// User for the other cluster, as NAME or NAME:PASSWORD
     #[arg(long, value_name = "NAME", env = OTHER_USER, hide_env_values = true)]
     other_user: Option<String>,
-    /// Password of that user
+    /// Password for the other cluster
     #[arg(long, value_name = "TEXT", env = OTHER_PASSWORD, hide_env_values = true)]
     other_password: Option<String>,
 }
 
 impl OtherCluster {
-    /// Returns how to connect to both. Asks for a missing password.
-    pub(super) fn with<'a>(&self, session: &'a Session) -> Result<Clusters<'a>, Failure> {
+    /// Resolves the connection settings of both clusters, prompting for a missing password.
+    pub(crate) fn resolve<'a>(&self, session: &'a Session) -> Result<Clusters<'a>, Failure> {
         if self.from.is_empty() == self.to.is_empty() {
             return Err(Failure::bad_args(
-                "give the other cluster: --from URL to get its changes, or --to URL to send ours",
+                "specify the other cluster: --from URL to replicate from it, or --to URL to replicate to it",
             ));
         }
 
@@ -71,58 +69,56 @@ impl OtherCluster {
         let password = self.other_password.as_deref();
         Ok(Clusters {
             session,
-            others: self.from.iter().chain(&self.to).map(endpoint).collect(),
+            other_endpoints: self.from.iter().chain(&self.to).map(endpoint).collect(),
             other_user: credentials(user, password, "Password for the other cluster: ")?,
             is_other_source: !self.from.is_empty(),
         })
     }
 }
 
-/// Addresses and users of source and target.
-pub(super) struct Clusters<'a> {
+/// Endpoints and credentials of the source and the target.
+pub(crate) struct Clusters<'a> {
     session: &'a Session,
-    others: Vec<Endpoint>,
+    other_endpoints: Vec<Endpoint>,
     other_user: Option<Credentials>,
     is_other_source: bool,
 }
 
 impl Clusters<'_> {
     /// Connects to the cluster that clients write to.
-    pub(super) async fn source(&self) -> Result<Client, Failure> {
+    pub(crate) async fn source(&self) -> Result<Client, Failure> {
         if self.is_other_source {
-            self.other(&self.others).await
+            self.other(&self.other_endpoints).await
         } else {
             self.session.connect().await
         }
     }
 
-    /// Connects to the copy. What the source has taken is not too large for this client.
-    pub(super) async fn target(&self) -> Result<Client, Failure> {
+    /// Connects to the target, without a request size limit: the source has already accepted each change.
+    pub(crate) async fn target(&self) -> Result<Client, Failure> {
         let client = if self.is_other_source {
             self.session.connect().await
         } else {
-            self.other(&self.others).await
+            self.other(&self.other_endpoints).await
         };
-        client.map(Client::with_requests_of_any_size)
+        client.map(Client::without_request_limit)
     }
 
-    /// Connects to each member of the copy that votes. Returns them with their ids and addresses.
-    ///
-    /// # Errors
-    /// Returns an error that names a member that does not answer.
-    pub(super) async fn target_members(
+    /// Connects to each voter of the target, and returns the clients with a display name. Fails if any voter is
+    /// unreachable.
+    pub(crate) async fn target_members(
         &self,
         target: &Client,
     ) -> Result<Vec<(String, Client)>, Interruption> {
         let request = MemberListRequest { linearizable: true };
         let mut voters = call(target.cluster().member_list(request)).await?.members;
         voters.retain(|member| !member.is_learner);
-        let given = if self.is_other_source {
+        let configured = if self.is_other_source {
             self.session.endpoints()?
         } else {
-            self.others.clone()
+            self.other_endpoints.clone()
         };
-        let options = given.first().cloned().unwrap_or_default();
+        let options = configured.first().cloned().unwrap_or_default();
         let addresses = voters.iter().flat_map(|member| member.client_ur_ls.clone());
         let listed = addresses.map(|address| Endpoint {
             address,
@@ -130,11 +126,18 @@ impl Clusters<'_> {
             ..options.clone()
         });
 
-        // What members advertise may be another machine here. A given address is right: the last one counts.
-        let endpoints: Vec<_> = listed.chain(given).collect();
+        // An advertised URL may resolve to a different host from here. The configured endpoints come last and take
+        // precedence.
+        let endpoints: Vec<_> = listed.chain(configured).collect();
         let mut members = BTreeMap::new();
         let mut failures = Vec::new();
-        for connected in join_all(endpoints.iter().map(|at| self.target_member(at))).await {
+        for connected in join_all(
+            endpoints
+                .iter()
+                .map(|endpoint| self.target_member(endpoint)),
+        )
+        .await
+        {
             match connected {
                 Ok((id, client)) => drop(members.insert(id, client)),
                 Err(failure) => failures.push(failure.text),
@@ -145,13 +148,13 @@ impl Clusters<'_> {
             let name = format!("{:x} ({})", member.id, member.client_ur_ls.join(", "));
             match members.remove(&member.id) {
                 Some(client) => Ok((name, client)),
-                None => Err(unreachable(&name, &failures).into()),
+                None => Err(unreachable_error(&name, &failures).into()),
             }
         });
         connected.collect()
     }
 
-    /// Connects to one member of the copy, and returns its id.
+    /// Connects to one member of the target and returns its ID.
     async fn target_member(&self, endpoint: &Endpoint) -> Result<(u64, Client), Failure> {
         let client = if self.is_other_source {
             self.session.connect_to(endpoint).await?
@@ -162,9 +165,9 @@ impl Clusters<'_> {
         Ok((status.header.map_or(0, |header| header.member_id), client))
     }
 
-    /// Returns how many transactions the target may get at once. kvorum handles those of a connection in their order. etcd
-    /// mixes them up.
-    pub(super) const fn transactions_at_once(&self) -> usize {
+    /// Returns the maximum number of concurrent transactions on the target. kvorum processes a connection's
+    /// transactions in order, but etcd may reorder them.
+    pub(crate) const fn max_in_flight(&self) -> usize {
         if self.is_other_source { 256 } else { 1 }
     }
 
@@ -175,7 +178,7 @@ impl Clusters<'_> {
         };
         connected.await.map_err(|failure| {
             let text = format!(
-                "the other cluster, with the flags --other-…: {}",
+                "failed to connect to the other cluster (see the --other-* flags): {}",
                 failure.text
             );
             Failure::new(failure.code, text)
@@ -183,10 +186,10 @@ impl Clusters<'_> {
     }
 }
 
-fn unreachable(member: &str, failures: &[String]) -> Failure {
+fn unreachable_error(member: &str, failures: &[String]) -> Failure {
     Failure::error(format!(
-        "the clients cannot move: member {member} of the target does not answer. Start it or remove it. If this machine \
-         reaches it at another address, give that, too ({})",
+        "cannot cut over: member {member} of the target is unreachable. Start or remove it, or add the address at which \
+         this host can reach it ({})",
         failures.join("; ")
     ))
 }

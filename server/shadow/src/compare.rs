@@ -1,54 +1,57 @@
-//! Comparison of two clusters at one revision: by etcd's hash and, if that differs, key by key.
+//! Compares two clusters at one revision: by KV hash and, if that differs, key by key.
 
 use bytes::Bytes;
 use futures_util::future::try_join;
+use kvorum_ctl::extension::{ZERO, quote};
+use kvorum_ctl::{Client, Failure};
 use kvorum_proto::etcdserverpb::{
     CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest, RangeResponse,
 };
 use kvorum_proto::mvccpb::KeyValue;
 use tonic::Code;
 
-use super::call::{Interruption, answer, call};
-use crate::commands::keys::ZERO;
-use crate::failure::Failure;
-use crate::output::go_text::quote;
-use crate::session::Client;
+use crate::call::{Interruption, call, try_call};
 
-/// Keys that are read at once.
-const PAGE: i64 = 1000;
+/// Keys read per request.
+const PAGE_SIZE: i64 = 1000;
 
-/// Compares all records at a revision. The target follows compactions of the source.
+/// Compares all records at a revision, first compacting the target as far as the source.
 ///
 /// # Errors
 /// Returns an error that names the first difference.
-pub(super) async fn contents(
+pub(crate) async fn contents(
     source: &Client,
     target: &Client,
     revision: i64,
 ) -> Result<(), Interruption> {
-    let (theirs, mut ours) = try_join(hash(source, revision), hash(target, revision)).await?;
-    if let (Some(theirs), Some(mine)) = (&theirs, &ours)
-        && theirs.compact_revision > mine.compact_revision
+    let (source_hash, mut target_hash) =
+        try_join(hash(source, revision), hash(target, revision)).await?;
+    if let Some(source_hash) = &source_hash
+        && target_hash
+            .as_ref()
+            .is_some_and(|hash| hash.compact_revision < source_hash.compact_revision)
     {
         let request = CompactionRequest {
-            revision: theirs.compact_revision,
+            revision: source_hash.compact_revision,
             physical: true,
         };
-        match answer(target.kv().compact(request)).await? {
-            // Another comparison has done it meanwhile.
+        match try_call(target.kv().compact(request)).await? {
+            // A concurrent comparison has already compacted it.
             Err(status) if status.code() == Code::OutOfRange => {}
-            done => drop(done.map_err(|status| Interruption::of(&status))?),
+            result => drop(result.map_err(|status| Interruption::of(&status))?),
         }
 
-        ours = hash(target, revision).await?;
+        target_hash = hash(target, revision).await?;
     }
 
-    let hashes = theirs.zip(ours);
-    // Hashes depend on the compactions before, and there is none of the compact revision itself.
-    let hashes = hashes.filter(|(theirs, ours)| theirs.compact_revision == ours.compact_revision);
+    let hashes = source_hash.zip(target_hash);
+    // Hashes are comparable only with the same compact revision, and the compact revision itself has no hash.
+    let hashes = hashes.filter(|(source_hash, target_hash)| {
+        source_hash.compact_revision == target_hash.compact_revision
+    });
     if hashes
         .as_ref()
-        .is_some_and(|(theirs, ours)| theirs.hash == ours.hash)
+        .is_some_and(|(source_hash, target_hash)| source_hash.hash == target_hash.hash)
     {
         return Ok(());
     }
@@ -59,18 +62,18 @@ pub(super) async fn contents(
             let difference = difference
                 .unwrap_or_else(|| "the keys are equal, but not their history".to_owned());
             Err(Failure::error(format!(
-                "the clusters differ at revision {revision}: {difference}\nIf clients write to the target already, \
-                 end this command for good. Otherwise stop the target, and import the source again"
+                "the clusters differ at revision {revision}: {difference}\nIf clients already write to the target, do not \
+                 run this command again. Otherwise stop the target and import the source again"
             ))
             .into())
         }
     }
 }
 
-/// Returns the hash at a revision; `None` if it has been compacted.
+/// Returns the hash at a revision, or `None` if it has been compacted.
 async fn hash(client: &Client, revision: i64) -> Result<Option<HashKvResponse>, Interruption> {
     let request = HashKvRequest { revision };
-    match answer(client.maintenance().hash_kv(request)).await? {
+    match try_call(client.maintenance().hash_kv(request)).await? {
         Ok(hash) => Ok(Some(hash)),
         Err(status) if status.code() == Code::OutOfRange => Ok(None),
         Err(status) => Err(Interruption::of(&status)),
@@ -81,11 +84,11 @@ async fn page(client: &Client, key: Bytes, revision: i64) -> Result<RangeRespons
     let request = RangeRequest {
         key,
         range_end: ZERO,
-        limit: PAGE,
+        limit: PAGE_SIZE,
         revision,
         ..Default::default()
     };
-    match answer(client.kv().range(request)).await? {
+    match try_call(client.kv().range(request)).await? {
         Err(status) if status.code() == Code::OutOfRange => Err(Interruption::Compacted),
         page => page.map_err(|status| Interruption::of(&status)),
     }
@@ -99,23 +102,26 @@ async fn first_difference(
 ) -> Result<Option<String>, Interruption> {
     let mut key = ZERO;
     loop {
-        let theirs = page(source, key.clone(), revision).await?;
-        let ours = page(target, key, revision).await?;
-        let length = theirs.kvs.len().max(ours.kvs.len());
-        let mut pairs = (0..length).map(|at| (theirs.kvs.get(at), ours.kvs.get(at)));
-        if let Some((theirs, ours)) = pairs.find(|(theirs, ours)| theirs != ours) {
-            return Ok(Some(describe(theirs, ours)));
+        let source_page = page(source, key.clone(), revision).await?;
+        let target_page = page(target, key, revision).await?;
+        let length = source_page.kvs.len().max(target_page.kvs.len());
+        let mut pairs =
+            (0..length).map(|index| (source_page.kvs.get(index), target_page.kvs.get(index)));
+        if let Some((source_kv, target_kv)) =
+            pairs.find(|(source_kv, target_kv)| source_kv != target_kv)
+        {
+            return Ok(Some(describe(source_kv, target_kv)));
         }
 
-        match theirs.kvs.last() {
-            Some(last) if theirs.more => key = [&last.key[..], b"\0"].concat().into(),
+        match source_page.kvs.last() {
+            Some(last) if source_page.more => key = [&last.key[..], b"\0"].concat().into(),
             _ => return Ok(None),
         }
     }
 }
 
-/// Returns the key that a revision of a cluster has changed, in brackets; nothing if it is no longer there.
-pub(super) async fn key_changed_at(
+/// Returns ` (key NAME)` for a key last modified at `revision`, or an empty string if there is none.
+pub(crate) async fn key_changed_at(
     cluster: &Client,
     revision: i64,
 ) -> Result<String, Interruption> {
@@ -133,10 +139,10 @@ pub(super) async fn key_changed_at(
     Ok(changed.map_or_else(String::new, |kv| format!(" (key {})", quote(&kv.key))))
 }
 
-fn describe(theirs: Option<&KeyValue>, ours: Option<&KeyValue>) -> String {
-    match (theirs, ours) {
-        (Some(theirs), Some(ours)) if theirs.key == ours.key => {
-            let shown = |kv: &KeyValue| {
+fn describe(source: Option<&KeyValue>, target: Option<&KeyValue>) -> String {
+    match (source, target) {
+        (Some(source), Some(target)) if source.key == target.key => {
+            let summary = |kv: &KeyValue| {
                 format!(
                     "{} bytes of revision {} (version {}, lease {:x})",
                     kv.value.len(),
@@ -147,21 +153,21 @@ fn describe(theirs: Option<&KeyValue>, ours: Option<&KeyValue>) -> String {
             };
             format!(
                 "key {} has {} in the source and {} in the target{}",
-                quote(&theirs.key),
-                shown(theirs),
-                shown(ours),
-                if theirs.value == ours.value {
+                quote(&source.key),
+                summary(source),
+                summary(target),
+                if source.value == target.value {
                     ""
                 } else {
-                    ", with other values"
+                    ", with different values"
                 }
             )
         }
-        (Some(theirs), ours) if ours.is_none_or(|ours| ours.key > theirs.key) => {
-            format!("key {} is missing in the target", quote(&theirs.key))
+        (Some(source), target) if target.is_none_or(|target| target.key > source.key) => {
+            format!("key {} is missing in the target", quote(&source.key))
         }
-        (_, ours) => {
-            let key = ours.map(|ours| ours.key.clone()).unwrap_or_default();
+        (_, target) => {
+            let key = target.map(|target| target.key.clone()).unwrap_or_default();
             format!("key {} is missing in the source", quote(&key))
         }
     }

@@ -1,4 +1,4 @@
-//! Move of the clients to the copy.
+//! Cutover: switches the clients from the source to the target.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -6,120 +6,123 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use kvorum_ctl::extension::print;
+use kvorum_ctl::{Client, Failure};
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, AuthStatusRequest};
-use rustix::process::{Pid, Signal as ToSend, kill_process};
+use rustix::process::{Pid, Signal as UnixSignal, kill_process};
 use tokio::process::Command;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::call::{Interruption, call};
-use super::changes::Changes;
-use super::clusters::Clusters;
-use super::copy::{Copy, newest_revision};
-use super::{RETRY_PAUSE, compare};
-use crate::failure::Failure;
-use crate::output::printer::print;
-use crate::session::Client;
+use crate::call::{Interruption, call};
+use crate::changes::Changes;
+use crate::clusters::Clusters;
+use crate::replicator::{Replicator, current_revision};
+use crate::{RETRY_DELAY, compare};
 
-/// Time in which the last changes must be copied once the source takes no more.
-const LAST_CHANGES: Duration = Duration::from_secs(30);
-/// Time in which a stopped command can undo its steps.
-const UNDO_TIME: Duration = Duration::from_secs(10);
-/// Time in which the source must answer to take writes again. It may restart, or elect a leader.
-const RESUME_TIME: Duration = Duration::from_secs(30);
+/// Timeout for replicating the final changes once writes to the source are blocked.
+const FINAL_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
+/// Grace period for an interrupted command to roll back.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for unblocking the source, which may be restarting or electing a leader.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Ends writes to the source, copies the last changes, and runs the command. Writes go on if anything fails, or if
-/// somebody stops this.
-pub(super) async fn move_clients(
-    copy: &mut Copy,
+/// Blocks writes to the source, replicates the final changes, and runs the command. Writes are unblocked on any failure
+/// or signal.
+pub(crate) async fn cut_over(
+    replicator: &mut Replicator,
     changes: &mut Changes,
     clusters: &Clusters<'_>,
     command: &[OsString],
 ) -> Result<(), Interruption> {
-    let members = clusters.target_members(&copy.target).await?;
+    let members = clusters.target_members(&replicator.target).await?;
     if let (Some(source), Some(target)) = (
-        auth_revision(&copy.source).await,
-        auth_revision(&copy.target).await,
+        auth_revision(&replicator.source).await,
+        auth_revision(&replicator.target).await,
     ) && source != target
     {
         eprintln!(
-            "Warning: users or roles have changed in one of the clusters since the import. They are not copied: compare \
-             `user list` and `role list`"
+            "Warning: users or roles have changed in one of the clusters since the import. They are not replicated: \
+             compare `user list` and `role list`"
         );
     }
 
-    let was_blocked = !alarm(&copy.source, AlarmAction::Get).await?.is_empty();
+    let was_blocked = !alarm(&replicator.source, AlarmAction::Get)
+        .await?
+        .is_empty();
     eprintln!(
-        "The source refuses writes from now on. Should this program be killed, run `alarm disarm` there."
+        "Blocking writes to the source. If this process is killed, run `alarm disarm` on the source."
     );
 
-    let begin = Instant::now();
-    // Before the first write is refused: from then on, no signal may end this program.
+    let start = Instant::now();
+    // Install the handlers before blocking writes, so that a signal cannot leave the source blocked.
     let mut stop = StopSignals::catch()?;
-    let copying = async {
+    let sync = async {
         if !was_blocked {
-            alarm(&copy.source, AlarmAction::Activate).await?;
+            alarm(&replicator.source, AlarmAction::Activate).await?;
         }
-        copy_last_changes(copy, changes, &members).await
+        final_sync(replicator, changes, &members).await
     };
-    let copied = tokio::select! {
-        copied = copying => copied,
+    let synced = tokio::select! {
+        synced = sync => synced,
         _ = stop.next() => Err(Failure::error("stopped by a signal").into()),
     };
-    let moved = match copied {
+    let result = match synced {
         Ok(()) => execute(command, &mut stop).await,
         failed => failed,
     };
-    let Err(interruption) = moved else {
+    let Err(interruption) = result else {
         return Ok(print(format!(
-            "moved at revision {} ({:.1} s); the source refuses all writes, until `alarm disarm`\n",
-            copy.revision,
-            begin.elapsed().as_secs_f64()
+            "moved at revision {} ({:.1} s); the source rejects all writes until `alarm disarm`\n",
+            replicator.revision,
+            start.elapsed().as_secs_f64()
         ))?);
     };
 
-    // The terminal may be gone. Writes must go on all the same.
-    let _written = writeln!(io::stderr(), "{}", Failure::from(interruption).text);
-    let now = resume_writes(clusters, was_blocked).await;
-    Err(Failure::error(format!("The clients have not moved: {now}")).into())
+    // The terminal may be gone, in which case `eprintln!` would panic before writes are unblocked.
+    let _ = writeln!(io::stderr(), "{}", Failure::from(interruption).text);
+    let state = resume_writes(clusters, was_blocked).await;
+    Err(Failure::error(format!("cutover failed: {state}")).into())
 }
 
-/// Returns the number of changes of users and roles. An etcd before 3.5 does not tell it.
+/// Returns the auth revision, which etcd reports only since 3.5.
 async fn auth_revision(client: &Client) -> Option<u64> {
     let status = call(client.auth().auth_status(AuthStatusRequest {})).await;
     status.ok().map(|status| status.auth_revision)
 }
 
-/// Copies what the source did before it refused writes, and compares the contents of all members.
-async fn copy_last_changes(
-    copy: &mut Copy,
+/// Replicates the changes made before writes were blocked, and compares every target member with the source.
+async fn final_sync(
+    replicator: &mut Replicator,
     changes: &mut Changes,
     members: &[(String, Client)],
 ) -> Result<(), Interruption> {
-    let copying = async {
-        while copy.behind().await? > 0 {
-            copy.apply(&changes.next().await?).await?;
+    let sync = async {
+        while replicator.lag().await? > 0 {
+            replicator.apply(&changes.next().await?).await?;
         }
-        // No key may have them yet.
-        copy.follow_leases().await?;
-        copy.check_leases().await
+        // Some leases may have no keys yet.
+        replicator.sync_leases().await?;
+        replicator.check_leases().await
     };
-    let copied = timeout(LAST_CHANGES, copying).await;
-    copied.map_err(|_| Failure::error("the last changes could not be copied in time"))??;
+    let synced = timeout(FINAL_SYNC_TIMEOUT, sync).await;
+    synced.map_err(|_| Failure::error("timed out replicating the final changes"))??;
 
     let comparisons = members.iter().map(async |(name, member)| {
-        let compared = compare_member(copy, member).await.map_err(Failure::from);
+        let compared = compare_member(replicator, member)
+            .await
+            .map_err(Failure::from);
         compared.map_err(|e| Failure::error(format!("member {name} of the target: {}", e.text)))
     });
     try_join_all(comparisons).await?;
     Ok(())
 }
 
-async fn compare_member(copy: &Copy, member: &Client) -> Result<(), Interruption> {
-    // Waits until it has the last changes.
-    newest_revision(member).await?;
-    compare::contents(&copy.source, member, copy.revision).await
+async fn compare_member(replicator: &Replicator, member: &Client) -> Result<(), Interruption> {
+    // Wait until the member has applied the final changes.
+    current_revision(member).await?;
+    compare::contents(&replicator.source, member, replicator.revision).await
 }
 
 async fn execute(command: &[OsString], stop: &mut StopSignals) -> Result<(), Interruption> {
@@ -134,35 +137,35 @@ async fn execute(command: &[OsString], stop: &mut StopSignals) -> Result<(), Int
     Err(Failure::error(format!("{}: {reason}", program.display())).into())
 }
 
-/// Runs a command. If somebody stops this program, the command gets time to undo its steps: otherwise, some of the
-/// clients would write to the copy, and some to the source.
+/// Runs a command. On a signal, the command gets time to roll back; otherwise some clients would write to the target
+/// and others to the source.
 async fn run(command: &mut Command, stop: &mut StopSignals) -> io::Result<ExitStatus> {
     let mut child = command.spawn()?;
     let signal = tokio::select! {
-        ended = child.wait() => return ended,
+        status = child.wait() => return status,
         signal = stop.next() => signal,
     };
 
-    // A terminal sends the other signals to both.
+    // A terminal already sends SIGINT and SIGHUP to the whole process group.
     if (signal == SignalKind::terminate() || !io::stdin().is_terminal())
         && let Some(id) = child.id().and_then(|id| Pid::from_raw(id.cast_signed()))
     {
-        // It may have ended by now.
-        let _sent = kill_process(id, ToSend::TERM);
+        // The child may have exited already.
+        let _ = kill_process(id, UnixSignal::TERM);
     }
 
-    if let Ok(ended) = timeout(UNDO_TIME, child.wait()).await {
-        return ended;
+    if let Ok(status) = timeout(ROLLBACK_TIMEOUT, child.wait()).await {
+        return status;
     }
     child.kill().await?;
     child.wait().await
 }
 
-/// Signals that ask this program to end. Once they are caught, they do not end it.
-pub(super) struct StopSignals([Signal; 3]);
+/// Handlers for the termination signals. Once installed, these signals no longer terminate the process.
+pub(crate) struct StopSignals([Signal; 3]);
 
 impl StopSignals {
-    pub(super) fn catch() -> io::Result<Self> {
+    pub(crate) fn catch() -> io::Result<Self> {
         Ok(Self([
             signal(SignalKind::terminate())?,
             signal(SignalKind::interrupt())?,
@@ -170,7 +173,7 @@ impl StopSignals {
         ]))
     }
 
-    pub(super) async fn next(&mut self) -> SignalKind {
+    pub(crate) async fn next(&mut self) -> SignalKind {
         let [terminate, interrupt, hangup] = &mut self.0;
         tokio::select! {
             _ = terminate.recv() => SignalKind::terminate(),
@@ -180,42 +183,42 @@ impl StopSignals {
     }
 }
 
-/// Lets the source take writes again, unless it refused them before. Returns what it does now.
+/// Unblocks the source, unless it was blocked before the cutover. Returns a description of its state.
 async fn resume_writes(clusters: &Clusters<'_>, was_blocked: bool) -> &'static str {
     if was_blocked {
-        return "the source refuses writes as before, by its alarm CORRUPT";
+        return "the source still rejects writes because of its earlier CORRUPT alarm";
     }
 
     let disarming = async {
-        let mut is_answer_lost = false;
+        let mut is_response_lost = false;
         loop {
-            // Another connection each time: the member that raised the alarm may be gone.
+            // Reconnect each time, as the member that raised the alarm may be down.
             if let Ok(source) = clusters.source().await {
                 match alarm(&source, AlarmAction::Deactivate).await {
-                    // If there was no alarm, the copy may have the address of the source by now.
-                    Ok(disarmed) => return is_answer_lost || !disarmed.is_empty(),
-                    // Without a leader, etcd also gives errors that look final.
-                    Err(_) => is_answer_lost = true,
+                    // If there was no alarm, the target may have taken over the source's address.
+                    Ok(disarmed) => return is_response_lost || !disarmed.is_empty(),
+                    // Without a leader, etcd also returns errors that look permanent, so retry on any error.
+                    Err(_) => is_response_lost = true,
                 }
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     };
 
-    match timeout(RESUME_TIME, disarming).await {
-        Ok(true) => "the source takes writes again",
+    match timeout(RESUME_TIMEOUT, disarming).await {
+        Ok(true) => "the source accepts writes again",
         _ => {
-            "the source has not confirmed that it takes writes again. Once it runs, `alarm disarm` lets it take them"
+            "the source has not confirmed that it accepts writes again. Once it is reachable, run `alarm disarm` on it"
         }
     }
 }
 
-/// Uses the alarm that etcd raises for damaged data: no other refuses deletions and the end of leases, too. Returns the
-/// alarms that the request is about.
+/// Gets, raises or disarms the CORRUPT alarm, the only one that also blocks deletions and lease expiry. Returns the
+/// affected alarms.
 async fn alarm(source: &Client, action: AlarmAction) -> Result<Vec<AlarmMember>, Interruption> {
     let request = AlarmRequest {
         action: action.into(),
-        // No member has damaged data, and any can end the alarm.
+        // Not tied to a real member, as none is corrupt.
         member_id: 0,
         alarm: AlarmType::Corrupt.into(),
     };

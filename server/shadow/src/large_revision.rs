@@ -1,27 +1,27 @@
-//! Revisions with more changes than a transaction may have operations. Deletions of ranges and ends of leases make them.
+//! Revisions with more changes than fit in a transaction, as produced by range deletions and lease expiry.
 
 use bytes::Bytes;
+use kvorum_ctl::Client;
 use kvorum_proto::etcdserverpb::RangeRequest;
 use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::mvccpb::Event;
 
-use super::call::{Interruption, call};
-use super::changes::{is_deletion, key};
-use super::leases::{Leases, time_to_live};
-use super::transaction::{change, delete, revision_of, transaction};
-use crate::session::Client;
+use crate::call::{Interruption, call};
+use crate::changes::{is_deletion, key};
+use crate::leases::{Leases, time_to_live};
+use crate::transaction::{change, delete, revision_of, transaction};
 
-/// Operations that a transaction may have by default.
-pub(super) const OPS_MAX: usize = 128;
+/// etcd's default for `max-txn-ops`.
+pub(crate) const MAX_TXN_OPS: usize = 128;
 
-/// Makes all changes of one revision. Returns the revision that they have in the target, which must have their
-/// predecessor, and nothing else under way.
-pub(super) async fn apply(
+/// Applies all changes of one revision and returns the revision that the target assigned. The target must have applied
+/// the preceding revision, with no other transaction in flight.
+pub(crate) async fn apply(
     events: &[Event],
     target: &Client,
     leases: &mut Leases,
 ) -> Result<i64, Interruption> {
-    if let Some(lease) = ended_lease(events, target).await? {
+    if let Some(lease) = expired_lease(events, target).await? {
         return leases.revoke(lease, target).await;
     }
     let txn = transaction(operations(events, target).await?);
@@ -29,8 +29,8 @@ pub(super) async fn apply(
     Ok(revision_of(response.header.as_ref()))
 }
 
-/// Returns the lease whose keys these changes delete, if they are all keys of one lease.
-async fn ended_lease(events: &[Event], target: &Client) -> Result<Option<i64>, Interruption> {
+/// Returns the lease whose keys are exactly the ones that these events delete, if any.
+async fn expired_lease(events: &[Event], target: &Client) -> Result<Option<i64>, Interruption> {
     let Some(first) = events.first().filter(|_| events.iter().all(is_deletion)) else {
         return Ok(None);
     };
@@ -49,33 +49,36 @@ async fn ended_lease(events: &[Event], target: &Client) -> Result<Option<i64>, I
     Ok(events.iter().map(key).eq(keys).then_some(lease))
 }
 
-/// Returns the operations that make these changes, in their order.
+/// Converts events to operations, preserving their order.
 async fn operations(events: &[Event], target: &Client) -> Result<Vec<Request>, Interruption> {
-    if events.len() <= OPS_MAX {
+    if events.len() <= MAX_TXN_OPS {
         return Ok(events.iter().map(change).collect());
     }
 
-    // Only ranges can delete so many keys in one transaction.
+    // Merge deletions into ranges to stay within the limit.
     let mut operations = Vec::new();
-    let mut left = events;
-    while let Some(first) = left.first() {
-        let deletions = left.iter().take_while(|event| is_deletion(event)).count();
+    let mut remaining = events;
+    while let Some(first) = remaining.first() {
+        let deletions = remaining
+            .iter()
+            .take_while(|event| is_deletion(event))
+            .count();
         let count = match deletions {
             0 => 1,
-            _ => range_length(left.get(..deletions).unwrap_or_default(), target).await?,
+            _ => range_length(remaining.get(..deletions).unwrap_or_default(), target).await?,
         };
-        let (range, rest) = left.split_at(count);
+        let (range, rest) = remaining.split_at(count);
         operations.push(match range.last() {
-            Some(last) if count > 1 => delete(key(first), after(&key(last))),
+            Some(last) if count > 1 => delete(key(first), successor(&key(last))),
             _ => change(first),
         });
-        left = rest;
+        remaining = rest;
     }
 
     Ok(operations)
 }
 
-/// Returns how many of these deletions, from the first on, are a range without other keys.
+/// Returns the number of leading deletions that form a range with no other keys in it, by binary search.
 async fn range_length(deletions: &[Event], target: &Client) -> Result<usize, Interruption> {
     let ascending = deletions
         .windows(2)
@@ -84,18 +87,16 @@ async fn range_length(deletions: &[Event], target: &Client) -> Result<usize, Int
     let mut limit = ascending.count() + 1;
     while known < limit {
         let length = known + (limit - known).div_ceil(2);
-        let first = deletions.first();
-        let last = deletions.get(length - 1);
-        let first = first.map(key);
-        let last = last.map(key);
+        let first = deletions.first().map(key);
+        let last = deletions.get(length - 1).map(key);
         let request = RangeRequest {
             key: first.unwrap_or_default(),
-            range_end: after(&last.unwrap_or_default()),
+            range_end: successor(&last.unwrap_or_default()),
             count_only: true,
             ..Default::default()
         };
-        let found = call(target.kv().range(request)).await?.count;
-        if usize::try_from(found) == Ok(length) {
+        let count = call(target.kv().range(request)).await?.count;
+        if usize::try_from(count) == Ok(length) {
             known = length
         } else {
             limit = length - 1
@@ -105,7 +106,7 @@ async fn range_length(deletions: &[Event], target: &Client) -> Result<usize, Int
     Ok(known)
 }
 
-/// Returns the next possible key.
-fn after(key: &[u8]) -> Bytes {
+/// Returns the smallest key greater than `key`.
+fn successor(key: &[u8]) -> Bytes {
     [key, b"\0"].concat().into()
 }

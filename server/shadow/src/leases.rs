@@ -1,40 +1,39 @@
-//! Leases of the target: those of the source, and none ends before it has ended there.
+//! Mirrors the source's leases in the target, where none may expire before it does in the source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kvorum_ctl::{Client, Failure};
 use kvorum_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use tokio::time::{Instant, sleep};
 
-use super::call::{Interruption, call};
-use super::transaction::revision_of;
-use super::write_lock::LOCK;
-use crate::failure::Failure;
-use crate::session::Client;
+use crate::call::{Interruption, call};
+use crate::transaction::revision_of;
+use crate::write_lock::LOCK_LEASE_ID;
 
-/// Lifetime of a lease that ended in the source before it could be looked up, seconds. Its keys are deleted soon.
-const ENDED_TTL_S: i64 = 60;
-/// Lifetime that servers with a long election timeout give to leases that ask for less, seconds.
-const SHORTEST_TTL_MAX_S: i64 = 75;
-/// Leases that are created or revoked at once.
-const AT_ONCE: usize = 64;
-/// Interval at which leases are renewed. The shortest ones last two seconds.
+/// TTL in seconds for a lease that expired in the source before it could be looked up. Its keys are deleted soon.
+const EXPIRED_TTL_S: i64 = 60;
+/// Highest minimum TTL in seconds: servers with a long election timeout raise shorter TTLs up to this.
+const HIGHEST_MIN_TTL_S: i64 = 75;
+/// Maximum number of concurrent lease requests.
+const MAX_IN_FLIGHT: usize = 64;
+/// Well below the minimum lease TTL of two seconds.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Leases that exist in the target.
-pub(super) struct Leases(BTreeSet<i64>);
+pub(crate) struct Leases(BTreeSet<i64>);
 
 impl Leases {
-    pub(super) async fn of(target: &Client) -> Result<Self, Interruption> {
+    pub(crate) async fn of(target: &Client) -> Result<Self, Interruption> {
         list(target).await.map(Self)
     }
 
     /// Creates the leases that the target lacks.
-    pub(super) async fn ensure(
+    pub(crate) async fn ensure(
         &mut self,
         ids: BTreeSet<i64>,
         source: &Client,
@@ -43,83 +42,90 @@ impl Leases {
         let missing: Vec<_> = ids.difference(&self.0).copied().collect();
         let create = async |id| {
             let ttl = match time_to_live(source, id, false).await?.granted_ttl {
-                ..=0 => ENDED_TTL_S,
+                ..=0 => EXPIRED_TTL_S,
                 ttl => ttl,
             };
             call(target.lease().lease_grant(LeaseGrantRequest { id, ttl })).await
         };
-        each(&missing, create).await?;
+        for_each_lease(&missing, create).await?;
         self.0.extend(missing);
         Ok(())
     }
 
-    /// Revokes a lease of the target, which deletes its keys. Returns the revision of that.
-    pub(super) async fn revoke(&mut self, id: i64, target: &Client) -> Result<i64, Interruption> {
+    /// Revokes a lease in the target, which deletes its keys. Returns the resulting revision.
+    pub(crate) async fn revoke(&mut self, id: i64, target: &Client) -> Result<i64, Interruption> {
         self.0.remove(&id);
         let revoked = call(target.lease().lease_revoke(LeaseRevokeRequest { id })).await?;
         Ok(revision_of(revoked.header.as_ref()))
     }
 
-    /// Creates and revokes leases that no key has.
-    pub(super) async fn follow(
+    /// Grants missing leases, and revokes those that have expired in the source and have no keys.
+    pub(crate) async fn sync(
         &mut self,
         source: &Client,
         target: &Client,
     ) -> Result<(), Interruption> {
         let ids = list(source).await?;
-        let ended: Vec<_> = self.0.difference(&ids).copied().collect();
+        let expired: Vec<_> = self.0.difference(&ids).copied().collect();
         self.ensure(ids, source, target).await?;
         let revoke = async |id| {
-            // Its keys are deleted by a change that is on its way.
+            // Revoking a lease with keys would create a revision. Their deletion has yet to be replicated.
             let is_empty = time_to_live(target, id, true).await?.keys.is_empty();
             if is_empty {
                 call(target.lease().lease_revoke(LeaseRevokeRequest { id })).await?;
             }
             Ok(is_empty.then_some(id))
         };
-        for id in each(&ended, revoke).await?.into_iter().flatten() {
+        for id in for_each_lease(&expired, revoke)
+            .await?
+            .into_iter()
+            .flatten()
+        {
             self.0.remove(&id);
         }
 
         Ok(())
     }
 
-    /// Checks that leases last as long as in the source. One that was revoked there and granted again while it had keys
-    /// here is still the first one.
-    pub(super) async fn check_lifetimes(
+    /// Checks that TTLs match. They differ if a lease was revoked and granted again in the source while it still had
+    /// keys in the target, which then keeps the original TTL.
+    pub(crate) async fn check_ttls(
         &self,
         source: &Client,
         target: &Client,
     ) -> Result<(), Interruption> {
         let check = async |id| {
-            let theirs = time_to_live(source, id, false).await?.granted_ttl;
-            let ours = time_to_live(target, id, false).await?.granted_ttl;
-            if theirs <= 0 || theirs == ours || (theirs..=SHORTEST_TTL_MAX_S).contains(&ours) {
+            let source_ttl = time_to_live(source, id, false).await?.granted_ttl;
+            let target_ttl = time_to_live(target, id, false).await?.granted_ttl;
+            if source_ttl <= 0
+                || source_ttl == target_ttl
+                || (source_ttl..=HIGHEST_MIN_TTL_S).contains(&target_ttl)
+            {
                 Ok(())
             } else {
                 Err(Failure::error(format!(
-                    "lease {id:x} lasts {theirs} s in the source and {ours} s in the target, as it was revoked and granted \
-                     again. Revoke it in the source, and let its owner take another id"
+                    "lease {id:x} has a TTL of {source_ttl} s in the source and {target_ttl} s in the target, because it was revoked and \
+                     granted again. Revoke it in the source, and have its owner use a new ID"
                 ))
                 .into())
             }
         };
         let ids: Vec<_> = self.0.iter().copied().collect();
-        each(&ids, check).await.map(drop)
+        for_each_lease(&ids, check).await.map(drop)
     }
 }
 
-/// Makes a call for each of these leases, several at once.
-async fn each<T>(
+/// Calls `call` for each lease, with bounded concurrency.
+async fn for_each_lease<T>(
     ids: &[i64],
     call: impl AsyncFn(i64) -> Result<T, Interruption>,
 ) -> Result<Vec<T>, Interruption> {
     let calls = stream::iter(ids).map(|id| call(*id));
-    calls.buffer_unordered(AT_ONCE).try_collect().await
+    calls.buffer_unordered(MAX_IN_FLIGHT).try_collect().await
 }
 
-/// Renews all leases of a cluster until it does not answer: each once a third of its time has passed.
-pub(super) async fn renew(target: &Client) -> Result<(), Interruption> {
+/// Renews each lease of a cluster after a third of its TTL, until a request fails.
+pub(crate) async fn renew(target: &Client) -> Result<(), Interruption> {
     let mut due: BTreeMap<i64, Instant> = BTreeMap::new();
     loop {
         let now = Instant::now();
@@ -127,7 +133,7 @@ pub(super) async fn renew(target: &Client) -> Result<(), Interruption> {
         due.retain(|id, _| ids.contains(id));
         let requests = ids
             .into_iter()
-            .filter(|id| due.get(id).is_none_or(|at| *at <= now));
+            .filter(|id| due.get(id).is_none_or(|deadline| *deadline <= now));
         let requests: Vec<_> = requests.map(|id| LeaseKeepAliveRequest { id }).collect();
         let count = requests.len();
         if count > 0 {
@@ -153,11 +159,11 @@ pub(super) async fn renew(target: &Client) -> Result<(), Interruption> {
 async fn list(client: &Client) -> Result<BTreeSet<i64>, Interruption> {
     let leases = call(client.lease().lease_leases(LeaseLeasesRequest {})).await?;
     let ids = leases.leases.iter().map(|lease| lease.id);
-    Ok(ids.filter(|id| *id != LOCK).collect())
+    Ok(ids.filter(|id| *id != LOCK_LEASE_ID).collect())
 }
 
-/// Returns the lifetime of a lease, with its keys if they are wanted.
-pub(super) async fn time_to_live(
+/// Returns the TTL of a lease, and optionally its keys.
+pub(crate) async fn time_to_live(
     client: &Client,
     id: i64,
     keys: bool,

@@ -1,16 +1,19 @@
-//! `shadow`: keeps a second cluster identical to the first, revision by revision, until its clients move over.
+//! `kvorum shadow`: keeps a target cluster identical to a source cluster, revision by revision, until cutover.
 //!
-//! Both may be etcd or kvorum. Only etcd's API is used, so the way back is the same as the way there.
+//! Either cluster may be etcd or kvorum. Only etcd's API is used, so migrating back works the same way.
+//!
+//! Start reading at [`Shadow::follow`], the main loop. `changes` watches the source, `replicator` applies each revision
+//! to the target, `compare` verifies the result, and `cut_over` switches the clients.
 
 mod call;
 mod changes;
 mod clusters;
 mod compare;
-mod copy;
 mod cut_over;
 mod large_revision;
 mod leases;
 mod progress;
+mod replicator;
 mod transaction;
 mod write_lock;
 
@@ -18,120 +21,136 @@ use std::convert::Infallible;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use kvorum_ctl::extension::{Extension, Session, parse_duration, print};
+use kvorum_ctl::{Client, Failure};
 use kvorum_proto::etcdserverpb::StatusRequest;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
-use self::call::{Interruption, call};
-use self::changes::Changes;
-use self::clusters::{Clusters, OtherCluster};
-use self::copy::Copy;
-use self::cut_over::StopSignals;
-use self::progress::Progress;
-use self::write_lock::WriteLock;
-use crate::failure::Failure;
-use crate::output::go_text::parse_duration;
-use crate::output::printer::print;
-use crate::session::{Client, Session};
+use crate::call::{Interruption, call};
+use crate::changes::Changes;
+use crate::clusters::{Clusters, OtherCluster};
+use crate::cut_over::StopSignals;
+use crate::progress::Progress;
+use crate::replicator::Replicator;
+use crate::write_lock::WriteLock;
 
-/// Pause before the next attempt to connect.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// Interval at which leases without keys are compared.
+/// Delay between connection attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Interval for synchronizing leases that have no keys.
 const LEASE_INTERVAL: Duration = Duration::from_secs(2);
-/// Revisions that the target may lack when the source begins to refuse writes. An etcd takes them in about a second.
-const NEARLY_IDENTICAL: i64 = 1000;
-/// Interval at which the state is printed.
+/// Maximum lag in revisions at which the cutover starts. etcd applies this many in about a second.
+const MAX_CUTOVER_LAG: i64 = 1000;
+/// Interval between progress reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The `shadow` subcommand, as an extension of `kvorum ctl`.
+#[derive(Debug, Subcommand)]
+pub enum ShadowCommand {
+    /// Replicate a cluster to an identical copy until its clients are switched over
+    Shadow(Shadow),
+}
+
+impl Extension for ShadowCommand {
+    async fn run(self, session: &Session) -> Result<(), Failure> {
+        let Self::Shadow(shadow) = self;
+        shadow.run(session).await
+    }
+}
+
 #[derive(Args, Debug)]
-pub(crate) struct Shadow {
+pub struct Shadow {
     #[command(flatten)]
     other: OtherCluster,
-    /// Time between two comparisons of the whole contents
+    /// Interval between full comparisons of the two clusters
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_duration)]
     compare_interval: Duration,
-    /// Once both are identical, end all writes to the source and run COMMAND. If anything fails, they go on
+    /// Once the target has caught up, block writes to the source and run COMMAND. Writes resume if anything fails
     #[arg(long)]
     cut_over: bool,
-    /// Command that moves the clients to the new cluster
+    /// Command that switches the clients to the target cluster
     #[arg(last = true, value_name = "COMMAND", requires = "cut_over")]
     exec: Vec<OsString>,
 }
 
 impl Shadow {
-    pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let clusters = self.other.with(session)?;
+    async fn run(self, session: &Session) -> Result<(), Failure> {
+        let clusters = self.other.resolve(session)?;
         if self.cut_over && self.exec.is_empty() {
             return Err(Failure::bad_args(
-                "--cut-over needs the command that moves the clients, after `--`",
+                "--cut-over requires a command that switches the clients, after `--`",
             ));
         }
 
-        // Leases of the target must not end while the source does not answer.
+        // Keep the target's leases alive even while the source is unavailable.
         tokio::select! {
-            result = self.copy(&clusters) => result,
+            result = self.replicate(&clusters) => result,
             never = renew_leases(&clusters) => match never {},
         }
     }
 
-    async fn copy(&self, clusters: &Clusters<'_>) -> Result<(), Failure> {
-        // The first time, everything must be right. Later, members may come and go.
+    async fn replicate(&self, clusters: &Clusters<'_>) -> Result<(), Failure> {
+        // Connection errors are fatal at startup, but retried later.
         let source = clusters.source().await?;
         let target = clusters.target().await?;
         check_different(&source, &target).await?;
 
         let mut lock = WriteLock::acquire(&target).await?;
-        let copied = tokio::select! {
-            copied = self.copy_alone(source, target, &mut lock, clusters) => copied,
-            // A move has steps to undo.
-            () = stopped(), if !self.cut_over => Err(Failure::error("stopped by a signal")),
+        let result = tokio::select! {
+            result = self.replicate_locked(source, target, &mut lock, clusters) => result,
+            // A cutover handles signals itself, as it has to roll back.
+            () = wait_for_signal(), if !self.cut_over => Err(Failure::error("stopped by a signal")),
         };
         if let Ok(target) = clusters.target().await {
             lock.release(&target).await;
         }
 
-        copied
+        result
     }
 
-    async fn copy_alone(
+    async fn replicate_locked(
         &self,
         source: Client,
         target: Client,
         lock: &mut WriteLock,
         clusters: &Clusters<'_>,
     ) -> Result<(), Failure> {
-        let mut copy = begin(source, target, lock, clusters).await?;
-        print(format!("identical at revision {}\n", copy.revision))?;
+        let mut replicator = start_replicator(source, target, lock, clusters).await?;
+        print(format!("identical at revision {}\n", replicator.revision))?;
         loop {
-            let target = copy.target.clone();
-            let followed = lock.hold(&target, self.follow(&mut copy, clusters)).await;
-            let moved = match followed {
-                // This has steps to undo, so that the end of the right must not end it.
+            let target = replicator.target.clone();
+            let followed = lock
+                .hold(&target, self.follow(&mut replicator, clusters))
+                .await;
+            let result = match followed {
+                // A cutover must be able to roll back, so losing the lock must not cancel it.
                 Ok(mut changes) => tokio::select! {
-                    moved = cut_over::move_clients(&mut copy, &mut changes, clusters, &self.exec) => moved,
-                    never = lock.keep(&target) => match never {},
+                    result = cut_over::cut_over(&mut replicator, &mut changes, clusters, &self.exec) => result,
+                    never = lock.keep_alive(&target) => match never {},
                 },
                 Err(interruption) => Err(interruption),
             };
-            let mut told = match moved {
+            let mut last_error = match result {
                 Ok(()) => return Ok(()),
                 Err(Interruption::Connection(reason)) => reason,
                 Err(other) => return Err(other.into()),
             };
-            eprintln!("Warning: {told}; copying goes on as soon as both clusters answer");
+            eprintln!(
+                "Warning: {last_error}; replication will resume when both clusters are reachable"
+            );
 
-            // No transaction may arrive on the old connection any more.
-            drop((target, copy));
-            copy = loop {
-                sleep(RETRY_PAUSE).await;
+            // Close the old connection, so that no further transaction is sent on it.
+            drop((target, replicator));
+            replicator = loop {
+                sleep(RETRY_DELAY).await;
                 match resume(lock, clusters).await {
-                    Ok(copy) => break copy,
-                    Err(Interruption::Connection(reason)) if reason == told => {}
+                    Ok(replicator) => break replicator,
+                    Err(Interruption::Connection(reason)) if reason == last_error => {}
                     Err(Interruption::Connection(reason)) => {
                         eprintln!("Warning: {reason}");
-                        told = reason;
+                        last_error = reason;
                     }
                     Err(other) => return Err(other.into()),
                 }
@@ -139,55 +158,55 @@ impl Shadow {
         }
     }
 
-    /// Copies changes until the clients can move, and returns those to come.
+    /// Replicates changes until the cutover can start, and returns the watch for the remaining ones.
     async fn follow(
         &self,
-        copy: &mut Copy,
+        replicator: &mut Replicator,
         clusters: &Clusters<'_>,
     ) -> Result<Changes, Interruption> {
-        // On a connection of its own: changes that wait to be read would hold up the answers to other calls.
+        // Use a separate connection, as unread watch events would delay the responses to other calls.
         let watcher = clusters.source().await;
         let watcher = watcher.map_err(|failure| Interruption::Connection(failure.text))?;
-        let mut changes = Changes::after(copy.revision, &watcher).await?;
-        let begin = Instant::now();
+        let mut changes = Changes::after(replicator.revision, &watcher).await?;
+        let start = Instant::now();
         let every = |period| {
-            let mut ticks = interval_at(begin + period, period);
+            let mut ticks = interval_at(start + period, period);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks
         };
         let mut leases = every(LEASE_INTERVAL);
         let mut reports = every(REPORT_INTERVAL);
 
-        // A period of 0 is none for tokio.
+        // tokio panics on a zero period.
         let mut comparisons = every(self.compare_interval.max(Duration::from_millis(1)));
 
-        // Copying goes on during a comparison. There is one at most.
+        // At most one comparison runs, concurrently with replication.
         let mut comparison = FuturesUnordered::new();
-        let mut compared = copy.revision;
-        let mut progress = Progress::begin(copy).await?;
+        let mut compared = replicator.revision;
+        let mut progress = Progress::start(replicator).await?;
         loop {
-            if self.cut_over && copy.behind().await? <= NEARLY_IDENTICAL {
+            if self.cut_over && replicator.lag().await? <= MAX_CUTOVER_LAG {
                 return Ok(changes);
             }
             tokio::select! {
-                events = changes.next() => copy.apply(&events?).await?,
-                _ = leases.tick() => copy.follow_leases().await?,
-                _ = comparisons.tick(), if comparison.is_empty() => comparison.push(copy.compare()),
+                events = changes.next() => replicator.apply(&events?).await?,
+                _ = leases.tick() => replicator.sync_leases().await?,
+                _ = comparisons.tick(), if comparison.is_empty() => comparison.push(replicator.compare()),
                 Some(revision) = comparison.next() => match revision {
-                    // The source has dropped this revision meanwhile. The next comparison is of a later one.
+                    // The source has compacted this revision in the meantime. The next comparison uses a later one.
                     Err(Interruption::Compacted) => {}
                     revision => compared = revision?,
                 },
                 _ = reports.tick() => {
-                    let progress = progress.report(copy).await?;
-                    let seconds = begin.elapsed().as_secs();
+                    let progress = progress.report(replicator).await?;
+                    let seconds = start.elapsed().as_secs();
                     print(format!(
                         "{progress}, identical for {seconds} s, compared at revision {compared}\n"
                     ))?;
                     if self.cut_over {
                         print(format!(
-                            "The clients move once it is at most {NEARLY_IDENTICAL} behind. If it does not catch up, let them \
-                             write less, or wait for a quieter time.\n"
+                            "The cutover starts once the target is at most {MAX_CUTOVER_LAG} revisions behind. If it does not catch up, \
+                             reduce the write load or retry at a quieter time.\n"
                         ))?;
                     }
                 }
@@ -196,59 +215,59 @@ impl Shadow {
     }
 }
 
-/// Waits for a signal that asks this program to end.
-async fn stopped() {
+/// Waits for a termination signal.
+async fn wait_for_signal() {
     match StopSignals::catch() {
         Ok(mut signals) => drop(signals.next().await),
         Err(_) => std::future::pending().await,
     }
 }
 
-/// Goes on after a lost connection.
-async fn resume(lock: &mut WriteLock, clusters: &Clusters<'_>) -> Result<Copy, Interruption> {
+/// Reconnects and reacquires the write lock after a lost connection.
+async fn resume(lock: &mut WriteLock, clusters: &Clusters<'_>) -> Result<Replicator, Interruption> {
     let connected = async { Ok((clusters.source().await?, clusters.target().await?)) }.await;
     let (source, target) =
         connected.map_err(|failure: Failure| Interruption::Connection(failure.text))?;
     lock.renew(&target).await?;
-    begin(source, target, lock, clusters).await
+    start_replicator(source, target, lock, clusters).await
 }
 
-/// Compares both clusters, and begins to copy.
-async fn begin(
+/// Compares the clusters and creates the replicator, while holding the write lock.
+async fn start_replicator(
     source: Client,
     target: Client,
     lock: &mut WriteLock,
     clusters: &Clusters<'_>,
-) -> Result<Copy, Interruption> {
-    let held = target.clone();
-    let beginning = Copy::begin(source, target, clusters.transactions_at_once());
-    lock.hold(&held, beginning).await
+) -> Result<Replicator, Interruption> {
+    let lock_client = target.clone();
+    let start = Replicator::start(source, target, clusters.max_in_flight());
+    lock.hold(&lock_client, start).await
 }
 
 /// Renews all leases of the target.
 async fn renew_leases(clusters: &Clusters<'_>) -> Infallible {
     loop {
         if let Ok(target) = clusters.target().await {
-            // The other part of this command tells why the target does not answer.
-            let _lost = leases::renew(&target).await;
+            // Errors are reported by the replication loop.
+            let _ = leases::renew(&target).await;
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
-/// Rejects a source that is the target.
+/// Checks that the source and the target are different clusters.
 async fn check_different(source: &Client, target: &Client) -> Result<(), Failure> {
     let state = async |client: &Client| {
         let status = call(client.maintenance().status(StatusRequest {})).await?;
         let member = status
             .header
             .map(|header| (header.cluster_id, header.member_id));
-        // A restored member can have the ids of the original.
+        // IDs alone are not enough: a restored member can have the same ones as the original.
         Result::<_, Interruption>::Ok((member, status.raft_term, status.raft_index))
     };
     if state(source).await? == state(target).await? {
         Err(Failure::bad_args(
-            "both are the same cluster: give the one that runs here with --endpoints",
+            "the source and the target are the same cluster: specify the local cluster with --endpoints",
         ))
     } else {
         Ok(())

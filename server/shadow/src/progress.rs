@@ -1,32 +1,32 @@
-//! How far the copy is, and how fast.
+//! Reports replication lag and throughput.
 
 use tokio::time::Instant;
 
-use super::call::Interruption;
-use super::copy::Copy;
+use crate::call::Interruption;
+use crate::replicator::Replicator;
 
 /// Progress since the last report.
-pub(super) struct Progress {
-    begin: Instant,
-    /// Revisions of the target and of the source at that time.
+pub(crate) struct Progress {
+    start: Instant,
+    /// Revisions of the target and the source at `start`.
     copied: i64,
     written: i64,
 }
 
 impl Progress {
-    pub(super) async fn begin(copy: &Copy) -> Result<Self, Interruption> {
+    pub(crate) async fn start(replicator: &Replicator) -> Result<Self, Interruption> {
         Ok(Self {
-            begin: Instant::now(),
-            copied: copy.revision,
-            written: copy.revision + copy.behind().await?,
+            start: Instant::now(),
+            copied: replicator.revision,
+            written: replicator.revision + replicator.lag().await?,
         })
     }
 
-    /// Describes the progress, and begins anew.
-    pub(super) async fn report(&mut self, copy: &Copy) -> Result<String, Interruption> {
-        let now = Self::begin(copy).await?;
+    /// Describes the progress and starts a new interval.
+    pub(crate) async fn report(&mut self, replicator: &Replicator) -> Result<String, Interruption> {
+        let now = Self::start(replicator).await?;
         let before = std::mem::replace(self, now);
-        let seconds = (self.begin - before.begin).as_secs_f64();
+        let seconds = (self.start - before.start).as_secs_f64();
         let per_second = |revisions: i64| (revisions as f64 / seconds).round();
 
         Ok(format!(

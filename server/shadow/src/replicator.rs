@@ -1,47 +1,46 @@
-//! Copies changes so that each gets the same revision in the target.
+//! Applies changes to the target so that each gets the same revision as in the source.
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesOrdered;
+use kvorum_ctl::extension::ZERO;
+use kvorum_ctl::{Client, Failure};
 use kvorum_proto::etcdserverpb::RangeRequest;
 use kvorum_proto::mvccpb::Event;
 use tonic::Code;
 
-use super::call::{Interruption, answer, call};
-use super::changes::{lease, mod_revision};
-use super::leases::Leases;
-use super::transaction::{after_predecessor, change, revision_of, transaction, without_effect};
-use super::{compare, large_revision};
-use crate::commands::keys::ZERO;
-use crate::failure::Failure;
-use crate::session::Client;
+use crate::call::{Interruption, call, try_call};
+use crate::changes::{lease, mod_revision};
+use crate::leases::Leases;
+use crate::transaction::{after_predecessor, change, no_op, revision_of, transaction};
+use crate::{compare, large_revision};
 
-/// Copy in progress.
-pub(super) struct Copy {
-    pub(super) source: Client,
-    pub(super) target: Client,
+/// Replication state for one pair of connections.
+pub(crate) struct Replicator {
+    pub(crate) source: Client,
+    pub(crate) target: Client,
     /// Revision that the target has reached.
-    pub(super) revision: i64,
+    pub(crate) revision: i64,
     leases: Leases,
-    /// Transactions that are sent at once.
-    at_once: usize,
+    /// Maximum number of concurrent transactions on the target.
+    max_in_flight: usize,
 }
 
-impl Copy {
-    /// Begins where the target is, after a comparison. `at_once` transactions may be on their way to the target.
-    pub(super) async fn begin(
+impl Replicator {
+    /// Verifies that the target is a copy of the source, and resumes at the target's revision.
+    pub(crate) async fn start(
         source: Client,
         target: Client,
-        at_once: usize,
+        max_in_flight: usize,
     ) -> Result<Self, Interruption> {
-        // Transactions of a connection that broke off can still be in the log of the target: this one is behind them.
-        let settled = call(target.kv().txn(without_effect())).await?;
-        let revision = revision_of(settled.header.as_ref());
-        let source_revision = newest_revision(&source).await?;
+        // Transactions from a broken connection may still be in the target's log. A no-op write is ordered after them.
+        let barrier = call(target.kv().txn(no_op())).await?;
+        let revision = revision_of(barrier.header.as_ref());
+        let source_revision = current_revision(&source).await?;
         if revision > source_revision {
             let changed = compare::key_changed_at(&target, source_revision + 1).await?;
             return Err(Failure::error(format!(
-                "the target is at revision {revision}, and the source only at {source_revision}: the target must begin as \
-                 a copy of the source, and nobody else may write to it{changed}"
+                "the target is at revision {revision}, ahead of the source at {source_revision}: the target must start as a \
+                 copy of the source, and no other client may write to it{changed}"
             ))
             .into());
         }
@@ -52,12 +51,12 @@ impl Copy {
             source,
             target,
             revision,
-            at_once,
+            max_in_flight,
         })
     }
 
-    /// Copies changes: those of each revision as one transaction.
-    pub(super) async fn apply(&mut self, events: &[Event]) -> Result<(), Interruption> {
+    /// Applies events, with one transaction per revision.
+    pub(crate) async fn apply(&mut self, events: &[Event]) -> Result<(), Interruption> {
         let leases = events.iter().map(lease).filter(|lease| *lease != 0);
         self.leases
             .ensure(leases.collect(), &self.source, &self.target)
@@ -65,54 +64,58 @@ impl Copy {
 
         let revisions = events.chunk_by(|a, b| mod_revision(a) == mod_revision(b));
         let revisions: Vec<_> = revisions.collect();
-        let mut left = revisions.as_slice();
-        while let Some(first) = left.first() {
-            // One operation more is the condition.
-            let small = left
+        let mut remaining = revisions.as_slice();
+        while let Some(first) = remaining.first() {
+            // Reserve one operation for the ordering guard.
+            let small = remaining
                 .iter()
-                .take(self.at_once)
-                .take_while(|events| events.len() < large_revision::OPS_MAX)
+                .take(self.max_in_flight)
+                .take_while(|events| events.len() < large_revision::MAX_TXN_OPS)
                 .count();
-            let applied = match left.get(..small) {
-                Some(small @ [_, ..]) => self.apply_at_once(small).await?,
+            let applied = match remaining.get(..small) {
+                Some(small @ [_, ..]) => self.apply_pipelined(small).await?,
                 _ => {
-                    let reached =
+                    let assigned =
                         large_revision::apply(first, &self.target, &mut self.leases).await;
-                    let reached = reached.map_err(|refusal| explain(refusal, first))?;
-                    self.advance(first, reached).await?;
+                    let assigned =
+                        assigned.map_err(|rejection| rejection_context(rejection, first))?;
+                    self.advance(first, assigned).await?;
                     1
                 }
             };
-            left = left.get(applied..).unwrap_or_default();
+            remaining = remaining.get(applied..).unwrap_or_default();
         }
 
         Ok(())
     }
 
-    /// Sends several revisions at once. Should they arrive in another order, the target refuses those that come before
-    /// their predecessor. Returns how many it has applied, from the first on; the others have changed nothing.
-    async fn apply_at_once(&mut self, revisions: &[&[Event]]) -> Result<usize, Interruption> {
+    /// Sends several revisions concurrently. The target rejects any that arrive before their predecessor. Returns the
+    /// number of leading revisions that were applied; the others had no effect.
+    async fn apply_pipelined(&mut self, revisions: &[&[Event]]) -> Result<usize, Interruption> {
         let send = |events: &&[Event]| {
             let mut target = self.target.kv();
-            let txn = match self.at_once {
+            let txn = match self.max_in_flight {
                 1 => transaction(events.iter().map(change)),
                 _ => after_predecessor(events),
             };
-            answer(async move { target.txn(txn).await })
+            try_call(async move { target.txn(txn).await })
         };
-        let mut answers: FuturesOrdered<_> = revisions.iter().map(send).collect();
+        let mut responses: FuturesOrdered<_> = revisions.iter().map(send).collect();
         let mut applied = 0;
 
         for events in revisions {
-            match answers.next().await.transpose()? {
+            match responses.next().await.transpose()? {
                 Some(Ok(response)) => {
-                    let reached = revision_of(response.header.as_ref());
-                    self.advance(events, reached).await?;
+                    let assigned = revision_of(response.header.as_ref());
+                    self.advance(events, assigned).await?;
                     applied += 1;
                 }
-                // The first one has its predecessor.
+                // Arrived out of order, and will be retried. That cannot happen to the first, whose predecessor is
+                // applied.
                 Some(Err(status)) if status.code() == Code::OutOfRange && applied > 0 => {}
-                Some(Err(status)) => return Err(explain(Interruption::of(&status), events)),
+                Some(Err(status)) => {
+                    return Err(rejection_context(Interruption::of(&status), events));
+                }
                 None => break,
             }
         }
@@ -120,16 +123,16 @@ impl Copy {
         Ok(applied)
     }
 
-    /// Checks the revision that the target has given to the changes of one revision.
-    async fn advance(&mut self, events: &[Event], reached: i64) -> Result<(), Interruption> {
+    /// Checks that the target assigned the same revision as the source, and advances to it.
+    async fn advance(&mut self, events: &[Event], assigned: i64) -> Result<(), Interruption> {
         let revision = events.first().map_or(0, mod_revision);
         let next = self.revision + 1;
-        if reached != revision || revision != next {
+        if assigned != revision || revision != next {
             let changed = compare::key_changed_at(&self.target, next).await?;
             return Err(Failure::error(format!(
-                "the change of revision {revision} has revision {reached} in the target: somebody else writes to it{changed}, \
-                 or a lease ended there. If clients have moved to it, end this command for good. Otherwise import the \
-                 source again"
+                "source revision {revision} became revision {assigned} in the target: another client wrote to the \
+                 target{changed}, or a lease expired there. If clients have been switched to the target, do not run this \
+                 command again. Otherwise import the source again"
             ))
             .into());
         }
@@ -138,13 +141,13 @@ impl Copy {
         Ok(())
     }
 
-    /// Returns how many revisions the target lacks.
-    pub(super) async fn behind(&self) -> Result<i64, Interruption> {
-        Ok(newest_revision(&self.source).await? - self.revision)
+    /// Returns the number of revisions by which the target is behind.
+    pub(crate) async fn lag(&self) -> Result<i64, Interruption> {
+        Ok(current_revision(&self.source).await? - self.revision)
     }
 
-    /// Compares the whole contents at the revision that the target has now, and returns that. Copying can go on meanwhile.
-    pub(super) fn compare(&self) -> impl Future<Output = Result<i64, Interruption>> + use<> {
+    /// Compares the clusters at the target's current revision and returns it. Replication can continue meanwhile.
+    pub(crate) fn compare(&self) -> impl Future<Output = Result<i64, Interruption>> + use<> {
         let source = self.source.clone();
         let target = self.target.clone();
         let revision = self.revision;
@@ -154,29 +157,27 @@ impl Copy {
         }
     }
 
-    /// Lets the target have the leases of the source.
-    pub(super) async fn follow_leases(&mut self) -> Result<(), Interruption> {
-        self.leases.follow(&self.source, &self.target).await
+    /// Synchronizes the target's leases with the source's.
+    pub(crate) async fn sync_leases(&mut self) -> Result<(), Interruption> {
+        self.leases.sync(&self.source, &self.target).await
     }
 
-    /// Checks that the leases of the target last as long as those of the source.
-    pub(super) async fn check_leases(&self) -> Result<(), Interruption> {
-        self.leases
-            .check_lifetimes(&self.source, &self.target)
-            .await
+    /// Checks that leases have the same TTL in both clusters.
+    pub(crate) async fn check_leases(&self) -> Result<(), Interruption> {
+        self.leases.check_ttls(&self.source, &self.target).await
     }
 }
 
-fn explain(refusal: Interruption, events: &[Event]) -> Interruption {
-    refusal.explain(&format!(
-        "the target refuses the {} changes of revision {}: give it the limits of the source, such as max-txn-ops",
+fn rejection_context(rejection: Interruption, events: &[Event]) -> Interruption {
+    rejection.context(&format!(
+        "the target rejected the {} changes of revision {}: configure it with the source's limits, such as max-txn-ops",
         events.len(),
         events.first().map_or(0, mod_revision)
     ))
 }
 
-/// Returns the current revision of a cluster, once the member that is asked has it.
-pub(super) async fn newest_revision(client: &Client) -> Result<i64, Interruption> {
+/// Returns a cluster's current revision. The read is linearizable, so it waits for the member to catch up.
+pub(crate) async fn current_revision(client: &Client) -> Result<i64, Interruption> {
     let request = RangeRequest {
         key: ZERO,
         count_only: true,

@@ -1,6 +1,7 @@
-//! Transactions that repeat changes in the target.
+//! Builds the transactions that replay changes in the target.
 
 use bytes::Bytes;
+use kvorum_ctl::extension::ZERO;
 use kvorum_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::{
@@ -8,15 +9,14 @@ use kvorum_proto::etcdserverpb::{
 };
 use kvorum_proto::mvccpb::Event;
 
-use super::changes::{is_deletion, mod_revision};
-use crate::commands::keys::ZERO;
+use crate::changes::{is_deletion, mod_revision};
 
-/// Returns the transaction that makes these changes of one revision if the target has the revision before them. It also
-/// reads at that revision, and etcd refuses a transaction that reads a future revision before it changes anything.
+/// Builds a transaction that applies one revision only if the target has the preceding one. The guard is a read at that
+/// revision: etcd rejects a transaction that reads a future revision before changing anything.
 ///
-/// The read is in a nested transaction. Of those outside, only the member of an etcd that answers the call takes notice:
-/// the others would apply what it refuses, and have other data from then on.
-pub(super) fn after_predecessor(events: &[Event]) -> TxnRequest {
+/// The read must be in a nested transaction. etcd evaluates top-level reads only on the member that serves the request,
+/// so the other members would apply what that member rejects, and diverge.
+pub(crate) fn after_predecessor(events: &[Event]) -> TxnRequest {
     let predecessor = RangeRequest {
         key: ZERO,
         revision: events.first().map_or(0, mod_revision) - 1,
@@ -27,8 +27,8 @@ pub(super) fn after_predecessor(events: &[Event]) -> TxnRequest {
     transaction(std::iter::once(condition).chain(events.iter().map(change)))
 }
 
-/// Returns a transaction that changes nothing, but has a place in the log of the cluster.
-pub(super) fn without_effect() -> TxnRequest {
+/// Builds a transaction that changes nothing but still goes through the Raft log.
+pub(crate) fn no_op() -> TxnRequest {
     let never = Compare {
         result: CompareResult::Less.into(),
         target: CompareTarget::Version.into(),
@@ -43,7 +43,7 @@ pub(super) fn without_effect() -> TxnRequest {
 }
 
 /// Returns a transaction without a condition.
-pub(super) fn transaction(operations: impl IntoIterator<Item = Request>) -> TxnRequest {
+pub(crate) fn transaction(operations: impl IntoIterator<Item = Request>) -> TxnRequest {
     let operation = |request| RequestOp {
         request: Some(request),
     };
@@ -53,8 +53,8 @@ pub(super) fn transaction(operations: impl IntoIterator<Item = Request>) -> TxnR
     }
 }
 
-/// Returns the operation that makes a change.
-pub(super) fn change(event: &Event) -> Request {
+/// Converts an event to the equivalent operation.
+pub(crate) fn change(event: &Event) -> Request {
     let kv = event.kv.clone().unwrap_or_default();
     if is_deletion(event) {
         delete(kv.key, Bytes::new())
@@ -68,7 +68,7 @@ pub(super) fn change(event: &Event) -> Request {
     }
 }
 
-pub(super) fn delete(key: Bytes, range_end: Bytes) -> Request {
+pub(crate) fn delete(key: Bytes, range_end: Bytes) -> Request {
     Request::RequestDeleteRange(DeleteRangeRequest {
         key,
         range_end,
@@ -76,6 +76,6 @@ pub(super) fn delete(key: Bytes, range_end: Bytes) -> Request {
     })
 }
 
-pub(super) fn revision_of(header: Option<&ResponseHeader>) -> i64 {
+pub(crate) fn revision_of(header: Option<&ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }

@@ -10,26 +10,25 @@ use crate::client::tls_error::Offered;
 pub struct Endpoint {
     /// Address as `host:port` or URL.
     pub address: String,
-    /// Roots that the member's certificate is verified with.
+    /// Root certificates for verifying the member.
     pub trusted_ca: Option<PathBuf>,
     /// Client certificate chain.
     pub cert: Option<PathBuf>,
-    /// Private key of the client.
+    /// Client private key.
     pub key: Option<PathBuf>,
-    /// Data directory of the member at `address`, if that runs on this host. Its Unix socket is tried first.
+    /// Data directory of the member at `address`, if it runs on this host. Its Unix socket is tried first.
     pub data_dir: Option<PathBuf>,
-    /// Accept any certificate of the member.
+    /// Skip verification of the member's certificate.
     pub skip_verification: bool,
-    /// Time limit for connecting.
     pub dial_timeout: Duration,
-    /// Interval of pings on an idle connection, at least 10 s, and the time in which each must be answered.
+    /// Ping interval (at least 10 s) and ping timeout for idle connections.
     pub keep_alive: Option<(Duration, Duration)>,
 }
 
 impl Endpoint {
-    /// Returns the credentials that the member sees.
-    pub(crate) fn offered(&self, secure: bool) -> Offered {
-        match (secure, &self.cert) {
+    /// Returns what this client presents to the member.
+    pub(crate) fn offered(&self, use_tls: bool) -> Offered {
+        match (use_tls, &self.cert) {
             (false, _) => Offered::Plaintext,
             (true, None) => Offered::TlsWithoutCertificate,
             (true, Some(_)) => Offered::Certificate,
@@ -59,21 +58,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_taken_as_etcdctl_takes_them() {
-        let at = |address: &str, ca: Option<&str>| Endpoint {
+    fn parses_addresses_like_etcdctl() {
+        let endpoint = |address: &str, ca: Option<&str>| Endpoint {
             address: address.into(),
             trusted_ca: ca.map(PathBuf::from),
             ..Endpoint::default()
         };
         assert_eq!(
-            at("localhost:2379", None).authority(),
+            endpoint("localhost:2379", None).authority(),
             (false, "localhost:2379")
         );
         assert_eq!(
-            at("http://[::1]:2379/", None).authority(),
+            endpoint("http://[::1]:2379/", None).authority(),
             (false, "[::1]:2379")
         );
-        assert_eq!(at("https://a:1", None).authority(), (true, "a:1"));
-        assert_eq!(at("a:1", Some("ca.pem")).authority(), (true, "a:1"));
+        assert_eq!(endpoint("https://a:1", None).authority(), (true, "a:1"));
+        assert_eq!(endpoint("a:1", Some("ca.pem")).authority(), (true, "a:1"));
     }
 }

@@ -1,25 +1,23 @@
-//! TLS configuration of a command: certificate files, which a member may renew at the same moment.
+//! Client TLS configuration, from certificate files that a member may be renewing concurrently.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kvorum_pki::{describe_pem_error, tls::accept_any_server};
-use rustls::pki_types::pem::{self, PemObject};
+use kvorum_pki::tls::accept_any_server;
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::client::endpoint::Endpoint;
+use crate::client::error::TlsConfigError;
 
-/// Attempts to read a matching pair of certificate and key while a member replaces them.
-const PAIR_LOOKS: u32 = 40;
-const PAIR_PAUSE: Duration = Duration::from_millis(25);
+/// Maximum attempts to read a matching certificate and key while a member replaces them.
+const MAX_READ_ATTEMPTS: u32 = 40;
+const RETRY_DELAY: Duration = Duration::from_millis(25);
 
-/// Returns the configuration for connections to this endpoint.
-///
-/// # Errors
-/// Returns an error if a file is missing, unreadable, or does not fit the others.
-pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, String> {
+/// Builds the TLS configuration for an endpoint.
+pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, TlsConfigError> {
     let config = ClientConfig::builder();
     let config = match &endpoint.trusted_ca {
         _ if endpoint.skip_verification => config
@@ -28,69 +26,73 @@ pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, S
         Some(ca) => {
             let mut roots = RootCertStore::empty();
             for certificate in certificates(ca)? {
-                let added = roots.add(certificate);
-                added.map_err(|e| format!("--cacert {}: {e}", ca.display()))?;
+                roots
+                    .add(certificate)
+                    .map_err(|cause| TlsConfigError::InvalidRoot {
+                        path: ca.clone(),
+                        cause,
+                    })?;
             }
             config.with_root_certificates(roots)
         }
-        None => {
-            return Err(
-                "--cacert is missing: TLS needs the root certificate that signed the member's"
-                    .into(),
-            );
-        }
+        None => return Err(TlsConfigError::MissingCa),
     };
 
     match (&endpoint.cert, &endpoint.key) {
         (Some(cert), Some(key)) => {
-            let (chain, key) = pair_soon(cert, key).await?;
-            let with = config.with_client_auth_cert(chain, key);
-            with.map_err(|e| format!("--cert, --key: {e}"))
+            let (chain, key) = load_key_pair(cert, key).await?;
+            config
+                .with_client_auth_cert(chain, key)
+                .map_err(TlsConfigError::InvalidKeyPair)
         }
         (None, None) => Ok(config.with_no_client_auth()),
-        _ => Err("--cert and --key belong together: one is missing".into()),
+        _ => Err(TlsConfigError::IncompleteKeyPair),
     }
 }
 
 type CertAndKey = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// Loads a certificate chain and its key. A member renews the two files one after the other, so a pair that does not
-/// match is read again.
-async fn pair_soon(cert: &PathBuf, key: &PathBuf) -> Result<CertAndKey, String> {
-    for _ in 0..PAIR_LOOKS {
-        let pair = pair(cert, key)?;
-        if belong_together(&pair) {
+/// Loads a certificate chain and its key. A member renews the two files one after the other, so a mismatch is retried.
+async fn load_key_pair(cert: &PathBuf, key: &PathBuf) -> Result<CertAndKey, TlsConfigError> {
+    for _ in 0..MAX_READ_ATTEMPTS {
+        let pair = read_key_pair(cert, key)?;
+        if keys_match(&pair) {
             return Ok(pair);
         }
-        tokio::time::sleep(PAIR_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
-    // Errors are reported where the pair is used.
-    pair(cert, key)
+    // The caller reports a persistent mismatch.
+    read_key_pair(cert, key)
 }
 
-fn pair(cert: &PathBuf, key: &PathBuf) -> Result<CertAndKey, String> {
-    let shown = key.display();
-    let key = PrivateKeyDer::from_pem_file(key)
-        .map_err(|e| format!("--key {shown}: {}", describe_pem_error(&e)))?;
+fn read_key_pair(cert: &PathBuf, key: &PathBuf) -> Result<CertAndKey, TlsConfigError> {
+    let key = PrivateKeyDer::from_pem_file(key).map_err(|cause| TlsConfigError::Key {
+        path: key.clone(),
+        cause,
+    })?;
     Ok((certificates(cert)?, key))
 }
 
-fn belong_together((chain, key): &CertAndKey) -> bool {
+fn keys_match((chain, key): &CertAndKey) -> bool {
     let provider = kvorum_pki::provider();
-    let made = CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider);
-    !matches!(made, Err(rustls::Error::InconsistentKeys(_)))
+    let result = CertifiedKey::from_der(chain.clone(), key.clone_key(), &provider);
+    !matches!(result, Err(rustls::Error::InconsistentKeys(_)))
 }
 
-fn certificates(path: &PathBuf) -> Result<Vec<CertificateDer<'static>>, String> {
-    let shown = path.display();
-    let told = |e: pem::Error| format!("{shown}: {}", describe_pem_error(&e));
-    let read = CertificateDer::pem_file_iter(path).map_err(told)?;
-    let all: Result<Vec<_>, _> = read.collect();
-    match all {
-        Ok(all) if !all.is_empty() => Ok(all),
-        Ok(_) => Err(format!("{shown}: no certificate in it")),
-        Err(e) => Err(told(e)),
+fn certificates(path: &PathBuf) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
+    let invalid = |cause| TlsConfigError::Certificate {
+        path: path.clone(),
+        cause,
+    };
+    let certificates = CertificateDer::pem_file_iter(path).map_err(invalid)?;
+    let certificates = certificates
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(invalid)?;
+
+    if certificates.is_empty() {
+        return Err(TlsConfigError::NoCertificate(path.clone()));
     }
+    Ok(certificates)
 }
 
 #[cfg(test)]
@@ -98,24 +100,25 @@ mod tests {
     use super::*;
 
     /// Returns a self-signed certificate and its key, both as PEM.
-    fn certified() -> (String, String) {
-        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("made");
-        (made.cert.pem(), made.signing_key.serialize_pem())
+    fn self_signed() -> (String, String) {
+        let generated =
+            rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("generates");
+        (generated.cert.pem(), generated.signing_key.serialize_pem())
     }
 
     #[tokio::test]
-    async fn a_pair_that_is_being_renewed_is_read_again_and_a_wrong_one_is_told() {
+    async fn retries_mismatched_key_pair_during_renewal() {
         let dir = std::env::temp_dir().join(format!("kvorum-pair-{}", std::process::id()));
         std::fs::create_dir_all(&dir).expect("a directory");
         let cert = dir.join("a.crt");
         let key = dir.join("a.key");
-        let old = certified();
-        let new = certified();
+        let old = self_signed();
+        let new = self_signed();
         std::fs::write(&cert, &old.0).expect("written");
         std::fs::write(&key, &new.1).expect("written");
 
-        let mixture = pair(&cert, &key).expect("both are sound");
-        assert!(!belong_together(&mixture));
+        let mismatched = read_key_pair(&cert, &key).expect("both files are valid");
+        assert!(!keys_match(&mismatched));
 
         let endpoint = Endpoint {
             trusted_ca: Some(cert.clone()),
@@ -125,17 +128,18 @@ mod tests {
         };
 
         let renewed = async {
-            tokio::time::sleep(PAIR_PAUSE * 2).await;
+            tokio::time::sleep(RETRY_DELAY * 2).await;
             std::fs::write(&cert, &new.0).expect("written");
         };
         let (read, ()) = tokio::join!(client_config(&endpoint), renewed);
-        read.expect("the pair that was written meanwhile");
+        read.expect("the renewed pair");
 
         std::fs::write(&cert, &old.0).expect("written");
-        let wrong = client_config(&endpoint)
+        let error = client_config(&endpoint)
             .await
-            .expect_err("a mixture for ever");
-        assert!(wrong.contains("--cert, --key"), "{wrong}");
+            .expect_err("a persistent mismatch")
+            .to_string();
+        assert!(error.contains("--cert, --key"), "{error}");
         std::fs::remove_dir_all(&dir).expect("removed");
     }
 }

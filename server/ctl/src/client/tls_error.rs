@@ -1,4 +1,4 @@
-//! Description of failed TLS handshakes from the client's point of view.
+//! Describes TLS handshake failures from the client's point of view.
 
 use std::io;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use kvorum_pki::tls::describe_tls_error;
 use rustls::{AlertDescription, CertificateError, Error};
 
-/// Part of the client's credentials that the member has seen.
+/// What the client has presented to the member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Offered {
     Plaintext,
@@ -19,10 +19,10 @@ impl Offered {
     fn closed(self) -> String {
         let reason = match self {
             Self::Plaintext => {
-                "it may require TLS: give https:// URLs with --endpoints, and --cacert, --cert and --key"
+                "it may require TLS: use https:// URLs in --endpoints, with --cacert, --cert and --key"
             }
-            Self::TlsWithoutCertificate => "it may require a certificate: give --cert and --key",
-            Self::Certificate => "it does not accept the client certificate, or it is stopping",
+            Self::TlsWithoutCertificate => "it may require a certificate: specify --cert and --key",
+            Self::Certificate => "it rejected the client certificate, or is shutting down",
         };
         format!("the member closed the connection: {reason}")
     }
@@ -31,26 +31,26 @@ impl Offered {
 /// Describes the error; `ca` is the file with the trusted roots.
 pub(crate) fn describe_io_error(error: &io::Error, ca: Option<&Path>, offered: Offered) -> String {
     let inner = error.get_ref();
-    let shown = error.to_string();
-    let hung_up = [
+    let message = error.to_string();
+    let disconnects = [
         io::ErrorKind::BrokenPipe,
         io::ErrorKind::ConnectionReset,
         io::ErrorKind::UnexpectedEof,
     ];
 
     match inner.and_then(|inner| inner.downcast_ref::<Error>()) {
-        Some(error) => of(error, ca),
-        None => match alert(&shown) {
-            Some(alert) => of(&Error::AlertReceived(alert), ca),
-            // The alert of the member arrived after the write had failed.
-            None if hung_up.contains(&error.kind()) => offered.closed(),
-            None => shown,
+        Some(error) => describe(error, ca),
+        None => match alert(&message) {
+            Some(alert) => describe(&Error::AlertReceived(alert), ca),
+            // The write failed before the member's alert arrived.
+            None if disconnects.contains(&error.kind()) => offered.closed(),
+            None => message,
         },
     }
 }
 
-/// Finds the TLS alert in the text of an error, as the HTTP/2 library retains nothing else.
-fn alert(shown: &str) -> Option<AlertDescription> {
+/// Finds a TLS alert in an error message, as h2 preserves only the text.
+fn alert(message: &str) -> Option<AlertDescription> {
     let all = [
         AlertDescription::BadCertificate,
         AlertDescription::CertificateExpired,
@@ -60,38 +60,38 @@ fn alert(shown: &str) -> Option<AlertDescription> {
         AlertDescription::UnknownCA,
     ];
     all.into_iter()
-        .find(|alert| shown.contains(&Error::AlertReceived(*alert).to_string()))
+        .find(|alert| message.contains(&Error::AlertReceived(*alert).to_string()))
 }
 
-fn of(error: &Error, ca: Option<&Path>) -> String {
+fn describe(error: &Error, ca: Option<&Path>) -> String {
     let file = || ca.map_or_else(|| "--cacert".into(), |ca| ca.display().to_string());
     match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => format!(
-            "no certificate authority in {} has signed the member's certificate: is it another cluster's address, or \
-             another cluster's file?",
+            "the member's certificate is not signed by any CA in {}: check that the address and the file belong to the same \
+             cluster",
             file()
         ),
         Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => {
             format!(
-                "{error}: use a name or address of the certificate, or start the member with --advertise and this one"
+                "{error}: use a name or address listed in the certificate, or add this one to the member's --advertise"
             )
         }
         Error::InvalidCertificate(
             CertificateError::Expired | CertificateError::ExpiredContext { .. },
         ) => format!(
-            "{error}: the member renews it automatically unless it was stopped for 30 days after that; if the date is \
-             wrong, set the clock"
+            "{error}: the member renews it automatically unless it has been stopped for 30 days past expiry; if the date is \
+             wrong, correct the clock"
         ),
         Error::InvalidCertificate(
             CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
-        ) => format!("{error}: one of the two clocks is wrong, set it with NTP"),
+        ) => format!("{error}: the client's or the member's clock is wrong; set it with NTP"),
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
-            "the member requires a certificate: give --cert and --key (`kvorum cert client USER` creates them)".into()
+            "the member requires a certificate: specify --cert and --key (`kvorum cert client USER` creates them)".into()
         }
         Error::AlertReceived(AlertDescription::CertificateUnknown | AlertDescription::UnknownCA) => {
-            "the member does not accept the client certificate: is it another cluster's, or was it revoked?".into()
+            "the member rejected the client certificate: it may be revoked, or another cluster's".into()
         }
         other => describe_tls_error(other),
     }
@@ -102,9 +102,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_failure_says_what_to_do() {
+    fn errors_include_advice() {
         let bad = |error| {
-            of(
+            describe(
                 &Error::InvalidCertificate(error),
                 Some(Path::new("/x/ca.pem")),
             )
@@ -114,7 +114,7 @@ mod tests {
             let text = Error::AlertReceived(alert).to_string();
             describe_io_error(&io::Error::other(text), None, Offered::Certificate)
         };
-        for (said, part) in [
+        for (message, part) in [
             (bad(CertificateError::UnknownIssuer), "/x/ca.pem"),
             (bad(CertificateError::NotValidForName), "--advertise"),
             (bad(CertificateError::Expired), "renews it automatically"),
@@ -133,7 +133,7 @@ mod tests {
                 "another cluster's",
             ),
         ] {
-            assert!(said.contains(part), "{part:?} is not in {said}");
+            assert!(message.contains(part), "{part:?} is not in {message}");
         }
     }
 }

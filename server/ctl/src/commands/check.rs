@@ -1,4 +1,4 @@
-//! `check`: puts load on the cluster, and says whether it is fast enough, or how much memory the data takes.
+//! `check`: measures the cluster's write performance or memory usage under load.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -13,30 +13,30 @@ use crate::failure::{BAD_FEATURE, Failure, INVALID_INPUT};
 use crate::output::printer::print;
 use crate::session::{Client, Session};
 
-/// Time for which the speed is measured.
-const PERF_TIME: Duration = Duration::from_secs(60);
+/// Duration of the performance test.
+const PERF_DURATION: Duration = Duration::from_secs(60);
 const MEMORY_METRIC: &str = "process_resident_memory_bytes ";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Check {
-    /// Write for a minute, and say whether the cluster is fast enough for a load
+    /// Write for one minute and report whether the cluster sustains the load
     Perf(Load),
-    /// Store many keys, and say how much memory they take
+    /// Write many keys and report the memory usage
     Datascale(Load),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Load {
-    /// Size of the load: s, m, l or xl
+    /// Workload size: s, m, l or xl
     #[arg(long, default_value = "s")]
     load: String,
-    /// Beginning of the keys, which are deleted afterwards
+    /// Prefix of the test keys, which are deleted afterward
     #[arg(long)]
     prefix: Option<String>,
-    /// Drop the history afterwards
+    /// Compact the history afterward
     #[arg(long)]
     auto_compact: bool,
-    /// Return the free space afterwards
+    /// Defragment afterward
     #[arg(long)]
     auto_defrag: bool,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Load {
 /// Results of all writes.
 #[derive(Default)]
 struct Writes {
-    times: Vec<Duration>,
+    latencies: Vec<Duration>,
     errors: Vec<String>,
 }
 
@@ -58,13 +58,13 @@ impl Check {
 }
 
 impl Load {
-    /// Returns the value for the chosen load. The figures are those of etcdctl.
-    fn choose<T>(&self, [small, medium, large, larger]: [T; 4]) -> Result<T, Failure> {
+    /// Selects the value for the workload size. The values are etcdctl's.
+    fn choose<T>(&self, [small, medium, large, xlarge]: [T; 4]) -> Result<T, Failure> {
         match self.load.as_str() {
             "s" | "small" => Ok(small),
             "m" | "medium" => Ok(medium),
             "l" | "large" => Ok(large),
-            "xl" | "xLarge" => Ok(larger),
+            "xl" | "xLarge" => Ok(xlarge),
             other => Err(Failure::new(
                 BAD_FEATURE,
                 format!("unknown load option {other}"),
@@ -74,19 +74,19 @@ impl Load {
 
     async fn perf(self, session: &Session) -> Result<(), Failure> {
         let (rate, clients) = self.choose([(150, 50), (1000, 200), (8000, 500), (15_000, 1000)])?;
-        let prefix = self.free_prefix(session, "/etcdctl-check-perf/").await?;
-        let begin = Instant::now();
+        let prefix = self.unused_prefix(session, "/etcdctl-check-perf/").await?;
+        let start = Instant::now();
         let period = Duration::from_secs(clients) / rate;
         let writes = write(session, clients, |client, number| {
-            // The clients take turns.
-            let first = begin + Duration::from_secs(client) / rate;
-            let at = first + period * u32::try_from(number).unwrap_or(u32::MAX);
-            (at < begin + PERF_TIME).then(|| (at, put(&prefix, client, number, 256, 1024)))
+            // Stagger the clients evenly over one period.
+            let first = start + Duration::from_secs(client) / rate;
+            let due = first + period * u32::try_from(number).unwrap_or(u32::MAX);
+            (due < start + PERF_DURATION).then(|| (due, put(&prefix, client, number, 256, 1024)))
         });
         let writes = writes.await?;
-        let took = begin.elapsed().as_secs_f64();
+        let elapsed_s = start.elapsed().as_secs_f64();
         self.clean_up(session, &prefix).await?;
-        judge(&writes, took, f64::from(rate))
+        report_perf(&writes, elapsed_s, f64::from(rate))
     }
 
     async fn datascale(self, session: &Session) -> Result<(), Failure> {
@@ -98,7 +98,7 @@ impl Load {
         ])?;
 
         let prefix = self
-            .free_prefix(session, "/etcdctl-check-datascale/")
+            .unused_prefix(session, "/etcdctl-check-datascale/")
             .await?;
         let before = memory_bytes(session).await?;
         print(format!(
@@ -106,11 +106,11 @@ impl Load {
              concurrent clients].\n"
         ))?;
 
-        let begin = Instant::now();
+        let start = Instant::now();
         let started = AtomicU64::new(0);
         let writes = write(session, clients, |client, number| {
-            let is_one_more = started.fetch_add(1, Ordering::Relaxed) < count;
-            is_one_more.then(|| (begin, put(&prefix, client, number, 512, 512)))
+            let has_more = started.fetch_add(1, Ordering::Relaxed) < count;
+            has_more.then(|| (start, put(&prefix, client, number, 512, 512)))
         });
         let writes = writes.await?;
         let used = memory_bytes(session).await? - before;
@@ -125,8 +125,8 @@ impl Load {
         ))
     }
 
-    /// Returns the prefix if no key has it.
-    async fn free_prefix(&self, session: &Session, default: &str) -> Result<String, Failure> {
+    /// Returns the key prefix, or an error if it is in use.
+    async fn unused_prefix(&self, session: &Session, default: &str) -> Result<String, Failure> {
         let prefix = self.prefix.clone().unwrap_or_else(|| default.to_owned());
         let client = session.connect().await?;
         let request = RangeRequest {
@@ -177,7 +177,7 @@ impl Load {
     }
 }
 
-/// Returns a put of this size whose key nobody else writes.
+/// Builds a put of the given size with a unique key.
 fn put(prefix: &str, client: u64, number: u64, key_bytes: usize, value_bytes: usize) -> PutRequest {
     let name = format!("{client}-{number}");
     PutRequest {
@@ -187,8 +187,8 @@ fn put(prefix: &str, client: u64, number: u64, key_bytes: usize, value_bytes: us
     }
 }
 
-/// Writes with many clients. `next` gets the number of a client and of its write, and returns the put with its time; `None`
-/// ends the client.
+/// Writes with concurrent clients. `next` takes the client and write numbers, and returns the next put with its due
+/// time, or `None` to stop that client.
 async fn write(
     session: &Session,
     clients: u64,
@@ -205,7 +205,7 @@ async fn write(
         .map(|(client, number)| run(client, number, &next));
     let mut all = Writes::default();
     for writes in futures_util::future::join_all(runs).await {
-        all.times.extend(writes.times);
+        all.latencies.extend(writes.latencies);
         all.errors.extend(writes.errors);
     }
 
@@ -219,13 +219,13 @@ async fn run(
 ) -> Writes {
     let mut writes = Writes::default();
     for write in 0.. {
-        let Some((at, put)) = next(number, write) else {
+        let Some((due, put)) = next(number, write) else {
             break;
         };
-        sleep_until(at).await;
-        let begin = Instant::now();
+        sleep_until(due).await;
+        let start = Instant::now();
         match client.wait(client.kv().put(put)).await {
-            Ok(_) => writes.times.push(begin.elapsed()),
+            Ok(_) => writes.latencies.push(start.elapsed()),
             Err(failure) => writes.errors.push(failure.text),
         }
     }
@@ -233,20 +233,20 @@ async fn run(
     writes
 }
 
-/// Prints whether the writes were fast enough, with the limits of etcdctl.
-fn judge(writes: &Writes, took: f64, rate: f64) -> Result<(), Failure> {
-    let seconds: Vec<f64> = writes.times.iter().map(Duration::as_secs_f64).collect();
+/// Reports whether the writes meet etcdctl's thresholds.
+fn report_perf(writes: &Writes, elapsed_s: f64, rate: f64) -> Result<(), Failure> {
+    let seconds: Vec<f64> = writes.latencies.iter().map(Duration::as_secs_f64).collect();
     let count = seconds.len().max(1) as f64;
     let average = seconds.iter().sum::<f64>() / count;
     let squares = seconds.iter().map(|time| (time - average).powi(2));
     let deviation = (squares.sum::<f64>() / count).sqrt();
     let slowest = seconds.iter().copied().fold(0.0, f64::max);
-    let reached = seconds.len() as f64 / took;
+    let throughput = seconds.len() as f64 / elapsed_s;
 
     let lines = [
         (
-            reached > rate * 0.9,
-            format!("Throughput is {:.0} writes/s", reached.ceil()),
+            throughput > rate * 0.9,
+            format!("Throughput is {:.0} writes/s", throughput.ceil()),
         ),
         (
             slowest <= 0.5,
@@ -275,12 +275,12 @@ fn judge(writes: &Writes, took: f64, rate: f64) -> Result<(), Failure> {
 fn too_many_errors(writes: &Writes) -> Failure {
     let first = writes.errors.first().map_or("", String::as_str);
     Failure::error(format!(
-        "{} writes failed, the first with: {first}",
+        "{} writes failed; first error: {first}",
         writes.errors.len()
     ))
 }
 
-/// Returns the memory that the first member uses, bytes.
+/// Returns the resident memory of the first endpoint, in bytes.
 async fn memory_bytes(session: &Session) -> Result<f64, Failure> {
     let endpoints = session.endpoints()?;
     let endpoint = endpoints
@@ -292,7 +292,7 @@ async fn memory_bytes(session: &Session) -> Result<f64, Failure> {
     let value = value.and_then(|value| value.trim().parse().ok());
     value.ok_or_else(|| {
         Failure::error(format!(
-            "{}: no metric says how much memory it uses",
+            "{}: the metric process_resident_memory_bytes is missing",
             endpoint.address
         ))
     })

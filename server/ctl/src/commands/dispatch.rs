@@ -1,4 +1,4 @@
-//! Command line of etcdctl: selects and runs a command.
+//! Parses etcdctl's command line and dispatches to a command.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -23,94 +23,98 @@ use crate::failure::{ERROR, Failure};
 use crate::flags::{GlobalFlags, check_variables, like_etcdctl};
 use crate::output::printer::print;
 use crate::session::{FindEndpoints, Session};
-use crate::shadow::Shadow;
 
-/// The etcdctl whose commands, options and output these are.
+/// The etcdctl version that these commands imitate.
 const VERSION: &str = "etcdctl version: 3.6.4\nAPI version: 3.6\n";
 const HELP: &str = "\
-Options of all commands are also variables, such as ETCDCTL_ENDPOINTS. On a member's machine, none is needed.
+Global options can also be set as environment variables, such as ETCDCTL_ENDPOINTS. None are needed on a member's host.
 
 Exit codes:
-  0    done
-  1    failed
-  2    a lease command failed, or the user cannot log in
-  3    standard input is not understood
-  4    an option has an unsupported value
-  5    the server ended a watch, or a snapshot broke off
-  128  arguments are missing or do not fit together";
+  0    success
+  1    error
+  2    lease command or authentication failed
+  3    invalid standard input
+  4    unsupported option value
+  5    watch canceled by the server, or snapshot interrupted
+  128  missing or conflicting arguments";
 
-/// Read and change keys, leases, users and members, as with etcdctl 3.6
+/// Subcommands beyond etcdctl's that share its global options and connections.
+pub trait Extension: Subcommand {
+    fn run(self, session: &Session) -> impl Future<Output = Result<(), Failure>>;
+}
+
+/// Manage keys, leases, users and members; compatible with etcdctl 3.6
 #[derive(Debug, Parser)]
 #[command(name = "ctl", after_help = HELP)]
-struct Ctl {
+struct Ctl<E: Extension> {
     #[command(flatten)]
     flags: GlobalFlags,
     #[command(subcommand)]
-    verb: Verb,
+    verb: Verb<E>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
-    /// Print a key, or a range of keys
+enum Verb<E: Extension> {
+    /// Get a key or a range of keys
     Get(Get),
-    /// Store a value under a key
+    /// Set the value of a key
     Put(Put),
-    /// Delete a key, or a range of keys
+    /// Delete a key or a range of keys
     Del(Del),
-    /// Print the changes of keys as they happen
+    /// Watch a key or a range of keys for changes
     Watch(Watch),
-    /// Carry out several requests as one, if comparisons are true
+    /// Execute requests atomically, depending on comparisons
     Txn(Txn),
-    /// Create, renew and revoke leases
+    /// Grant, renew and revoke leases
     #[command(subcommand)]
     Lease(Lease),
     /// Hold a lock while a command runs
     Lock(Lock),
-    /// Take part in an election, or watch it
+    /// Participate in or observe a leader election
     Elect(Elect),
-    /// List and change the members
+    /// Manage cluster membership
     #[command(subcommand)]
     Member(Member),
-    /// Check single members
+    /// Check individual members
     Endpoint(Endpoints),
-    /// List and remove alarms
+    /// List and disarm alarms
     #[command(subcommand)]
     Alarm(Alarm),
-    /// Return the free space of members to the system
+    /// Defragment members to release free space
     Defrag {
         /// Defragment all members
         #[arg(long)]
         cluster: bool,
     },
-    /// Drop the history before a revision
+    /// Compact the history before a revision
     Compaction(Compaction),
-    /// Make another member the leader
+    /// Transfer leadership to another member
     MoveLeader(MoveLeader),
     /// Save a snapshot
     #[command(subcommand)]
     Snapshot(Snapshot),
-    /// Add and change users
+    /// Manage users
     #[command(subcommand)]
     User(User),
-    /// Add and change roles
+    /// Manage roles
     #[command(subcommand)]
     Role(Role),
     /// Enable and disable authentication
     #[command(subcommand)]
     Auth(Auth),
-    /// Measure the speed of the cluster, or the memory for its data
+    /// Measure cluster performance or memory usage
     #[command(subcommand)]
     Check(Check),
-    /// Copy keys to another cluster, and go on with their changes
+    /// Continuously mirror keys to another cluster
     MakeMirror(MakeMirror),
-    /// Keep a copy of a cluster identical to it, until its clients move over
-    Shadow(Shadow),
-    /// Prepare the change to an earlier version
+    #[command(flatten)]
+    Extension(E),
+    /// Manage a cluster downgrade
     #[command(subcommand)]
     Downgrade(Downgrade),
-    /// Print the version of etcdctl that this corresponds to
+    /// Print the compatible etcdctl version
     Version,
-    /// Print shell completions for the name etcdctl
+    /// Print shell completions for etcdctl
     Completion {
         /// bash, zsh, fish or powershell
         shell: Shell,
@@ -119,14 +123,14 @@ enum Verb {
 
 /// Returns the command line definition, for help and completions.
 #[must_use]
-pub fn command() -> Command {
-    like_etcdctl(Ctl::command())
+pub fn command<E: Extension>() -> Command {
+    like_etcdctl(Ctl::<E>::command())
 }
 
-/// Runs the command in `words`, the first of which is the name that help texts show.
+/// Runs a command line. The first argument is the command name shown in help output.
 #[must_use]
-pub fn run(words: Vec<OsString>, find: FindEndpoints) -> ExitCode {
-    let failure = match execute(words, find) {
+pub fn run<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> ExitCode {
+    let failure = match execute::<E>(args, find) {
         Ok(()) => return ExitCode::SUCCESS,
         Err(failure) => failure,
     };
@@ -136,18 +140,16 @@ pub fn run(words: Vec<OsString>, find: FindEndpoints) -> ExitCode {
     ExitCode::from(failure.code)
 }
 
-fn execute(words: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
-    let name = words
-        .first()
-        .map(|name| name.to_string_lossy().into_owned());
-    let mut command = command().bin_name(name.unwrap_or_default());
-    let parsed = command.try_get_matches_from_mut(words).and_then(|matches| {
-        let ctl = Ctl::from_arg_matches(&matches)?;
+fn execute<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
+    let name = args.first().map(|name| name.to_string_lossy().into_owned());
+    let mut command = command::<E>().bin_name(name.unwrap_or_default());
+    let parsed = command.try_get_matches_from_mut(args).and_then(|matches| {
+        let ctl = Ctl::<E>::from_arg_matches(&matches)?;
         Ok((ctl, matches))
     });
     let (ctl, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return explain(&error),
+        Err(error) => return handle_parse_error(&error),
     };
     check_variables(&command, &matches)?;
 
@@ -155,7 +157,7 @@ fn execute(words: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
         Verb::Version => return print(VERSION),
         Verb::Completion { shell } => {
             let mut script = Vec::new();
-            generate(shell, &mut self::command(), "etcdctl", &mut script);
+            generate(shell, &mut self::command::<E>(), "etcdctl", &mut script);
             return print(script);
         }
         _ => {}
@@ -165,10 +167,10 @@ fn execute(words: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    runtime?.block_on(carry_out(ctl.verb, session))
+    runtime?.block_on(dispatch(ctl.verb, session))
 }
 
-async fn carry_out(verb: Verb, session: Session) -> Result<(), Failure> {
+async fn dispatch<E: Extension>(verb: Verb<E>, session: Session) -> Result<(), Failure> {
     let session = match verb {
         Verb::Watch(watch) => return watch.run(session).await,
         _ => &session,
@@ -193,21 +195,21 @@ async fn carry_out(verb: Verb, session: Session) -> Result<(), Failure> {
         Verb::Auth(auth) => auth.run(session).await,
         Verb::Check(check) => check.run(session).await,
         Verb::MakeMirror(mirror) => mirror.run(session).await,
-        Verb::Shadow(shadow) => shadow.run(session).await,
+        Verb::Extension(extension) => extension.run(session).await,
         Verb::Downgrade(downgrade) => downgrade.run(session).await,
         Verb::Version | Verb::Completion { .. } | Verb::Watch(_) => Ok(()),
     }
 }
 
-/// Prints help, or returns the error of the command line, which begins as in etcdctl.
-fn explain(error: &clap::Error) -> Result<(), Failure> {
-    let word = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+/// Prints help, or returns a usage error whose first line matches etcdctl's.
+fn handle_parse_error(error: &clap::Error) -> Result<(), Failure> {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let first = match error.kind() {
         ErrorKind::DisplayHelp
         | ErrorKind::DisplayVersion
         | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => return print(error.to_string()),
         ErrorKind::UnknownArgument => {
-            let flag = word(ContextKind::InvalidArg);
+            let flag = context(ContextKind::InvalidArg);
             match flag.chars().nth(1) {
                 Some(letter) if letter != '-' => {
                     format!("unknown shorthand flag: '{letter}' in {flag}")
@@ -216,7 +218,7 @@ fn explain(error: &clap::Error) -> Result<(), Failure> {
             }
         }
         ErrorKind::InvalidSubcommand => {
-            let name = word(ContextKind::InvalidSubcommand);
+            let name = context(ContextKind::InvalidSubcommand);
             format!("unknown command \"{name}\" for \"etcdctl\"")
         }
         _ => {
@@ -227,7 +229,7 @@ fn explain(error: &clap::Error) -> Result<(), Failure> {
         }
     };
 
-    // The rest of the parser's text: similar names, usage.
+    // Append the rest of clap's message: suggestions and usage.
     let text = error.to_string();
     let rest = text.split_once('\n').map_or("", |(_, rest)| rest);
     Err(Failure::new(ERROR, format!("{first}\n{}", rest.trim_end())))
@@ -237,8 +239,17 @@ fn explain(error: &clap::Error) -> Result<(), Failure> {
 mod tests {
     use super::*;
 
+    #[derive(Debug, Subcommand)]
+    enum NoExtension {}
+
+    impl Extension for NoExtension {
+        async fn run(self, _: &Session) -> Result<(), Failure> {
+            match self {}
+        }
+    }
+
     #[test]
-    fn the_command_line_is_well_formed() {
-        command().debug_assert();
+    fn command_line_is_well_formed() {
+        command::<NoExtension>().debug_assert();
     }
 }

@@ -1,4 +1,4 @@
-//! `endpoint`: health, status and hash of single members.
+//! `endpoint`: health, status and hash of individual members.
 
 use std::time::Instant;
 
@@ -24,18 +24,18 @@ pub(crate) struct Endpoints {
     #[arg(long, global = true)]
     cluster: bool,
     #[command(subcommand)]
-    question: Question,
+    query: Query,
 }
 
 #[derive(Debug, Subcommand)]
-enum Question {
-    /// Check whether each member answers
+enum Query {
+    /// Check the health of each member
     Health,
     /// Show version, sizes, role and Raft state of each member
     Status,
-    /// Show the hash of each member's history: equal at the same revision
+    /// Show each member's history hash, which must match at the same revision
     Hashkv {
-        /// Last revision; 0 is the newest
+        /// Highest revision to hash; 0 for the latest
         #[arg(long, default_value = "0")]
         rev: i64,
     },
@@ -44,9 +44,9 @@ enum Question {
 impl Endpoints {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let endpoints = endpoints(session, self.cluster).await?;
-        match self.question {
-            Question::Health => {
-                // What matters is whether clients can connect.
+        match self.query {
+            Query::Health => {
+                // Bypass the Unix socket: the check is whether clients can connect.
                 let remote = |endpoint| Endpoint {
                     data_dir: None,
                     ..endpoint
@@ -57,49 +57,49 @@ impl Endpoints {
                 )
                 .await
             }
-            Question::Status => {
-                let ask = async |client: Client| {
+            Query::Status => {
+                let query = async |client: Client| {
                     client
                         .call(client.maintenance().status(StatusRequest {}))
                         .await
                 };
-                let (all, failed) = ask_each(session, &endpoints, "status", ask).await;
-                show_status(session.printer, &all)?;
+                let (results, failed) = query_each(session, &endpoints, "status", query).await;
+                show_status(session.printer, &results)?;
                 failed.map_or(Ok(()), |_| Err(Failure::new(ERROR, "")))
             }
-            Question::Hashkv { rev } => {
-                let ask = async |client: Client| {
+            Query::Hashkv { rev } => {
+                let query = async |client: Client| {
                     let request = HashKvRequest { revision: rev };
                     client.call(client.maintenance().hash_kv(request)).await
                 };
-                let (all, failed) = ask_each(session, &endpoints, "hash", ask).await;
-                show_hashes(session.printer, &all)?;
+                let (results, failed) = query_each(session, &endpoints, "hash", query).await;
+                show_hashes(session.printer, &results)?;
                 failed.map_or(Ok(()), Err)
             }
         }
     }
 }
 
-/// Returns the answers of the members with their addresses, and the last failure. Prints each failure.
-async fn ask_each<T>(
+/// Queries each endpoint and prints any failures. Returns the responses by address, and the last failure.
+async fn query_each<T>(
     session: &Session,
     endpoints: &[Endpoint],
-    what: &str,
-    ask: impl AsyncFn(Client) -> Result<T, Failure>,
+    subject: &str,
+    query: impl AsyncFn(Client) -> Result<T, Failure>,
 ) -> (Vec<(String, T)>, Option<Failure>) {
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     let mut last = None;
     for endpoint in endpoints {
-        let answer = match session.connect_to(endpoint).await {
-            Ok(client) => ask(client).await,
+        let response = match session.connect_to(endpoint).await {
+            Ok(client) => query(client).await,
             Err(failure) => Err(failure),
         };
         let address = &endpoint.address;
-        match answer {
-            Ok(answer) => answers.push((address.clone(), answer)),
+        match response {
+            Ok(response) => responses.push((address.clone(), response)),
             Err(failure) => {
                 eprintln!(
-                    "Failed to get the {what} of endpoint {address} ({})",
+                    "Failed to get the {subject} of endpoint {address} ({})",
                     failure.text
                 );
                 last = Some(failure);
@@ -107,36 +107,36 @@ async fn ask_each<T>(
         }
     }
 
-    (answers, last)
+    (responses, last)
 }
 
 /// Result of a health check.
 struct Health {
     endpoint: String,
     took: String,
-    /// Why it is not healthy.
+    /// `None` if the endpoint is healthy.
     error: Option<String>,
 }
 
 async fn health(session: &Session, endpoints: &[Endpoint]) -> Result<(), Failure> {
-    let mut all = Vec::new();
+    let mut results = Vec::new();
     for endpoint in endpoints {
         let client = session.connect_to(endpoint).await;
-        let begin = Instant::now();
+        let start = Instant::now();
         let error = match client {
             Ok(client) => check(&client).await.err(),
             Err(failure) => Some(failure),
         };
 
-        all.push(Health {
+        results.push(Health {
             endpoint: endpoint.address.clone(),
-            took: format!("{:?}", begin.elapsed()),
+            took: format!("{:?}", start.elapsed()),
             error: error.map(|failure| failure.text),
         });
     }
 
-    let is_healthy = all.iter().all(|health| health.error.is_none());
-    show_health(session.printer, &all)?;
+    let is_healthy = results.iter().all(|health| health.error.is_none());
+    show_health(session.printer, &results)?;
     if is_healthy {
         Ok(())
     } else {
@@ -144,7 +144,7 @@ async fn health(session: &Session, endpoints: &[Endpoint]) -> Result<(), Failure
     }
 }
 
-/// Reads a key, which needs a quorum, and the alarms.
+/// Performs a linearizable read, which needs a quorum, and checks for alarms.
 async fn check(client: &Client) -> Result<(), Failure> {
     let request = RangeRequest {
         key: "health".into(),
@@ -152,7 +152,7 @@ async fn check(client: &Client) -> Result<(), Failure> {
     };
     let read = client.kv().range(request).await;
 
-    // The key may not be readable, but a quorum has confirmed that.
+    // A permission error still shows that the member has a quorum.
     if let Err(status) = read
         && status.code() != Code::PermissionDenied
     {
@@ -173,10 +173,10 @@ async fn check(client: &Client) -> Result<(), Failure> {
     }
 }
 
-fn show_health(printer: Printer, all: &[Health]) -> Result<(), Failure> {
+fn show_health(printer: Printer, results: &[Health]) -> Result<(), Failure> {
     let text = match printer.format {
         Format::Simple => {
-            for health in all {
+            for health in results {
                 let Health {
                     endpoint,
                     took,
@@ -204,7 +204,7 @@ fn show_health(printer: Printer, all: &[Health]) -> Result<(), Failure> {
                     error.map_or_else(String::new, |error| format!(",\"error\":{error}"))
                 )
             };
-            json_list(all.iter().map(object))
+            json_list(results.iter().map(object))
         }
         Format::Table => {
             let row = |health: &Health| {
@@ -217,11 +217,11 @@ fn show_health(printer: Printer, all: &[Health]) -> Result<(), Failure> {
                     error.unwrap_or_default(),
                 ]
             };
-            let rows: Vec<_> = all.iter().map(row).collect();
+            let rows: Vec<_> = results.iter().map(row).collect();
             format_table(&["endpoint", "health", "took", "error"], &rows)
         }
         Format::Fields => {
-            let all = printer.fields().each(all, |fields, health| {
+            let results = printer.fields().each(results, |fields, health| {
                 fields
                     .quoted("Endpoint", &health.endpoint)
                     .line("Health", health.error.is_none())
@@ -229,7 +229,7 @@ fn show_health(printer: Printer, all: &[Health]) -> Result<(), Failure> {
                     .line("Error", health.error.as_deref().unwrap_or_default())
                     .end()
             });
-            all.text
+            results.text
         }
         Format::Protobuf => return Err(printer.unsupported()),
     };
@@ -245,30 +245,30 @@ fn json_list(objects: impl Iterator<Item = String>) -> String {
     }
 }
 
-/// Prints an answer of each member.
+/// Prints one response per member.
 fn show_each<M: Name>(
     printer: Printer,
-    all: &[(String, M)],
+    results: &[(String, M)],
     json_name: &str,
-    head: &[&str],
+    columns: &[&str],
     row: fn(&(String, M)) -> Vec<String>,
     fields: fn(Fields, &(String, M)) -> Fields,
 ) -> Result<(), Failure> {
-    let rows: Vec<Vec<String>> = all.iter().map(row).collect();
+    let rows: Vec<Vec<String>> = results.iter().map(row).collect();
     print(match printer.format {
         Format::Simple => rows.iter().map(|row| row.join(", ") + "\n").collect(),
-        Format::Table => format_table(head, &rows),
-        Format::Json => json_list(all.iter().map(|(endpoint, message)| {
+        Format::Table => format_table(columns, &rows),
+        Format::Json => json_list(results.iter().map(|(endpoint, message)| {
             let endpoint = format_string(endpoint);
             let message = format_message(message);
             format!("{{\"Endpoint\":{endpoint},\"{json_name}\":{message}}}")
         })),
-        Format::Fields => printer.fields().each(all, fields).text,
+        Format::Fields => printer.fields().each(results, fields).text,
         Format::Protobuf => return Err(printer.unsupported()),
     })
 }
 
-const STATUS_HEAD: [&str; 16] = [
+const STATUS_COLUMNS: [&str; 16] = [
     "endpoint",
     "ID",
     "version",
@@ -287,12 +287,12 @@ const STATUS_HEAD: [&str; 16] = [
     "downgrade enabled",
 ];
 
-fn show_status(printer: Printer, all: &[(String, StatusResponse)]) -> Result<(), Failure> {
+fn show_status(printer: Printer, results: &[(String, StatusResponse)]) -> Result<(), Failure> {
     show_each(
         printer,
-        all,
+        results,
         "Status",
-        &STATUS_HEAD,
+        &STATUS_COLUMNS,
         status_row,
         |fields, (endpoint, status)| {
             let downgrade = status.downgrade_info.clone().unwrap_or_default();
@@ -340,8 +340,8 @@ fn status_row((endpoint, status): &(String, StatusResponse)) -> Vec<String> {
     ]
 }
 
-fn show_hashes(printer: Printer, all: &[(String, HashKvResponse)]) -> Result<(), Failure> {
-    let head = ["endpoint", "hash", "hash_revision"];
+fn show_hashes(printer: Printer, results: &[(String, HashKvResponse)]) -> Result<(), Failure> {
+    let columns = ["endpoint", "hash", "hash_revision"];
     let row = |(endpoint, hash): &(String, HashKvResponse)| {
         vec![
             endpoint.clone(),
@@ -352,9 +352,9 @@ fn show_hashes(printer: Printer, all: &[(String, HashKvResponse)]) -> Result<(),
 
     show_each(
         printer,
-        all,
+        results,
         "HashKV",
-        &head,
+        &columns,
         row,
         |fields, (endpoint, hash)| {
             fields

@@ -15,19 +15,19 @@ use kvorum_proto::etcdserverpb::{
 use kvorum_proto::prefix_range_end;
 
 use crate::failure::{BAD_FEATURE, Failure};
-use crate::output::go_text::quote;
+use crate::output::go_text::{NumError, quote};
 use crate::output::printer::{Fields, Format, Printer, print};
 use crate::session::Session;
 
-/// Range end and key that stand for "from the key on" and "from the first key on".
-pub(crate) const ZERO: Bytes = Bytes::from_static(b"\0");
+/// etcd's wildcard: as a key it means the first key, and as a range end it means no upper bound.
+pub const ZERO: Bytes = Bytes::from_static(b"\0");
 
 #[derive(Args, Debug)]
 pub(crate) struct Get {
-    /// Key, and the end of a range, which is not part of it
+    /// Key, and optional exclusive range end
     #[arg(value_name = "KEY [RANGE_END]")]
     args: Vec<OsString>,
-    /// l: linearizable, or s: serializable, from the member's own state
+    /// Read consistency: l (linearizable) or s (serializable)
     #[arg(long, default_value = "l")]
     consistency: String,
     /// ASCEND or DESCEND
@@ -39,43 +39,40 @@ pub(crate) struct Get {
     /// Maximum number of results
     #[arg(long, default_value = "0")]
     limit: i64,
-    /// Get all keys that begin with KEY
+    /// Get all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// Get all keys from KEY on
+    /// Get all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
-    /// Revision to read at; 0 is the newest
+    /// Revision to read at; 0 for the latest
     #[arg(long, default_value = "0")]
     rev: i64,
     /// Get only the keys
     #[arg(long)]
     keys_only: bool,
-    /// Get only their number, with --write-out=fields
+    /// Get only the key count, with --write-out=fields
     #[arg(long)]
     count_only: bool,
     /// Print only values, with --write-out=simple
     #[arg(long)]
     print_value_only: bool,
-    /// Lowest revision of the creation
+    /// Minimum create revision
     #[arg(long, default_value = "0")]
     min_create_rev: i64,
-    /// Highest revision of the creation
+    /// Maximum create revision
     #[arg(long, default_value = "0")]
     max_create_rev: i64,
-    /// Lowest revision of the last change
+    /// Minimum mod revision
     #[arg(long, default_value = "0")]
     min_mod_rev: i64,
-    /// Highest revision of the last change
+    /// Maximum mod revision
     #[arg(long, default_value = "0")]
     max_mod_rev: i64,
 }
 
 impl Get {
-    /// Returns the request.
-    ///
-    /// # Errors
-    /// Returns an error if options do not fit together.
+    /// Validates the arguments and builds the request.
     pub(crate) fn request(&self) -> Result<RangeRequest, Failure> {
         if self.args.is_empty() {
             return Err(Failure::bad_args(
@@ -126,7 +123,7 @@ impl Get {
             }
         }
 
-        // Keys are sorted anyway.
+        // Ascending key order is the default.
         let order = match (order, target) {
             (SortOrder::Ascend, SortTarget::Key) => SortOrder::None,
             (order, _) => order,
@@ -152,7 +149,7 @@ impl Get {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let request = self.request()?;
         let client = session.connect().await?;
-        let answer = client.call(client.kv().range(request)).await?;
+        let response = client.call(client.kv().range(request)).await?;
         let printer = session.printer;
         if self.count_only && printer.format != Format::Fields {
             return Err(Failure::bad_args(
@@ -160,7 +157,7 @@ impl Get {
             ));
         }
         if !self.print_value_only {
-            return show_range(printer, &answer);
+            return show_range(printer, &response);
         }
 
         if printer.format != Format::Simple {
@@ -170,7 +167,7 @@ impl Get {
         }
 
         let mut values = Vec::new();
-        for kv in &answer.kvs {
+        for kv in &response.kvs {
             printer.line(&kv.value, &mut values);
         }
 
@@ -178,10 +175,7 @@ impl Get {
     }
 }
 
-/// Returns `true` for reads from the member's own state.
-///
-/// # Errors
-/// Returns an error for any other value than `l` and `s`.
+/// Parses `--consistency`.
 pub(crate) fn is_serializable(consistency: &str) -> Result<bool, Failure> {
     match consistency {
         "l" => Ok(false),
@@ -193,7 +187,7 @@ pub(crate) fn is_serializable(consistency: &str) -> Result<bool, Failure> {
     }
 }
 
-/// Returns key and range end of one or two arguments.
+/// Returns the key and range end for one or two arguments.
 fn range(args: &[OsString], prefix: bool, from_key: bool) -> Result<(Bytes, Bytes), Failure> {
     if prefix && from_key {
         return Err(Failure::bad_args(
@@ -201,8 +195,8 @@ fn range(args: &[OsString], prefix: bool, from_key: bool) -> Result<(Bytes, Byte
         ));
     }
 
-    let bytes = |at: usize| {
-        args.get(at)
+    let bytes = |index: usize| {
+        args.get(index)
             .map(|arg| Bytes::copy_from_slice(arg.as_bytes()))
     };
     let key = bytes(0).unwrap_or_default();
@@ -229,13 +223,13 @@ pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
 
 #[derive(Args, Debug)]
 pub(crate) struct Put {
-    /// Key and value, which is read from standard input if it is missing. Write -- before one that begins with -
+    /// Key and value; the value is read from standard input if omitted. Use -- before a value that starts with -
     #[arg(value_name = "KEY [VALUE]")]
     args: Vec<OsString>,
     /// Lease to attach to the key, in hexadecimal
     #[arg(long, default_value = "0")]
     lease: String,
-    /// Print the previous key-value pair, too
+    /// Also print the previous key-value pair
     #[arg(long)]
     prev_kv: bool,
     /// Keep the current value
@@ -247,10 +241,7 @@ pub(crate) struct Put {
 }
 
 impl Put {
-    /// Returns the request.
-    ///
-    /// # Errors
-    /// Returns an error if options do not fit together, or there is no value.
+    /// Validates the arguments and builds the request, reading the value from standard input if necessary.
     pub(crate) fn request(self) -> Result<PutRequest, Failure> {
         const MISSING: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
@@ -290,61 +281,43 @@ impl Put {
         let request = self.request()?;
         let client = session.connect().await?;
         client.check_size(&request)?;
-        let answer = client.call(client.kv().put(request)).await?;
+        let response = client.call(client.kv().put(request)).await?;
         let printer = session.printer;
         printer.show(
-            &answer,
-            || simple_put(printer, &answer),
-            |fields| Some(fields_put(fields, &answer)),
+            &response,
+            || simple_put(printer, &response),
+            |fields| Some(fields_put(fields, &response)),
         )
     }
 }
 
-/// Parses the id of a lease.
-///
-/// # Errors
-/// Returns the error of Go's parser.
-pub(crate) fn parse_lease(text: &str) -> Result<i64, String> {
-    i64::from_str_radix(text, 16).map_err(|e| go_number_error("ParseInt", text, &e))
-}
-
-/// Formats the error of a number as Go's parser does.
-pub(crate) fn go_number_error(parser: &str, text: &str, error: &std::num::ParseIntError) -> String {
-    use std::num::IntErrorKind::{NegOverflow, PosOverflow};
-    let reason = match error.kind() {
-        PosOverflow | NegOverflow => "value out of range",
-        _ => "invalid syntax",
-    };
-    format!(
-        "strconv.{parser}: parsing {}: {reason}",
-        quote(text.as_bytes())
-    )
+/// Parses a hexadecimal lease ID.
+pub(crate) fn parse_lease(text: &str) -> Result<i64, NumError> {
+    i64::from_str_radix(text, 16).map_err(|e| NumError::new("ParseInt", text, &e))
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Del {
-    /// Key, and the end of a range, which is not part of it
+    /// Key, and optional exclusive range end
     #[arg(value_name = "KEY [RANGE_END]")]
     args: Vec<OsString>,
-    /// Delete all keys that begin with KEY
+    /// Delete all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
     /// Print the deleted key-value pairs
     #[arg(long)]
     prev_kv: bool,
-    /// Delete all keys from KEY on
+    /// Delete all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
-    /// Delete the range without waiting 2 s first
+    /// Delete a range without the 2 s delay
     #[arg(long)]
     range: bool,
 }
 
 impl Del {
-    /// Returns the request. Waits before the deletion of a range that is not confirmed.
-    ///
-    /// # Errors
-    /// Returns an error if options do not fit together.
+    /// Validates the arguments and builds the request. Without `--range`, a range deletion is delayed so that the user
+    /// can cancel it.
     pub(crate) fn request(&self) -> Result<DeleteRangeRequest, Failure> {
         if self.args.is_empty() || self.args.len() > 2 {
             return Err(Failure::bad_args(
@@ -373,19 +346,19 @@ impl Del {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
         let request = self.request()?;
         let client = session.connect().await?;
-        let answer = client.call(client.kv().delete_range(request)).await?;
+        let response = client.call(client.kv().delete_range(request)).await?;
         let printer = session.printer;
         printer.show(
-            &answer,
-            || simple_delete(printer, &answer),
-            |fields| Some(fields_delete(fields, &answer)),
+            &response,
+            || simple_delete(printer, &response),
+            |fields| Some(fields_delete(fields, &response)),
         )
     }
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Compaction {
-    /// Revision whose history before it is dropped
+    /// Revision before which the history is compacted
     #[arg(value_name = "REVISION")]
     args: Vec<String>,
     /// Wait until the old revisions are removed
@@ -401,7 +374,7 @@ impl Compaction {
 
         let parsed = revision.parse::<i64>();
         let revision =
-            parsed.map_err(|e| Failure::error(go_number_error("ParseInt", revision, &e)))?;
+            parsed.map_err(|e| Failure::error(NumError::new("ParseInt", revision, &e)))?;
         let request = CompactionRequest {
             revision,
             physical: self.physical,
@@ -412,63 +385,62 @@ impl Compaction {
     }
 }
 
-/// Prints the result of a range request.
-///
-/// # Errors
-/// Returns an error if the format has no text for it, or standard output is closed.
-pub(crate) fn show_range(printer: Printer, answer: &RangeResponse) -> Result<(), Failure> {
+/// Prints a range response.
+pub(crate) fn show_range(printer: Printer, response: &RangeResponse) -> Result<(), Failure> {
     printer.show(
-        answer,
-        || simple_range(printer, answer),
-        |fields| Some(fields_range(fields, answer)),
+        response,
+        || simple_range(printer, response),
+        |fields| Some(fields_range(fields, response)),
     )
 }
 
-pub(crate) fn simple_range(printer: Printer, answer: &RangeResponse) -> Vec<u8> {
+pub(crate) fn simple_range(printer: Printer, response: &RangeResponse) -> Vec<u8> {
     let mut out = Vec::new();
-    for kv in &answer.kvs {
+    for kv in &response.kvs {
         printer.key_value(kv, &mut out);
     }
     out
 }
 
-pub(crate) fn simple_put(printer: Printer, answer: &PutResponse) -> Vec<u8> {
+pub(crate) fn simple_put(printer: Printer, response: &PutResponse) -> Vec<u8> {
     let mut out = b"OK\n".to_vec();
-    if let Some(kv) = &answer.prev_kv {
+    if let Some(kv) = &response.prev_kv {
         printer.key_value(kv, &mut out);
     }
     out
 }
 
-pub(crate) fn simple_delete(printer: Printer, answer: &DeleteRangeResponse) -> Vec<u8> {
-    let mut out = format!("{}\n", answer.deleted).into_bytes();
-    for kv in &answer.prev_kvs {
+pub(crate) fn simple_delete(printer: Printer, response: &DeleteRangeResponse) -> Vec<u8> {
+    let mut out = format!("{}\n", response.deleted).into_bytes();
+    for kv in &response.prev_kvs {
         printer.key_value(kv, &mut out);
     }
     out
 }
 
-pub(crate) fn fields_range(fields: Fields, answer: &RangeResponse) -> Fields {
+pub(crate) fn fields_range(fields: Fields, response: &RangeResponse) -> Fields {
     fields
-        .header(answer.header.as_ref())
-        .each(&answer.kvs, |fields, kv| fields.key_value("", kv))
-        .line("More", answer.more)
-        .line("Count", answer.count)
+        .header(response.header.as_ref())
+        .each(&response.kvs, |fields, kv| fields.key_value("", kv))
+        .line("More", response.more)
+        .line("Count", response.count)
 }
 
-pub(crate) fn fields_put(fields: Fields, answer: &PutResponse) -> Fields {
+pub(crate) fn fields_put(fields: Fields, response: &PutResponse) -> Fields {
     fields
-        .header(answer.header.as_ref())
-        .each(answer.prev_kv.as_slice(), |fields, kv| {
+        .header(response.header.as_ref())
+        .each(response.prev_kv.as_slice(), |fields, kv| {
             fields.key_value("Prev", kv)
         })
 }
 
-pub(crate) fn fields_delete(fields: Fields, answer: &DeleteRangeResponse) -> Fields {
+pub(crate) fn fields_delete(fields: Fields, response: &DeleteRangeResponse) -> Fields {
     fields
-        .header(answer.header.as_ref())
-        .line("Deleted", answer.deleted)
-        .each(&answer.prev_kvs, |fields, kv| fields.key_value("Prev", kv))
+        .header(response.header.as_ref())
+        .line("Deleted", response.deleted)
+        .each(&response.prev_kvs, |fields, kv| {
+            fields.key_value("Prev", kv)
+        })
 }
 
 #[cfg(test)]
@@ -476,7 +448,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_ends_before_the_next_one() {
+    fn computes_prefix_end() {
         assert_eq!(prefix_end(b"a/"), "a0");
         assert_eq!(prefix_end(b"a\xff"), "b");
         assert_eq!(prefix_end(b"\xff"), ZERO);

@@ -8,36 +8,37 @@ use kvorum_proto::etcdserverpb::{
 use prost::Name;
 use tokio_stream::StreamExt as _;
 
-use crate::commands::keys::{go_number_error, parse_lease};
+use crate::commands::keys::parse_lease;
 use crate::failure::{BAD_CONNECTION, Failure};
+use crate::output::go_text::NumError;
 use crate::output::printer::{Fields, Format, Printer, print};
 use crate::session::{Client, Session};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
-    /// Create a lease, and print its id
+    /// Create a lease and print its ID
     Grant {
-        /// Lifetime in seconds
+        /// TTL in seconds
         #[arg(value_name = "TTL")]
         args: Vec<String>,
     },
-    /// Revoke a lease, and delete its keys
+    /// Revoke a lease and delete its keys
     Revoke(Id),
-    /// Show how long a lease still lasts
+    /// Show the remaining TTL of a lease
     Timetolive {
         #[command(flatten)]
         id: Id,
-        /// Show its keys, too
+        /// Also show the attached keys
         #[arg(long)]
         keys: bool,
     },
     /// List all leases
     List,
-    /// Renew a lease until it is revoked
+    /// Keep a lease alive until it is revoked
     KeepAlive {
         #[command(flatten)]
         id: Id,
-        /// Renew it once only
+        /// Renew the lease once and exit
         #[arg(long)]
         once: bool,
     },
@@ -45,7 +46,7 @@ pub(crate) enum Lease {
 
 #[derive(Args, Debug)]
 pub(crate) struct Id {
-    /// Id of the lease, in hexadecimal
+    /// Lease ID in hexadecimal
     #[arg(value_name = "LEASE")]
     args: Vec<String>,
 }
@@ -77,39 +78,35 @@ async fn grant(session: &Session, args: &[String]) -> Result<(), Failure> {
         return Err(Failure::bad_args("lease grant command needs TTL argument"));
     };
 
-    let bad = |e| {
-        Failure::bad_args(format!(
-            "bad TTL ({})",
-            go_number_error("ParseInt", ttl, &e)
-        ))
-    };
+    let bad = |e| Failure::bad_args(format!("bad TTL ({})", NumError::new("ParseInt", ttl, &e)));
     let ttl = ttl.parse().map_err(bad)?;
     let client = session.connect().await?;
     let request = LeaseGrantRequest { ttl, id: 0 };
     let granted = client.call(client.lease().lease_grant(request)).await;
-    let granted = granted.map_err(|e| prefixed("failed to grant lease", e))?;
+    let granted = granted.map_err(|e| with_context("failed to grant lease", e))?;
     let id = granted.id;
 
     let ttl = granted.ttl;
     let text = format!("lease {id:016x} granted with TTL({ttl}s)\n");
     let header = granted.header.as_ref();
-    show_ttl(session.printer, &granted, header, (id, ttl), text)
+    show_ttl(session.printer, &granted, header, id, ttl, text)
 }
 
-/// Prints a response with the id and the lifetime of a lease.
+/// Prints a response that contains a lease ID and TTL.
 fn show_ttl(
     printer: Printer,
     response: &impl Name,
     header: Option<&ResponseHeader>,
-    (id, ttl): (i64, i64),
+    id: i64,
+    ttl: i64,
     simple: String,
 ) -> Result<(), Failure> {
     let fields = |fields: Fields| Some(fields.header(header).lease("ID", id).line("TTL", ttl));
     printer.show(response, || simple, fields)
 }
 
-fn prefixed(what: &str, failure: Failure) -> Failure {
-    let text = format!("{what} ({})", failure.text);
+fn with_context(context: &str, failure: Failure) -> Failure {
+    let text = format!("{context} ({})", failure.text);
     Failure { text, ..failure }
 }
 
@@ -118,7 +115,7 @@ async fn revoke(session: &Session, id: &Id) -> Result<(), Failure> {
     let client = session.connect().await?;
     let request = LeaseRevokeRequest { id };
     let revoked = client.call(client.lease().lease_revoke(request)).await;
-    let revoked = revoked.map_err(|e| prefixed("failed to revoke lease", e))?;
+    let revoked = revoked.map_err(|e| with_context("failed to revoke lease", e))?;
     session.printer.show(
         &revoked,
         || format!("lease {id:016x} revoked\n"),
@@ -130,37 +127,37 @@ async fn time_to_live(session: &Session, id: &Id, keys: bool) -> Result<(), Fail
     let id = id.parse("lease timetolive command needs lease ID as argument")?;
     let client = session.connect().await?;
     let request = LeaseTimeToLiveRequest { id, keys };
-    let left = client
+    let response = client
         .call(client.lease().lease_time_to_live(request))
         .await;
-    let left = left.map_err(|e| e.with_code(BAD_CONNECTION))?;
+    let response = response.map_err(|e| e.with_code(BAD_CONNECTION))?;
     session.printer.show(
-        &left,
-        || simple_time_to_live(&left, keys),
+        &response,
+        || simple_time_to_live(&response, keys),
         |fields| {
             let fields = fields
-                .header(left.header.as_ref())
-                .lease("ID", left.id)
-                .line("TTL", left.ttl)
-                .line("GrantedTTL", left.granted_ttl);
-            Some(fields.each(&left.keys, |fields, key| fields.quoted("Key", key)))
+                .header(response.header.as_ref())
+                .lease("ID", response.id)
+                .line("TTL", response.ttl)
+                .line("GrantedTTL", response.granted_ttl);
+            Some(fields.each(&response.keys, |fields, key| fields.quoted("Key", key)))
         },
     )
 }
 
-fn simple_time_to_live(left: &LeaseTimeToLiveResponse, keys: bool) -> Vec<u8> {
-    if left.granted_ttl == 0 && left.ttl == -1 {
-        return format!("lease {:016x} already expired\n", left.id).into();
+fn simple_time_to_live(response: &LeaseTimeToLiveResponse, keys: bool) -> Vec<u8> {
+    if response.granted_ttl == 0 && response.ttl == -1 {
+        return format!("lease {:016x} already expired\n", response.id).into();
     }
 
     let mut out = format!(
         "lease {:016x} granted with TTL({}s), remaining({}s)",
-        left.id, left.granted_ttl, left.ttl
+        response.id, response.granted_ttl, response.ttl
     )
     .into_bytes();
     if keys {
         out.extend(b", attached keys([");
-        out.extend(left.keys.join(&b" "[..]));
+        out.extend(response.keys.join(&b" "[..]));
         out.extend(b"])");
     }
 
@@ -198,11 +195,11 @@ async fn keep_alive(session: &Session, id: &Id, once: bool) -> Result<(), Failur
     let id = id.parse("lease keep-alive command needs lease ID as argument")?;
     let client = session.connect().await?;
     let printer = session.printer;
-    let ended = renew(&client, id, |renewed| {
+    let is_expired = renew(&client, id, |renewed| {
         show_renewed(printer, renewed)?;
         Ok(!once)
     });
-    match ended.await.map_err(|e| e.with_code(BAD_CONNECTION))? {
+    match is_expired.await.map_err(|e| e.with_code(BAD_CONNECTION))? {
         true if once => {
             let text = "etcdserver: requested lease not found";
             Err(Failure::new(BAD_CONNECTION, text))
@@ -218,25 +215,22 @@ fn show_renewed(printer: Printer, renewed: &LeaseKeepAliveResponse) -> Result<()
     let id = renewed.id;
     let ttl = renewed.ttl;
     let text = format!("lease {id:016x} keepalived with TTL({ttl})\n");
-    show_ttl(printer, renewed, renewed.header.as_ref(), (id, ttl), text)
+    show_ttl(printer, renewed, renewed.header.as_ref(), id, ttl, text)
 }
 
-/// Renews a lease, three times in each of its lifetimes, as long as `on_renewed` returns `true`. Returns `true` if the
-/// lease has ended.
-///
-/// # Errors
-/// Returns an error if the connection breaks off.
+/// Renews a lease three times per TTL while `on_renewed` returns `true`. Returns `true` if the lease has expired or was
+/// revoked.
 pub(crate) async fn renew(
     client: &Client,
     id: i64,
     mut on_renewed: impl FnMut(&LeaseKeepAliveResponse) -> Result<bool, Failure>,
 ) -> Result<bool, Failure> {
-    let (pace, requests) = tokio::sync::mpsc::channel(1);
+    let (trigger, requests) = tokio::sync::mpsc::channel(1);
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
     let requests = requests.map(move |()| LeaseKeepAliveRequest { id });
 
-    // There is room for the first one.
-    let _ = pace.try_send(());
+    // The channel has capacity for the first request.
+    let _ = trigger.try_send(());
     let mut stream = client
         .wait(client.lease().lease_keep_alive(requests))
         .await?;
@@ -251,8 +245,8 @@ pub(crate) async fn renew(
         let ttl_s = u64::try_from(renewed.ttl).unwrap_or_default();
         tokio::time::sleep(std::time::Duration::from_millis(ttl_s * 1000 / 3)).await;
 
-        // A stream that has ended says so itself.
-        let _ = pace.send(()).await;
+        // If the stream has ended, the next read reports it.
+        let _ = trigger.send(()).await;
     }
 
     Ok(true)

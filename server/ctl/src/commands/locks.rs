@@ -1,4 +1,4 @@
-//! `lock` and `elect`: hold a lock or an office as long as this process, or a command, runs.
+//! `lock` and `elect`: hold a lock or leadership while this process or a command runs.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
@@ -18,15 +18,15 @@ use crate::commands::leases::renew;
 use crate::failure::{ERROR, Failure};
 use crate::session::{Client, Session};
 
-/// Lifetime of an election's lease in seconds.
+/// TTL of an election's lease, in seconds.
 const ELECTION_TTL: i64 = 60;
 
 #[derive(Args, Debug)]
 pub(crate) struct Lock {
-    /// Name of the lock, and a command to run while it is held. Write -- before a command with options
+    /// Lock name, and an optional command to run while holding it. Use -- before a command with options
     #[arg(value_name = "NAME [COMMAND]")]
     args: Vec<OsString>,
-    /// Time in seconds after which others get the lock if this machine fails
+    /// Session TTL in seconds; the lock is released after this time if this host fails
     #[arg(long, default_value = "10")]
     ttl: i64,
 }
@@ -40,7 +40,7 @@ impl Lock {
         let client = session.connect().await?;
         let command: Vec<OsString> = args.collect();
 
-        // As in etcd's client, a lifetime that makes no sense is the default one.
+        // As in etcd's client, a non-positive TTL selects the default.
         let ttl = if self.ttl > 0 { self.ttl } else { ELECTION_TTL };
         with_lease(&client, ttl, async |lease| {
             let name = name.into_vec().into();
@@ -57,20 +57,20 @@ impl Lock {
             };
 
             let revision = locked.header.map_or(0, |header| header.revision);
-            let ended = Command::new(program)
+            let status = Command::new(program)
                 .args(args)
                 .env("ETCD_LOCK_KEY", OsString::from_vec(locked.key.into()))
                 .env("ETCD_LOCK_REV", revision.to_string())
                 .status()
                 .await
                 .map_err(|e| Failure::error(format!("{}: {e}", program.display())))?;
-            match (ended.code(), ended.signal()) {
+            match (status.code(), status.signal()) {
                 (Some(0), _) => Ok(()),
                 (Some(code), _) => {
                     let text = format!("exit status {code}");
                     Err(Failure::new(u8::try_from(code).unwrap_or(ERROR), text))
                 }
-                (None, _) => Err(Failure::error(ended)),
+                (None, _) => Err(Failure::error(status)),
             }
         })
         .await
@@ -79,10 +79,10 @@ impl Lock {
 
 #[derive(Args, Debug)]
 pub(crate) struct Elect {
-    /// Name of the election, and the value that the winner stores
+    /// Election name, and the value to publish when elected
     #[arg(value_name = "NAME [PROPOSAL]")]
     args: Vec<OsString>,
-    /// Print each winner instead of taking part
+    /// Observe the leaders instead of campaigning
     #[arg(short, long)]
     listen: bool,
 }
@@ -110,12 +110,12 @@ async fn observe(session: &Session, name: bytes::Bytes) -> Result<(), Failure> {
         let request = LeaderRequest { name };
         let mut leaders = client.wait(client.election().observe(request)).await?;
         while let Some(leader) = client.next(&mut leaders).await? {
-            let answer = RangeResponse {
+            let response = RangeResponse {
                 header: leader.header,
                 kvs: leader.kv.into_iter().collect(),
                 ..Default::default()
             };
-            show_range(session.printer, &answer)?;
+            show_range(session.printer, &response)?;
         }
 
         Err(Failure::error("elect: observer lost"))
@@ -151,7 +151,7 @@ async fn get(client: &Client, key: bytes::Bytes) -> Result<RangeResponse, Failur
     client.call(client.kv().range(request)).await
 }
 
-/// Runs `work` with a lease, which is renewed meanwhile, and revoked with its keys at the end or at a signal.
+/// Runs `work` with a lease that is kept alive. The lease and its keys are revoked on completion or on a signal.
 async fn with_lease(
     client: &Client,
     ttl: i64,
@@ -162,8 +162,8 @@ async fn with_lease(
     let result = tokio::select! {
         result = work(id) => result,
         result = interrupted() => result,
-        ended = renew(client, id, |_| Ok(true)) => {
-            ended?;
+        result = renew(client, id, |_| Ok(true)) => {
+            result?;
             return Err(Failure::error("session expired"));
         }
     };
@@ -174,7 +174,7 @@ async fn with_lease(
     result.and(revoked.map(drop))
 }
 
-/// Returns when the user or the system asks the process to end.
+/// Waits for SIGINT or SIGTERM.
 async fn interrupted() -> Result<(), Failure> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -1,4 +1,4 @@
-//! `alarm`, `defrag`, `downgrade` and `snapshot`: upkeep of members.
+//! Maintenance commands: `alarm`, `defrag`, `downgrade` and `snapshot`.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -16,13 +16,13 @@ use crate::failure::{ERROR, Failure, INTERRUPTED};
 use crate::output::printer::{Printer, print};
 use crate::session::Session;
 
-/// Length of the checksum at the end of a snapshot, behind whole disk sectors.
+/// A snapshot consists of whole sectors, followed by a checksum of this length.
 const CHECKSUM_BYTES: u64 = 32;
 const SECTOR_BYTES: u64 = 512;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Alarm {
-    /// Remove all alarms
+    /// Disarm all alarms
     Disarm {
         #[arg(hide = true)]
         args: Vec<String>,
@@ -61,27 +61,27 @@ impl Alarm {
         let mut disarmed = AlarmResponse::default();
         for alarm in &raised.alarms {
             let request = request(AlarmAction::Deactivate, alarm);
-            let done = client.call(client.maintenance().alarm(request)).await?;
-            disarmed.alarms.extend(done.alarms);
+            let response = client.call(client.maintenance().alarm(request)).await?;
+            disarmed.alarms.extend(response.alarms);
         }
 
         show_alarms(session.printer, &disarmed)
     }
 }
 
-fn show_alarms(printer: Printer, answer: &AlarmResponse) -> Result<(), Failure> {
+fn show_alarms(printer: Printer, response: &AlarmResponse) -> Result<(), Failure> {
     printer.show(
-        answer,
+        response,
         || {
             let line = |alarm: &AlarmMember| {
                 let kind = alarm.alarm().as_str_name();
                 format!("memberID:{} alarm:{kind} \n", alarm.member_id)
             };
-            answer.alarms.iter().map(line).collect::<String>()
+            response.alarms.iter().map(line).collect::<String>()
         },
         |fields| {
-            let fields = fields.header(answer.header.as_ref());
-            Some(fields.each(&answer.alarms, |fields, alarm| {
+            let fields = fields.header(response.header.as_ref());
+            Some(fields.each(&response.alarms, |fields, alarm| {
                 fields
                     .id("MemberID", alarm.member_id)
                     .line("AlarmType", alarm.alarm().as_str_name())
@@ -91,18 +91,18 @@ fn show_alarms(printer: Printer, answer: &AlarmResponse) -> Result<(), Failure> 
     )
 }
 
-/// Defragments the given members, one after the other.
+/// Defragments the members one at a time.
 pub(crate) async fn defragment(session: &Session, cluster: bool) -> Result<(), Failure> {
     let mut failures = 0;
     for endpoint in endpoints(session, cluster).await? {
         let client = session.connect_to(&endpoint).await?;
         let begin = Instant::now();
         let request = DefragmentRequest {};
-        let done = client.call(client.maintenance().defragment(request)).await;
+        let response = client.call(client.maintenance().defragment(request)).await;
         let took = begin.elapsed();
         let address = &endpoint.address;
 
-        match done {
+        match response {
             Ok(_) => print(format!(
                 "Finished defragmenting etcd member[{address}]. took {took:?}\n"
             ))?,
@@ -158,20 +158,20 @@ impl Downgrade {
             version: version.to_owned(),
         };
         let client = session.connect().await?;
-        let done = client.call(client.maintenance().downgrade(request)).await?;
+        let response = client.call(client.maintenance().downgrade(request)).await?;
         let text = || {
             format!(
                 "Downgrade {name} success, cluster version {}\n",
-                done.version
+                response.version
             )
         };
-        session.printer.show(&done, text, |_| None)
+        session.printer.show(&response, text, |_| None)
     }
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
-    /// Save a snapshot of one member to a file, however long it takes
+    /// Save a snapshot of one member to a file; --command-timeout does not apply
     Save {
         #[arg(value_name = "FILE")]
         args: Vec<PathBuf>,
@@ -187,11 +187,11 @@ impl Snapshot {
             ));
         };
 
-        let given = &session.flags.endpoints;
-        if given.len() > 1 {
+        let addresses = &session.flags.endpoints;
+        if addresses.len() > 1 {
             let text = format!(
                 "snapshot must be requested to one selected node, not multiple [{}]",
-                given.join(" ")
+                addresses.join(" ")
             );
             return Err(Failure::new(INTERRUPTED, text));
         }
@@ -199,21 +199,23 @@ impl Snapshot {
         let client = session.connect().await?;
         let saved = snapshot::save(&client, file, has_checksum).await;
         let version = saved.map_err(|failure| failure.with_code(INTERRUPTED))?;
-        let shown = file.display();
+        let path = file.display();
         match version.as_str() {
-            "" => print(format!("Snapshot saved at {shown}\n")),
+            "" => print(format!("Snapshot saved at {path}\n")),
             _ => print(format!(
-                "Snapshot saved at {shown}\nServer version {version}\n"
+                "Snapshot saved at {path}\nServer version {version}\n"
             )),
         }
     }
 }
 
-/// Checks that the file is as long as one with a checksum.
-fn has_checksum(file: &Path) -> Result<(), String> {
-    let bytes = file.metadata().map_err(|e| e.to_string())?.len();
+/// Checks by the file size that the snapshot ends in a checksum.
+fn has_checksum(file: &Path) -> Result<(), Failure> {
+    let bytes = file.metadata()?.len();
     match bytes % SECTOR_BYTES {
         CHECKSUM_BYTES => Ok(()),
-        _ => Err(format!("sha256 checksum not found [bytes: {bytes}]")),
+        _ => Err(Failure::error(format!(
+            "sha256 checksum not found [bytes: {bytes}]"
+        ))),
     }
 }

@@ -1,4 +1,4 @@
-//! `member` and `move-leader`: the members of the cluster, and who leads it.
+//! `member` and `move-leader`: cluster membership and leadership transfer.
 
 use clap::{Args, Subcommand};
 use kvorum_proto::etcdserverpb::{
@@ -8,9 +8,9 @@ use kvorum_proto::etcdserverpb::{
 };
 
 use crate::client::endpoint::Endpoint;
-use crate::commands::keys::{go_number_error, is_serializable};
+use crate::commands::keys::is_serializable;
 use crate::failure::Failure;
-use crate::output::go_text::quote;
+use crate::output::go_text::{NumError, quote};
 use crate::output::json::format_string;
 use crate::output::printer::{Fields, Format, print};
 use crate::output::table::format_table;
@@ -18,7 +18,7 @@ use crate::session::Session;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Member {
-    /// Add a member, and print the settings to start it with
+    /// Add a member and print its startup settings
     Add {
         /// Name of the new member
         #[arg(value_name = "NAME")]
@@ -31,7 +31,7 @@ pub(crate) enum Member {
             value_name = "URLS"
         )]
         peer_urls: String,
-        /// It does not vote until it is promoted
+        /// Add the member as a non-voting learner
         #[arg(long)]
         learner: bool,
     },
@@ -50,19 +50,19 @@ pub(crate) enum Member {
         )]
         peer_urls: String,
     },
-    /// List all members: id, state, name, peer URLs, client URLs, learner
+    /// List all members: ID, status, name, peer URLs, client URLs, learner
     List {
-        /// l: linearizable, or s: serializable, from the member's own state
+        /// Read consistency: l (linearizable) or s (serializable)
         #[arg(long, default_value = "l")]
         consistency: String,
     },
-    /// Make a learner that has caught up a voter
+    /// Promote a caught-up learner to a voter
     Promote(Id),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Id {
-    /// Id of the member, in hexadecimal
+    /// Member ID in hexadecimal
     #[arg(value_name = "MEMBER")]
     args: Vec<String>,
 }
@@ -77,8 +77,8 @@ impl Id {
     }
 }
 
-fn parse_member(id: &str) -> Result<u64, String> {
-    u64::from_str_radix(id, 16).map_err(|e| go_number_error("ParseUint", id, &e))
+fn parse_member(id: &str) -> Result<u64, NumError> {
+    u64::from_str_radix(id, 16).map_err(|e| NumError::new("ParseUint", id, &e))
 }
 
 impl Member {
@@ -93,9 +93,9 @@ impl Member {
                 let id = id.parse()?;
                 let client = session.connect().await?;
                 let request = MemberRemoveRequest { id };
-                let done = client.call(client.cluster().member_remove(request)).await?;
-                let text = || changed(id, "removed from", done.header.as_ref());
-                session.printer.show(&done, text, |_| None)
+                let response = client.call(client.cluster().member_remove(request)).await?;
+                let text = || change_message(id, "removed from", response.header.as_ref());
+                session.printer.show(&response, text, |_| None)
             }
             Self::Update { id, peer_urls } => {
                 let request = MemberUpdateRequest {
@@ -104,20 +104,20 @@ impl Member {
                 };
                 let id = request.id;
                 let client = session.connect().await?;
-                let done = client.call(client.cluster().member_update(request)).await?;
-                let text = || changed(id, "updated in", done.header.as_ref());
-                session.printer.show(&done, text, |_| None)
+                let response = client.call(client.cluster().member_update(request)).await?;
+                let text = || change_message(id, "updated in", response.header.as_ref());
+                session.printer.show(&response, text, |_| None)
             }
             Self::List { consistency } => list(session, &consistency).await,
             Self::Promote(id) => {
                 let id = id.parse()?;
                 let client = session.connect().await?;
                 let request = MemberPromoteRequest { id };
-                let done = client
+                let response = client
                     .call(client.cluster().member_promote(request))
                     .await?;
-                let text = || changed(id, "promoted in", done.header.as_ref());
-                session.printer.show(&done, text, |_| None)
+                let text = || change_message(id, "promoted in", response.header.as_ref());
+                session.printer.show(&response, text, |_| None)
             }
         }
     }
@@ -130,9 +130,9 @@ fn split_urls(urls: &str) -> Result<Vec<String>, Failure> {
     }
 }
 
-fn changed(id: u64, what: &str, header: Option<&ResponseHeader>) -> String {
+fn change_message(id: u64, action: &str, header: Option<&ResponseHeader>) -> String {
     let cluster = header.map_or(0, |header| header.cluster_id);
-    format!("Member {id:16x} {what} cluster {cluster:16x}\n")
+    format!("Member {id:16x} {action} cluster {cluster:16x}\n")
 }
 
 async fn add(
@@ -167,7 +167,7 @@ async fn add(
 
 fn simple_add(added: &MemberAddResponse, name: &str, peer_urls: &str) -> String {
     let new = added.member.clone().unwrap_or_default();
-    let what = if new.is_learner {
+    let action = if new.is_learner {
         "added as learner to"
     } else {
         "added to"
@@ -190,7 +190,7 @@ fn simple_add(added: &MemberAddResponse, name: &str, peer_urls: &str) -> String 
     format!(
         "{}\nETCD_NAME={}\nETCD_INITIAL_CLUSTER={}\nETCD_INITIAL_ADVERTISE_PEER_URLS={}\n\
          ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
-        changed(new.id, what, added.header.as_ref()),
+        change_message(new.id, action, added.header.as_ref()),
         quote(name),
         quote(&cluster),
         quote(peer_urls)
@@ -208,7 +208,7 @@ async fn list(session: &Session, consistency: &str) -> Result<(), Failure> {
 
     match printer.format {
         Format::Table => {
-            let head = [
+            let columns = [
                 "ID",
                 "Status",
                 "Name",
@@ -216,7 +216,7 @@ async fn list(session: &Session, consistency: &str) -> Result<(), Failure> {
                 "Client Addrs",
                 "Is Learner",
             ];
-            print(format_table(&head, &rows()))
+            print(format_table(&columns, &rows()))
         }
         Format::Json if printer.hex => print(hex_json(&list)),
         _ => printer.show(
@@ -265,7 +265,7 @@ fn fields_list(fields: Fields, list: &MemberListResponse) -> Fields {
     })
 }
 
-/// Formats the list with hexadecimal ids, which JSON can hold only as strings.
+/// Formats the list with hexadecimal IDs, which JSON can hold only as strings.
 fn hex_json(list: &MemberListResponse) -> String {
     let header = list.header.unwrap_or_default();
     let urls = |urls: &[String]| match urls {
@@ -296,7 +296,7 @@ fn hex_json(list: &MemberListResponse) -> String {
 
 #[derive(Args, Debug)]
 pub(crate) struct MoveLeader {
-    /// Id of the next leader, in hexadecimal
+    /// ID of the new leader in hexadecimal
     #[arg(value_name = "MEMBER")]
     args: Vec<String>,
 }
@@ -325,26 +325,23 @@ impl MoveLeader {
             }
         }
 
-        let given: Vec<&str> = endpoints.iter().map(|e| e.address.as_str()).collect();
+        let addresses: Vec<&str> = endpoints.iter().map(|e| e.address.as_str()).collect();
         Err(Failure::bad_args(format!(
             "no leader endpoint given at [{}]",
-            given.join(" ")
+            addresses.join(" ")
         )))
     }
 }
 
-/// Returns the given endpoints, or those in the member list, which have the same certificates.
-///
-/// # Errors
-/// Returns an error if no member answers.
+/// Returns the configured endpoints or, with `cluster`, the client URLs of all members with the same TLS settings.
 pub(crate) async fn endpoints(session: &Session, cluster: bool) -> Result<Vec<Endpoint>, Failure> {
-    let given = session.endpoints()?;
-    let (true, Some(first)) = (cluster, given.first()) else {
-        return Ok(given);
+    let configured = session.endpoints()?;
+    let (true, Some(first)) = (cluster, configured.first()) else {
+        return Ok(configured);
     };
 
-    // The list is for everybody: no need to ask for a password.
-    let client = session.first_reachable(&given).await?;
+    // The member list needs no authentication, so avoid the password prompt.
+    let client = session.first_reachable(&configured).await?;
     let request = MemberListRequest { linearizable: true };
     let list = client.call(client.cluster().member_list(request)).await;
     let list = list.map_err(|e| {

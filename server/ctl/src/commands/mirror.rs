@@ -1,4 +1,4 @@
-//! `make-mirror`: copies keys to another cluster, and goes on with their changes.
+//! `make-mirror`: copies keys to another cluster and then replicates their changes.
 
 use std::path::PathBuf;
 
@@ -20,44 +20,44 @@ use crate::failure::Failure;
 use crate::output::printer::print;
 use crate::session::{Client, Session, credentials};
 
-/// Keys that are read at once.
-const PAGE: i64 = 1000;
+/// Keys read per request.
+const PAGE_SIZE: i64 = 1000;
 /// Interval at which the number of copied changes is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Args, Debug)]
 pub(crate) struct MakeMirror {
-    /// Client URL of a member of the other cluster
+    /// Client URL of the destination cluster
     #[arg(value_name = "DESTINATION")]
     args: Vec<String>,
-    /// Copy only keys that begin with this
+    /// Mirror only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Copy only changes from this revision on
+    /// Mirror only changes, starting at this revision
     #[arg(long, default_value = "0")]
     rev: i64,
-    /// Changes in one transaction
+    /// Maximum number of operations per transaction
     #[arg(long, default_value = "128")]
     max_txn_ops: usize,
-    /// Replace the prefix with this
+    /// Prefix that replaces --prefix in the destination
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_prefix: String,
-    /// Remove the prefix
+    /// Remove --prefix from the keys in the destination
     #[arg(long)]
     no_dest_prefix: bool,
-    /// PEM certificate chain for the other cluster
+    /// PEM client certificate chain for the destination cluster
     #[arg(long, value_name = "FILE")]
     dest_cert: Option<PathBuf>,
-    /// PEM private key that belongs to it
+    /// PEM client private key for the destination cluster
     #[arg(long, value_name = "FILE")]
     dest_key: Option<PathBuf>,
-    /// PEM root certificates of the other cluster
+    /// PEM root certificates of the destination cluster
     #[arg(long, value_name = "FILE")]
     dest_cacert: Option<PathBuf>,
-    /// User of the other cluster, with or without :password
+    /// Destination user, as NAME or NAME:PASSWORD
     #[arg(long, value_name = "NAME")]
     dest_user: Option<String>,
-    /// Password of that user
+    /// Password of the destination user
     #[arg(long, value_name = "TEXT")]
     dest_password: Option<String>,
 }
@@ -113,7 +113,7 @@ impl MakeMirror {
 }
 
 impl Mirror {
-    /// Returns the range of the keys to copy.
+    /// Returns the key range to mirror.
     fn range(&self) -> (Bytes, Bytes) {
         match self.options.prefix.as_bytes() {
             b"" => (ZERO, ZERO),
@@ -121,7 +121,7 @@ impl Mirror {
         }
     }
 
-    /// Returns the name that a key has in the other cluster.
+    /// Maps a source key to its destination key.
     fn rename(&self, key: &[u8]) -> Bytes {
         let options = &self.options;
         let prefix = match options.dest_prefix.as_bytes() {
@@ -140,7 +140,7 @@ impl Mirror {
         })
     }
 
-    /// Copies all keys as they are now, and returns the revision of this state.
+    /// Copies all current keys and returns the revision they were read at.
     async fn copy_all(&mut self) -> Result<i64, Failure> {
         let (mut key, range_end) = self.range();
         let mut revision = 0;
@@ -148,7 +148,7 @@ impl Mirror {
             let request = RangeRequest {
                 key,
                 range_end: range_end.clone(),
-                limit: PAGE,
+                limit: PAGE_SIZE,
                 revision,
                 ..Default::default()
             };
@@ -163,14 +163,14 @@ impl Mirror {
             }
 
             match page.kvs.last() {
-                // The next possible key.
+                // Continue with the smallest key after the last one.
                 Some(last) if page.more => key = [&last.key[..], b"\0"].concat().into(),
                 _ => return Ok(revision),
             }
         }
     }
 
-    /// Copies all changes from `start_revision` on.
+    /// Replicates all changes, starting at `start_revision`.
     async fn follow(&mut self, start_revision: i64) -> Result<(), Failure> {
         let (key, range_end) = self.range();
         let create = WatchCreateRequest {
@@ -183,37 +183,37 @@ impl Mirror {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
 
-        // The request stream stays open as long as the watch.
+        // Keep the request stream open for the lifetime of the watch.
         let requests =
             tokio_stream::StreamExt::chain(tokio_stream::once(request), tokio_stream::pending());
         let mut changes = self
             .source
             .wait(self.source.watch().watch(requests))
             .await?;
-        while let Some(answer) = self.source.next(&mut changes).await? {
-            if answer.compact_revision != 0 {
+        while let Some(response) = self.source.next(&mut changes).await? {
+            if response.compact_revision != 0 {
                 return Err(Failure::error(
                     "etcdserver: mvcc: required revision has been compacted",
                 ));
             }
-            if answer.canceled {
-                return Err(Failure::error(answer.cancel_reason));
+            if response.canceled {
+                return Err(Failure::error(response.cancel_reason));
             }
 
-            // The changes of one revision stay together, as a transaction can change a key only once.
+            // Never combine revisions, as a transaction can change each key only once.
             let same_revision = |a: &Event, b: &Event| revision(a) == revision(b);
-            for events in answer.events.chunk_by(same_revision) {
+            for events in response.events.chunk_by(same_revision) {
                 for events in events.chunks(self.options.max_txn_ops.max(1)) {
-                    self.write(events.iter().map(|event| self.repeat(event)).collect())
+                    self.write(events.iter().map(|event| self.to_request(event)).collect())
                         .await?;
                 }
             }
         }
 
-        Err(Failure::error("the watch of the source has ended"))
+        Err(Failure::error("the watch on the source ended"))
     }
 
-    fn repeat(&self, event: &Event) -> Request {
+    fn to_request(&self, event: &Event) -> Request {
         let kv = event.kv.clone().unwrap_or_default();
         match event.r#type() {
             EventType::Put => self.put(&kv),

@@ -1,4 +1,4 @@
-//! etcdctl's commands, one module for each group.
+//! etcdctl's commands, one module per group.
 //!
 //! Start reading at [`dispatch`].
 

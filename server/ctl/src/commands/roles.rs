@@ -1,4 +1,4 @@
-//! `role`: which keys the users with a role may read and write.
+//! `role`: manages roles and their key permissions.
 
 use bytes::Bytes;
 use clap::Subcommand;
@@ -15,26 +15,23 @@ use crate::output::go_text::quote;
 use crate::output::printer::{Fields, Printer};
 use crate::session::Session;
 
-/// Role and user with all permissions.
+/// Name of the role and the user that have all permissions.
 pub(crate) const ROOT: &str = "root";
-/// Range end that stands for "from the key on".
+/// Range end that means no upper bound.
 const OPEN_END: &[u8] = b"\0";
 
-/// Calls a method of the auth service that changes something, and prints the given text.
+/// Calls a mutating method of the auth service and prints the given text.
 macro_rules! change {
     ($session:expr, $method:ident, $request:expr, $($text:tt)*) => {{
         let client = $session.connect().await?;
-        let done = client.call(client.auth().$method($request)).await?;
-        let fields = |fields: crate::output::printer::Fields| Some(fields.header(done.header.as_ref()));
-        $session.printer.show(&done, || format!($($text)*), fields)
+        let response = client.call(client.auth().$method($request)).await?;
+        let fields = |fields: crate::output::printer::Fields| Some(fields.header(response.header.as_ref()));
+        $session.printer.show(&response, || format!($($text)*), fields)
     }};
 }
 pub(crate) use change;
 
-/// Returns the arguments if there are as many as expected.
-///
-/// # Errors
-/// Returns the given text.
+/// Returns exactly `N` arguments, or a usage error with the given text.
 pub(crate) fn exactly<const N: usize>(
     args: Vec<String>,
     text: &str,
@@ -64,14 +61,14 @@ pub(crate) enum Role {
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Permit a role to read, write or readwrite a key or range
+    /// Grant a role read, write or readwrite access to a key or range
     GrantPermission {
         #[arg(value_name = "ROLE PERMISSION KEY [RANGE_END]")]
         args: Vec<String>,
         #[command(flatten)]
         range: Range,
     },
-    /// Take a permission from a role
+    /// Revoke a permission from a role
     RevokePermission {
         #[arg(value_name = "ROLE KEY [RANGE_END]")]
         args: Vec<String>,
@@ -82,17 +79,17 @@ pub(crate) enum Role {
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Range {
-    /// All keys that begin with KEY
+    /// All keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on
+    /// All keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
 }
 
 impl Range {
-    /// Returns key and range end.
-    fn of(&self, args: &[String]) -> Result<(Bytes, Bytes), Failure> {
+    /// Returns the key and range end.
+    fn resolve(&self, args: &[String]) -> Result<(Bytes, Bytes), Failure> {
         let bad = |text: &str| Err(Failure::bad_args(text));
         let (key, end) = match args {
             [key, end, ..] => (key, Some(end)),
@@ -184,7 +181,7 @@ async fn grant(session: &Session, args: &[String], range: &Range) -> Result<(), 
     let kind = Type::from_str_name(&permission.to_uppercase());
     let invalid = || Failure::bad_args(format!("invalid permission type: {permission}"));
     let kind = kind.ok_or_else(invalid)?;
-    let (key, range_end) = range.of(keys)?;
+    let (key, range_end) = range.resolve(keys)?;
     let request = AuthRoleGrantPermissionRequest {
         name: role.clone(),
         perm: Some(Permission {
@@ -206,15 +203,15 @@ async fn revoke(session: &Session, args: &[String], range: &Range) -> Result<(),
     let [role, keys @ ..] = args else {
         return Err(missing_for_revoke());
     };
-    let [shown, ..] = keys else {
+    let [first_key, ..] = keys else {
         return Err(missing_for_revoke());
     };
 
-    let (key, range_end) = range.of(keys)?;
-    let what = match &*range_end {
-        b"" => format!("key {shown}"),
-        OPEN_END => format!("range [{shown}, <open ended>"),
-        end => format!("range [{shown}, {})", String::from_utf8_lossy(end)),
+    let (key, range_end) = range.resolve(keys)?;
+    let subject = match &*range_end {
+        b"" => format!("key {first_key}"),
+        OPEN_END => format!("range [{first_key}, <open ended>"),
+        end => format!("range [{first_key}, {})", String::from_utf8_lossy(end)),
     };
 
     let request = AuthRoleRevokePermissionRequest {
@@ -227,7 +224,7 @@ async fn revoke(session: &Session, args: &[String], range: &Range) -> Result<(),
         session,
         role_revoke_permission,
         request,
-        "Permission of {what} is revoked from role {role}\n"
+        "Permission of {subject} is revoked from role {role}\n"
     )
 }
 
@@ -244,9 +241,6 @@ fn missing_for_revoke() -> Failure {
 }
 
 /// Prints the permissions of a role.
-///
-/// # Errors
-/// Returns an error if the format has no text for them, or standard output is closed.
 pub(crate) fn show_role(
     printer: Printer,
     name: &str,

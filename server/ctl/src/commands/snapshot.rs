@@ -1,5 +1,6 @@
-//! Saving of snapshots: complete and synced before they get their name.
+//! Saves snapshots atomically: the file is complete and synced before it gets its final name.
 
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -11,34 +12,28 @@ use crate::client::endpoint::Endpoint;
 use crate::failure::Failure;
 use crate::session::{Client, credentials};
 
-/// Saves a snapshot of the member at `endpoint`, and returns the version that it reports. `user` is a name, with or without
-/// :password. A missing one is taken from `password`, or asked for. `check` sees the file before it gets its name.
+/// Saves a snapshot of the member at `endpoint` and returns the version that it reports. No file is left on failure.
 ///
-/// # Errors
-/// Returns an error if the member is unreachable or refuses, the stream breaks off, the file cannot be written, or
-/// `check` rejects it. Nothing is left of it then.
-pub async fn save_snapshot(
+/// `user` is `NAME` or `NAME:PASSWORD`. Without a password there or in `password`, the user is prompted for one.
+/// `check` validates the file before it gets its final name.
+pub async fn save_snapshot<E: Display>(
     endpoint: &Endpoint,
     user: Option<&str>,
     password: Option<&str>,
     file: &Path,
-    check: impl FnOnce(&Path) -> Result<(), String>,
-) -> Result<String, String> {
-    let connection = endpoint.connect().await?;
-    let log_in = async {
-        let user = credentials(user, password, "Password: ")?;
-        Client::new(connection).log_in(user).await
-    };
-    let client = log_in.await.map_err(|failure| failure.text)?;
-    let saved = save(&client, file, check).await;
-    saved.map_err(|failure| failure.text)
+    check: impl FnOnce(&Path) -> Result<(), E>,
+) -> Result<String, Failure> {
+    let connection = endpoint.connect().await.map_err(Failure::error)?;
+    let user = credentials(user, password, "Password: ")?;
+    let client = Client::new(connection).log_in(user).await?;
+    save(&client, file, check).await
 }
 
 /// Saves a snapshot of the connected member.
-pub(crate) async fn save(
+pub(crate) async fn save<E: Display>(
     client: &Client,
     file: &Path,
-    check: impl FnOnce(&Path) -> Result<(), String>,
+    check: impl FnOnce(&Path) -> Result<(), E>,
 ) -> Result<String, Failure> {
     let mut part = file.to_owned().into_os_string();
     part.push(".part");
@@ -46,7 +41,7 @@ pub(crate) async fn save(
     let saved = async {
         let version = receive(client, &part).await?;
         check(&part).map_err(Failure::error)?;
-        put_in_place(&part, file).map_err(|e| failed("rename", &part, &e))?;
+        rename_durably(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
         Ok(version)
     };
     let saved = saved.await;
@@ -58,39 +53,39 @@ pub(crate) async fn save(
     saved
 }
 
-fn failed(what: &str, file: &Path, error: &io::Error) -> Failure {
-    Failure::error(format!("{what} {}: {error}", file.display()))
+fn io_failure(action: &str, file: &Path, error: &io::Error) -> Failure {
+    Failure::error(format!("failed to {action} {}: {error}", file.display()))
 }
 
 async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
-    // Readable by its owner only, as in etcdctl, because a snapshot contains all data.
+    // As in etcdctl, only the owner may read the file, because a snapshot contains all data.
     let mut out = File::options()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
         .open(part)
-        .map_err(|e| failed("create", part, &e))?;
+        .map_err(|e| io_failure("create", part, &e))?;
 
     let request = SnapshotRequest {};
-    let mut pieces = client.wait(client.maintenance().snapshot(request)).await?;
+    let mut chunks = client.wait(client.maintenance().snapshot(request)).await?;
     let mut version = String::new();
     let mut remaining = None;
-    while let Some(piece) = client.next(&mut pieces).await? {
-        let written = out.write_all(&piece.blob);
-        written.map_err(|e| failed("write", part, &e))?;
-        remaining = Some(piece.remaining_bytes);
-        version = piece.version;
+    while let Some(chunk) = client.next(&mut chunks).await? {
+        let written = out.write_all(&chunk.blob);
+        written.map_err(|e| io_failure("write", part, &e))?;
+        remaining = Some(chunk.remaining_bytes);
+        version = chunk.version;
     }
 
     if remaining != Some(0) {
-        return Err(Failure::error("the snapshot ended early"));
+        return Err(Failure::error("the snapshot stream ended unexpectedly"));
     }
-    out.sync_all().map_err(|e| failed("sync", part, &e))?;
+    out.sync_all().map_err(|e| io_failure("sync", part, &e))?;
     Ok(version)
 }
 
-fn put_in_place(part: &Path, file: &Path) -> io::Result<()> {
+fn rename_durably(part: &Path, file: &Path) -> io::Result<()> {
     fs::rename(part, file)?;
     let parent = file.parent().filter(|p| !p.as_os_str().is_empty());
     File::open(parent.unwrap_or(Path::new(".")))?.sync_all()

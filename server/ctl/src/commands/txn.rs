@@ -1,4 +1,4 @@
-//! `txn`: comparisons and requests from standard input, carried out as one transaction.
+//! `txn`: reads comparisons and requests from standard input and executes them as one transaction.
 
 use std::ffi::OsString;
 use std::io::{self, BufRead};
@@ -17,17 +17,17 @@ use crate::output::printer::{Fields, Printer, print};
 use crate::session::Session;
 
 const HELP: &str = "\
-Standard input has three parts, each of which ends with an empty line:
+Standard input has three sections, each terminated by an empty line:
   comparisons     value(\"key\") = \"text\"; also mod, create, version and lease, with <, >, = and !=
   requests (get, put, del) if all comparisons are true
-  requests if one is false";
+  requests if any comparison is false";
 
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
 pub(crate) struct Txn {
     #[arg(hide = true)]
     args: Vec<OsString>,
-    /// Say which part is expected
+    /// Prompt for each section
     #[arg(short, long)]
     interactive: bool,
 }
@@ -46,16 +46,16 @@ impl Txn {
         let client = session.connect().await?;
         client.check_size(&request)?;
 
-        let answer = client.call(client.kv().txn(request)).await?;
+        let response = client.call(client.kv().txn(request)).await?;
         let printer = session.printer;
         printer.show(
-            &answer,
-            || simple(printer, &answer),
-            |fields| Some(fields_txn(fields, &answer)),
+            &response,
+            || simple(printer, &response),
+            |fields| Some(fields_txn(fields, &response)),
         )
     }
 
-    /// Reads the lines of one part.
+    /// Reads the lines of one section.
     fn read<T>(
         &self,
         title: &str,
@@ -65,7 +65,7 @@ impl Txn {
             print(format!("{title}\n"))?;
         }
 
-        let mut all = Vec::new();
+        let mut items = Vec::new();
         loop {
             let mut line = String::new();
             let read = io::stdin().lock().read_line(&mut line);
@@ -75,8 +75,8 @@ impl Txn {
             }
 
             match line.trim() {
-                "" => return Ok(all),
-                line => all.push(parse(line)?),
+                "" => return Ok(items),
+                line => items.push(parse(line)?),
             }
         }
     }
@@ -130,7 +130,7 @@ fn parse_comparison(line: &str) -> Result<Compare, Failure> {
     })
 }
 
-/// Line of a transaction.
+/// One request line of a transaction.
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true, disable_help_flag = true)]
 enum Line {
@@ -140,15 +140,15 @@ enum Line {
 }
 
 fn parse_request(line: &str) -> Result<RequestOp, Failure> {
-    let invalid = |_| Failure::new(INVALID_INPUT, format!("invalid txn request: {line}"));
-    let words = split_words(line).map_err(invalid)?;
+    let invalid = || Failure::new(INVALID_INPUT, format!("invalid txn request: {line}"));
+    let words = split_words(line).ok_or_else(invalid)?;
     if words.len() < 2 {
         let text = format!("invalid txn compare request: {line}");
         return Err(Failure::new(INVALID_INPUT, text));
     }
 
     let words = words.into_iter().map(OsString::from_vec);
-    let parsed: Line = crate::flags::parse(words).map_err(|e| invalid(e.to_string()))?;
+    let parsed: Line = crate::flags::parse(words).map_err(|_| invalid())?;
     let request = match parsed {
         Line::Get(get) => Request::RequestRange(get.request()?),
         Line::Put(put) => Request::RequestPut(put.request()?),
@@ -159,19 +159,19 @@ fn parse_request(line: &str) -> Result<RequestOp, Failure> {
     })
 }
 
-fn simple(printer: Printer, answer: &TxnResponse) -> Vec<u8> {
-    let mut out = if answer.succeeded {
+fn simple(printer: Printer, response: &TxnResponse) -> Vec<u8> {
+    let mut out = if response.succeeded {
         b"SUCCESS\n".to_vec()
     } else {
         b"FAILURE\n".to_vec()
     };
-    for response in &answer.responses {
+    for op in &response.responses {
         out.push(b'\n');
-        out.extend(match &response.response {
-            Some(Response::ResponseRange(answer)) => keys::simple_range(printer, answer),
-            Some(Response::ResponsePut(answer)) => keys::simple_put(printer, answer),
-            Some(Response::ResponseDeleteRange(answer)) => keys::simple_delete(printer, answer),
-            // Nobody can ask for transactions inside this one.
+        out.extend(match &op.response {
+            Some(Response::ResponseRange(response)) => keys::simple_range(printer, response),
+            Some(Response::ResponsePut(response)) => keys::simple_put(printer, response),
+            Some(Response::ResponseDeleteRange(response)) => keys::simple_delete(printer, response),
+            // The input syntax has no nested transactions.
             Some(Response::ResponseTxn(_)) | None => Vec::new(),
         });
     }
@@ -179,17 +179,15 @@ fn simple(printer: Printer, answer: &TxnResponse) -> Vec<u8> {
     out
 }
 
-fn fields_txn(fields: Fields, answer: &TxnResponse) -> Fields {
+fn fields_txn(fields: Fields, response: &TxnResponse) -> Fields {
     fields
-        .header(answer.header.as_ref())
-        .line("Succeeded", answer.succeeded)
-        .each(&answer.responses, |fields, response| {
-            match &response.response {
-                Some(Response::ResponseRange(answer)) => keys::fields_range(fields, answer),
-                Some(Response::ResponsePut(answer)) => keys::fields_put(fields, answer),
-                Some(Response::ResponseDeleteRange(answer)) => keys::fields_delete(fields, answer),
-                Some(Response::ResponseTxn(_)) | None => fields,
-            }
+        .header(response.header.as_ref())
+        .line("Succeeded", response.succeeded)
+        .each(&response.responses, |fields, op| match &op.response {
+            Some(Response::ResponseRange(response)) => keys::fields_range(fields, response),
+            Some(Response::ResponsePut(response)) => keys::fields_put(fields, response),
+            Some(Response::ResponseDeleteRange(response)) => keys::fields_delete(fields, response),
+            Some(Response::ResponseTxn(_)) | None => fields,
         })
 }
 
@@ -198,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comparisons_and_requests_are_read() {
+    fn parses_comparisons_and_requests() {
         let compare = parse_comparison(r#"value("a b") != "\x01""#).expect("well formed");
         assert_eq!(compare.key, "a b");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! `user` and `auth`: who may log in.
+//! `user` and `auth`: manage users and authentication.
 
 use std::io;
 
@@ -14,7 +14,7 @@ use tonic::Code;
 use crate::commands::roles::{ROOT, change, exactly, show_role};
 use crate::failure::Failure;
 use crate::output::printer::print;
-use crate::session::{Client, Session, ask_password};
+use crate::session::{Client, Session, prompt_password};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {
@@ -29,7 +29,7 @@ pub(crate) enum User {
     Get {
         #[arg(value_name = "NAME")]
         args: Vec<String>,
-        /// Show the permissions of the roles, too
+        /// Also show the permissions of each role
         #[arg(long)]
         detail: bool,
     },
@@ -42,7 +42,7 @@ pub(crate) enum User {
     Passwd {
         #[arg(value_name = "NAME")]
         args: Vec<String>,
-        /// Ask for the password on the terminal instead of reading it from standard input
+        /// Prompt for the password instead of reading it from standard input
         #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
         interactive: bool,
     },
@@ -60,10 +60,10 @@ pub(crate) enum User {
 
 #[derive(Args, Debug)]
 pub(crate) struct Add {
-    /// Name, with or without :PASSWORD
+    /// User name, as NAME or NAME:PASSWORD
     #[arg(value_name = "NAME")]
     args: Vec<String>,
-    /// Ask for the password on the terminal instead of reading it from standard input
+    /// Prompt for the password instead of reading it from standard input
     #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
     interactive: bool,
     /// Password of the new user
@@ -74,7 +74,7 @@ pub(crate) struct Add {
         hide_default_value = true
     )]
     new_user_password: String,
-    /// The user can log in with a certificate only
+    /// Create a user who can authenticate only with a certificate
     #[arg(long)]
     no_password: bool,
 }
@@ -182,7 +182,7 @@ impl Add {
     }
 }
 
-/// Asks twice for a password, or reads it from standard input.
+/// Prompts for a password with confirmation, or reads it from standard input.
 fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
     if !interactive {
         let mut line = String::new();
@@ -194,12 +194,12 @@ fn new_password(name: &str, interactive: bool) -> Result<String, Failure> {
             .to_owned());
     }
 
-    let password = ask_password(&format!("Password of {name}: "))?;
+    let password = prompt_password(&format!("Password of {name}: "))?;
     if password.is_empty() {
         return Err(Failure::bad_args("empty password"));
     }
 
-    if ask_password(&format!("Type password of {name} again for confirmation: "))? == password {
+    if prompt_password(&format!("Type password of {name} again for confirmation: "))? == password {
         Ok(password)
     } else {
         Err(Failure::bad_args("given passwords are different"))
@@ -229,17 +229,17 @@ async fn get(session: &Session, name: String, detail: bool) -> Result<(), Failur
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Auth {
-    /// Require users to log in; needs the user root, who gets the role root
+    /// Enable authentication; requires the root user, who is granted the root role
     Enable {
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Give all clients access to everything
+    /// Disable authentication, giving all clients full access
     Disable {
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Show whether users must log in
+    /// Show whether authentication is enabled
     Status {
         #[arg(hide = true)]
         args: Vec<String>,
@@ -279,10 +279,10 @@ impl Auth {
     }
 }
 
-/// Enables authentication, and first creates the role root if the user root does not have it.
+/// Enables authentication, first creating and granting the root role if the root user lacks it.
 async fn enable(client: &Client) -> Result<(), Failure> {
     let root = || ROOT.to_owned();
-    let refused = match client.auth().auth_enable(AuthEnableRequest {}).await {
+    let rejection = match client.auth().auth_enable(AuthEnableRequest {}).await {
         Ok(_) => return Ok(()),
         Err(status) => status,
     };
@@ -291,8 +291,8 @@ async fn enable(client: &Client) -> Result<(), Failure> {
         .user_get(AuthUserGetRequest { name: root() })
         .await;
     let lacks_role = user.is_ok_and(|user| !user.get_ref().roles.contains(&root()));
-    if refused.code() != Code::FailedPrecondition || !lacks_role {
-        return Err(client.failure(&refused).await);
+    if rejection.code() != Code::FailedPrecondition || !lacks_role {
+        return Err(client.failure(&rejection).await);
     }
 
     client

@@ -1,4 +1,4 @@
-//! `watch`: prints the changes of keys, and runs a command for each.
+//! `watch`: prints key changes and optionally runs a command for each.
 
 use std::env;
 use std::ffi::OsString;
@@ -28,30 +28,30 @@ use crate::output::go_text::{quote, split_words};
 use crate::output::printer::{Fields, print};
 use crate::session::{Client, Session};
 
-/// Pause before the next attempt to continue a watch.
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// Delay between attempts to resume a watch.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Args, Debug)]
 pub(crate) struct Watch {
-    /// Key, and the end of a range, which is not part of it; $ETCDCTL_WATCH_KEY and $ETCDCTL_WATCH_RANGE_END if not given
+    /// Key, and optional exclusive range end [default: $ETCDCTL_WATCH_KEY and $ETCDCTL_WATCH_RANGE_END]
     #[arg(value_name = "KEY [RANGE_END]")]
     args: Vec<OsString>,
     /// Command to run for each change, with $ETCD_WATCH_KEY, _VALUE, _EVENT_TYPE and _REVISION
     #[arg(last = true, value_name = "COMMAND")]
     exec: Vec<OsString>,
-    /// Read watches from standard input, one a line: watch [options] KEY; `progress` asks for the current revision
+    /// Read commands from standard input, one per line: `watch [options] KEY`, or `progress` for the current revision
     #[arg(short, long)]
     interactive: bool,
-    /// Watch all keys that begin with KEY
+    /// Watch all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// Revision to start at; 0 is the next one
+    /// Revision to start at; 0 for the next revision
     #[arg(long, default_value = "0")]
     rev: i64,
-    /// Print the previous key-value pairs, too
+    /// Also print the previous key-value pairs
     #[arg(long)]
     prev_kv: bool,
-    /// Print the revision from time to time if nothing changes
+    /// Print the revision periodically while nothing changes
     #[arg(long)]
     progress_notify: bool,
 }
@@ -94,7 +94,7 @@ impl Watch {
                     "`range_end` and `--prefix` are mutually exclusive",
                 ));
             }
-            // The empty prefix is that of all keys.
+            // An empty prefix matches all keys.
             (Some(key), None, None) if self.prefix && key.is_empty() => (ZERO, ZERO),
             (Some(key), None, None) if self.prefix => {
                 let end = prefix_end(&key);
@@ -118,7 +118,7 @@ impl Watch {
     }
 }
 
-/// Line of an interactive watch.
+/// One input line of an interactive watch.
 #[derive(Debug, Parser)]
 #[command(no_binary_name = true, disable_help_flag = true)]
 enum Line {
@@ -156,7 +156,7 @@ async fn interactive(
         let words = split_words(&line).unwrap_or_default();
         match flags::parse(words.into_iter().map(OsString::from_vec)) {
             Ok(Line::Progress) => {
-                // Without a watcher nobody answers.
+                // Ignored if there are no watchers.
                 let _ = progress.send(());
             }
             Ok(Line::Watch(watch)) => {
@@ -177,7 +177,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Prints all events until the server cancels the watch. Continues at another member after a disconnect.
+    /// Prints all events until the server cancels the watch. Resumes on any reachable member after a disconnect.
     async fn follow(
         mut self,
         session: &Session,
@@ -189,16 +189,16 @@ impl Watcher {
                 return Ok(());
             };
 
-            let broken = std::error::Error::source(&status).is_some();
-            if !broken && status.code() != Code::Unavailable {
+            let is_transport_error = std::error::Error::source(&status).is_some();
+            if !is_transport_error && status.code() != Code::Unavailable {
                 eprintln!("watch was canceled ({})", describe_status(&status));
                 return Ok(());
             }
 
             let reason = client.failure(&status).await.text;
-            eprintln!("Warning: {reason}; the watch continues as soon as a member answers");
+            eprintln!("Warning: {reason}; the watch will resume when a member is reachable");
             client = loop {
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 if let Ok(client) = session.connect().await {
                     break client;
                 }
@@ -206,7 +206,7 @@ impl Watcher {
         }
     }
 
-    /// Prints all events of one stream. Returns the status with which it broke off.
+    /// Prints all events of one stream. The inner error is the status that interrupted the stream.
     async fn stream(
         &mut self,
         session: &Session,
@@ -216,7 +216,7 @@ impl Watcher {
         let (requests, stream) = mpsc::unbounded_channel();
         let send = |union| {
             let request_union = Some(union);
-            // The receiver is gone with the stream, which then says why.
+            // Sending fails only if the stream has ended, which the response side reports.
             let _ = requests.send(WatchRequest { request_union });
         };
         send(RequestUnion::CreateRequest(self.request.clone()));
@@ -254,7 +254,7 @@ impl Watcher {
         }
     }
 
-    /// Moves the start of the next stream behind what this one has told.
+    /// Advances the start revision past this response, so that a resumed watch neither repeats nor skips events.
     fn advance(&mut self, response: &WatchResponse) {
         let last = response.events.last().and_then(|event| event.kv.as_ref());
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -302,7 +302,7 @@ impl Watcher {
         };
 
         let kv = event.kv.clone().unwrap_or_default();
-        let ended = Command::new(program)
+        let result = Command::new(program)
             .args(args)
             .env("ETCD_WATCH_REVISION", revision.to_string())
             .env(
@@ -313,7 +313,7 @@ impl Watcher {
             .env("ETCD_WATCH_VALUE", quote(&kv.value))
             .status()
             .await;
-        let reason = match ended {
+        let reason = match result {
             Ok(status) if status.success() => return Ok(()),
             Ok(status) => status.to_string(),
             Err(error) => error.to_string(),

@@ -1,9 +1,33 @@
-//! Text formats of Go's standard library, which etcdctl's users know: quoted strings, durations, sizes.
+//! Text formats of Go's standard library that etcdctl uses: quoted strings, number errors, durations and sizes.
 
+use std::num::{IntErrorKind, ParseIntError};
 use std::time::Duration;
 
+/// Integer parse error with the message of Go's `strconv.NumError`.
+#[derive(Debug, thiserror::Error)]
+#[error("strconv.{function}: parsing {}: {reason}", quote(text.as_bytes()))]
+pub(crate) struct NumError {
+    function: &'static str,
+    text: String,
+    reason: &'static str,
+}
+
+impl NumError {
+    pub(crate) fn new(function: &'static str, text: &str, error: &ParseIntError) -> Self {
+        let reason = match error.kind() {
+            IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
+            _ => "invalid syntax",
+        };
+        Self {
+            function,
+            text: text.to_owned(),
+            reason,
+        }
+    }
+}
+
 /// Quotes bytes as `%q` does.
-pub(crate) fn quote(bytes: &[u8]) -> String {
+pub fn quote(bytes: &[u8]) -> String {
     let mut quoted = String::from("\"");
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
@@ -17,7 +41,7 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
                 '\t' => quoted.push_str("\\t"),
                 '\x0b' => quoted.push_str("\\v"),
                 ..' ' | '\x7f' => quoted.push_str(&format!("\\x{:02x}", u32::from(c))),
-                // Rust and Go agree on what can be printed, except for a few marks and spaces.
+                // Rust and Go agree on which characters are printable, except for a few marks and spaces.
                 c if c == '\'' || c.escape_debug().len() == 1 => quoted.push(c),
                 c if u32::from(c) > 0xffff => quoted.push_str(&format!("\\U{:08x}", u32::from(c))),
                 c => quoted.push_str(&format!("\\u{:04x}", u32::from(c))),
@@ -32,7 +56,7 @@ pub(crate) fn quote(bytes: &[u8]) -> String {
     quoted
 }
 
-/// Reads a quoted string at the beginning of `text`, and returns it with the rest.
+/// Parses a quoted string at the start of `text`, and returns its value and the remaining text.
 pub(crate) fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
     let mut rest = text.strip_prefix('"')?;
     let mut value = Vec::new();
@@ -47,7 +71,7 @@ pub(crate) fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
     }
 }
 
-/// Reads what follows a backslash, and returns the rest.
+/// Parses the escape sequence after a backslash, and returns the remaining text.
 fn unescape<'a>(text: &'a str, value: &mut Vec<u8>) -> Option<&'a str> {
     let number = |from: usize, digits: usize, radix: u32| {
         let number = u32::from_str_radix(text.get(from..from + digits)?, radix).ok()?;
@@ -81,22 +105,20 @@ fn unescape<'a>(text: &'a str, value: &mut Vec<u8>) -> Option<&'a str> {
     text.get(1..)
 }
 
-/// Splits a line into words; quotes keep spaces, and double quotes also escapes.
-///
-/// # Errors
-/// Returns the word whose escapes are invalid.
-pub(crate) fn split_words(line: &str) -> Result<Vec<Vec<u8>>, String> {
+/// Splits a line into words. Quotes preserve spaces, and double quotes also allow escapes. Returns `None` for an
+/// unterminated quote or an invalid escape.
+pub(crate) fn split_words(line: &str) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
     while let Some(first) = rest.chars().next() {
         let after = match first {
             '"' => {
-                let (word, after) = unquote(rest).ok_or_else(|| rest.to_owned())?;
+                let (word, after) = unquote(rest)?;
                 words.push(word);
                 after
             }
             '\'' => {
-                let (word, after) = rest[1..].split_once('\'').ok_or_else(|| rest.to_owned())?;
+                let (word, after) = rest[1..].split_once('\'')?;
                 words.push(word.into());
                 after
             }
@@ -109,14 +131,14 @@ pub(crate) fn split_words(line: &str) -> Result<Vec<Vec<u8>>, String> {
         rest = after.trim_start();
     }
 
-    Ok(words)
+    Some(words)
 }
 
 /// Reads a duration such as `5s`, `1m30s` or `500ms`.
 ///
 /// # Errors
 /// Returns an error if it is none.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid = || format!("{text:?} is no duration: write 5s, 500ms or 1m30s");
     let mut total = Duration::ZERO;
     let mut rest = text;
@@ -174,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quoted_text_is_read_back_and_looks_as_in_go() {
+    fn quoting_matches_go_and_round_trips() {
         let bytes = "a\"\\\n\x01\x7fé\u{200b}\u{e0001}'".as_bytes();
         let quoted = quote(&[bytes, b"\xff"].concat());
         assert_eq!(quoted, r#""a\"\\\n\x01\x7fé\u200b\U000e0001'\xff""#);
@@ -185,18 +207,18 @@ mod tests {
     }
 
     #[test]
-    fn words_keep_what_quotes_hold() {
+    fn splits_quoted_words() {
         let words = split_words(r#" put key1 "a \"b\"" 'c d' --prefix"#).expect("well formed");
         let words: Vec<String> = words
             .into_iter()
             .map(|word| String::from_utf8(word).expect("text"))
             .collect();
         assert_eq!(words, ["put", "key1", "a \"b\"", "c d", "--prefix"]);
-        assert!(split_words("put 'a").is_err());
+        assert!(split_words("put 'a").is_none());
     }
 
     #[test]
-    fn durations_and_sizes_are_gos() {
+    fn durations_and_sizes_match_go() {
         assert_eq!(parse_duration("1m1.5s"), Ok(Duration::from_millis(61_500)));
         assert_eq!(parse_duration("0"), Ok(Duration::ZERO));
         assert!(parse_duration("5").is_err() && parse_duration("").is_err());

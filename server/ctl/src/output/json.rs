@@ -1,4 +1,4 @@
-//! JSON of responses, as Go encodes etcd's messages: names of the `.proto` files, zero values left out, enums as numbers.
+//! Encodes responses as JSON the way Go encodes etcd's messages: `.proto` field names, no zero values, numeric enums.
 
 use std::sync::LazyLock;
 
@@ -11,11 +11,11 @@ use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMess
 static MESSAGES: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).ok());
 
-/// Fields with their names in the JSON.
+/// Pairs of protobuf field name and JSON name.
 type Names = &'static [(&'static str, &'static str)];
 
-/// Messages that etcd's client passes on as types of its own. They keep zero values, and those of leases have the fields
-/// of the header among theirs.
+/// Messages that etcd's Go client converts to its own types. These keep zero values, and the lease types inline the
+/// header fields.
 const CLIENT_TYPES: [(&str, Names); 6] = [
     (
         "LeaseGrantResponse",
@@ -50,15 +50,15 @@ pub(crate) fn format_message<M: Name>(message: &M) -> String {
     let descriptor = MESSAGES
         .as_ref()
         .and_then(|pool| pool.get_message_by_name(&M::full_name()));
-    // Both come from the same `.proto` files.
-    let read = descriptor.map(|d| DynamicMessage::decode(d, message.encode_to_vec().as_slice()));
-    match read {
+    // Decoding cannot fail: the message and the descriptor come from the same `.proto` files.
+    let decoded = descriptor.map(|d| DynamicMessage::decode(d, message.encode_to_vec().as_slice()));
+    match decoded {
         Some(Ok(message)) => object(&message),
         _ => "null".to_owned(),
     }
 }
 
-/// Formats a string as Go does: characters with a meaning in HTML are escaped, too.
+/// Formats a string as Go does, which also escapes HTML special characters.
 pub(crate) fn format_string(text: &str) -> String {
     let mut quoted = serde_json::Value::from(text).to_string();
     for (character, escaped) in [
@@ -79,10 +79,9 @@ fn object(message: &DynamicMessage) -> String {
     let client_type = CLIENT_TYPES.iter().find(|own| own.0 == descriptor.name());
     let mut fields = Vec::new();
     if let Some((name, names)) = client_type {
-        if let (true, Some(header)) = (
-            name.starts_with("Lease"),
-            message.get_field_by_name("header"),
-        ) && let Value::Message(header) = header.as_ref()
+        if name.starts_with("Lease")
+            && let Some(header) = message.get_field_by_name("header")
+            && let Value::Message(header) = header.as_ref()
         {
             fields = set_fields(header);
         }
@@ -107,7 +106,7 @@ fn set_fields(message: &DynamicMessage) -> Vec<String> {
         let value = format_value(&message.get_field(&field), &field);
         let pair = format!("\"{}\":{value}", field.name());
         match field.containing_oneof() {
-            // Go has a field for the group, whose value is an object with the one that is set.
+            // Go represents a oneof as a field whose object contains the selected variant.
             Some(group) => format!("\"{}\":{{{pair}}}", capitalize(group.name())),
             None => pair,
         }
@@ -132,13 +131,13 @@ fn format_value(value: &Value, field: &FieldDescriptor) -> String {
         Value::String(value) => format_string(value),
         Value::Bytes(value) => format!("\"{}\"", STANDARD.encode(value)),
         Value::Message(message) => object(message),
-        // Go's nil: only these are taken over from the message as they are.
+        // Go's client passes only this list through unchanged, so it is nil when empty.
         Value::List(values) if values.is_empty() && field.name() == "keys" => "null".to_owned(),
         Value::List(values) => {
             let values = values.iter().map(|value| format_value(value, field));
             format!("[{}]", values.collect::<Vec<_>>().join(","))
         }
-        // etcd's responses have none.
+        // etcd's responses contain no maps.
         Value::Map(_) => "null".to_owned(),
     }
 }
@@ -151,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_look_as_gos() {
+    fn encoding_matches_go() {
         let header = Some(pb::ResponseHeader {
             revision: 7,
             ..Default::default()
@@ -178,14 +177,14 @@ mod tests {
             r#"{"succeeded":true,"responses":[{"Response":{"response_put":{"header":{"revision":7},"prev_kv":{"key":"YQ==","value":"PDE+"}}}}]}"#
         );
 
-        let left = pb::LeaseTimeToLiveResponse {
+        let time_to_live = pb::LeaseTimeToLiveResponse {
             header,
             id: 5,
             ttl: -1,
             ..Default::default()
         };
         assert_eq!(
-            format_message(&left),
+            format_message(&time_to_live),
             r#"{"revision":7,"id":5,"ttl":-1,"granted-ttl":0,"keys":null}"#
         );
         assert_eq!(format_string("a<b&\""), r#""a\u003cb\u0026\"""#);

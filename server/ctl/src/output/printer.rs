@@ -1,4 +1,4 @@
-//! Output of responses in the formats of `--write-out`.
+//! Prints responses in the `--write-out` formats.
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
@@ -33,15 +33,12 @@ const FORMATS: [(&str, Format); 5] = [
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Printer {
     pub(crate) format: Format,
-    /// Show bytes and ids as hexadecimal numbers.
+    /// Print bytes and IDs in hexadecimal.
     pub(crate) hex: bool,
 }
 
 impl Printer {
-    /// Returns the printer for the name of a format.
-    ///
-    /// # Errors
-    /// Returns an error if there is no such format.
+    /// Creates a printer for the named format.
     pub(crate) fn new(format: &str, hex: bool) -> Result<Self, Failure> {
         let known = FORMATS.iter().find(|(name, _)| *name == format);
         let format = known.map(|(_, format)| *format);
@@ -50,10 +47,8 @@ impl Printer {
         Ok(Self { format, hex })
     }
 
-    /// Prints a response that has no table: `simple` and `fields` return its text in these formats, `None` if it has none.
-    ///
-    /// # Errors
-    /// Returns an error if it has no text in the format, or standard output is closed.
+    /// Prints a response that has no table format. `simple` and `fields` render those two formats; `fields` returns
+    /// `None` if the response does not support it.
     pub(crate) fn show<M: Name, T: Into<Vec<u8>>>(
         self,
         message: &M,
@@ -72,7 +67,7 @@ impl Printer {
         }
     }
 
-    /// Returns an empty text for the format `fields`.
+    /// Returns an empty builder for the `fields` format.
     pub(crate) fn fields(self) -> Fields {
         Fields {
             text: String::new(),
@@ -80,7 +75,7 @@ impl Printer {
         }
     }
 
-    /// Returns the error for a response that cannot be shown in the format.
+    /// Returns the error for a response that does not support the selected format.
     pub(crate) fn unsupported(self) -> Failure {
         let name = FORMATS.iter().find(|(_, format)| *format == self.format);
         let name = name.map_or("this", |(name, _)| name);
@@ -90,7 +85,7 @@ impl Printer {
         )
     }
 
-    /// Appends key and value, each in a line.
+    /// Appends the key and the value on separate lines.
     pub(crate) fn key_value(self, kv: &KeyValue, out: &mut Vec<u8>) {
         self.line(&kv.key, out);
         self.line(&kv.value, out);
@@ -111,17 +106,14 @@ impl Printer {
     }
 }
 
-/// Writes to standard output at once.
-///
-/// # Errors
-/// Returns an error if it is closed.
-pub(crate) fn print(text: impl AsRef<[u8]>) -> Result<(), Failure> {
+/// Writes to standard output and flushes it.
+pub fn print(text: impl AsRef<[u8]>) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_ref())?;
     Ok(out.flush()?)
 }
 
-/// Text in the format `fields`: a line for each field.
+/// Builder for the `fields` format, which has one line per field.
 pub(crate) struct Fields {
     pub(crate) text: String,
     hex: bool,
@@ -139,7 +131,7 @@ impl Fields {
         self.line(name, quote(value.as_ref()))
     }
 
-    /// Appends the id of a member or cluster.
+    /// Appends a member or cluster ID.
     pub(crate) fn id(self, name: &str, id: u64) -> Self {
         if self.hex {
             self.line(name, format_args!("{id:x}"))
@@ -148,7 +140,7 @@ impl Fields {
         }
     }
 
-    /// Appends the id of a lease.
+    /// Appends a lease ID.
     pub(crate) fn lease(self, name: &str, id: i64) -> Self {
         if self.hex {
             self.line(name, format_args!("{id:016x}"))
@@ -157,7 +149,7 @@ impl Fields {
         }
     }
 
-    /// Appends the header of a response.
+    /// Appends a response header.
     pub(crate) fn header(self, header: Option<&ResponseHeader>) -> Self {
         let header = header.copied().unwrap_or_default();
         let fields = self
@@ -170,7 +162,7 @@ impl Fields {
         fields.line("RaftTerm", header.raft_term)
     }
 
-    /// Appends a key-value pair; `prefix` begins the names of its fields.
+    /// Appends a key-value pair, with `prefix` prepended to the field names.
     pub(crate) fn key_value(self, prefix: &str, kv: &KeyValue) -> Self {
         self.quoted(&format!("{prefix}Key"), &kv.key)
             .line(&format!("{prefix}CreateRevision"), kv.create_revision)

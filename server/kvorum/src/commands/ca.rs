@@ -9,8 +9,8 @@ use clap::{Args, Subcommand};
 use kvorum_pki::secret_files::CA_PEM;
 use kvorum_pki::{TrustDomain, Validity, certificates_to_pem};
 use kvorum_proto::kvorumpb::{
-    CaStatusRequest, CaStatusResponse, RevocationListRequest, RevocationListResponse, RotateAction,
-    RotateCaRequest, RotationStage,
+    CaStatusRequest, CaStatusResponse, RevocationListRequest, RotateAction, RotateCaRequest,
+    RotationStage,
 };
 
 use super::cert::{certificates, write_public};
@@ -22,10 +22,6 @@ use crate::config::Config;
 use crate::data_dir::files::PKI;
 use crate::data_dir::owner;
 use crate::member_pki;
-
-pub(super) const STATUS: &str = "/kvorumpb.Trust/TrustStatus";
-const REVOCATION_LIST: &str = "/kvorumpb.Trust/RevocationList";
-const ROTATE: &str = "/kvorumpb.Trust/RotateCa";
 
 const ROTATE_HELP: &str = "\
 A rotation has five steps: members trust the new root, the CA switches to it, member certificates
@@ -112,7 +108,9 @@ fn create(settings: &Config) -> Result<String> {
 }
 
 async fn status(cluster: &EndpointArgs) -> Result<CaStatusResponse> {
-    let status: CaStatusResponse = cluster.call(STATUS, &CaStatusRequest {}).await?;
+    let status = cluster
+        .call(async |client| client.trust().trust_status(CaStatusRequest {}).await)
+        .await?;
     warn_if_stale(status.is_stale);
     Ok(status)
 }
@@ -131,7 +129,10 @@ async fn export(cluster: &EndpointArgs) -> Result<String> {
 async fn revocation_list(args: &CrlArgs) -> Result<String> {
     let life_s = args.ttl;
     let request = RevocationListRequest { life_s };
-    let response: RevocationListResponse = args.cluster.call(REVOCATION_LIST, &request).await?;
+    let response = args
+        .cluster
+        .call(async |client| client.trust().revocation_list(request).await)
+        .await?;
 
     match &args.out {
         None => Ok(response.pem),
@@ -148,7 +149,9 @@ async fn show(cluster: &EndpointArgs) -> Result<String> {
         action: RotateAction::Status.into(),
         ..RotateCaRequest::default()
     };
-    let rotation = cluster.call(ROTATE, &request).await?;
+    let rotation = cluster
+        .call(async |client| client.trust().rotate_ca(request).await)
+        .await?;
 
     Ok(format_status(&status) + &rotation_status::format_status(&rotation))
 }
@@ -169,7 +172,10 @@ async fn rotate(args: &RotateArgs) -> Result<String> {
         without_members: args.without_members,
         end_grace: args.end_grace,
     };
-    let response = args.cluster.call(ROTATE, &request).await?;
+    let response = args
+        .cluster
+        .call(async |client| client.trust().rotate_ca(request).await)
+        .await?;
     Ok(rotation_status::format_status(&response))
 }
 

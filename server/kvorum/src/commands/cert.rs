@@ -14,9 +14,8 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, Serial, csr};
 use kvorum_proto::kvorumpb::{
-    CaStatusRequest, CaStatusResponse, CertificateEntry, CertificateIssueRequest,
-    CertificateIssueResponse, CertificateKind, CertificateListRequest, CertificateListResponse,
-    RevokeCertificateRequest, RevokeCertificateResponse, revocation, revoke_certificate_request,
+    CaStatusRequest, CertificateEntry, CertificateIssueRequest, CertificateKind,
+    CertificateListRequest, RevokeCertificateRequest, revocation, revoke_certificate_request,
 };
 use rustls::pki_types::CertificateDer;
 
@@ -33,10 +32,6 @@ pub(super) use output_files::{check_file_name, write_public};
 use status::CertificateStatuses;
 pub(super) use usage_hint::operand;
 
-const ISSUE: &str = "/kvorumpb.Trust/CertificateIssue";
-const LIST: &str = "/kvorumpb.Trust/CertificateList";
-const REVOKE: &str = "/kvorumpb.Trust/Revoke";
-const UNREVOKE: &str = "/kvorumpb.Trust/Unrevoke";
 const CLIENT_HELP: &str = "\
 The private key is generated locally and never leaves this host. The command prints the matching
 flags for etcdctl and kube-apiserver.";
@@ -239,7 +234,10 @@ async fn issue(
         request.set_kind(CertificateKind::Admin);
     }
 
-    let issued: CertificateIssueResponse = args.cluster.call(ISSUE, &request).await?;
+    let issued = args
+        .cluster
+        .call(async |client| client.trust().certificate_issue(request).await)
+        .await?;
     let chain = CertificateChain::new(certificates(issued.chain_der))?;
     let bundle = KeyPairChain::new(key, chain)?;
     output.write(&bundle, &certificates(issued.bundle_der))?;
@@ -271,8 +269,17 @@ pub(super) fn certificates(der: Vec<impl Into<Vec<u8>>>) -> Vec<CertificateDer<'
 }
 
 async fn list(cluster: &EndpointArgs) -> Result<String> {
-    let list: CertificateListResponse = cluster.call(LIST, &CertificateListRequest {}).await?;
-    let status: CaStatusResponse = cluster.call(super::ca::STATUS, &CaStatusRequest {}).await?;
+    let list = cluster
+        .call(async |client| {
+            client
+                .trust()
+                .certificate_list(CertificateListRequest {})
+                .await
+        })
+        .await?;
+    let status = cluster
+        .call(async |client| client.trust().trust_status(CaStatusRequest {}).await)
+        .await?;
     warn_if_stale(list.is_stale);
 
     let statuses = CertificateStatuses::new(&list, status.stage(), time::now());
@@ -315,15 +322,24 @@ fn format_entry(certificate: &CertificateEntry, state: &str) -> String {
 async fn revoke(args: &RevokeArgs, allow_unlisted: bool) -> Result<String> {
     let (subject, name) = revocation_subject(args)?;
     if !allow_unlisted {
-        let list: CertificateListResponse =
-            args.cluster.call(LIST, &CertificateListRequest {}).await?;
+        let list = args
+            .cluster
+            .call(async |client| {
+                client
+                    .trust()
+                    .certificate_list(CertificateListRequest {})
+                    .await
+            })
+            .await?;
         revoke_check::check(&subject, &list.certificates)?;
     }
 
     let request = RevokeCertificateRequest {
         subject: Some(subject),
     };
-    let _: RevokeCertificateResponse = args.cluster.call(REVOKE, &request).await?;
+    args.cluster
+        .call(async |client| client.trust().revoke(request).await)
+        .await?;
     Ok(format!("{name} is revoked on all members\n"))
 }
 
@@ -332,7 +348,9 @@ async fn unrevoke(args: &RevokeArgs) -> Result<String> {
     let request = RevokeCertificateRequest {
         subject: Some(subject),
     };
-    let _: RevokeCertificateResponse = args.cluster.call(UNREVOKE, &request).await?;
+    args.cluster
+        .call(async |client| client.trust().unrevoke(request).await)
+        .await?;
     Ok(format!("{name} is accepted again\n"))
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Command;
+use kvorum_shadow::ShadowCommand;
 
 use super::endpoint::find_endpoints;
 use crate::error_chain::error_chain;
@@ -16,7 +17,7 @@ const SHORTCUTS: [&str; 5] = ["get", "put", "del", "watch", "shadow"];
 
 /// Returns the command line definitions, for help and completions.
 pub(crate) fn commands() -> Vec<Command> {
-    let all = kvorum_ctl::command();
+    let all = kvorum_ctl::command::<ShadowCommand>();
     let shortcuts = SHORTCUTS.map(|name| all.find_subcommand(name).cloned());
     shortcuts.into_iter().flatten().chain([all]).collect()
 }
@@ -24,8 +25,8 @@ pub(crate) fn commands() -> Vec<Command> {
 /// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
 pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let args = ctl_args(args.collect())?;
-    Some(kvorum_ctl::run(args, |access| {
-        find_endpoints(access).map_err(|error| error_chain(&error))
+    Some(kvorum_ctl::run::<ShadowCommand>(args, |access| {
+        find_endpoints(access).map_err(|error| error_chain(&error).into())
     }))
 }
 

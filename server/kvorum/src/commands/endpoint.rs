@@ -4,11 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use clap::Args;
-use kvorum_ctl::{CallError, Endpoint, GivenAccess};
+use kvorum_ctl::{CallError, Client, Endpoint, EndpointOptions, RpcResult};
 use kvorum_pki::secret_files::{ADMIN_CRT, ADMIN_KEY, CA_PEM};
-use prost::Message;
 
 use super::member_dir_parser;
 use crate::config::DATA_DIR_DEFAULT;
@@ -71,7 +70,7 @@ impl EndpointArgs {
 
     /// Returns all endpoints with their certificates.
     pub(super) fn resolve(&self) -> Result<Vec<Endpoint>> {
-        find_endpoints(&GivenAccess {
+        find_endpoints(&EndpointOptions {
             endpoints: self.explicit_urls(),
             data_dir: self.data_dir.clone(),
             trusted_ca: self.cacert.clone(),
@@ -82,33 +81,20 @@ impl EndpointArgs {
 
     /// Sends a request to the first reachable member. A failed request is not retried on another member, because it may
     /// have been applied.
-    pub(super) async fn call<R: Message + Default + 'static>(
-        &self,
-        path: &str,
-        request: &(impl Message + Clone + 'static),
-    ) -> Result<R> {
-        let mut errors = Vec::new();
-        for endpoint in self.resolve()? {
-            match kvorum_ctl::call(&endpoint, path, request.clone()).await {
-                Ok(response) => return Ok(response),
-                Err(CallError::Unreachable(error)) => errors.push(error.to_string()),
-                Err(CallError::Failed(error)) => return Err(anyhow!(error)),
-            }
-        }
-
-        if errors.is_empty() {
+    pub(super) async fn call<T>(&self, rpc: impl AsyncFnOnce(Client) -> RpcResult<T>) -> Result<T> {
+        let endpoints = self.resolve()?;
+        if endpoints.is_empty() {
             bail!("--endpoints: specify the URL of a running member");
         }
 
-        let errors = errors.join("; ");
-        if self.has_endpoints() {
-            bail!(errors);
+        match kvorum_ctl::call(&endpoints, rpc).await {
+            Err(error @ CallError::Unreachable(_)) if !self.has_endpoints() => bail!(
+                "{error}\nIs a member running on this host? Start it, or specify --endpoints. If its data directory \
+                 is not {}, specify --data-dir",
+                self.data_dir().display()
+            ),
+            result => Ok(result?),
         }
-        bail!(
-            "{errors}\nIs a member running on this host? Start it, or specify --endpoints. If its data directory is \
-             not {}, specify --data-dir",
-            self.data_dir().display()
-        )
     }
 }
 
@@ -128,7 +114,7 @@ pub(super) fn warn_if_stale(is_stale: bool) {
 }
 
 /// Fills in the endpoints and certificates that the user did not specify from the local member's files.
-pub(super) fn find_endpoints(access: &GivenAccess) -> Result<Vec<Endpoint>> {
+pub(super) fn find_endpoints(access: &EndpointOptions) -> Result<Vec<Endpoint>> {
     let has_files = [&access.trusted_ca, &access.cert, &access.key]
         .into_iter()
         .any(Option::is_some);

@@ -5,20 +5,12 @@ use clap::{Args, Subcommand};
 use kvorum_console::admin_socket;
 use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::{
-    Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
-    MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
-    MemberUpdateRequest, MemberUpdateResponse,
+    Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
+    MemberUpdateRequest,
 };
-use kvorum_proto::kvorumpb::{
-    CaStatusRequest, CaStatusResponse, ReplaceMemberRequest, ReplaceMemberResponse,
-};
-use prost::Message;
+use kvorum_proto::kvorumpb::{CaStatusRequest, ReplaceMemberRequest};
 
-use super::ca::STATUS as CA_STATUS;
 use super::endpoint::{EndpointArgs, LocalMember, split_list, warn_if_stale};
-
-const CLUSTER: &str = "/etcdserverpb.Cluster/";
-const REPLACE: &str = "/kvorumpb.Membership/Replace";
 
 const REPLACE_HELP: &str = "\
 The old member's ID is never reused. The new member starts as a learner and is promoted
@@ -114,14 +106,18 @@ impl MemberCommand {
             Self::Replace(args) => replace(&args).await,
             Self::Remove(Target { id, cluster }) => {
                 let request = MemberRemoveRequest { id };
-                let _: MemberRemoveResponse = call(&cluster, "MemberRemove", &request).await?;
+                cluster
+                    .call(async |client| client.cluster().member_remove(request).await)
+                    .await?;
                 Ok(format!(
                     "member {id:x} is removed permanently and stops automatically\n"
                 ))
             }
             Self::Promote(Target { id, cluster }) => {
                 let request = MemberPromoteRequest { id };
-                let _: MemberPromoteResponse = call(&cluster, "MemberPromote", &request).await?;
+                cluster
+                    .call(async |client| client.cluster().member_promote(request).await)
+                    .await?;
                 Ok(format!("member {id:x} is now a voter\n"))
             }
             Self::Update { peer_urls, target } => {
@@ -152,7 +148,9 @@ async fn list(cluster: &EndpointArgs) -> Result<String> {
 
 async fn members(cluster: &EndpointArgs, linearizable: bool) -> Result<Vec<Member>> {
     let request = MemberListRequest { linearizable };
-    let response: MemberListResponse = call(cluster, "MemberList", &request).await?;
+    let response = cluster
+        .call(async |client| client.cluster().member_list(request).await)
+        .await?;
     Ok(response.members)
 }
 
@@ -166,7 +164,9 @@ pub(super) async fn client_urls(cluster: &EndpointArgs) -> Result<Vec<String>> {
 /// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.
 async fn check_no_cluster_ca(cluster: &EndpointArgs, alternative: &str) -> Result<()> {
     // A cluster without a CA, or an older member, responds with an error.
-    let status: Result<CaStatusResponse> = cluster.call(CA_STATUS, &CaStatusRequest {}).await;
+    let status = cluster
+        .call(async |client| client.trust().trust_status(CaStatusRequest {}).await)
+        .await;
     if status.is_ok_and(|status| !status.domain.is_empty() && !status.members.is_empty()) {
         bail!(
             "this cluster uses its own CA, so a new member must join with a token to get its certificate: \
@@ -184,7 +184,10 @@ async fn add(args: &AddArgs) -> Result<String> {
         peer_ur_ls: split_list(&args.peer_urls, ','),
         is_learner: args.learner,
     };
-    let response: MemberAddResponse = call(&args.cluster, "MemberAdd", &request).await?;
+    let response = args
+        .cluster
+        .call(async |client| client.cluster().member_add(request).await)
+        .await?;
 
     let id = response.member.map(|member| member.id).unwrap_or_default();
     let instructions = start_instructions(&args.name, id, &response.members);
@@ -204,7 +207,9 @@ async fn replace(args: &ReplaceArgs) -> Result<String> {
         old_member: old,
         peer_urls: split_list(&args.peer_urls, ','),
     };
-    let response: ReplaceMemberResponse = cluster.call(REPLACE, &request).await?;
+    let response = cluster
+        .call(async |client| client.membership().replace(request).await)
+        .await?;
 
     let id = response.member.map(|member| member.id).unwrap_or_default();
     let instructions = start_instructions(&args.name, id, &response.members);
@@ -220,17 +225,11 @@ async fn update(target: &Target, peer_urls: Vec<String>) -> Result<String> {
         id,
         peer_ur_ls: peer_urls,
     };
-    let _: MemberUpdateResponse = call(&target.cluster, "MemberUpdate", &request).await?;
+    target
+        .cluster
+        .call(async |client| client.cluster().member_update(request).await)
+        .await?;
     Ok(output)
-}
-
-/// Calls a method of etcd's `Cluster` service.
-async fn call<R: Message + Default + 'static>(
-    cluster: &EndpointArgs,
-    method: &str,
-    request: &(impl Message + Clone + 'static),
-) -> Result<R> {
-    cluster.call(&format!("{CLUSTER}{method}"), request).await
 }
 
 /// Formats a member like etcdctl.

@@ -3,18 +3,13 @@
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use kvorum_proto::kvorumpb::{
-    JoinToken, TokenCreateRequest, TokenCreateResponse, TokenListRequest, TokenListResponse,
-    TokenRevokeRequest, TokenRevokeResponse, TokenRole,
+    JoinToken, TokenCreateRequest, TokenListRequest, TokenRevokeRequest, TokenRole,
 };
 
 use super::cert::check_file_name;
 use super::endpoint::{EndpointArgs, warn_if_stale};
 use crate::commands::output::escape::escape_for_terminal;
 use crate::commands::output::time;
-
-const CREATE: &str = "/kvorumpb.Trust/TokenCreate";
-const LIST: &str = "/kvorumpb.Trust/TokenList";
-const REVOKE: &str = "/kvorumpb.Trust/TokenRevoke";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
@@ -91,7 +86,9 @@ impl TokenCommand {
             Self::List(cluster) => list(&cluster).await,
             Self::Revoke { id, cluster } => {
                 let request = TokenRevokeRequest { id: id.clone() };
-                let _: TokenRevokeResponse = cluster.call(REVOKE, &request).await?;
+                cluster
+                    .call(async |client| client.trust().token_revoke(request).await)
+                    .await?;
                 Ok(format!("token {id} is revoked\n"))
             }
         }
@@ -110,7 +107,10 @@ async fn create(args: CreateArgs) -> Result<String> {
         ttl_s: args.ttl.unwrap_or_default(),
         member_id: args.member.unwrap_or_default(),
     };
-    let response: TokenCreateResponse = args.cluster.call(CREATE, &request).await?;
+    let response = args
+        .cluster
+        .call(async |client| client.trust().token_create(request).await)
+        .await?;
     Ok(format!(
         "{} {}\n",
         args.role.redeem_command(),
@@ -119,7 +119,9 @@ async fn create(args: CreateArgs) -> Result<String> {
 }
 
 async fn list(cluster: &EndpointArgs) -> Result<String> {
-    let response: TokenListResponse = cluster.call(LIST, &TokenListRequest {}).await?;
+    let response = cluster
+        .call(async |client| client.trust().token_list(TokenListRequest {}).await)
+        .await?;
     warn_if_stale(response.is_stale);
 
     let now = time::now();

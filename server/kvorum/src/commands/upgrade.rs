@@ -7,8 +7,6 @@ use kvorum_proto::kvorumpb::{RaiseFeatureLevelRequest, RaiseFeatureLevelResponse
 use super::endpoint::EndpointArgs;
 use crate::error_chain::error_chain;
 
-const RAISE: &str = "/kvorumpb.Membership/RaiseFeatureLevel";
-
 #[derive(Debug, Args)]
 #[command(
     after_help = "All members must run the new version and be connected. Afterward, they cannot be downgraded."
@@ -23,7 +21,15 @@ pub(crate) struct UpgradeArgs {
 
 impl UpgradeArgs {
     pub(super) async fn run(self) -> Result<String> {
-        let response = self.cluster.call(RAISE, &RaiseFeatureLevelRequest {}).await;
+        let response = self
+            .cluster
+            .call(async |client| {
+                client
+                    .membership()
+                    .raise_feature_level(RaiseFeatureLevelRequest {})
+                    .await
+            })
+            .await;
         let RaiseFeatureLevelResponse { previous_level, level, .. } = response.map_err(|error| {
             anyhow!(
                 "failed to raise the feature level: {}\nAll members must be connected; `kvorum status` lists them.",

@@ -1,5 +1,10 @@
 //! X25519 key pairs for encrypted backups, in age's text encoding.
 
+#![expect(
+    deprecated,
+    reason = "age recommends post-quantum keys, but existing backups and settings use X25519"
+)]
+
 use std::fmt::{self, Display};
 use std::str::FromStr;
 
