@@ -189,7 +189,7 @@ fn cut_over_after_other_shadow(args: &[String]) -> String {
 
     let mut second = start(&["--cut-over", "--", "true"]);
     let mut errors = BufReader::new(second.stderr.take().expect("piped"));
-    assert!(line(&mut errors).contains("waiting for its end"));
+    assert!(line(&mut errors).contains("waiting for its lock to expire"));
 
     kill_process(Pid::from_child(&first), Signal::INT).expect("the process is running");
     first.wait().expect("the process exits");
@@ -343,7 +343,7 @@ async fn failed_cut_over_preserves_alarms() {
             .output()
             .expect("the binary starts");
         let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(errors.contains("The clients have not moved"), "{errors}");
+        assert!(errors.contains("cutover failed"), "{errors}");
         assert_eq!(alarm(AlarmAction::Get).await.len(), usize::from(is_raised));
     }
 }
@@ -376,7 +376,10 @@ async fn rejects_cut_over_with_shorter_lease() {
         .expect("the binary starts");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success(), "{errors}");
-    assert!(errors.contains("lease 1267 lasts 3600 s"), "{errors}");
+    assert!(
+        errors.contains("lease 1267 has a TTL of 3600 s"),
+        "{errors}"
+    );
 }
 
 #[test]

@@ -171,13 +171,13 @@ fn rejects_foreign_ca_on_both_sides() {
     let member = MemberFlags::new(&dir, "a").start();
     let other = MemberFlags::new(&dir, "b").start();
     let output = token_list_error(&member, &other.pki("ca.pem"), &member);
-    for part in ["no certificate authority in ", "another cluster's file?"] {
+    for part in ["not signed by any CA in ", "belong to the same cluster"] {
         assert!(output.contains(part), "{part:?} is not in {output}");
     }
 
     let output = token_list_error(&member, &member.pki("ca.pem"), &other);
     assert!(
-        output.contains("does not accept the client certificate"),
+        output.contains("the member rejected the client certificate"),
         "{output}"
     );
 

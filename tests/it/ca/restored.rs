@@ -109,7 +109,7 @@ async fn restore_keeps_later_revocations() {
 
     let mut old = flags.start();
     old.server
-        .wait_log(|line| line.contains("a snapshot is saved"));
+        .wait_log(|line| line.contains("saved and verified backup snapshot"));
 
     // All of this is after the only snapshot. A member saves the last changes when it stops.
     let out = dir.path().join("clients");

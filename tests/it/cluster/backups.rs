@@ -250,7 +250,7 @@ async fn status_shows_backups_without_quorum() {
     let leader = cluster.wait_for_stable_leader().await;
     cluster
         .server(leader)
-        .wait_log(|line| line.contains("a snapshot is saved"));
+        .wait_log(|line| line.contains("saved and verified backup snapshot"));
     cluster.wait_converged().await;
 
     let survivor = (leader + 1) % 3;

@@ -186,7 +186,7 @@ async fn rejects_running_member_and_missing_data_dir() {
     let missing = dir.path().join("nothing");
     let output = run_failing(&["recover", "inspect", "--data-dir", path(&missing)]);
     assert!(
-        output.contains("holds no member") && !missing.exists(),
+        output.contains("does not contain a cluster member") && !missing.exists(),
         "{output}"
     );
 }

@@ -339,7 +339,7 @@ async fn restored_members_agree_on_ids() {
         "--initial-cluster",
         cluster,
     ]);
-    assert!(output.contains("no member called \"d\""), "{output}");
+    assert!(output.contains("no member named \"d\""), "{output}");
 
     let output = run_failing(&[
         "snapshot",
@@ -354,6 +354,6 @@ async fn restored_members_agree_on_ids() {
         "--initial-advertise-peer-urls",
         "http://127.0.0.1:9",
     ]);
-    assert!(output.contains("must be the same"), "{output}");
+    assert!(output.contains("must match"), "{output}");
     assert!(!data.exists());
 }

@@ -80,8 +80,8 @@ fn trusts_private_ca_from_aws_ca_bundle() {
     for (port, ca_file, expected) in [
         (port, None, "set AWS_CA_BUNDLE"),
         (port, Some(&missing), "missing.pem"),
-        (other, Some(&ca_file), "no valid certificate"),
-        (port, Some(&ca_file), "there are no backups"),
+        (other, Some(&ca_file), "S3 server 127.0.0.1 is invalid"),
+        (port, Some(&ca_file), "no kvorum backups found"),
     ] {
         let error = restore(dir.path(), port, ca_file.map(|path| &**path));
         assert!(error.contains(expected), "{expected}: {error}");

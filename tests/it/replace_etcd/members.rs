@@ -165,7 +165,7 @@ async fn rejects_cut_over_with_diverged_or_down_target_member() {
     // Retry, because the killed member may have been the leader.
     until_async(async || survivor.call(get("x")).await).await;
     let errors = failing_cut_over(&source.url(), &members[0].url(), &command);
-    let expected = format!("({}) of the target does not answer", members[2].url());
+    let expected = format!("({}) of the target is unreachable", members[2].url());
     assert!(errors.contains(&expected), "{errors}");
 
     rpc.call(put("x", "5"))
@@ -196,7 +196,7 @@ async fn rolls_back_cut_over_after_source_member_crash() {
     let source = members.each_ref().map(Server::url).join(",");
     let errors = failing_cut_over(&source, &target.url(), &command);
     assert!(
-        errors.contains("moved: the source takes writes again"),
+        errors.contains("cutover failed: the source accepts writes again"),
         "{errors}"
     );
     assert!(undone.exists(), "{errors}");

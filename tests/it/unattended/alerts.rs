@@ -95,7 +95,7 @@ fn rules_fire_only_on_faults() {
     ];
     site.create_cluster(3, |_| Some("auto".into()));
     site.wait_serving(&MEMBERS);
-    site.servers[&1].wait_log(|line| line.contains("proven to be restorable"));
+    site.servers[&1].wait_log(|line| line.contains("saved and verified backup snapshot"));
     set_targets(&site, &[]);
 
     let _prometheus = start_prometheus(&site);

@@ -16,7 +16,7 @@ fn corrupt(path: &Path, intact_bytes: usize) -> Vec<u8> {
 
 fn stop_after_backup(site: &mut Site) {
     let member = site.servers.get_mut(&1).expect("running");
-    member.wait_log(|line| line.contains("proven to be restorable"));
+    member.wait_log(|line| line.contains("saved and verified backup snapshot"));
     let source = site.data_dir(1).join("backup/source");
     site.until(|| {
         let dir = fs::read_to_string(&source).map_err(|error| error.to_string())?;

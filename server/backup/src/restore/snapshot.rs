@@ -449,7 +449,7 @@ impl RestoreJob {
         } = summary.tables;
         let mut compact = scheduled_compact.max(finished_compact);
         if self.bumped_revision > self.last_record_revision.max(compact.unwrap_or(0)) {
-            // No record has the newest revision, so only the compact revision can preserve it.
+            // No record has the latest revision, so only the compact revision can preserve it.
             compact = Some(self.bumped_revision);
         }
 

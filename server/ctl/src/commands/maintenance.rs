@@ -96,10 +96,10 @@ pub(crate) async fn defragment(session: &Session, cluster: bool) -> Result<(), F
     let mut failures = 0;
     for endpoint in endpoints(session, cluster).await? {
         let client = session.connect_to(&endpoint).await?;
-        let begin = Instant::now();
+        let start = Instant::now();
         let request = DefragmentRequest {};
         let response = client.call(client.maintenance().defragment(request)).await;
-        let took = begin.elapsed();
+        let took = start.elapsed();
         let address = &endpoint.address;
 
         match response {

@@ -6,5 +6,4 @@ mod host;
 mod join;
 mod removal;
 mod renewal;
-mod restore;
 mod rotation;

@@ -1,12 +1,16 @@
 //! Restore of a cluster that keeps its CA.
 
+#[path = "../../member/tests/ca/host.rs"]
+#[allow(dead_code, reason = "shared with the CA tests of kvorum-member")]
+mod host;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kvorum_backup::{RestoreOptions, RestoredMember, restore};
 use kvorum_member::AuthInfo;
 use kvorum_member::ca::CaChange;
-use kvorum_member::offline::{RestoreOptions, RestoredMember, restore};
 use kvorum_pki::{KeyPairChain, parse_identity};
 use kvorum_proto::kvorumpb::{TokenRole, revocation::Subject};
 
