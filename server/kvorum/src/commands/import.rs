@@ -148,14 +148,13 @@ fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy>
 
     let password = std::env::var("ETCDCTL_PASSWORD").ok();
     let snapshot = SnapshotCopy::new(data_dir)?;
-    let check = |part: &Path| check_snapshot(part).map_err(|error| error.to_string());
     block_on(async {
         save_snapshot(
             &endpoint,
             args.user.as_deref(),
             password.as_deref(),
             &snapshot.path,
-            check,
+            check_snapshot,
         )
         .await
         .map_err(|error| anyhow!(error))

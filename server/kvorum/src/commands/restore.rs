@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use clap::{Args, value_parser};
 use kvorum_backup::{
     DecryptionKeys, PrivateKey, RestoreOptions, RestorePoint, RestoredCluster, check_empty,

@@ -1,7 +1,7 @@
 //! `kvorum snapshot`: saves, inspects and restores snapshots.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -131,9 +131,8 @@ impl SaveArgs {
         };
 
         let start = Instant::now();
-        let check = |part: &Path| check_snapshot(part).map_err(|error| error.to_string());
         let version = block_on(async {
-            save_snapshot(&endpoint, None, None, &self.file, check)
+            save_snapshot(&endpoint, None, None, &self.file, check_snapshot)
                 .await
                 .map_err(|error| anyhow!(error))
         })?;

@@ -1,6 +1,5 @@
 //! Files in a data directory.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, bail};
