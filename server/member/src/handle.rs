@@ -15,7 +15,7 @@ use tokio::time::MissedTickBehavior;
 use crate::clocks::wall::{ClusterTime, WallClock};
 use crate::cluster::identity::MemberIdentity;
 use crate::inspect::notices::Notices;
-use crate::kv::history::{KeyVersion, StoreHistory};
+use crate::kv::history::StoreHistory;
 use crate::kv::watch_service::WatchService;
 use crate::member_status::MemberStatus;
 use crate::peer::PeerStatus;
@@ -261,19 +261,6 @@ impl MemberHandle {
     #[must_use]
     pub fn peers(&self) -> Vec<PeerStatus> {
         self.shared.peers.statuses()
-    }
-
-    /// Returns all retained changes of a key, deletions included, oldest first.
-    ///
-    /// # Errors
-    /// Returns an error if the caller may not read the key or the state store has failed.
-    pub fn key_history(&self, caller: &AuthInfo, key: &[u8]) -> Result<Vec<KeyVersion>, Error> {
-        let required = || vec![RequiredPermission::read(key, &[])];
-        let permit = self.begin_read(caller, required)?;
-        let versions = StoreHistory(&self.shared).versions(key);
-        let versions = versions.map_err(|error| self.storage_failed(error))?;
-        self.finish_read(caller, permit, required)?;
-        Ok(versions)
     }
 
     /// Returns about `limit` changes starting at revision `from`, ending at a revision boundary. If `complete_to` is

@@ -1,4 +1,4 @@
-//! Compactions that an administrator can choose from, each with what it would remove.
+//! Previews of the compactions that an administrator can choose from.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,22 +6,21 @@ use kvorum_console_api::{CompactionPlan, KeptHistory};
 use kvorum_core::Error;
 use kvorum_core::mvcc::compaction_preview::CompactionPreview;
 
-use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 use crate::inspect::prefix_usage::RECORD_BYTES;
 
 const HOUR_S: u64 = 3600;
-/// Time before the last hour in which a recorded revision is looked for, seconds.
+/// How far before the last hour to search for a recorded revision, in seconds.
 const SEARCH_S: u64 = 600;
 
-impl MemberHandle {
-    /// Describes a compaction for each amount of history to keep, if it would remove anything. Sizes are estimated.
-    /// Blocks the thread, as a sample of the records is read from disk; writers wait for one page of keys at most.
+impl Inspector {
+    /// Previews one compaction per entry of `kept`, skipping those that would remove nothing. Sizes are estimated from
+    /// a sample of records.
     ///
-    /// # Errors
-    /// Returns an error if the state store has failed.
+    /// Blocks the thread on disk reads. Writers wait for at most one page of keys.
     pub fn plan_compactions(&self, kept: &[KeptHistory]) -> Result<Vec<CompactionPlan>, Error> {
         let (current, compacted) = {
-            let store = self.shared.store.read();
+            let store = self.handle.shared.store.read();
             (store.current(), store.compacted())
         };
         let planned = kept.iter().filter_map(|kept| {
@@ -29,14 +28,14 @@ impl MemberHandle {
                 KeptHistory::LastHour => self.revision_an_hour_ago()?,
                 KeptHistory::Revisions(count) => current.checked_sub_unsigned(*count)?,
             };
-            // The first revision has no changes before it.
+            // Nothing precedes the first revision.
             (at > compacted.max(1)).then_some((*kept, at))
         });
         let planned: Vec<(KeptHistory, i64)> = planned.collect();
         let revisions: Vec<i64> = planned.iter().map(|(_, at)| *at).collect();
 
         let mut preview = CompactionPreview::new(&revisions);
-        while preview.page(&self.shared.store.read()) {}
+        while preview.page(&self.handle.shared.store.read()) {}
         let times = self.revision_times(&revisions);
         let mut plans = Vec::new();
         let removed = preview.finish().into_iter().zip(times);
@@ -58,7 +57,7 @@ impl MemberHandle {
         Ok(plans)
     }
 
-    /// Returns the newest revision that is known to be an hour old; `None` if the member was off then.
+    /// Returns the latest revision known to be an hour old, or `None` if the member was not running then.
     fn revision_an_hour_ago(&self) -> Option<i64> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_unix_s = now.unwrap_or_default().as_secs();

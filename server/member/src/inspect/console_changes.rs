@@ -1,4 +1,4 @@
-//! Tables of the console: read access, changes through the log, and setup links.
+//! The console's replicated tables: audit log, session key and setup links.
 
 use std::sync::Arc;
 
@@ -15,23 +15,24 @@ use kvorum_proto::kvorumpb::{
 use sha2::{Digest, Sha256};
 
 use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 
 /// Lifetime of a setup link.
-pub const LINK_LIFE_MS: i64 = 15 * 60 * 1000;
-/// Length of a link's code: 128 bits cannot be guessed.
+pub const LINK_LIFETIME_MS: i64 = 15 * 60 * 1000;
+/// Length of a setup link's random code.
 const CODE_BYTES: usize = 16;
 
-/// Reason for which a change of the console's tables failed.
+/// Error from changing the console's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsoleRequestError {
-    /// Rejected by the rules of the tables.
+    /// The state machine rejected the change.
     #[error(transparent)]
-    Refused(#[from] ConsoleError),
+    Rejected(#[from] ConsoleError),
     /// The cluster is not available.
     #[error(transparent)]
     Cluster(#[from] Error),
-    /// The system provides no random numbers.
-    #[error("the system provides no random numbers")]
+    /// The system's random number generator failed.
+    #[error("failed to generate random bytes")]
     NoRandom,
 }
 
@@ -40,7 +41,7 @@ pub enum ConsoleRequestError {
 pub struct SetupLink {
     /// Code, the part of the URL after `/setup#`.
     pub code: String,
-    /// Expiry, milliseconds since 1970.
+    /// Expiry, in Unix milliseconds.
     pub expires_unix_ms: i64,
 }
 
@@ -59,31 +60,47 @@ impl MemberHandle {
         self.shared.view.read().console.clone()
     }
 
-    /// Changes the console's tables, with the time of the cluster.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster is not available, or the rules of the tables reject the change.
+    /// Creates the session signing key if there is none, so that later logins need no quorum.
+    pub async fn create_session_key(&self) -> Result<(), ConsoleRequestError> {
+        if self.console().session_key().is_some() {
+            return Ok(());
+        }
+        let key = SessionKey {
+            key: random::<SESSION_KEY_BYTES>()?.to_vec().into(),
+            ..SessionKey::default()
+        };
+        self.inspector().console_change(Op::SessionKey(key)).await
+    }
+
+    /// Appends an event to the audit log. It must not contain secrets.
+    pub async fn audit(&self, event: AuditEvent) -> Result<(), ConsoleRequestError> {
+        self.inspector().console_change(Op::Audit(event)).await
+    }
+}
+
+impl Inspector {
+    /// Replicates a change to the console's tables, stamped with the cluster time.
     pub async fn console_change(&self, op: Op) -> Result<(), ConsoleRequestError> {
-        let rules = if self.feature_level().level >= FeatureLevel::UNATTENDED {
+        let rules = if self.handle.feature_level().level >= FeatureLevel::UNATTENDED {
             RULES_WITHOUT_PURGE
         } else {
             RULES
         };
         let change = ConsoleOp {
-            now_unix_ms: self.time().now_ms,
+            now_unix_ms: self.handle.time().now_ms,
             rules,
             op: Some(op),
         };
         let command = Command::Console(Box::new(change));
-        match self.propose(&AuthInfo::internal(), command).await? {
-            CommandResult::Console(answer) => Ok(answer?),
-            // The result of a command applied before a snapshot is unknown.
+        match self.handle.propose(&AuthInfo::internal(), command).await? {
+            CommandResult::Console(result) => Ok(result?),
+            // If the entry arrived in a snapshot, its result is unknown.
             _ => Err(Error::Timeout.into()),
         }
     }
 
-    /// Creates a one-time link that sets the password of `user`. With `first_run` it can only be used while nobody can
-    /// sign in as an administrator. `by` is the requester recorded in the audit log.
+    /// Creates a one-time link that sets the password of `user`. With `first_run`, it is only usable while no
+    /// administrator exists. `by` is the requester recorded in the audit log.
     ///
     /// # Errors
     /// Returns an error if the user does not exist or, other than root, has no password; if `first_run` is requested
@@ -94,16 +111,16 @@ impl MemberHandle {
         user: &str,
         by: &str,
     ) -> Result<SetupLink, ConsoleRequestError> {
-        let code = code_text(&random::<CODE_BYTES>()?);
+        let code = hex_code(&random::<CODE_BYTES>()?);
         let create = SetupLinkCreate {
             code: digest(code.as_bytes()),
-            lifetime_ms: LINK_LIFE_MS,
+            lifetime_ms: LINK_LIFETIME_MS,
             first_run,
             user: user.to_owned(),
             by: by.to_owned(),
         };
 
-        let expires_unix_ms = self.time().now_ms + LINK_LIFE_MS;
+        let expires_unix_ms = self.handle.time().now_ms + LINK_LIFETIME_MS;
         self.console_change(Op::LinkCreate(create)).await?;
         Ok(SetupLink {
             code,
@@ -111,25 +128,7 @@ impl MemberHandle {
         })
     }
 
-    /// Creates the key that signs sessions if there is none, so that later logins need no quorum.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster is not available.
-    pub async fn create_session_key(&self) -> Result<(), ConsoleRequestError> {
-        if self.console().session_key().is_some() {
-            return Ok(());
-        }
-        let key = SessionKey {
-            key: random::<SESSION_KEY_BYTES>()?.to_vec().into(),
-            ..SessionKey::default()
-        };
-        self.console_change(Op::SessionKey(key)).await
-    }
-
-    /// Ends all sessions of the console.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster is not available.
+    /// Invalidates all console sessions by replacing the signing key.
     pub async fn end_console_sessions(&self, by: &str) -> Result<(), ConsoleRequestError> {
         let change = SessionKey {
             key: random::<SESSION_KEY_BYTES>()?.to_vec().into(),
@@ -137,14 +136,6 @@ impl MemberHandle {
             by: by.to_owned(),
         };
         self.console_change(Op::SessionKey(change)).await
-    }
-
-    /// Adds an event to the audit log. It must not contain secrets.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster is not available.
-    pub async fn audit(&self, event: AuditEvent) -> Result<(), ConsoleRequestError> {
-        self.console_change(Op::Audit(event)).await
     }
 }
 
@@ -160,8 +151,8 @@ fn random<const BYTES: usize>() -> Result<[u8; BYTES], ConsoleRequestError> {
     Ok(bytes)
 }
 
-/// Formats a code as hexadecimal, which a double click selects and no URL encoding changes.
-fn code_text(code: &[u8]) -> String {
+/// Formats a code as hexadecimal, which needs no URL encoding and can be selected with a double click.
+fn hex_code(code: &[u8]) -> String {
     use std::fmt::Write as _;
     code.iter().fold(String::new(), |mut text, byte| {
         let _ = write!(text, "{byte:02x}");

@@ -1,5 +1,5 @@
-//! Questions between the consoles of a cluster's members. Each member answers for itself, so that any console can show
-//! all of them. Question and answer are bytes here; the console gives them their meaning.
+//! Transport for queries between the members' consoles. Each member reports its own state, so any console can show the
+//! whole cluster. Queries and responses are opaque bytes here; the console crate defines their format.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,68 +12,69 @@ use kvorum_proto::kvorumpb::{
 };
 use tokio::sync::mpsc;
 
-use crate::handle::MemberHandle;
 use crate::inspect::console_query::ConsoleQuery;
+use crate::inspect::inspector::Inspector;
 use crate::peer::{IncomingRequest, PeerRequestError};
 use crate::runtime::state::MemberState;
 
-/// Questions that wait while the console is busy; further ones are refused.
-const WAITING_MAX: usize = 64;
+/// Maximum number of queued queries. Further ones are rejected.
+const QUEUE_CAPACITY: usize = 64;
 
-/// Passes a question to the console of this member, which must be asked by another member.
+/// Passes a query to this member's console. Only cluster members may send one.
 pub(crate) fn receive(
     shared: &Arc<MemberState>,
     request: PeerConsoleRequest,
-    ask: IncomingRequest,
+    incoming: IncomingRequest,
 ) {
     let is_member = |id: MemberId| shared.view.read().members.iter().any(|m| m.id == id.0);
     let queries = shared.console_queries.lock().clone();
     match queries {
-        Some(queries) if ask.from.is_some_and(is_member) => {
+        Some(queries) if incoming.from.is_some_and(is_member) => {
             let query = request.query;
-            // A full queue refuses the question, as dropping it does.
-            let _refused = queries.try_send(ConsoleQuery::new(query, ask));
+            // If the queue is full, the query is dropped, which rejects it.
+            let _rejected = queries.try_send(ConsoleQuery::new(query, incoming));
         }
-        _ => ask.respond(ResponseBody::Rejected(
-            "this member has no console to ask".into(),
+        _ => incoming.respond(ResponseBody::Rejected(
+            "this member does not serve console queries".into(),
         )),
     }
 }
 
-impl MemberHandle {
-    /// Returns the questions that the consoles of other members ask from now on. Replaces an earlier receiver.
+impl Inspector {
+    /// Returns a receiver for queries from other members' consoles, replacing any earlier receiver.
     #[must_use]
     pub fn console_queries(&self) -> mpsc::Receiver<ConsoleQuery> {
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
-        *self.shared.console_queries.lock() = Some(sender);
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        *self.handle.shared.console_queries.lock() = Some(sender);
         receiver
     }
 
-    /// Asks the console of another member, and waits for its answer for at most `timeout`.
-    ///
-    /// # Errors
-    /// Returns an error if the member is unknown, does not answer in time or refuses.
+    /// Sends a query to another member's console and waits up to `timeout` for the response.
     pub async fn query_console(
         &self,
         member: MemberId,
         query: Vec<u8>,
         timeout: Duration,
     ) -> Result<Bytes, PeerRequestError> {
-        let members = self.members();
+        let members = self.handle.members();
         let urls = members.iter().find(|known| known.id == member.0);
         let urls = urls.map(|known| known.peer_ur_ls.clone());
-        let urls =
-            urls.ok_or_else(|| PeerRequestError::Rejected("there is no such member".into()))?;
+        let urls = urls.ok_or_else(|| PeerRequestError::Rejected("member not found".into()))?;
         let request = PeerRequest {
             request: Some(RequestBody::Console(PeerConsoleRequest {
                 query: query.into(),
             })),
         };
-        let answer = self.shared.peers.request(&urls, request, timeout).await;
-        match answer.unwrap_or(Err(PeerRequestError::Stopping))? {
+        let response = self
+            .handle
+            .shared
+            .peers
+            .request(&urls, request, timeout)
+            .await;
+        match response.unwrap_or(Err(PeerRequestError::Stopping))? {
             ResponseBody::Console(response) => Ok(response.body),
             _ => Err(PeerRequestError::Rejected(
-                "the answer is no console's".into(),
+                "unexpected response type".into(),
             )),
         }
     }

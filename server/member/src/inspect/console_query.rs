@@ -1,27 +1,28 @@
-//! Question from one member's console to another's.
+//! Query received from another member's console.
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{PeerConsoleResponse, peer_response::Response as ResponseBody};
 
 use crate::peer::IncomingRequest;
 
-/// Question from the console of another member. Dropping it refuses it.
+/// Query from another member's console. Dropping it without a response rejects it.
 #[derive(Debug)]
 pub struct ConsoleQuery {
-    /// Content of the question.
+    /// Encoded query.
     pub query: Bytes,
-    ask: IncomingRequest,
+    incoming: IncomingRequest,
 }
 
 impl ConsoleQuery {
-    pub(crate) const fn new(query: Bytes, ask: IncomingRequest) -> Self {
-        Self { query, ask }
+    pub(crate) const fn new(query: Bytes, incoming: IncomingRequest) -> Self {
+        Self { query, incoming }
     }
 
-    /// Sends the answer.
-    pub fn answer(self, body: Vec<u8>) {
-        self.ask.respond(ResponseBody::Console(PeerConsoleResponse {
-            body: body.into(),
-        }));
+    /// Sends the response.
+    pub fn respond(self, body: Vec<u8>) {
+        self.incoming
+            .respond(ResponseBody::Console(PeerConsoleResponse {
+                body: body.into(),
+            }));
     }
 }

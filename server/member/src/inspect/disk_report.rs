@@ -1,4 +1,4 @@
-//! Use of the disk, and when it will be full.
+//! Disk usage, and a forecast of when the disk or the quota will be full.
 
 use std::fs;
 use std::path::Path;
@@ -7,22 +7,23 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_console_api::{DiskReport, HistoryPoint};
 
-use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 
-/// Time from which the growth is estimated, and the least that must be recorded of it, seconds.
+/// Window over which growth is estimated, in seconds.
 const WINDOW_S: u64 = 6 * 3600;
+/// Minimum history needed for an estimate, in seconds.
 const RECORDED_MIN_S: u64 = 600;
-/// Part of a value's range, and of its maximum, by which it may differ from the minimum and still count as low.
+/// A value counts as low if it exceeds the minimum by at most this fraction of the range, or of the maximum.
 const LOW_SHARE: f64 = 0.1;
 const LOW_SHARE_OF_MAX: f64 = 0.01;
 
-impl MemberHandle {
-    /// Returns the use of the disk. Looks at files, so it may block.
+impl Inspector {
+    /// Returns the disk usage. Accesses the file system, so it may block.
     #[must_use]
     pub fn disk_report(&self) -> DiskReport {
-        let dir = &self.shared.options.data_dir;
-        let status = self.status();
-        let published = &self.shared.published;
+        let dir = &self.handle.shared.options.data_dir;
+        let status = self.handle.status();
+        let published = &self.handle.shared.published;
         let bytes = |size: i64| u64::try_from(size).unwrap_or_default();
         let fs = rustix::fs::statvfs(dir.as_path())
             .ok()
@@ -35,8 +36,8 @@ impl MemberHandle {
 
         let quota = bytes(status.quota);
         let growth = growth_per_s(&points, |point| point.db_size as f64);
-        let taken = |point: &HistoryPoint| disk_size.saturating_sub(point.disk_free) as f64;
-        let shrinkage = growth_per_s(&points, taken);
+        let used = |point: &HistoryPoint| disk_size.saturating_sub(point.disk_free) as f64;
+        let shrinkage = growth_per_s(&points, used);
 
         DiskReport {
             data_dir: dir.display().to_string(),
@@ -59,20 +60,20 @@ impl MemberHandle {
     }
 }
 
-/// Returns the space that a file, or the files in a directory, take on the disk, bytes.
+/// Returns the disk space allocated to a file, or to the files in a directory, in bytes.
 pub(crate) fn file_bytes(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
-    let taken = |metadata: fs::Metadata| metadata.blocks() * 512;
+    let used = |metadata: fs::Metadata| metadata.blocks() * 512;
     match fs::read_dir(path) {
         Ok(entries) => entries
-            .filter_map(|entry| Some(taken(entry.ok()?.metadata().ok()?)))
+            .filter_map(|entry| Some(used(entry.ok()?.metadata().ok()?)))
             .sum(),
-        Err(_) => fs::metadata(path).map(taken).unwrap_or_default(),
+        Err(_) => fs::metadata(path).map(used).unwrap_or_default(),
     }
 }
 
-/// Returns the growth of a value per second by linear regression, as etcd's alert rules predict it; `None` if too
-/// little is recorded.
+/// Estimates a value's growth per second by linear regression, as etcd's alert rules do. Returns `None` if the history
+/// is too short.
 fn growth_per_s(
     points: &[HistoryPoint],
     value: impl Fn(&HistoryPoint) -> f64 + Copy,
@@ -99,8 +100,8 @@ fn growth_per_s(
     Some(covariance / variance)
 }
 
-/// Returns the points from the first one on at which the value was about as low as ever. A compaction that makes much
-/// room is a new start. With regular ones the value is low again and again, and growth is measured across them.
+/// Returns the points from the first one that is near the minimum. A single large compaction thus restarts the
+/// estimate, while regular compactions return to the minimum repeatedly and growth is measured across them.
 fn since_low(
     points: &[HistoryPoint],
     value: impl Fn(&HistoryPoint) -> f64 + Copy,
@@ -112,10 +113,10 @@ fn since_low(
     &points[first.unwrap_or_default()..]
 }
 
-fn full_in_s(left: u64, growth_per_s: Option<f64>) -> Option<u64> {
+fn full_in_s(remaining: u64, growth_per_s: Option<f64>) -> Option<u64> {
     let growth = growth_per_s.filter(|growth| *growth > 0.0)?;
-    let seconds = left as f64 / growth;
-    // Farther predictions say nothing.
+    let seconds = remaining as f64 / growth;
+    // Forecasts beyond a year are meaningless.
     (seconds < 365.0 * 86_400.0).then_some(seconds as u64)
 }
 
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_steady_growth_is_continued_and_noise_is_not() {
+    fn extrapolates_only_steady_growth() {
         let steady = growth(|n| 5000 + 6000 * n + n % 2);
         let full = full_in_s(1_000_000, steady).expect("it grows");
         assert!(full.abs_diff(10_000) < 10, "{full} s");
@@ -148,11 +149,11 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_measured_from_a_large_compaction_on() {
+    fn large_compaction_restarts_estimate() {
         let compacted = growth(|n| 6000 * n + if n < 30 { 9_000_000 } else { 0 });
         assert!(compacted.is_some_and(|growth| (growth - 100.0).abs() < 1.0));
         let just_now = growth(|n| if n < 55 { 9_000_000 } else { 1000 });
-        assert_eq!(just_now, None, "too little is recorded since");
+        assert_eq!(just_now, None, "not enough history since the compaction");
         let regularly = growth(|n| 1_000_000 + 60_000 * (n % 5));
         assert!(regularly.is_some_and(|growth| growth.abs() < 20.0));
     }

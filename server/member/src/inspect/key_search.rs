@@ -1,4 +1,4 @@
-//! Search for a text in keys and values, in pieces of limited time, and outlines of listings. Both for the console.
+//! Time-limited text search in keys and values, and listing outlines.
 
 use std::time::{Duration, Instant};
 
@@ -10,58 +10,59 @@ use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::prefix_range_end;
 use memchr::memmem::Finder;
 
-use crate::handle::MemberHandle;
-use crate::inspect::prefix_listing::{PAIRS, cut_pair};
+use crate::inspect::inspector::Inspector;
+use crate::inspect::prefix_listing::{READ_BATCH, truncate_pair};
 
-/// Time after which a piece of a search ends.
-const PIECE_TIME: Duration = Duration::from_millis(100);
+/// Time budget for one page of a search.
+const PAGE_TIME_LIMIT: Duration = Duration::from_millis(100);
 /// Bytes shown before a match in a value.
 const BYTES_BEFORE: usize = 30;
 
-/// Piece of a search.
+/// Request for one page of search results.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySearchRequest {
     /// Text to find. The case of ASCII letters is ignored.
     pub text: Vec<u8>,
-    /// Searches values, too.
+    /// Whether to search values as well.
     pub in_values: bool,
     /// Prefix of the searched keys.
     pub prefix: Vec<u8>,
-    /// Start of the piece: empty, or `next` of the previous piece.
+    /// Start of the page: empty, or `next` from the previous page.
     pub from: Vec<u8>,
     /// Maximum number of matches; at least one.
     pub limit: usize,
-    /// Revision to read at; 0 or less for the newest.
+    /// Revision to read at; 0 or less for the latest.
     pub revision: i64,
-    /// Bytes of a value in a match.
+    /// Value size limit per match, in bytes.
     pub value_bytes: usize,
 }
 
-/// Key that matches, or whose value does.
+/// Search match in a key or its value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyMatch {
-    /// Key-value pair with a part of its value: the start, or what surrounds a match in it.
+    /// Key-value pair with an excerpt of its value: the start, or the part around the match.
     pub pair: KeyValue,
-    /// Size of the complete value, bytes.
+    /// Size of the full value, in bytes.
     pub value_bytes: usize,
 }
 
-/// Result of one piece of a search.
+/// One page of search results.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeySearchResult {
     /// Revision of the search.
     pub revision: i64,
     /// Matches in key order.
     pub matches: Vec<KeyMatch>,
-    /// Number of live keys that this piece has searched.
+    /// Number of live keys searched for this page.
     pub searched: u64,
-    /// Start of the next piece; `None` after the last one.
+    /// Start of the next page; `None` on the last one.
     pub next: Option<Vec<u8>>,
 }
 
-impl MemberHandle {
-    /// Searches keys, and values on request, as applied by this member. Ends after a tenth of a second or with enough
-    /// matches. Blocks the thread, as values are read from disk; writers wait for one page of keys at most.
+impl Inspector {
+    /// Searches keys, and optionally values, in this member's applied state. Returns after 100 ms or `limit` matches.
+    ///
+    /// Blocks the thread on disk reads. Writers wait for at most one page of keys.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the whole prefix, the revision is compacted or in the future, or
@@ -72,17 +73,22 @@ impl MemberHandle {
         request: &KeySearchRequest,
     ) -> Result<KeySearchResult, Error> {
         let end = prefix_range_end(&request.prefix);
-        let needs = || required_permissions::prefix_listing(&request.prefix, end.as_deref());
-        let pass = self.begin_read(caller, needs)?;
-        let result = self.search_piece(request)?;
-        self.finish_read(caller, pass, needs)?;
+        let required = || required_permissions::prefix_listing(&request.prefix, end.as_deref());
+        let permit = self.handle.begin_read(caller, required)?;
+        let result = self.search_page(request)?;
+        self.handle.finish_read(caller, permit, required)?;
         Ok(result)
     }
 
-    fn search_piece(&self, request: &KeySearchRequest) -> Result<KeySearchResult, Error> {
-        let deadline = Instant::now() + PIECE_TIME;
+    fn search_page(&self, request: &KeySearchRequest) -> Result<KeySearchResult, Error> {
+        let deadline = Instant::now() + PAGE_TIME_LIMIT;
         let KeySearchRequest { prefix, from, .. } = request;
-        let mut scan = KeyScan::new(&self.shared.store.read(), prefix, from, request.revision)?;
+        let mut scan = KeyScan::new(
+            &self.handle.shared.store.read(),
+            prefix,
+            from,
+            request.revision,
+        )?;
         let mut finder = TextFinder::new(&request.text);
         let mut result = KeySearchResult {
             revision: scan.revision(),
@@ -93,7 +99,7 @@ impl MemberHandle {
         loop {
             let before = result.searched;
             let mut candidates = Vec::new();
-            let more = scan.page(&self.shared.store.read(), |live| {
+            let more = scan.page(&self.handle.shared.store.read(), |live| {
                 if request.in_values || finder.find(live.key).is_some() {
                     candidates.push((result.searched, live.key.to_vec(), live.revision));
                 }
@@ -101,19 +107,20 @@ impl MemberHandle {
                 ScanStep::NextKey
             })?;
 
-            for some in candidates.chunks(PAIRS) {
+            for batch in candidates.chunks(READ_BATCH) {
                 let full = result.matches.len() >= request.limit.max(1);
-                // The first candidates are read in any case, so that every piece advances.
-                let late =
-                    Instant::now() > deadline && some.first().is_some_and(|it| it.0 > before);
-                if let Some((searched, key, _)) = some.first()
-                    && (full || late)
+                // Always read the first batch, so that every page makes progress.
+                let timed_out = Instant::now() > deadline
+                    && batch.first().is_some_and(|candidate| candidate.0 > before);
+                if let Some((searched, key, _)) = batch.first()
+                    && (full || timed_out)
                 {
-                    (result.searched, result.next) = (*searched, Some(key.clone()));
+                    result.searched = *searched;
+                    result.next = Some(key.clone());
                     return Ok(result);
                 }
 
-                self.add_matches(request, &mut finder, some, &mut result)?;
+                self.add_matches(request, &mut finder, batch, &mut result)?;
                 if result.next.is_some() {
                     return Ok(result);
                 }
@@ -129,7 +136,7 @@ impl MemberHandle {
         }
     }
 
-    /// Adds those candidates that match. Sets `next` if there are more than the limit.
+    /// Adds the matching candidates to `result`. Sets `next` if the limit is exceeded.
     fn add_matches(
         &self,
         request: &KeySearchRequest,
@@ -150,13 +157,14 @@ impl MemberHandle {
                 continue;
             }
             if result.matches.len() >= request.limit.max(1) {
-                (result.searched, result.next) = (*searched, Some(key.clone()));
+                result.searched = *searched;
+                result.next = Some(key.clone());
                 return Ok(());
             }
 
             let start = in_value.map_or(0, |at| excerpt_start(&pair.value, at));
             let value_bytes = pair.value.len();
-            let pair = cut_pair(pair, start, request.value_bytes);
+            let pair = truncate_pair(pair, start, request.value_bytes);
             result.matches.push(KeyMatch { pair, value_bytes });
         }
 
@@ -170,22 +178,28 @@ impl MemberHandle {
     pub async fn outline_prefix(
         &self,
         caller: &AuthInfo,
-        (prefix, delimiter): (&[u8], &[u8]),
+        prefix: &[u8],
+        delimiter: &[u8],
         revision: i64,
     ) -> Result<ListingOutline, Error> {
         let end = prefix_range_end(prefix);
-        let needs = || required_permissions::prefix_listing(prefix, end.as_deref());
-        let pass = self.begin_read(caller, needs)?;
-        let mut outline = OutlineScan::new(&self.shared.store.read(), prefix, delimiter, revision)?;
-        while outline.page(&self.shared.store.read())? {
+        let required = || required_permissions::prefix_listing(prefix, end.as_deref());
+        let permit = self.handle.begin_read(caller, required)?;
+        let mut outline = OutlineScan::new(
+            &self.handle.shared.store.read(),
+            prefix,
+            delimiter,
+            revision,
+        )?;
+        while outline.page(&self.handle.shared.store.read())? {
             tokio::task::yield_now().await;
         }
-        self.finish_read(caller, pass, needs)?;
+        self.handle.finish_read(caller, permit, required)?;
         Ok(outline.finish())
     }
 }
 
-/// Returns where the shown part of a value begins, if the match is at `at`: shortly before it, with a whole character.
+/// Returns the start of the excerpt for a match at offset `at`: shortly before it, on a character boundary.
 fn excerpt_start(value: &[u8], at: usize) -> usize {
     let is_inside_character = |byte: &u8| byte & 0b1100_0000 == 0b1000_0000;
     let start = at.saturating_sub(BYTES_BEFORE);
@@ -197,7 +211,7 @@ fn excerpt_start(value: &[u8], at: usize) -> usize {
             .count()
 }
 
-/// Finds a text without regard to the case of ASCII letters.
+/// ASCII case-insensitive substring search.
 struct TextFinder {
     finder: Finder<'static>,
     lowercase: Vec<u8>,

@@ -1,4 +1,4 @@
-//! Leader changes with their reasons, and the figures over time, as the console asks for them.
+//! Recorded history: leader changes with their causes, metrics and revision times.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,11 +7,11 @@ use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
 
-use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 use crate::metrics::recorder::RecordedElection;
 use crate::runtime::state::MemberState;
 
-/// Records an election, with the names that the members have now.
+/// Records an election with the members' current names.
 pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
     let report = election.report;
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -33,12 +33,12 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
         cause: match report.cause() {
             ElectionCause::Unspecified => LeaderChangeCause::Unknown,
             ElectionCause::Started => LeaderChangeCause::Started,
-            ElectionCause::Silent => LeaderChangeCause::Silent {
+            ElectionCause::Silent => LeaderChangeCause::Unresponsive {
                 silent_ms: report.silent_ms,
             },
             ElectionCause::Stopped => LeaderChangeCause::Stopped,
             ElectionCause::SlowDisk => LeaderChangeCause::SlowDisk,
-            ElectionCause::Corrupt => LeaderChangeCause::Damaged,
+            ElectionCause::Corrupt => LeaderChangeCause::Corrupt,
             ElectionCause::Requested => LeaderChangeCause::Requested {
                 by: report.requested_by,
             },
@@ -47,14 +47,14 @@ pub(crate) fn record(shared: &MemberState, election: LeaderElection) {
 
     let is_new = shared.recorder.lock().push_election(&recorded);
     if is_new {
-        let change = named_now(recorded, &view.members);
+        let change = with_current_names(recorded, &view.members);
         let explanation = explain::explain_leader_change(&change);
         tracing::info!(term = change.term, explanation, "leader changed");
     }
 }
 
-/// Replaces ids by the names that the members have now: they may have been unknown at the time of the election.
-fn named_now(election: RecordedElection, members: &[pb::Member]) -> LeaderChange {
+/// Resolves member names again, because they may have been unknown at the time of the election.
+fn with_current_names(election: RecordedElection, members: &[pb::Member]) -> LeaderChange {
     let name = |(id, name): (u64, String)| {
         let member = members.iter().find(|member| member.id == id);
         match member.map_or(name, |member| member.name.clone()) {
@@ -72,36 +72,39 @@ fn named_now(election: RecordedElection, members: &[pb::Member]) -> LeaderChange
     }
 }
 
-impl MemberHandle {
-    /// Returns the leader changes that this member remembers, oldest first.
+impl Inspector {
+    /// Returns the leader changes that this member has recorded, oldest first.
     #[must_use]
     pub fn leader_changes(&self) -> Vec<LeaderChange> {
-        let members = self.members();
-        let elections = self.shared.recorder.lock().elections();
-        let named = |election| named_now(election, &members);
+        let members = self.handle.members();
+        let elections = self.handle.shared.recorder.lock().elections();
+        let named = |election| with_current_names(election, &members);
         elections.into_iter().map(named).collect()
     }
 
-    /// Returns the figures of the last `span_s` seconds before `end_unix_s`, oldest first, and the seconds from one
-    /// point to the next.
+    /// Returns the step in seconds, and the metrics of the `span_s` seconds before `end_unix_s`, oldest first.
     #[must_use]
     pub fn history(&self, end_unix_s: u64, span_s: u64) -> (u32, Vec<HistoryPoint>) {
-        self.shared.recorder.lock().history(end_unix_s, span_s)
+        self.handle
+            .shared
+            .recorder
+            .lock()
+            .history(end_unix_s, span_s)
     }
 
-    /// Returns the figures of the last full second.
+    /// Returns the metrics of the last full second.
     #[must_use]
-    pub fn latest_figures(&self) -> HistoryPoint {
-        self.shared.recorder.lock().latest().clone()
+    pub fn latest_metrics(&self) -> HistoryPoint {
+        self.handle.shared.recorder.lock().latest().clone()
     }
 
-    /// Returns the times at which existing revisions were written, seconds since 1970, as exactly as they are recorded:
-    /// within one second for ten minutes, ten for six hours, 60 for two weeks. `None` if a time is unknown.
+    /// Returns the approximate write time of each revision in Unix seconds, or `None` if unknown. The resolution is 1 s
+    /// for the last ten minutes, 10 s for six hours, and 60 s for two weeks.
     #[must_use]
     pub fn revision_times(&self, revisions: &[i64]) -> Vec<Option<u64>> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_unix_s = now.unwrap_or_default().as_secs();
-        let recorder = self.shared.recorder.lock();
+        let recorder = self.handle.shared.recorder.lock();
         recorder.revision_times(now_unix_s, revisions)
     }
 }

@@ -1,4 +1,4 @@
-//! Leases for administrators: the leader knows their time, and each member who renews them through it.
+//! Lease reports. Only the leader knows the remaining TTLs; each member knows which of its own clients renew them.
 
 use std::sync::Arc;
 
@@ -8,31 +8,56 @@ use kvorum_core::lease::{self, LeaseStatus};
 use kvorum_core::{Error, LeaseId};
 
 use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 use crate::inspect::recent_renewals::Renewal;
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse};
 
-impl MemberHandle {
-    /// Returns the leases with these ids, or those that end first, without their renewals. Leases with keys that the
-    /// caller may not read are left out.
+impl Inspector {
+    /// Returns the leases in `ids`, or those closest to expiry, without their renewals. Leases with keys that the
+    /// caller may not read are omitted.
     ///
     /// # Errors
-    /// Returns `NotLeader` if this member does not lead, and an error if the caller is not authenticated.
+    /// Returns `NotLeader` on a follower, and an error if the caller is not authenticated.
     pub async fn lease_report(
         &self,
         caller: &AuthInfo,
         ids: Option<Vec<i64>>,
     ) -> Result<LeaseReport, Error> {
         let ids = ids.map(|ids| ids.into_iter().map(LeaseId).collect());
-        let ask = |id| ReplicaRequest::LeaseReport(id, ids, caller.clone());
-        match self.call_replica(ask).await? {
+        let request = |id| ReplicaRequest::LeaseReport(id, ids, caller.clone());
+        match self.handle.call_replica(request).await? {
             ReplicaResponse::LeaseReport(report) => Ok(describe(report)),
-            ReplicaResponse::Rejected(refused) => Err(refused),
+            ReplicaResponse::Rejected(error) => Err(error),
             _ => Err(Error::Stopped),
         }
     }
 
-    /// Remembers who has renewed a lease. A TTL of 0 means that it does not exist.
+    /// Returns the last renewal of each of these leases by a client of this member, if there was one.
+    #[must_use]
+    pub fn lease_renewals(&self, ids: &[i64]) -> Vec<Option<LeaseRenewal>> {
+        let now_ms = self.handle.shared.clock.now_ms();
+        let renewals = self.handle.shared.lease_renewals.lock();
+        let describe = |renewal: &Renewal| {
+            let client = renewal.client.without_port().with_user(&renewal.auth_info);
+            LeaseRenewal {
+                client: kvorum_console_api::ClientOrigin {
+                    address: client.address_text(),
+                    user: client.user,
+                    user_agent: client.user_agent,
+                },
+                member_name: self.handle.shared.identity.name.clone(),
+                age_ms: now_ms.saturating_sub(renewal.at_ms),
+            }
+        };
+        ids.iter()
+            .map(|id| renewals.get(*id).map(describe))
+            .collect()
+    }
+}
+
+impl MemberHandle {
+    /// Records which client renewed a lease. A TTL of 0 means that the lease does not exist.
     pub(crate) fn record_renewal(
         &self,
         caller: &AuthInfo,
@@ -50,31 +75,9 @@ impl MemberHandle {
             client: client.clone(),
             auth_info: caller.clone(),
             at_ms,
-            ends_ms: at_ms + ttl_ms,
+            expires_ms: at_ms + ttl_ms,
         };
         self.shared.lease_renewals.lock().record(lease, renewal);
-    }
-
-    /// Returns the last renewal of each of these leases by a client of this member, if there was one.
-    #[must_use]
-    pub fn lease_renewals(&self, ids: &[i64]) -> Vec<Option<LeaseRenewal>> {
-        let now_ms = self.shared.clock.now_ms();
-        let renewals = self.shared.lease_renewals.lock();
-        let describe = |renewal: &Renewal| {
-            let client = renewal.client.without_port().with_user(&renewal.auth_info);
-            LeaseRenewal {
-                client: kvorum_console_api::ClientOrigin {
-                    address: client.address_text(),
-                    user: client.user,
-                    user_agent: client.user_agent,
-                },
-                member_name: self.shared.identity.name.clone(),
-                age_ms: now_ms.saturating_sub(renewal.at_ms),
-            }
-        };
-        ids.iter()
-            .map(|id| renewals.get(*id).map(describe))
-            .collect()
     }
 }
 
@@ -85,7 +88,7 @@ fn describe(report: lease::LeaseReport) -> LeaseReport {
         keys: report.keys as u64,
         leases: report.leases.into_iter().map(summary).collect(),
         is_cut: report.is_truncated,
-        silent_members: Vec::new(),
+        unreachable_members: Vec::new(),
     }
 }
 

@@ -1,23 +1,24 @@
-//! Locks and elections for administrators. They are recognized by their keys, which etcd's concurrency package, its lock
-//! and election services and `etcdctl lock` all name alike.
+//! Report of locks and elections. They are recognized by their key names, which follow the same pattern in etcd's
+//! concurrency package, its lock and election services, and `etcdctl lock`.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_console_api::{ByteString, LockPlace, LockReport, LockSummary, lease_id_text};
+use kvorum_console_api::{ByteString, LockEntry, LockReport, LockSummary, lease_id_text};
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
 use kvorum_core::{Error, Revision};
 
-use crate::handle::MemberHandle;
-use crate::inspect::prefix_listing::{PAIRS, cut_pair};
+use crate::inspect::inspector::Inspector;
+use crate::inspect::prefix_listing::{READ_BATCH, truncate_pair};
 
-/// Maximum number of locks and elections in a report, and of places in the queue of each.
+/// Maximum number of locks and elections in a report.
 const LOCKS_MAX: usize = 100;
-const PLACES_MAX: usize = 10;
-/// Number of keys after which the search ends.
+/// Maximum number of entries reported per queue.
+const QUEUE_ENTRIES_MAX: usize = 10;
+/// Number of lock keys after which the scan stops.
 const KEYS_MAX: usize = 100_000;
-/// Bytes of a candidate's value.
+/// Size limit for an election candidate's value, in bytes.
 const VALUE_BYTES: usize = 120;
 
 /// Key in the queue of a lock or election.
@@ -39,11 +40,11 @@ fn lock_name(key: &[u8], lease: i64) -> Option<&[u8]> {
     let name = key.get(..slash)?;
     let id = key.get(slash + 1..)?;
     let sign = if lease < 0 { "-" } else { "" };
-    let own = format!("{sign}{:x}", lease.unsigned_abs());
-    (lease != 0 && own.as_bytes() == id).then_some(name)
+    let expected = format!("{sign}{:x}", lease.unsigned_abs());
+    (lease != 0 && expected.as_bytes() == id).then_some(name)
 }
 
-/// Adds a key to its queue, if it has one.
+/// Adds a key to its queue. Returns `false` if it is not a lock key.
 fn enqueue(queues: &mut Queues, live: LiveKey<'_>) -> bool {
     let Some(name) = lock_name(live.key, live.lease) else {
         return false;
@@ -59,30 +60,32 @@ fn enqueue(queues: &mut Queues, live: LiveKey<'_>) -> bool {
     true
 }
 
-/// Puts every queue in order, and the locks for which somebody waits first.
+/// Sorts each queue by creation revision, and puts contended locks first.
 fn sort(queues: Queues) -> Vec<(Vec<u8>, Vec<QueuedKey>)> {
     let mut queues: Vec<_> = queues.into_iter().collect();
-    for (_, places) in &mut queues {
-        places.sort_by_key(|place| place.create_revision);
+    for (_, queue) in &mut queues {
+        queue.sort_by_key(|entry| entry.create_revision);
     }
-    queues.sort_by_key(|(_, places)| places.len() < 2);
+    queues.sort_by_key(|(_, queue)| queue.len() < 2);
     queues
 }
 
-impl MemberHandle {
-    /// Returns the locks and elections whose keys the caller may read, without the state of their leases. Visits every
-    /// key and blocks the thread; writers wait for one page of keys at most.
+impl Inspector {
+    /// Returns the locks and elections whose keys the caller may read, without their lease state.
+    ///
+    /// Scans every key and blocks the thread. Writers wait for at most one page of keys.
     ///
     /// # Errors
     /// Returns an error if the caller is not authenticated or the state store has failed.
     pub fn lock_report(&self, caller: &AuthInfo) -> Result<LockReport, Error> {
-        self.authorize(caller, &[RequiredPermission::Authenticated])?;
+        self.handle
+            .authorize(caller, &[RequiredPermission::Authenticated])?;
         let mut queues = Queues::new();
         let mut found = 0;
-        let mut scan = KeyScan::new(&self.shared.store.read(), b"", b"", 0)?;
+        let mut scan = KeyScan::new(&self.handle.shared.store.read(), b"", b"", 0)?;
         let mut more = true;
         while more && found < KEYS_MAX {
-            more = scan.page(&self.shared.store.read(), |live| {
+            more = scan.page(&self.handle.shared.store.read(), |live| {
                 if live.lease != 0 && enqueue(&mut queues, live) {
                     found += 1;
                 }
@@ -90,22 +93,23 @@ impl MemberHandle {
             })?;
         }
 
-        // After the read, so that nothing written under newer permissions is checked with older ones.
-        let may_read = |place: &QueuedKey| {
-            let needed = RequiredPermission::read(&place.key, &[]);
-            self.authorize(caller, &[needed]).is_ok()
+        // Check after reading, so that data written under newer permissions is never checked against older ones.
+        let may_read = |entry: &QueuedKey| {
+            let needed = RequiredPermission::read(&entry.key, &[]);
+            self.handle.authorize(caller, &[needed]).is_ok()
         };
-        queues.values_mut().for_each(|it| it.retain(may_read));
-        queues.retain(|_, places| !places.is_empty());
+        queues.values_mut().for_each(|queue| queue.retain(may_read));
+        queues.retain(|_, entries| !entries.is_empty());
 
         let queues = sort(queues);
         let is_cut = more || queues.len() > LOCKS_MAX;
         let shown = queues.into_iter().take(LOCKS_MAX);
-        let locks = shown.map(|(name, places)| self.describe_lock(scan.revision(), &name, places));
+        let locks =
+            shown.map(|(name, entries)| self.describe_lock(scan.revision(), &name, entries));
         Ok(LockReport {
             locks: locks.collect::<Result<_, _>>()?,
             is_cut,
-            silent_members: Vec::new(),
+            unreachable_members: Vec::new(),
         })
     }
 
@@ -113,39 +117,39 @@ impl MemberHandle {
         &self,
         revision: i64,
         name: &[u8],
-        mut places: Vec<QueuedKey>,
+        mut entries: Vec<QueuedKey>,
     ) -> Result<LockSummary, Error> {
-        let place_count = places.len() as u64;
-        places.truncate(PLACES_MAX);
+        let queue_length = entries.len() as u64;
+        entries.truncate(QUEUE_ENTRIES_MAX);
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now_unix_s = now.unwrap_or_default().as_secs();
-        let created: Vec<i64> = places.iter().map(|place| place.create_revision).collect();
+        let created: Vec<i64> = entries.iter().map(|entry| entry.create_revision).collect();
         let created = self.revision_times(&created);
-        let revisions: Vec<Revision> = places.iter().map(|place| place.revision).collect();
-        let mut values = Vec::with_capacity(places.len());
+        let revisions: Vec<Revision> = entries.iter().map(|entry| entry.revision).collect();
+        let mut values = Vec::with_capacity(entries.len());
 
-        for some in revisions.chunks(PAIRS) {
-            for pair in self.pairs_at(revision, some)? {
-                let pair = cut_pair(self.decode_pair(pair)?, 0, VALUE_BYTES);
+        for batch in revisions.chunks(READ_BATCH) {
+            for pair in self.pairs_at(revision, batch)? {
+                let pair = truncate_pair(self.decode_pair(pair)?, 0, VALUE_BYTES);
                 values.push(pair.value);
             }
         }
 
         let is_election = values.iter().any(|value| !value.is_empty());
-        let places = places.iter().zip(values).zip(created);
-        let places = places.map(|((place, value), created)| LockPlace {
-            key: ByteString::new(&place.key),
+        let entries = entries.iter().zip(values).zip(created);
+        let entries = entries.map(|((entry, value), created)| LockEntry {
+            key: ByteString::new(&entry.key),
             value: ByteString::new(&value),
             age_s: created.map(|unix_s| now_unix_s.saturating_sub(unix_s)),
-            lease_id: lease_id_text(place.lease),
+            lease_id: lease_id_text(entry.lease),
             lease: None,
         });
 
         Ok(LockSummary {
             name: ByteString::new(name),
             is_election,
-            place_count,
-            places: places.collect(),
+            queue_length,
+            queue: entries.collect(),
         })
     }
 }
@@ -155,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_known_by_the_lease_in_its_keys() {
+    fn recognizes_lock_keys() {
         for (key, lease, name) in [
             ("deploy/7a1b", 0x7a1b, Some("deploy")),
             ("a/b/7a1b", 0x7a1b, Some("a/b")),
@@ -176,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_key_holds_the_lock_whatever_its_name() {
+    fn oldest_key_holds_lock() {
         let mut queues = Queues::new();
         for (key, lease, create_revision) in [
             ("idle/3", 3, 9),
@@ -197,7 +201,7 @@ mod tests {
         let names: Vec<_> = sorted.iter().map(|(name, _)| &name[..]).collect();
         assert_eq!(names, [&b"wanted"[..], b"idle"]);
 
-        let leases: Vec<_> = sorted[0].1.iter().map(|place| place.lease).collect();
+        let leases: Vec<_> = sorted[0].1.iter().map(|entry| entry.lease).collect();
         assert_eq!(leases, [2, 1]);
     }
 }

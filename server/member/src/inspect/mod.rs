@@ -1,12 +1,13 @@
-//! Reports and tables that only the console and `kvorum status` need. No client request depends on their results.
+//! Reports and tables for the console and `kvorum status`. No client request depends on their results.
 //!
-//! Start reading at [`console_queries`], through which any member asks the others.
+//! Start reading at [`inspector`]; most other files add methods to its `Inspector`.
 
 pub(crate) mod compaction_plans;
 pub mod console_changes;
 pub(crate) mod console_queries;
 pub(crate) mod console_query;
 pub(crate) mod disk_report;
+pub(crate) mod inspector;
 pub mod key_search;
 pub(crate) mod leader_changes;
 pub(crate) mod lease_report;

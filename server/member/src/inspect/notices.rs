@@ -1,4 +1,4 @@
-//! Conditions of this member that need attention, for `kvorum status` and the console.
+//! Failing health checks of this member, for `kvorum status` and the console.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 pub enum NoticeKind {
     /// Clients reject the certificate of the client listener.
     ServerCertificate,
-    /// The member has restored a backup by itself.
+    /// The member restored a backup automatically.
     Restored,
     /// A clock is wrong. This notice covers all members.
     Clock,
@@ -39,7 +39,7 @@ impl NoticeKind {
 pub struct Notices(Mutex<BTreeMap<NoticeKind, String>>);
 
 impl Notices {
-    /// Sets the text of a notice, or clears it. Logs when the condition begins and ends.
+    /// Sets or clears a notice. Logs when the check starts failing and when it recovers.
     pub fn set(&self, kind: NoticeKind, text: Option<String>) {
         let mut notices = self.0.lock();
         let check = kind.title();

@@ -1,5 +1,4 @@
-//! Key listing for the console: pages of common prefixes and keys, with values read only for the page and cut to a
-//! limit.
+//! Paginated key listing with common prefixes. Values are read only for the requested page, and truncated.
 
 use bytes::Bytes;
 use kvorum_core::auth::{AuthInfo, required_permissions};
@@ -13,10 +12,10 @@ use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::prefix_range_end;
 use prost::Message;
 
-use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 
-/// Key-value pairs read at once: each may be large, and only the start of its value is kept.
-pub(crate) const PAIRS: usize = 16;
+/// Number of key-value pairs read per batch. Small, because each may be large and only its start is kept.
+pub(crate) const READ_BATCH: usize = 16;
 
 /// Entry of a listing.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,9 +31,9 @@ pub enum KeyListingEntry {
     },
     /// Key outside of any group.
     Key {
-        /// Key-value pair with its value cut to the requested size.
+        /// Key-value pair with its value truncated to the requested size.
         pair: KeyValue,
-        /// Size of the complete value, bytes.
+        /// Size of the full value, in bytes.
         value_bytes: usize,
     },
 }
@@ -44,21 +43,21 @@ pub enum KeyListingEntry {
 pub struct KeyListing {
     /// Revision of the listing.
     pub revision: i64,
-    /// Newest revision at the start of the request.
+    /// Latest revision at the start of the request.
     pub current_revision: i64,
     /// Keys counted under the prefix, including those in groups.
     pub count: u64,
     /// Counting stopped before the end of the prefix.
     pub count_capped: bool,
     /// Entries in key order. There may be fewer than the limit, or none, even if `next` is set.
-    pub lines: Vec<KeyListingEntry>,
+    pub entries: Vec<KeyListingEntry>,
     /// Start of the next page; `None` on the last one.
     pub next: Option<Vec<u8>>,
 }
 
-impl MemberHandle {
-    /// Returns one page of the keys under a prefix, as applied by this member: groups are counted up to a limit, and
-    /// values are cut to `value_bytes`. Needs no quorum, so that the console works without one.
+impl Inspector {
+    /// Returns one page of the keys under a prefix from this member's applied state, so it needs no quorum. Groups are
+    /// counted up to a limit, and values are truncated to `value_bytes`.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the whole prefix, the revision is compacted or in the future, or
@@ -71,54 +70,56 @@ impl MemberHandle {
     ) -> Result<KeyListing, Error> {
         let prefix = request.prefix.clone();
         let end = prefix_range_end(&request.prefix);
-        let needs = || required_permissions::prefix_listing(&prefix, end.as_deref());
-        let pass = self.begin_read(caller, needs)?;
-        let mut children = PrefixScan::new(&self.shared.store.read(), request)?;
-        while children.page(&self.shared.store.read())? {
+        let required = || required_permissions::prefix_listing(&prefix, end.as_deref());
+        let permit = self.handle.begin_read(caller, required)?;
+        let mut scan = PrefixScan::new(&self.handle.shared.store.read(), request)?;
+        while scan.page(&self.handle.shared.store.read())? {
             tokio::task::yield_now().await;
         }
 
-        let page = children.finish();
-        let mut lines = Vec::with_capacity(page.entries.len());
-        for some in page.entries.chunks(PAIRS) {
-            self.add_lines(&page, some, value_bytes, &mut lines)?;
+        let page = scan.finish();
+        let mut entries = Vec::with_capacity(page.entries.len());
+        for batch in page.entries.chunks(READ_BATCH) {
+            self.add_entries(&page, batch, value_bytes, &mut entries)?;
             tokio::task::yield_now().await;
         }
 
-        self.finish_read(caller, pass, needs)?;
+        self.handle.finish_read(caller, permit, required)?;
         Ok(KeyListing {
             revision: page.revision,
             current_revision: page.current,
             count: page.count,
             count_capped: page.count_capped,
-            lines,
+            entries,
             next: page.next,
         })
     }
 
-    fn add_lines(
+    fn add_entries(
         &self,
         page: &PrefixListingPage,
-        some: &[PrefixEntry],
+        batch: &[PrefixEntry],
         value_bytes: usize,
-        lines: &mut Vec<KeyListingEntry>,
+        entries: &mut Vec<KeyListingEntry>,
     ) -> Result<(), Error> {
-        let wanted: Vec<Revision> = some.iter().filter_map(pair_of).collect();
-        let mut pairs = self.pairs_at(page.revision, &wanted)?.into_iter();
-        for child in some {
-            match child {
+        let revisions: Vec<Revision> = batch.iter().filter_map(pair_revision).collect();
+        let mut pairs = self.pairs_at(page.revision, &revisions)?.into_iter();
+        for entry in batch {
+            match entry {
                 PrefixEntry::CommonPrefix {
                     prefix,
                     count,
                     count_capped,
-                } => lines.push(KeyListingEntry::CommonPrefix {
+                } => entries.push(KeyListingEntry::CommonPrefix {
                     prefix: prefix.clone(),
                     count: *count,
                     count_capped: *count_capped,
                 }),
                 PrefixEntry::Key { .. } => {
-                    let kv = pairs.next().ok_or_else(|| self.lost(page.revision))?;
-                    lines.push(self.key_line(kv, value_bytes)?);
+                    let kv = pairs
+                        .next()
+                        .ok_or_else(|| self.missing_record(page.revision))?;
+                    entries.push(self.key_entry(kv, value_bytes)?);
                 }
             }
         }
@@ -126,42 +127,44 @@ impl MemberHandle {
         Ok(())
     }
 
-    fn key_line(&self, kv: Bytes, value_bytes: usize) -> Result<KeyListingEntry, Error> {
+    fn key_entry(&self, kv: Bytes, value_bytes: usize) -> Result<KeyListingEntry, Error> {
         let pair = self.decode_pair(kv)?;
-        let whole = pair.value.len();
+        let full_bytes = pair.value.len();
         Ok(KeyListingEntry::Key {
-            pair: cut_pair(pair, 0, value_bytes),
-            value_bytes: whole,
+            pair: truncate_pair(pair, 0, value_bytes),
+            value_bytes: full_bytes,
         })
     }
 
     /// Decodes a stored key-value pair.
     pub(crate) fn decode_pair(&self, kv: Bytes) -> Result<KeyValue, Error> {
-        KeyValue::decode(kv).map_err(|e| {
-            self.storage_failed(BackendError::corrupt(format!(
-                "a stored pair does not decode: {e}"
+        KeyValue::decode(kv).map_err(|error| {
+            self.handle.storage_failed(BackendError::corrupt(format!(
+                "failed to decode stored key-value pair: {error}"
             )))
         })
     }
 
-    /// Returns the encoded key-value pairs of a read at revision `at`, from memory or else from disk without locking
-    /// the store.
-    pub(crate) fn pairs_at(&self, at: i64, wanted: &[Revision]) -> Result<Vec<Bytes>, Error> {
+    /// Returns the encoded key-value pairs for a read at revision `at`. Those not in memory are read from disk without
+    /// holding the store lock.
+    pub(crate) fn pairs_at(&self, at: i64, revisions: &[Revision]) -> Result<Vec<Bytes>, Error> {
         let found: Vec<Option<Bytes>> = {
-            let store = self.shared.store.read();
-            wanted.iter().map(|r| store.recent_kv(*r)).collect()
+            let store = self.handle.shared.store.read();
+            revisions.iter().map(|r| store.recent_kv(*r)).collect()
         };
-        let missing: Vec<Revision> = wanted
+        let missing: Vec<Revision> = revisions
             .iter()
             .zip(&found)
             .filter_map(|(revision, kv)| kv.is_none().then_some(*revision))
             .collect();
 
         let records: std::sync::Arc<dyn kvorum_core::backend::RecordReader> =
-            self.shared.state.clone();
+            self.handle.shared.state.clone();
         let stored = match missing.as_slice() {
             [] => Vec::new(),
-            some => records.get_many(some).map_err(|e| self.storage_failed(e))?,
+            batch => records
+                .get_many(batch)
+                .map_err(|error| self.handle.storage_failed(error))?,
         };
         let mut stored = stored.into_iter();
 
@@ -171,23 +174,24 @@ impl MemberHandle {
                 Some(kv) => Ok(kv),
                 None => match stored.next().flatten() {
                     Some(record) => Ok(record.kv),
-                    None => Err(self.lost(at)),
+                    None => Err(self.missing_record(at)),
                 },
             })
             .collect()
     }
 
     /// Returns the error for a missing record.
-    fn lost(&self, at: i64) -> Error {
+    fn missing_record(&self, at: i64) -> Error {
         let missing = Err(ReadError::Rejected(Error::Compacted));
-        self.check_missing_record::<Error>(at, missing)
-            .unwrap_or_else(|e| e)
+        self.handle
+            .check_missing_record::<Error>(at, missing)
+            .unwrap_or_else(|error| error)
     }
 }
 
-/// Returns the pair with at most `len` bytes of its value from `start` on. They are copied, as a slice would keep the
-/// whole value in memory.
-pub(crate) fn cut_pair(mut pair: KeyValue, start: usize, len: usize) -> KeyValue {
+/// Reduces the value to at most `len` bytes from `start`. The bytes are copied, because a slice would keep the whole
+/// value in memory.
+pub(crate) fn truncate_pair(mut pair: KeyValue, start: usize, len: usize) -> KeyValue {
     let rest = pair.value.get(start..).unwrap_or_default();
     let part = Bytes::copy_from_slice(rest.get(..len).unwrap_or(rest));
     pair.key = Bytes::copy_from_slice(&pair.key);
@@ -196,8 +200,8 @@ pub(crate) fn cut_pair(mut pair: KeyValue, start: usize, len: usize) -> KeyValue
 }
 
 /// Returns the revision of an entry's key-value pair.
-fn pair_of(child: &PrefixEntry) -> Option<Revision> {
-    match child {
+fn pair_revision(entry: &PrefixEntry) -> Option<Revision> {
+    match entry {
         PrefixEntry::Key { revision, .. } => Some(*revision),
         PrefixEntry::CommonPrefix { .. } => None,
     }

@@ -1,24 +1,22 @@
-//! What takes the room in the store, by folder.
+//! Estimated storage usage by prefix.
 
 use kvorum_console_api::{ByteString, PrefixUsage};
 use kvorum_core::mvcc::prefix_usage::{FolderUsage, UsageScan};
 use kvorum_core::{Error, Revision};
 
-use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 
-/// Overhead of a record in the logical size, bytes. (core: mvcc/logical_size.rs)
+/// Overhead of a record in the logical size, in bytes. (core: mvcc/logical_size.rs)
 pub(crate) const RECORD_BYTES: u64 = 33;
-/// Maximum number of folders in the answer.
+/// Maximum number of folders in the response.
 const FOLDERS_MAX: usize = 100;
-/// Levels with a single folder that are skipped, such as `/registry/`.
+/// Maximum number of single-folder levels to descend through, such as `/registry/`.
 const SKIPPED_LEVELS: usize = 8;
 
-impl MemberHandle {
-    /// Estimates the space of the folders under a prefix, the largest first. Blocks the thread, as a sample of the
-    /// records is read from disk; writers wait for one page of keys at most.
+impl Inspector {
+    /// Estimates the size of each folder under a prefix from a sample of records, largest first.
     ///
-    /// # Errors
-    /// Returns an error if the state store has failed.
+    /// Blocks the thread on disk reads. Writers wait for at most one page of keys.
     pub fn prefix_usage(&self, prefix: &[u8], delimiter: &[u8]) -> Result<Vec<PrefixUsage>, Error> {
         let mut parent = prefix.to_vec();
         for _ in 0..SKIPPED_LEVELS {
@@ -39,7 +37,7 @@ impl MemberHandle {
 
     fn count_folders(&self, prefix: &[u8], delimiter: &[u8]) -> Vec<FolderUsage> {
         let mut scan = UsageScan::new(prefix, delimiter);
-        while scan.page(&self.shared.store.read()) {}
+        while scan.page(&self.handle.shared.store.read()) {}
         scan.finish()
     }
 
@@ -66,18 +64,20 @@ impl MemberHandle {
         Ok(usage)
     }
 
-    /// Returns the mean size of these records, bytes. Those that were compacted meanwhile are left out.
+    /// Returns the mean size of the sampled records in bytes, ignoring any that have since been compacted.
     pub(crate) fn mean_bytes(&self, samples: &[Revision]) -> Result<u64, Error> {
         let mut bytes = 0;
         let mut found = 0;
         for revision in samples {
-            let recent = self.shared.store.read().recent_kv(*revision);
+            let recent = self.handle.shared.store.read().recent_kv(*revision);
             let kv = match recent {
                 Some(kv) => Some(kv),
                 None => {
-                    let records = self.shared.store.read().records().clone();
+                    let records = self.handle.shared.store.read().records().clone();
                     let record = records.get(*revision);
-                    record.map_err(|e| self.storage_failed(e))?.map(|r| r.kv)
+                    record
+                        .map_err(|e| self.handle.storage_failed(e))?
+                        .map(|r| r.kv)
                 }
             };
             if let Some(kv) = kv {

@@ -9,7 +9,7 @@ use crate::net::client_origin::ClientOrigin;
 
 /// Maximum number of leases. When it is reached, the older half is removed.
 const LEASES_MAX: usize = 200_000;
-/// Interval at which ended leases are removed.
+/// Interval at which expired leases are removed.
 const PURGE_INTERVAL_MS: u64 = 60_000;
 
 /// Renewal of a lease by a client of this member.
@@ -19,8 +19,8 @@ pub(crate) struct Renewal {
     pub(crate) client: Arc<ClientOrigin>,
     pub(crate) auth_info: AuthInfo,
     pub(crate) at_ms: u64,
-    /// Time at which the lease ends unless it is renewed again.
-    pub(crate) ends_ms: u64,
+    /// Time at which the lease expires unless it is renewed again.
+    pub(crate) expires_ms: u64,
 }
 
 /// Renewals of the leases that may still exist.
@@ -35,13 +35,13 @@ impl RecentRenewals {
         let now_ms = renewal.at_ms;
         if now_ms >= self.purge_ms {
             self.purge_ms = now_ms + PURGE_INTERVAL_MS;
-            self.leases.retain(|_, it| it.ends_ms > now_ms);
+            self.leases.retain(|_, renewal| renewal.expires_ms > now_ms);
         }
 
         if self.leases.len() >= LEASES_MAX && !self.leases.contains_key(&lease) {
-            let mut times: Vec<u64> = self.leases.values().map(|it| it.at_ms).collect();
-            let (_, middle, _) = times.select_nth_unstable(LEASES_MAX / 2);
-            self.leases.retain(|_, it| it.at_ms > *middle);
+            let mut times: Vec<u64> = self.leases.values().map(|renewal| renewal.at_ms).collect();
+            let (_, median, _) = times.select_nth_unstable(LEASES_MAX / 2);
+            self.leases.retain(|_, renewal| renewal.at_ms > *median);
         }
 
         self.leases.insert(lease, renewal);
@@ -57,18 +57,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_renewal_is_known_until_the_lease_has_ended() {
+    fn keeps_last_renewal_until_expiry() {
         let mut recent = RecentRenewals::default();
         let renewal = |at_ms, ttl_ms| Renewal {
             client: Arc::default(),
             auth_info: AuthInfo::internal(),
             at_ms,
-            ends_ms: at_ms + ttl_ms,
+            expires_ms: at_ms + ttl_ms,
         };
         recent.record(1, renewal(0, 500_000));
         recent.record(2, renewal(10, 5000));
         recent.record(1, renewal(20, 500_000));
-        assert_eq!(recent.get(1).map(|it| it.at_ms), Some(20));
+        assert_eq!(recent.get(1).map(|renewal| renewal.at_ms), Some(20));
 
         recent.record(3, renewal(100_000, 5000));
         assert!(recent.get(2).is_none() && recent.get(1).is_some());

@@ -1,24 +1,24 @@
-//! Number of watches that each client has opened within the last minute. Watches that are closed again count too: a
-//! client that opens watches in a loop may have few at any time.
+//! Number of watches that each client opened within the last minute. Closed watches count too, because a client that
+//! opens watches in a loop may have few open at any time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::net::client_origin::ClientOrigin;
 
-/// Length of a slot, and number of slots that are counted.
+/// Slot length, and number of slots in the window.
 const SLOT_MS: u64 = 10_000;
 const SLOTS: usize = 6;
-/// Maximum number of clients. While so many open watches, further ones are not counted.
+/// Maximum number of tracked clients. Further clients are not counted.
 const CLIENTS_MAX: usize = 1024;
 
-/// Watches opened lately, by client without port.
+/// Recently opened watches by client, ignoring the port.
 #[derive(Debug, Default)]
 pub(crate) struct RecentWatches {
     clients: BTreeMap<Arc<ClientOrigin>, SlotCounts>,
 }
 
-/// Numbers of the last slots, newest first.
+/// Counts per slot, newest first.
 #[derive(Debug, Default)]
 struct SlotCounts {
     counts: [u64; SLOTS],
@@ -26,13 +26,13 @@ struct SlotCounts {
 }
 
 impl SlotCounts {
-    /// Makes the slot of `now_ms` the newest one.
+    /// Advances the window to `now_ms`.
     fn advance(&mut self, now_ms: u64) {
         let slot = now_ms / SLOT_MS;
-        let passed = slot.saturating_sub(self.newest_slot);
-        let passed = usize::try_from(passed).map_or(SLOTS, |passed| passed.min(SLOTS));
-        self.counts.rotate_right(passed);
-        self.counts.iter_mut().take(passed).for_each(|n| *n = 0);
+        let elapsed = slot.saturating_sub(self.newest_slot);
+        let elapsed = usize::try_from(elapsed).map_or(SLOTS, |elapsed| elapsed.min(SLOTS));
+        self.counts.rotate_right(elapsed);
+        self.counts.iter_mut().take(elapsed).for_each(|n| *n = 0);
         self.newest_slot = self.newest_slot.max(slot);
     }
 
@@ -58,7 +58,7 @@ impl RecentWatches {
         }
     }
 
-    /// Returns the clients that have opened watches within the last minute, with the number of these.
+    /// Returns the number of watches that each client opened within the last minute.
     pub(crate) fn totals(
         &mut self,
         now_ms: u64,
@@ -87,33 +87,33 @@ mod tests {
         })
     }
 
-    fn total(recent: &mut RecentWatches, of: &ClientOrigin, now_ms: u64) -> u64 {
+    fn total(recent: &mut RecentWatches, origin: &ClientOrigin, now_ms: u64) -> u64 {
         let mut totals = recent.totals(now_ms);
         totals
-            .find(|(client, _)| client.as_ref() == of)
-            .map_or(0, |it| it.1)
+            .find(|(client, _)| client.as_ref() == origin)
+            .map_or(0, |entry| entry.1)
     }
 
     #[test]
-    fn a_watch_counts_for_a_minute() {
+    fn counts_watches_for_one_minute() {
         let mut recent = RecentWatches::default();
-        let loops = client(1);
+        let looping = client(1);
         for now_ms in (5_000..65_000).step_by(1_000) {
-            recent.record(&loops, now_ms);
+            recent.record(&looping, now_ms);
         }
 
         assert_eq!(
-            total(&mut recent, &loops, 65_000),
+            total(&mut recent, &looping, 65_000),
             55,
             "without the first slot"
         );
-        assert_eq!(total(&mut recent, &loops, 100_000), 15);
-        assert_eq!(total(&mut recent, &loops, 125_000), 0);
+        assert_eq!(total(&mut recent, &looping, 100_000), 15);
+        assert_eq!(total(&mut recent, &looping, 125_000), 0);
         assert!(recent.clients.is_empty());
     }
 
     #[test]
-    fn no_client_takes_the_place_of_another() {
+    fn does_not_evict_active_clients() {
         let mut recent = RecentWatches::default();
         for number in 0..2 * CLIENTS_MAX {
             recent.record(&client(number), 1_000);

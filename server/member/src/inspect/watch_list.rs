@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kvorum_core::watch::{WatcherKey, WatcherLag, WatcherStatus};
 
-use crate::handle::MemberHandle;
+use crate::inspect::inspector::Inspector;
 use crate::net::client_origin::ClientOrigin;
 
 /// Maximum number of clients in a list.
@@ -16,7 +16,7 @@ const CLIENTS_MAX: usize = 1000;
 /// Reason in the last response of a watch that an administrator has canceled.
 const CANCEL_REASON: &str = "kvorum: an administrator has canceled this watch";
 
-/// Id of a watch on its member. Never used for another watch, not even after a restart.
+/// ID of a watch on its member. Never reused, even across restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchRef {
     boot: u64,
@@ -30,9 +30,9 @@ impl fmt::Display for WatchRef {
     }
 }
 
-/// The text is no id of a watch.
+/// Error from parsing a [`WatchRef`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this is no id of a watch")]
+#[error("invalid watch ID")]
 pub struct WatchRefError;
 
 impl FromStr for WatchRef {
@@ -56,20 +56,20 @@ impl FromStr for WatchRef {
 /// Watch of a client.
 #[derive(Clone, Debug)]
 pub struct ClientWatch {
-    /// Id for canceling it.
+    /// ID for canceling it.
     pub id: WatchRef,
     /// Client that opened it.
     pub client: Arc<ClientOrigin>,
     /// Interval, position and counters.
     pub status: WatcherStatus,
-    /// Time since its creation, milliseconds.
+    /// Time since its creation, in milliseconds.
     pub age_ms: u64,
 }
 
 /// All watches of one client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WatchClient {
-    /// The client; without port, as each connection has another.
+    /// The client, without the port, which differs per connection.
     pub client: ClientOrigin,
     /// Number of streams with watches.
     pub streams: u64,
@@ -77,17 +77,16 @@ pub struct WatchClient {
     pub watches: u64,
     /// Number of watches whose events the client has not read for more than half a second.
     pub late: u64,
-    /// Largest distance in revisions, and size of all responses that wait for the client.
+    /// Largest lag in revisions, and total size of the responses queued for the client.
     pub lag: WatcherLag,
-    /// Number of watches opened within the last minute, including those that are closed again.
+    /// Number of watches opened within the last minute, including closed ones.
     pub opened: u64,
 }
 
 /// Watches of one member.
 #[derive(Clone, Debug, Default)]
 pub struct WatchList {
-    /// Clients that have watches or have opened some within the last minute, those furthest behind first; at most a
-    /// thousand.
+    /// Up to 1,000 clients that have or recently opened watches, those furthest behind first.
     pub clients: Vec<WatchClient>,
     /// Number of watches of all clients.
     pub total: u64,
@@ -97,12 +96,12 @@ pub struct WatchList {
     pub watches: Vec<ClientWatch>,
 }
 
-impl MemberHandle {
-    /// Returns the clients that watch, and the `limit` watches that are furthest behind.
+impl Inspector {
+    /// Returns the watching clients, and the `limit` watches that are furthest behind.
     #[must_use]
     pub fn watches(&self, limit: usize) -> WatchList {
-        let now_ms = self.shared.clock.now_ms();
-        let hubs = self.shared.hubs.read().clone();
+        let now_ms = self.handle.shared.clock.now_ms();
+        let hubs = self.handle.shared.hubs.read().clone();
         let mut list = WatchList::default();
         let mut clients: BTreeMap<Arc<ClientOrigin>, WatchClient> = BTreeMap::new();
         for (hub, service) in hubs.iter().enumerate() {
@@ -142,22 +141,22 @@ impl MemberHandle {
             })
             .collect();
 
-        let rank = |it: &WatchClient| (it.late > 0, it.lag, it.opened, it.watches);
-        list.clients.sort_by_key(|it| Reverse(rank(it)));
+        let rank =
+            |client: &WatchClient| (client.late > 0, client.lag, client.opened, client.watches);
+        list.clients.sort_by_key(|client| Reverse(rank(client)));
         list.clients.truncate(CLIENTS_MAX);
         list
     }
 
-    /// Cancels the watch of a client, which is told that an administrator did so. Returns the last state of the watch,
-    /// or `None` if it no longer exists.
+    /// Cancels a watch and notifies its client. Returns the watch's last state, or `None` if it no longer exists.
     #[must_use]
     pub fn cancel_watch(&self, id: WatchRef) -> Option<ClientWatch> {
-        if id.boot != self.shared.boot {
+        if id.boot != self.handle.shared.boot {
             return None;
         }
 
-        let service = self.shared.hubs.read().get(id.hub)?.clone();
-        let current = self.shared.store.read().current();
+        let service = self.handle.shared.hubs.read().get(id.hub)?.clone();
+        let current = self.handle.shared.store.read().current();
         let mut streams = service.streams.lock();
         let status = streams.hub.cancel_watcher(id.key, CANCEL_REASON, current)?;
         service.count_watchers(&streams);
@@ -166,14 +165,19 @@ impl MemberHandle {
         Some(ClientWatch {
             id,
             client: streams.client(status.stream),
-            age_ms: self.shared.clock.now_ms().saturating_sub(status.created_ms),
+            age_ms: self
+                .handle
+                .shared
+                .clock
+                .now_ms()
+                .saturating_sub(status.created_ms),
             status,
         })
     }
 
     fn watch_ref(&self, hub: usize, key: WatcherKey) -> WatchRef {
         WatchRef {
-            boot: self.shared.boot,
+            boot: self.handle.shared.boot,
             hub,
             key,
         }
@@ -185,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_reads_back_as_written() {
+    fn id_round_trips() {
         let id = WatchRef {
             boot: 0xfedc,
             hub: 2,
@@ -194,8 +198,8 @@ mod tests {
         assert_eq!(id.to_string(), "fedc-2-12c");
         assert_eq!(id.to_string().parse(), Ok(id));
 
-        for wrong in ["", "1-2", "1-2-3-4", "1-2-x", "1--3"] {
-            assert_eq!(wrong.parse::<WatchRef>(), Err(WatchRefError), "{wrong}");
+        for invalid in ["", "1-2", "1-2-3-4", "1-2-x", "1--3"] {
+            assert_eq!(invalid.parse::<WatchRef>(), Err(WatchRefError), "{invalid}");
         }
     }
 }

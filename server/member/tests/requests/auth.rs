@@ -247,13 +247,22 @@ async fn enforces_key_permissions() {
         limit: 10,
         ..Default::default()
     };
-    let listed = handle.list_prefix(&user, children("r/"), 10).await;
+    let listed = handle
+        .inspector()
+        .list_prefix(&user, children("r/"), 10)
+        .await;
     assert_eq!(listed.err(), None);
 
-    let listed = handle.list_prefix(&user, children(""), 10).await;
+    let listed = handle
+        .inspector()
+        .list_prefix(&user, children(""), 10)
+        .await;
     assert_eq!(listed.err(), denied);
-    assert_eq!(handle.key_history(&user, b"r/a").err(), None);
-    assert_eq!(handle.key_history(&user, b"secret").err(), denied);
+    assert_eq!(handle.inspector().key_history(&user, b"r/a").err(), None);
+    assert_eq!(
+        handle.inspector().key_history(&user, b"secret").err(),
+        denied
+    );
 
     let anonymous = AuthInfo::anonymous();
     let empty = Some(Error::UserEmpty);
@@ -509,7 +518,7 @@ async fn lease_and_lock_reports_respect_key_permissions() {
     let renewed = handle.lease_keep_alive(&internal, &client, keep).await;
     assert_eq!(renewed.map(|item| item.ttl), Ok(100));
 
-    let renewals = handle.lease_renewals(&[0x1a, 7]);
+    let renewals = handle.inspector().lease_renewals(&[0x1a, 7]);
     let agents: Vec<_> = renewals
         .iter()
         .map(|item| item.as_ref().map(|item| &*item.client.user_agent))
@@ -521,26 +530,37 @@ async fn lease_and_lock_reports_respect_key_permissions() {
         (internal, 2, &["r/lock", "secret/lock"]),
     ] {
         let report = handle
+            .inspector()
             .lease_report(&caller, None)
             .await
             .expect("the member is the leader");
         assert_eq!((report.total, report.keys), (2, 3));
         assert_eq!(report.leases.len(), leases, "{report:?}");
 
-        let hidden = handle.lease_report(&caller, Some(vec![0x1a])).await;
+        let hidden = handle
+            .inspector()
+            .lease_report(&caller, Some(vec![0x1a]))
+            .await;
         assert_eq!(hidden.map(|item| item.leases.len()), Ok(leases - 1));
-        let report = handle.lock_report(&caller).expect("it reads");
+        let report = handle.inspector().lock_report(&caller).expect("it reads");
         let names = report.locks.iter().map(|item| item.name.text.as_deref());
         let names: Vec<_> = names.flatten().collect();
         assert_eq!(names, locks);
 
-        let place = &report.locks[0].places[0];
+        let place = &report.locks[0].queue[0];
         assert_eq!(place.key.text.as_deref(), Some("r/lock/7"));
         assert_eq!(place.lease_id, "0000000000000007");
     }
 
     let anonymous = AuthInfo::anonymous();
     let empty = Some(Error::UserEmpty);
-    assert_eq!(handle.lease_report(&anonymous, None).await.err(), empty);
-    assert_eq!(handle.lock_report(&anonymous).err(), empty);
+    assert_eq!(
+        handle
+            .inspector()
+            .lease_report(&anonymous, None)
+            .await
+            .err(),
+        empty
+    );
+    assert_eq!(handle.inspector().lock_report(&anonymous).err(), empty);
 }

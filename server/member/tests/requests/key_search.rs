@@ -30,7 +30,10 @@ async fn search(running: &Running, mut request: KeySearchRequest) -> (Vec<Vec<u8
     let mut keys = Vec::new();
     let mut searched = 0;
     loop {
-        let page = running.handle.search_keys(&AuthInfo::internal(), &request);
+        let page = running
+            .handle
+            .inspector()
+            .search_keys(&AuthInfo::internal(), &request);
         let page = page.expect("the revision is readable");
         assert!(page.matches.len() <= request.limit);
 
@@ -123,7 +126,10 @@ async fn match_in_long_value_includes_context() {
         value_bytes: 60,
         ..KeySearchRequest::default()
     };
-    let found = running.handle.search_keys(&AuthInfo::internal(), &request);
+    let found = running
+        .handle
+        .inspector()
+        .search_keys(&AuthInfo::internal(), &request);
     let found = found.expect("the revision is readable").matches;
     let excerpt = String::from_utf8(found[0].pair.value.to_vec()).expect("no character is cut");
     assert_eq!(

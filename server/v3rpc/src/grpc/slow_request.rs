@@ -5,7 +5,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::mvcc::txn;
-use kvorum_member::{AnsweredRequest, AuthInfo, SLOW_REQUEST};
+use kvorum_member::{AuthInfo, CompletedRequest, SLOW_REQUEST};
 use kvorum_proto::etcdserverpb::request_op::Request as Operation;
 use prost::Message;
 
@@ -40,7 +40,7 @@ pub(crate) fn record(cx: &IoContext, route: &Route, call: CompletedCall<'_>) {
     };
 
     let client = call.connection.origin(call.headers);
-    cx.handle.record_slow_request(AnsweredRequest {
+    cx.handle.record_slow_request(CompletedRequest {
         method: route.name,
         range: operation.and_then(range_of).unwrap_or_default(),
         client: client.with_user(call.auth_info),

@@ -33,11 +33,11 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
     let (code, silent_ms, by) = match &election.cause {
         LeaderChangeCause::Unknown => (0, 0, ""),
         LeaderChangeCause::Started => (1, 0, ""),
-        LeaderChangeCause::Silent { silent_ms } => (2, *silent_ms, ""),
+        LeaderChangeCause::Unresponsive { silent_ms } => (2, *silent_ms, ""),
         LeaderChangeCause::Stopped => (3, 0, ""),
         LeaderChangeCause::SlowDisk => (4, 0, ""),
         LeaderChangeCause::Requested { by } => (5, 0, by.as_str()),
-        LeaderChangeCause::Damaged => (6, 0, ""),
+        LeaderChangeCause::Corrupt => (6, 0, ""),
     };
     out.put_u8(code);
     out.put_u32_le(u32::try_from(silent_ms).unwrap_or(u32::MAX));
@@ -73,11 +73,11 @@ pub(super) fn decode(slot: &SlotData) -> Option<RecordedElection> {
 
     let cause = match code {
         1 => LeaderChangeCause::Started,
-        2 => LeaderChangeCause::Silent { silent_ms },
+        2 => LeaderChangeCause::Unresponsive { silent_ms },
         3 => LeaderChangeCause::Stopped,
         4 => LeaderChangeCause::SlowDisk,
         5 => LeaderChangeCause::Requested { by },
-        6 => LeaderChangeCause::Damaged,
+        6 => LeaderChangeCause::Corrupt,
         _ => LeaderChangeCause::Unknown,
     };
 

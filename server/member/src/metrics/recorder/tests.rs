@@ -138,11 +138,11 @@ fn elections_survive_restart() {
     let (mut recorder, file) = Recorder::open(&disk);
     let causes = [
         LeaderChangeCause::Started,
-        LeaderChangeCause::Silent { silent_ms: 1234 },
+        LeaderChangeCause::Unresponsive { silent_ms: 1234 },
         LeaderChangeCause::Stopped,
         LeaderChangeCause::SlowDisk,
         LeaderChangeCause::Requested { by: "ada".into() },
-        LeaderChangeCause::Damaged,
+        LeaderChangeCause::Corrupt,
         LeaderChangeCause::Unknown,
     ];
     let elections: Vec<_> = (600..)
